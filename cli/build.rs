@@ -1,9 +1,9 @@
-//! Packs the program's relocations: it is a megabyte smaller and starts faster.
+//! Packs the program's relocations, which saves a megabyte and makes it start faster.
 
 use std::env;
 use std::process::Command;
 
-/// The oldest glibc that reads them.
+/// The oldest glibc that supports packed relocations.
 const GLIBC: (u32, u32) = (2, 36);
 
 fn main() {

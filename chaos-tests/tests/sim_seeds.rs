@@ -23,7 +23,7 @@ const HAPPENED: [&str; 8] = [
     "fault: task crashed",
     "fault: links changed",
     "check: unanswered writes found in the log",
-    "check: unanswered writes that never were",
+    "check: unanswered writes without an effect",
 ];
 
 fn fuzz(args: &[&str]) -> (bool, String) {

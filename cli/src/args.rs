@@ -52,6 +52,8 @@ pub(crate) enum Command {
     Service(commands::service::Service),
     Apply(commands::apply::Apply),
     #[command(subcommand)]
+    Stack(commands::stack::Stack),
+    #[command(subcommand)]
     Plan(commands::plan::Plan),
     Rebalance(commands::rebalance::Rebalance),
     #[command(flatten)]
@@ -70,6 +72,7 @@ pub(crate) enum Command {
     Status(commands::status::Status),
     Info(commands::info::Info),
     Doctor(commands::doctor::Doctor),
+    DockerEnv(commands::docker_env::DockerEnv),
     Version(commands::version::Version),
     Daemon(commands::daemon::Daemon),
     Dev(commands::dev::Dev),
@@ -113,7 +116,7 @@ mod tests {
         }
         let mut all = String::new();
         texts(&mut Cli::command(), &mut all);
-        assert!(!all.contains("autolock"), "--help speaks of autolock");
+        assert!(!all.contains("autolock"), "--help mentions autolock");
     }
 
     #[test]

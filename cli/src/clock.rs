@@ -3,9 +3,8 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use jiff::tz::TimeZone;
+use swarm_manifest::duration;
 use swarm_model::units::Timestamp;
-
-use crate::parse::duration;
 
 /// The time now.
 #[expect(clippy::disallowed_methods, reason = "the one place where commands read the wall clock")]

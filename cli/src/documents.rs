@@ -3,26 +3,29 @@
 use std::fs;
 use std::path::Path;
 
-use clap::CommandFactory as _;
+use clap::{CommandFactory as _, Parser as _};
+use swarm_net::ca::JoinToken;
 
 use crate::args::Cli;
 
 /// The words of the command at the start of `text`, split like a shell does. The command ends before `;`, `|` and
 /// similar characters.
 fn words(text: &str) -> Vec<String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
+    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     for c in text.chars() {
         match (quote, c) {
             (Some(open), _) if c == open => quote = None,
-            (Some(_), _) => word.push(c),
-            (None, '"' | '\'') => quote = Some(c),
+            (Some(_), _) => word.get_or_insert_default().push(c),
+            (None, '"' | '\'') => {
+                word.get_or_insert_default();
+                quote = Some(c);
+            }
             (None, ';' | '|' | '&' | '(' | ')' | '<' | '>' | '#' | '`') => break,
-            (None, _) if c.is_whitespace() => words.push(std::mem::take(&mut word)),
-            (None, _) => word.push(c),
+            (None, _) if c.is_whitespace() => words.extend(word.take()),
+            (None, _) => word.get_or_insert_default().push(c),
         }
     }
-    words.push(word);
-    words.retain(|word| !word.is_empty());
+    words.extend(word);
     words
 }
 
@@ -99,6 +102,27 @@ fn documents_show_only_commands_and_options_that_exist() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert!(seen > 100, "only {seen} commands were found");
+}
+
+/// Examples contain shortened join tokens, which are the only invalid values in them.
+#[test]
+fn examples_in_the_help_are_valid() {
+    fn examples(command: &clap::Command, all: &mut Vec<String>) {
+        let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        all.extend(text.replace("\\\n", " ").lines().map(|line| line.trim().to_owned()));
+        command.get_subcommands().for_each(|inner| examples(inner, all));
+    }
+    let mut all = Vec::new();
+    examples(&Cli::command(), &mut all);
+    let (token, mut wrong) = (JoinToken::new([0; 32], [0; 16]).to_string(), Vec::new());
+    for line in all.iter().filter(|line| line.starts_with("swarm ")) {
+        let line = line.replace("SWMTKN-1-...", &token);
+        if let Err(error) = Cli::try_parse_from(words(&line)) {
+            wrong.push(format!("{line}: {error}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(all.len() > 100, "only {} lines were found", all.len());
 }
 
 #[test]

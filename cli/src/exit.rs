@@ -115,18 +115,17 @@ impl From<io::Error> for Failure {
 ///
 /// # Errors
 /// The first failure, together with the messages of the others.
-pub(crate) async fn for_each(
-    references: &[String],
-    mut action: impl AsyncFnMut(String) -> Result<(), Failure>,
+pub(crate) async fn for_each<T: Clone + Ord + fmt::Display>(
+    references: &[T],
+    mut action: impl AsyncFnMut(T) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let mut failed: Option<Failure> = None;
     let mut seen = BTreeSet::new();
-    let distinct = references.iter().filter(|reference| seen.insert(reference.as_str()));
-    let mut distinct = distinct.map(String::as_str);
+    let mut distinct = references.iter().filter(|reference| seen.insert(*reference));
     while let Some(reference) = distinct.next() {
-        let Err(mut failure) = action(reference.to_owned()).await else { continue };
+        let Err(mut failure) = action(reference.clone()).await else { continue };
         if failure.exit == Exit::Interrupted {
-            let rest: Vec<_> = distinct.by_ref().collect();
+            let rest: Vec<_> = distinct.by_ref().map(ToString::to_string).collect();
             let rest = (!rest.is_empty()).then(|| format!("not changed: {}", rest.join(", ")));
             failure.others.extend(rest);
         }

@@ -59,16 +59,23 @@ impl Global {
         self.data_dir.as_deref().filter(|dir| !dir.as_os_str().is_empty() || !is_unset())
     }
 
+    /// The address of the node that the command talks to.
+    ///
+    /// # Errors
+    /// When `--host` is invalid.
+    pub(crate) fn endpoint(&self) -> Result<Endpoint, Failure> {
+        match self.host.as_deref() {
+            Some(host) if !host.is_empty() => Endpoint::parse(host),
+            _ => Ok(Endpoint::of_data_dir(&self.data_dir()?)),
+        }
+    }
+
     /// A client of the node that the command talks to.
     ///
     /// # Errors
     /// When `--host` is invalid.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        let endpoint = match self.host.as_deref() {
-            Some(host) if !host.is_empty() => Endpoint::parse(host)?,
-            _ => Endpoint::of_data_dir(&self.data_dir()?),
-        };
-        Ok(Client::new(endpoint))
+        self.endpoint().map(Client::new)
     }
 
     /// Whether `--host` was given.

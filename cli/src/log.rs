@@ -8,18 +8,21 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-/// The log filter, like `info` (default of a daemon, with less of openraft) or `swarm_raft=debug,info`.
+/// The log filter, like `info` or `swarm_raft=debug,info`.
 const VARIABLE: &str = "SWARM_LOG";
+/// The filter of a daemon. openraft warns of each election, and QUIC of some clients that reconnect: both are
+/// normal.
+const OF_DAEMONS: &str = "info,openraft=error,quinn_proto=error";
 
 /// Starts logging. Commands log nothing unless SWARM_LOG is set.
 pub(crate) fn start(is_daemon: bool) {
-    let wish = std::env::var(VARIABLE).ok().filter(|wish| !wish.is_empty());
-    let wish = match wish {
-        Some(wish) => wish,
-        None if is_daemon => "info,openraft=error".to_owned(),
+    let filter = std::env::var(VARIABLE).ok().filter(|filter| !filter.is_empty());
+    let filter = match filter {
+        Some(filter) => filter,
+        None if is_daemon => OF_DAEMONS.to_owned(),
         None => return,
     };
-    let (targets, error) = match wish.parse::<Targets>() {
+    let (targets, error) = match filter.parse::<Targets>() {
         Ok(targets) => (targets, None),
         Err(error) => (Targets::new().with_default(Level::INFO), Some(error)),
     };
@@ -29,6 +32,6 @@ pub(crate) fn start(is_daemon: bool) {
     // Fails only if logging was started before.
     let _started = tracing_subscriber::registry().with(lines.with_filter(targets)).try_init();
     if let Some(error) = error {
-        tracing::warn!(%error, wish, "SWARM_LOG is invalid: logging at level info");
+        tracing::warn!(%error, filter, "SWARM_LOG is invalid: logging at level info");
     }
 }

@@ -13,7 +13,6 @@ mod interrupt;
 mod log;
 mod manifest;
 mod output;
-mod parse;
 #[cfg(test)]
 mod reference;
 mod usage;
@@ -21,11 +20,15 @@ mod usage;
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use swarm_runtime::process::supervisor;
+use swarm_runtime::process;
 
 fn main() -> ExitCode {
-    // A task's supervisor has to stay tiny, so it branches off before threads start and options are parsed.
-    if let Some(code) = supervisor::run_if_asked(std::env::args_os()) {
+    // The supervisor of a task has to use little memory, so it starts before threads are started and options are
+    // parsed.
+    if let Some(code) = process::run_if_asked(std::env::args_os()) {
+        return code;
+    }
+    if let Some(code) = swarm_network::run_if_asked(std::env::args_os()) {
         return code;
     }
     let cli = args::Cli::try_parse().unwrap_or_else(|error| {

@@ -1,5 +1,5 @@
-//! Errors of the command line: a short usage line, and advice for those who type a command or option of Docker
-//! that has another name here, or none.
+//! Errors of the command line: a short usage line, and advice for users who type a command or option of Docker
+//! that has another name here or does not exist.
 
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -7,7 +7,7 @@ use clap::{Command, CommandFactory as _, Error};
 
 use crate::args::Cli;
 
-/// Where a command is missing, its names, and what to use instead.
+/// Commands of Docker that do not exist here: the command before them, their names, and what to use instead.
 const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("swarm", &["swarm"], "leave out the second word, as in `swarm init`"),
     (
@@ -33,10 +33,9 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("swarm", &["login", "logout"], "`swarm registry login` logs all nodes in"),
     (
         "swarm",
-        &["stack", "deploy", "compose"],
-        "`swarm apply FILE` creates and changes the services of a file",
+        &["deploy", "compose"],
+        "`swarm stack deploy -c compose.yaml NAME` runs the services of a Compose file",
     ),
-    ("swarm", &["network"], "networks are not available yet: containers share that of their node"),
     ("swarm", &["system"], "`swarm status`, `swarm events`, or `swarm image prune`"),
     ("swarm", &["stop", "kill", "rm"], "`swarm service scale SERVICE=0`, or `swarm service rm`"),
     ("swarm", &["restart"], "`swarm service update --force SERVICE` replaces its tasks"),
@@ -55,7 +54,7 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("swarm registry", &["ls", "list"], "`swarm secret ls` shows the logins as registry-NAME"),
 ];
 
-/// Below which command an option is missing, its names, and what to use instead.
+/// Options of Docker that do not exist here: the command, the names of the option, and what to use instead.
 const OPTIONS: &[(&str, &[&str], &str)] = &[
     (
         "swarm service",
@@ -76,7 +75,7 @@ const OPTIONS: &[(&str, &[&str], &str)] = &[
     (
         "swarm",
         &["--no-resolve", "--no-task-ids", "--details"],
-        "leave it out; --format, where there is one, chooses the fields",
+        "leave it out; if the command has --format, that chooses the fields",
     ),
     (
         "swarm registry login",
@@ -100,7 +99,7 @@ pub(crate) fn explain(mut error: Error, words: &[String]) -> Error {
     root.build();
     let command = named(&mut root, words, &unknown);
     let usage = command.render_usage();
-    // The usage of clap lists the given options and, with them, all others of their groups.
+    // clap's own usage line lists the given options and all other options of their groups.
     error.insert(ContextKind::Usage, ContextValue::StyledStr(usage));
     let place = command.get_bin_name().unwrap_or("swarm");
     let advice = match error.kind() {
@@ -146,11 +145,11 @@ mod tests {
     }
 
     #[test]
-    fn words_of_docker_lead_to_those_of_this_program() {
+    fn commands_of_docker_cause_advice() {
         for (line, advice) in [
             ("swarm init", "leave out the second word"),
             ("ps", "`swarm service ps SERVICE`"),
-            ("stack deploy -c shop.yml shop", "`swarm apply FILE`"),
+            ("compose up -d", "`swarm stack deploy -c compose.yaml NAME`"),
             ("service restart web", "update --force"),
             ("--data-dir /tmp run -d nginx", "`swarm service create IMAGE`"),
             ("service create --log-driver syslog nginx", "`swarm service logs`"),

@@ -73,7 +73,7 @@ impl List {
         let look = async {
             loop {
                 if let Some(met) = self.0.lock().expect("unpoisoned").met.last() {
-                    return *met;
+                    return met.clone();
                 }
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
@@ -272,7 +272,7 @@ pub(crate) async fn roles(pair: Pair) {
     let joining = pair.call(Method::Session, b"").await;
     assert!(
         matches!(joining, Err(CallError::Refused(_))),
-        "a stream is no unary call: {joining:?}"
+        "a stream is not a unary call: {joining:?}"
     );
 }
 
@@ -306,7 +306,7 @@ pub(crate) async fn epochs(pair: Pair) {
     silent(pair.call(Method::Propose, b"x").await);
     let met = pair.caller_members.foreign().await;
     assert_eq!((met.node, met.epoch, met.left_out), (pair.callee_id, newer, false));
-    // In the other direction the node with the older epoch is told, too.
+    // In the other direction, the node with the older epoch is also told about the newer one.
     let last = newer.next(8);
     pair.caller_members.set_epoch(last);
     pair.members.set(pair.caller_id, Membership::Unknown);
@@ -394,11 +394,11 @@ macro_rules! conformance {
             a_receive_that_was_given_up_loses_nothing: given_up_receives,
             the_member_list_decides_who_may_call_what: roles,
             a_removed_node_is_cut_off_at_once: removal,
-            nodes_of_different_epochs_do_not_talk_and_the_older_one_hears_of_it: epochs,
-            a_node_that_was_left_out_hears_a_knock: left_out,
-            a_node_that_was_left_out_is_told_when_it_calls: left_out_caller,
+            nodes_of_different_epochs_do_not_talk_and_the_older_one_is_told: epochs,
+            a_removed_node_is_told_the_newer_epoch: left_out,
+            a_removed_node_is_told_the_newer_epoch_when_it_calls: left_out_caller,
             a_removed_node_with_an_epoch_of_its_own_is_told: removed_founder,
-            rivals_that_left_each_other_out_hear_of_it_by_a_knock: rivals,
+            rivals_that_removed_each_other_are_told: rivals,
             datagrams_arrive_with_their_sender: datagrams,
             calls_to_unknown_nodes_say_so: unknown_nodes,
         }

@@ -82,11 +82,17 @@ pub enum Error {
         /// The address.
         addr: SocketAddr,
     },
-    /// The machine at the address shows a certificate for a node that is no member, or that has another key.
+    /// The machine at the address shows a certificate for a node that is not a member, or that has another key.
     #[error(
-        "the machine at {addr} is no manager of this cluster, although the CA has signed its certificate"
+        "the machine at {addr} is not a manager of this cluster, although the CA has signed its certificate"
     )]
     Impostor {
+        /// The address.
+        addr: SocketAddr,
+    },
+    /// Another member answers than the one that was called: the addresses have changed.
+    #[error("another node answers at {addr}")]
+    OtherNode {
         /// The address.
         addr: SocketAddr,
     },

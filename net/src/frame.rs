@@ -4,7 +4,7 @@
 //! new fields.
 //!
 //! Types on the wire are append-only enums and plain structs. They are not recursive and have no zero-sized
-//! elements in sequences: with either, a few bytes could cost a lot. Storage formats are defined elsewhere.
+//! elements in sequences: with either, a few bytes could cost much memory. Storage formats are defined elsewhere.
 
 use bytes::Bytes;
 use serde::Serialize;

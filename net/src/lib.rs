@@ -4,6 +4,7 @@
 //! This crate knows a method by its name, callers and shape only; the handlers of the node decide what a message
 //! means. No type of quinn, rustls or foca leaves it.
 
+mod address_book;
 pub mod ca;
 mod call_error;
 #[cfg(test)]
@@ -13,7 +14,6 @@ pub mod frame;
 pub mod fuzz;
 pub mod gossip;
 mod late;
-mod places;
 pub mod quic;
 pub mod rpc;
 pub mod sim;

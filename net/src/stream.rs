@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_sender_hears_that_nobody_reads_though_it_sends_nothing() {
+    async fn idle_sender_is_notified_when_nobody_reads() {
         let (left, mut right) = MessageStream::pair(1);
         let (mut sender, _receiver) = left.split();
         sender.send(Bytes::from_static(b"one")).await.expect("open");

@@ -40,6 +40,8 @@ pub struct Peer {
     pub node_id: NodeId,
     /// From the member list, or from the certificate if the list does not know the node.
     pub role: Role,
+    /// The role in its certificate, which may be older or newer than the list.
+    pub certified: Role,
     /// The source address of its packets.
     pub addr: SocketAddr,
     /// The key in its certificate. `None` in simulations without certificates.
@@ -56,8 +58,9 @@ pub enum Membership {
     /// The local replica lists other members, but not this node: it may have joined a moment ago, or never. It can
     /// take part in the consensus, so that a replica that was away catches up, and has no other rights.
     Unlisted,
-    /// The same, but this node was off, and no manager that it lists has accepted its certificate yet. The
-    /// cluster's CA may have been replaced meanwhile, so the caller may have a stolen key. It has no rights.
+    /// The same as `Unlisted`, but this node was off, and no manager that it lists has accepted its certificate
+    /// yet. The cluster's CA may have been replaced meanwhile, so the caller may have a stolen key. It has no
+    /// rights.
     Unconfirmed,
     /// The local replica is still empty: the role in the node's certificate counts.
     Unknown,
@@ -119,12 +122,14 @@ pub trait Members: Send + Sync + 'static {
 }
 
 /// A node that belongs to another epoch of the same cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Foreign {
     /// The node.
     pub node: NodeId,
     /// The role in its certificate.
     pub role: Role,
+    /// Its certificate (DER). Empty in simulations without certificates.
+    pub certificate: Vec<u8>,
     /// Its epoch.
     pub epoch: Epoch,
     /// Whether it counts this node as removed or left out.
@@ -217,7 +222,7 @@ pub trait Transport: Send + Sync + Debug + 'static {
     /// Replaces every connection, in both directions, after this process was suspended. To both ends, the
     /// suspension looks like a long round trip, so they would wait just as long for lost packets. A transport that
     /// does not measure round trips has nothing to do.
-    fn begin_anew(&self) {}
+    fn reconnect(&self) {}
 
     /// Calls `node` once at `addr` to tell it this node's epoch. For a node that was excluded and gets no other
     /// calls. Does not wait.
@@ -229,20 +234,20 @@ pub trait Transport: Send + Sync + Debug + 'static {
         let _nobody_to_tell = targets;
     }
 
-    /// Calls the manager at `addr` on the join lane, without a client certificate: for a node whose
-    /// certificate has expired. Transports without certificates do not support this.
+    /// Calls the manager `to` on the join lane, without a client certificate: for a node whose certificate has
+    /// expired. Only this manager can answer. Transports without certificates do not support this.
     ///
     /// # Errors
     /// The reason why the manager was not reached, or its refusal.
     fn call_uncertified(
         &self,
-        addr: SocketAddr,
+        to: NodeId,
         method: Method,
         body: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, Error>> {
         let _unused = (method, body, deadline);
-        Box::pin(std::future::ready(Err(Error::Unreachable { tried: addr.to_string() })))
+        Box::pin(std::future::ready(Err(Error::Unreachable { tried: to.to_string() })))
     }
 
     /// The measured round-trip time to `node`, while there is a connection.

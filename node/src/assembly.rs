@@ -75,13 +75,13 @@ pub struct Parts {
     pub transport: Arc<dyn Transport>,
     /// The member list for the transport. It uses the replica once that is open.
     pub members: Arc<ReplicaMembers>,
-    /// The handler for the transport, which listens before the node is complete.
+    /// The handler for the transport, which is used before the node is complete.
     pub handler: LateHandler,
     /// The runtimes for its tasks.
     pub runtimes: Registry,
     /// The images of containers; `None` if there is no disk for them.
     pub images: Option<NodeImages>,
-    /// Replaces its program; `None` if nobody can restart it.
+    /// Replaces its program; `None` if nothing can restart the node.
     pub upgrader: Option<Arc<dyn Upgrader>>,
     /// The output of its tasks.
     pub logs: LogStore,
@@ -93,13 +93,13 @@ pub struct Parts {
     pub gossip: GossipConfig,
     /// Owns all running tasks.
     pub tasks: TaskGroup,
-    /// Runs disk work: a simulation has no threads.
+    /// Runs disk work: in threads, or inline in a simulation.
     pub work: Work,
     /// Seed for random choices that need not be secret.
     pub seed: u64,
-    /// Why nothing can be written, if that is the case. The node then refuses changes with this message, and its
-    /// tasks keep running. The transport must not reach other nodes in that case, because everything that the node
-    /// promises is lost when this process ends.
+    /// The reason why the disk cannot be written; otherwise `None`. The node then refuses changes with this
+    /// message, and its tasks keep running. In that case the transport must not reach other nodes, because
+    /// everything that the node acknowledges is lost when this process ends.
     pub read_only: Option<String>,
 }
 
@@ -251,7 +251,7 @@ fn reason_of(quarantine: &Quarantine) -> String {
     quarantine.reason.clone()
 }
 
-/// The records of the data directory about earlier starts.
+/// What the data directory records about earlier starts.
 struct Notes {
     boot: u64,
     quarantine: Option<Quarantine>,
@@ -259,8 +259,8 @@ struct Notes {
     loss: Option<Loss>,
 }
 
-/// Reads these records, and sets what must be known before the node communicates: its epoch, and that a fenced
-/// node has no peers.
+/// Reads the records about earlier starts. Sets the epoch of the node before it communicates. Removes the peers of
+/// a node that is fenced or cannot write.
 async fn notes(parts: &mut Parts) -> Result<Notes, ConfigError> {
     let (dir, writes) = (parts.data_dir.clone(), parts.read_only.is_none());
     let files = move || {
@@ -272,7 +272,7 @@ async fn notes(parts: &mut Parts) -> Result<Notes, ConfigError> {
     if let Some(noted) = noted {
         parts.members.note_epoch(noted);
         if quarantine.is_none() {
-            parts.members.came_back();
+            parts.members.came_back(parts.config.node_id);
         }
     }
     if fence.is_some() || !writes {
@@ -281,7 +281,8 @@ async fn notes(parts: &mut Parts) -> Result<Notes, ConfigError> {
     Ok(Notes { boot, quarantine, fence: fence.map(|fence| fence.reason()), loss })
 }
 
-/// Monitors the free disk space. A simulation must not depend on that of this machine.
+/// Monitors the free disk space. A simulation must not depend on the free space of this machine, so it monitors no
+/// directory.
 fn guard(work: Work, data_dir: &Path) -> DiskGuard {
     DiskGuard::new(match work {
         Work::Threads => data_dir.to_owned(),
@@ -318,10 +319,10 @@ fn start_gossip(parts: &Parts, incarnation: Incarnation) -> Gossip {
     gossip
 }
 
-/// Lets the replica take part in the group as soon as it may.
+/// Lets the replica take part in the group: a new one at once, others after their readmission.
 fn begin_part(core: &Arc<Core>, peers: Peers, quarantine: Option<Quarantine>) {
     let voters = core.consensus.status_now().voters;
-    // There is no other node, or this one was never a voter.
+    // There is no other node, or this node was never a voter.
     let alone = peers.is_empty() && voters.iter().all(|voter| *voter == core.id);
     let new = alone || (voters.is_empty() && core.incarnation.boot() == 1);
     if quarantine.is_none() && new {
@@ -422,7 +423,7 @@ async fn found_cluster(core: &Arc<Core>, bootstrap: &Bootstrap) -> Result<(), As
     Ok(())
 }
 
-/// Publishes task statuses by gossip, for when the leader cannot be reached.
+/// Publishes task statuses by gossip, so that they are known even if the leader cannot be reached.
 #[derive(Debug)]
 struct StatusGossip(Gossip);
 

@@ -12,7 +12,7 @@ use swarm_model::units::Timestamp;
 pub struct SystemClock;
 
 impl Clock for SystemClock {
-    #[expect(clippy::disallowed_methods, reason = "this is the Clock that the rest is given")]
+    #[expect(clippy::disallowed_methods, reason = "all other code uses this Clock")]
     fn now(&self) -> Timestamp {
         let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         let millis = since_epoch.unwrap_or_default().as_millis();

@@ -91,7 +91,7 @@ pub enum ConfigError {
         source: serde_json::Error,
     },
     /// The node's own resources or labels are invalid, so the cluster would refuse them.
-    #[error("{}: what the node offers must be changed", path.display())]
+    #[error("{}: the resources or labels of this node are invalid", path.display())]
     Offer {
         /// The file.
         path: PathBuf,
@@ -184,8 +184,8 @@ pub(crate) fn save<T: Serialize>(path: &Path, value: &T) -> Result<(), ConfigErr
     swarm_file::write(path, &bytes).map_err(failed)
 }
 
-/// Adds checksums to the small files in `dir` if an older program wrote them without, and removes other users'
-/// access to the files beside them. Blocks on the disk.
+/// Adds checksums to the small files in `dir` that an older program wrote without them. Makes the other files in
+/// `dir` private. Blocks on the disk.
 pub(crate) fn renew(dir: &Path) {
     let entries = fs::read_dir(dir).into_iter().flatten().filter_map(Result::ok);
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file())) {
@@ -196,7 +196,7 @@ pub(crate) fn renew(dir: &Path) {
             false => make_private(&path),
         };
         if let Err(error) = renewed {
-            tracing::warn!(path = %path.display(), %error, "the file stays as an older program wrote it");
+            tracing::warn!(path = %path.display(), %error, "cannot renew the file of an older program");
         }
     }
 }
@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_are_read_back_and_absence_is_explained() {
+    fn settings_are_read_back_and_a_missing_node_is_explained() {
         let dir = tempfile::tempdir().expect("temp dir");
         let file = dir.path().join("file");
         fs::write(&file, "").expect("written");
@@ -253,16 +253,17 @@ mod tests {
     }
 
     #[test]
-    fn files_of_an_older_program_get_checksums_and_are_closed_to_others() {
+    fn files_of_an_older_program_get_checksums_and_become_private() {
         let dir = tempfile::tempdir().expect("temp dir");
         let (settings, log) = (dir.path().join(PEERS_FILE), dir.path().join("daemon.log"));
         for path in [&settings, &log] {
             fs::write(path, "{}").expect("written");
-            fs::set_permissions(path, Permissions::from_mode(0o666)).expect("its own");
+            fs::set_permissions(path, Permissions::from_mode(0o666))
+                .expect("the file belongs to the test");
         }
         renew(dir.path());
         for path in [&settings, &log] {
-            let mode = fs::metadata(path).expect("it stays").permissions().mode();
+            let mode = fs::metadata(path).expect("the file still exists").permissions().mode();
             assert_eq!(mode & 0o777, 0o600, "{}", path.display());
         }
         assert!(

@@ -79,7 +79,7 @@ pub struct Core {
     pub images: Option<NodeImages>,
     /// The volumes that have data here.
     pub volumes: Arc<Volumes>,
-    /// Replaces the program of this node; `None` if nobody can restart it.
+    /// Replaces the program of this node; `None` if nothing can restart the node.
     pub upgrader: Option<Arc<dyn Upgrader>>,
     /// The leader's state, while this node leads.
     pub leadership: watch::Sender<Option<Arc<Leadership>>>,
@@ -91,21 +91,22 @@ pub struct Core {
     pub work: Work,
     /// Cancelled when this node no longer belongs to the cluster: the daemon then ends with all its tasks.
     pub dismissed: CancellationToken,
-    /// Cancelled when a sync of a table fails: only a restart can find out what is on the disk.
+    /// Cancelled when a sync of a table fails, because only a restart can find out what is on the disk.
     pub broken_disk: CancellationToken,
-    /// The disk's error in that case.
+    /// The disk's error, if a sync has failed.
     pub disk_fault: DiskFault,
-    /// Why the replica takes no part in the group, if that is the case: [`crate::recovery::quarantine`].
+    /// The reason why the replica does not take part in consensus; `None` if it does:
+    /// [`crate::recovery::quarantine`].
     pub quarantine: watch::Sender<Option<String>>,
     /// Cancelled when the node must restart at once.
     pub restart: CancellationToken,
-    /// Why this node is fenced: [`crate::recovery::epoch`].
+    /// The reason why this node is fenced; `None` if it is not: [`crate::recovery::epoch`].
     pub fence: Option<String>,
-    /// Whether a node of another epoch was met and it is not known yet what that means for this node:
-    /// [`crate::recovery::epoch`].
+    /// Whether this node has met a node of another epoch, and does not know yet whether it still belongs to the
+    /// cluster: [`crate::recovery::epoch`].
     pub(crate) epoch_unclear: watch::Sender<bool>,
-    /// The other cluster that a second recovery created from this one, if a node of it was met, and the time of
-    /// the last meeting.
+    /// A message about another cluster that a second recovery created from this one, and when this node
+    /// last had contact with a node of that cluster.
     pub(crate) rival: watch::Sender<Option<(Timestamp, String)>>,
     /// Replicas with different histories, while there is no majority for one of them:
     /// [`crate::recovery::divergence`].
@@ -141,11 +142,11 @@ impl Core {
         alive.map(|(id, _)| *id).filter(|id| *id != self.id).collect()
     }
 
-    /// Time since a leader was last heard; on the leader, since a majority was.
+    /// Time since the last contact with a leader; on the leader itself, since the last contact with a majority.
     pub(crate) fn silence(&self) -> Option<Duration> {
         let status = self.consensus.status_now();
         match status.is_leader() {
-            // Nobody acknowledges anything to the only voter, which is a majority itself.
+            // A single voter is a majority by itself, and needs no acknowledgement.
             true if status.voters.len() == 1 => Some(Duration::ZERO),
             true => status.quorum_acked,
             false => self.consensus.leader_silent(),
@@ -170,7 +171,7 @@ impl Core {
         others.filter_map(|node| Some((node.id, node.status.addr.parse().ok()?))).collect()
     }
 
-    /// Sends an answer to another node, until that node hangs up or this one stops.
+    /// Sends an answer to another node, until that node disconnects or this one stops.
     pub(crate) async fn answer(&self, mut asker: MessageReceiver, send: impl Future<Output = ()>) {
         let hung_up = async { while let Ok(Some(_)) = asker.recv().await {} };
         let stop = self.tasks.token();

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::agent::offers::Offers;
+use crate::api::Translator;
 use crate::assembly::AssemblyError;
 use crate::config::ConfigError;
 use crate::life::{clean_up, live};
@@ -108,9 +109,10 @@ pub enum Ended {
     Left,
 }
 
-/// Runs the node in `dir` until `stop`. A start that fails for a temporary reason is repeated. So is every start
-/// of a node that ran before, because nobody may be on site. `offers` are stored in the node's settings.
-/// `upgrader` replaces the program when a manager sends another one.
+/// Runs the node in `dir` until `stop`. A start that fails for a temporary reason is repeated. If the node ran
+/// before, every failed start is repeated, because there may be nobody on site. `offers` are stored in the node's
+/// settings. `upgrader` replaces the program when a manager sends another one. `translators` are the APIs beside
+/// the native one.
 ///
 /// # Errors
 /// See [`DaemonError`]. Tasks keep running in any case.
@@ -118,10 +120,11 @@ pub fn run<'a>(
     dir: &'a Path,
     offers: &'a Offers,
     upgrader: Arc<dyn Upgrader>,
+    translators: Vec<Arc<dyn Translator>>,
     stop: CancellationToken,
 ) -> BoxFuture<'a, Result<Ended, DaemonError>> {
     // Boxed, so that the program's own crate does not compile the whole node again.
-    Box::pin(live_on(dir, offers, upgrader, stop))
+    Box::pin(live_on(dir, offers, upgrader, translators, stop))
 }
 
 /// Removes a stopped node and its tasks from `dir`. The cluster is not informed.
@@ -143,6 +146,7 @@ async fn live_on(
     dir: &Path,
     offers: &Offers,
     upgrader: Arc<dyn Upgrader>,
+    translators: Vec<Arc<dyn Translator>>,
     stop: CancellationToken,
 ) -> Result<Ended, DaemonError> {
     keep_core_files_away();
@@ -151,7 +155,8 @@ async fn live_on(
     let mut reminder = Reminder::default();
     let mut read_only = None;
     loop {
-        let error = match live(dir, offers, &upgrader, &stop, read_only.take()).await {
+        let error = match live(dir, offers, &upgrader, &translators, &stop, read_only.take()).await
+        {
             Err(error) => error,
             ended => return ended,
         };
@@ -173,7 +178,10 @@ async fn live_on(
                  node continues automatically",
                 with_sources(&error)
             );
-            tracing::error!(reason, "answering reads and keeping tasks running meanwhile");
+            tracing::error!(
+                reason,
+                "the node answers reads and keeps its tasks running, but refuses changes"
+            );
             read_only = Some(reason);
             continue;
         }
@@ -262,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_reasons_that_may_pass_are_waited_for() {
+    fn only_temporary_errors_are_waited_for() {
         let addr = "10.0.0.1:2377".parse().expect("valid");
         let home = tempfile::tempdir().expect("a directory");
         let no_node = |dir: &Path| patience(&ConfigError::NoNode { dir: dir.to_owned() }.into());
@@ -275,7 +283,7 @@ mod tests {
         let used = || store::Error::InUse { dir: other.path().to_owned(), pid: None }.into();
         assert_eq!(patience(&used()), STOP_PATIENCE);
         let _daemon = UnixListener::bind(other.path().join(api::SOCKET_NAME)).expect("bound");
-        assert_eq!(patience(&used()), Duration::ZERO, "another daemon serves there");
+        assert_eq!(patience(&used()), Duration::ZERO, "another daemon uses the address");
         assert_eq!(patience(&DaemonError::MixedUp { dir: PathBuf::new() }), Duration::ZERO);
 
         assert_eq!(no_node(&home.path().join("swarm")), MOUNT_PATIENCE);

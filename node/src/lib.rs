@@ -16,6 +16,7 @@ pub mod images;
 pub mod leader;
 mod life;
 pub mod membership;
+pub mod network;
 pub mod node;
 mod propose;
 pub mod reach;

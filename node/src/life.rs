@@ -1,5 +1,4 @@
-//! One run of a node on this machine: creates real parts from its data directory, serves its socket, and shuts it
-//! down.
+//! Runs a node once on this machine: opens its data directory, serves its socket, and shuts it down.
 
 use std::fs;
 use std::io;
@@ -26,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::agent::offers::Offers;
 use crate::agent::resources;
+use crate::api::Translator;
 use crate::assembly::{Parts, assemble};
 use crate::clock::{RandomIds, SystemClock};
 use crate::config::{self, NodeConfig};
@@ -41,7 +41,7 @@ use crate::reach::upgrader::Upgrader;
 use crate::recovery::isolation::Isolation;
 use crate::recovery::quarantine::{self, RealHome};
 use crate::recovery::{epoch, recover};
-use crate::{api, disk, setup};
+use crate::{api, disk, network, setup};
 
 /// The directory of the tasks' output.
 const LOGS: &str = "logs";
@@ -59,6 +59,7 @@ pub(crate) async fn live(
     dir: &Path,
     offers: &Offers,
     upgrader: &Arc<dyn Upgrader>,
+    translators: &[Arc<dyn Translator>],
     stop: &CancellationToken,
     read_only: Option<String>,
 ) -> Result<Ended, DaemonError> {
@@ -73,9 +74,9 @@ pub(crate) async fn live(
         end_tasks(&dir).await;
     }
     let tasks = TaskGroup::new();
-    let given = Given { dir: &dir, offers, upgrader, config, identity, read_only };
+    let given = Given { dir: &dir, offers, upgrader, translators, config, identity, read_only };
     let ended = serve(given, &tasks, stop).await;
-    // A failed start must not keep the port and the tables from the next one.
+    // After a failed start, the port and the tables must be free for the next one.
     for task in tasks.shutdown(SHUTDOWN).await {
         tracing::warn!(task, "did not end in time");
     }
@@ -83,7 +84,7 @@ pub(crate) async fn live(
         let performed = Work::Threads.run(move || recover::perform(&dir, &order)).await;
         if let Err(error) = performed {
             // The replica has not changed, so the next start can use it.
-            tracing::error!(error = &error as &dyn std::error::Error, "not recovered");
+            tracing::error!(error = &error as &dyn std::error::Error, "the recovery failed");
         }
         return Err(DaemonError::Restart);
     }
@@ -97,7 +98,9 @@ pub(crate) async fn live(
 pub(crate) async fn clean_up(dir: &Path) -> Result<(), DaemonError> {
     let dir = fs::canonicalize(dir).map_err(io_error(format!("use {}", dir.display())))?;
     end_tasks(&dir).await;
-    // Often there is none.
+    let networks = dir.clone();
+    Work::Threads.run(move || network::clean_up(&networks)).await;
+    // Most nodes have no files in memory.
     swarm_runtime::remove_tree(&disk::memory_dir(&dir)).ok();
     setup::directory_lock::clear(&dir).map_err(io_error(format!("empty {}", dir.display())))
 }
@@ -107,12 +110,13 @@ struct Given<'a> {
     dir: &'a Path,
     offers: &'a Offers,
     upgrader: &'a Arc<dyn Upgrader>,
+    translators: &'a [Arc<dyn Translator>],
     config: NodeConfig,
     identity: Identity,
     read_only: Option<String>,
 }
 
-/// Starts the node, serves, and stops it; some of `tasks` may still run afterwards.
+/// Starts the node, serves, and stops it; some of `tasks` may still be running when it returns.
 async fn serve(
     given: Given<'_>,
     tasks: &TaskGroup,
@@ -120,19 +124,22 @@ async fn serve(
 ) -> Result<Ended, DaemonError> {
     let (dir, read_only) = (given.dir, given.read_only.is_some());
     let mut addresses = Addresses::of(dir, &given.config);
+    let (listen, translators) = (given.config.listen, given.translators);
     let (node, mesh) = start(given, tasks, &mut addresses).await?;
     let pid_file = PidFile::write(dir);
     let core = node.core().clone();
-    let server = match api::Server::bind(&dir.join(api::SOCKET_NAME)) {
+    let mut server = match api::Server::bind(&dir.join(api::SOCKET_NAME)) {
         Err(_unwritable) if read_only => api::Server::bind(&api::spare_socket(dir))?,
         bound => bound?,
     };
+    translators.iter().for_each(|translator| server.offer(Arc::clone(translator)));
     if core.fence.is_none() {
         tasks.spawn("disk reserve", reserve::run(core.clone()));
     }
     let closing = server.closing();
     tasks.spawn("api", server.run(Arc::new(node), tasks.clone()));
     if let Some(mesh) = mesh.clone() {
+        core.tasks.spawn("networks", network::run(core.clone(), listen));
         core.tasks.spawn("certificate", follow_identity(mesh, core.clone()));
         core.tasks.spawn("address", address::follow(core.clone(), addresses));
     }
@@ -171,7 +178,7 @@ async fn serve(
     ended
 }
 
-/// Provides this process's id to others, until it is dropped.
+/// The file with this process's id. It is removed when this value is dropped.
 struct PidFile(PathBuf);
 
 impl PidFile {
@@ -209,8 +216,8 @@ async fn writable_again(dir: PathBuf, least: u64) {
     }
 }
 
-/// Hands the leadership over to another voter, if this node has it, so that the others need not notice its silence
-/// first.
+/// If this node leads, hands over the leadership to another voter, so that the others need not wait until they
+/// notice a silent leader.
 async fn hand_over(core: &crate::core::Core) {
     let status = core.consensus.status_now();
     if !status.is_leader() || status.voters.len() < 2 || core.dismissed.is_cancelled() {
@@ -223,7 +230,7 @@ async fn hand_over(core: &crate::core::Core) {
     }
 }
 
-/// Why the node restarts: with the order of a user, or without one.
+/// The reason for the restart: the recovery that a user has ordered, if any.
 fn restart_reason(core: &crate::core::Core) -> DaemonError {
     let order = core.order.lock().unwrap_or_else(PoisonError::into_inner).take();
     order.map_or(DaemonError::Restart, DaemonError::Recovering)
@@ -300,8 +307,8 @@ async fn start(
     }
 }
 
-/// Opens the tables, and updates the files beside them. `peers`: whether the node knows others. If nothing can be
-/// written, all changes of the tables stay in memory. Blocks on the disk.
+/// Opens the tables, and updates the files beside them. `peers` tells whether the node knows other nodes. If
+/// nothing can be written, all changes of the tables stay in memory. Blocks on the disk.
 fn open_store(given: Given<'_>, peers: bool) -> Result<(Store, Given<'_>), DaemonError> {
     let (dir, config) = (given.dir, &given.config);
     if given.read_only.is_some() {
@@ -342,7 +349,7 @@ fn open_images(dir: &Path, read_only: Option<&str>) -> Option<NodeImages> {
 fn process_runtime(dir: &Path, writable: bool, clock: &Arc<dyn Clock>) -> Arc<dyn TaskRuntime> {
     let config = |dir: &Path| ProcessConfig::new(dir, LogStore::at(dir.join(LOGS)), clock.clone());
     let in_memory = ProcessConfig {
-        // Remaining processes of an earlier run are killed by their group, so later runs must use another one.
+        // Each runtime kills leftover processes in its cgroup, so the two runtimes need different cgroups.
         cgroup: "swarm-memory".to_owned(),
         ..config(&disk::memory_dir(dir))
     };

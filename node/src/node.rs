@@ -22,10 +22,10 @@ use swarm_net::frame;
 use swarm_net::gossip::StatusKey;
 use swarm_net::rpc::Method;
 use swarm_net::transport::MessageStream;
+use swarm_network::control::PeerStatus;
 use swarm_state::feed::Gone;
 use tokio::sync::watch;
 
-use crate::agent::resources::cgroup_kind;
 use crate::api::backend::{
     Applied, Backend, Consensus, Facts, LogsError, ProposeError, ReadError, TaskLine,
 };
@@ -36,12 +36,14 @@ use crate::doctor::peer_clocks;
 use crate::doctor::peer_clocks::PeerClock;
 use crate::images::NodeImages;
 use crate::membership::keys::ManagerKeys;
-use crate::membership::{authority, leave, sealing, tokens};
+use crate::membership::tokens::{self, TokenSecrets};
+use crate::membership::{authority, leave, sealing};
 use crate::reach::busy::TaskTop;
 use crate::reach::logs;
 use crate::reach::request::{Reach, ReachError};
 use crate::recovery::{epoch, running_node};
-use crate::{propose, reach};
+use crate::{network, propose, reach};
+use swarm_runtime::cgroup::Cgroups;
 use swarm_runtime::logs::LogQuery;
 
 /// Time limit for the leader to report the lag of the others.
@@ -56,6 +58,19 @@ pub struct Node {
 impl Node {
     pub(crate) fn new(core: Arc<Core>) -> Self {
         Self { core }
+    }
+
+    /// What the other nodes say about themselves by gossip.
+    fn told(&self, key: StatusKey) -> BTreeMap<NodeId, String> {
+        let members = self.core.gossip.members();
+        let members: Vec<NodeId> = members.borrow().keys().copied().collect();
+        let others = members.into_iter().filter(|id| *id != self.core.id);
+        let said = |id: NodeId| {
+            let status = self.core.gossip.status(id);
+            let text = status.get(&key)?;
+            Some((id, String::from_utf8_lossy(text).into_owned()))
+        };
+        others.filter_map(said).collect()
     }
 
     /// The shared state.
@@ -88,7 +103,7 @@ impl Backend for Node {
             role: identity.role(),
             data_dir: core.data_dir.clone(),
             certificate_expires_at: identity.expires_at(),
-            cgroup: cgroup_kind().to_owned(),
+            cgroup: Cgroups::kind().unwrap_or("none").to_owned(),
             rival: epoch::rival(core),
             difference: core.difference.borrow().clone(),
             impersonated: core.members.impersonated(),
@@ -141,16 +156,22 @@ impl Backend for Node {
     }
 
     fn quarantined(&self) -> BTreeMap<NodeId, String> {
-        let members = self.core.gossip.members();
-        let others: Vec<NodeId> = members.borrow().keys().copied().collect();
-        let said = |id: NodeId| {
-            let status = self.core.gossip.status(id);
-            let reason = status.get(&StatusKey::Quarantine)?;
-            Some((id, String::from_utf8_lossy(reason).into_owned()))
-        };
-        let mut all: BTreeMap<_, _> = others.into_iter().filter_map(said).collect();
-        all.remove(&self.core.id);
+        let mut all = self.told(StatusKey::Quarantine);
         all.extend(self.core.quarantine.borrow().clone().map(|reason| (self.core.id, reason)));
+        all
+    }
+
+    fn full_disks(&self) -> BTreeMap<NodeId, String> {
+        let mut all = self.told(StatusKey::DiskFull);
+        all.extend(self.core.disk.check().err().map(|reason| (self.core.id, reason)));
+        all
+    }
+
+    fn taken_ports(&self) -> BTreeMap<NodeId, String> {
+        let mut all = self.told(StatusKey::TakenPorts);
+        let own = self.core.gossip.status(self.core.id);
+        let own = own.get(&StatusKey::TakenPorts);
+        all.extend(own.map(|text| (self.core.id, String::from_utf8_lossy(text).into_owned())));
         all
     }
 
@@ -179,6 +200,10 @@ impl Backend for Node {
         peer_clocks::ask(&self.core).boxed()
     }
 
+    fn paths(&self) -> BoxFuture<'_, Result<BTreeMap<NodeId, PeerStatus>, String>> {
+        network::paths(&self.core).boxed()
+    }
+
     fn propose_if(
         &self,
         if_revision: Option<Revision>,
@@ -201,15 +226,16 @@ impl Backend for Node {
     fn join_token(&self, role: Role) -> BoxFuture<'_, Result<String, ProposeError>> {
         async move {
             let (keys, mut cluster) = (self.manager_keys()?, self.cluster()?);
-            if tokens::standing(&cluster, &keys.secret, role).is_empty() {
+            let secrets = TokenSecrets::of(&keys, &cluster).map_err(unavailable)?;
+            if tokens::standing(&cluster, &secrets, role).is_empty() {
                 let own = Actor { node: self.core.id, uid: None };
                 tokens::draw(&self.core, &own, role, cluster.tokens.of(role)).await?;
                 cluster = self.cluster()?;
             }
             let reason = "the join token is being replaced: try again";
             let missing = || ProposeError::Unavailable { reason: reason.to_owned() };
-            let secrets = tokens::standing(&cluster, &keys.secret, role);
-            let secret = secrets.first().ok_or_else(missing)?;
+            let standing = tokens::standing(&cluster, &secrets, role);
+            let secret = standing.first().ok_or_else(missing)?;
             Ok(JoinToken::new(ca_digest(&keys, &cluster)?, *secret).to_string())
         }
         .boxed()
@@ -231,9 +257,10 @@ impl Backend for Node {
         limits: TokenRequest,
     ) -> BoxFuture<'_, Result<String, ProposeError>> {
         async move {
-            let keys = self.manager_keys()?;
+            let (keys, cluster) = (self.manager_keys()?, self.cluster()?);
+            let secrets = TokenSecrets::of(&keys, &cluster).map_err(unavailable)?;
             // The same request creates the same token: a retry must not print another one.
-            let secret = keys.secret.token_secret(limits.role, secret_number(request));
+            let secret = secrets.newest().token_secret(limits.role, secret_number(request));
             let token = LimitedToken {
                 secret_sha256: tokens::hashed(&secret),
                 role: limits.role,
@@ -303,8 +330,11 @@ impl Backend for Node {
 
 /// The part of a join token that identifies the cluster.
 fn ca_digest(keys: &ManagerKeys, cluster: &Cluster) -> Result<[u8; 32], ProposeError> {
-    let ca = authority::present_ca(keys, cluster);
-    ca.map(Root::digest).map_err(|why| ProposeError::Unavailable { reason: why.to_owned() })
+    keys.present_ca(cluster).map(Root::digest).map_err(unavailable)
+}
+
+fn unavailable(why: &str) -> ProposeError {
+    ProposeError::Unavailable { reason: why.to_owned() }
 }
 
 /// A rotation number that no permanent token ever reaches.

@@ -79,7 +79,8 @@ pub(crate) async fn propose(
     propose_if(core, None, actor, request, op, PATIENCE).await
 }
 
-/// The same within `patience`. Refused if specs, nodes or configs have changed after `if_revision`.
+/// Proposes `op` to the leader for at most `patience`. The leader refuses it if specs, nodes or
+/// configs have changed since `if_revision`.
 ///
 /// # Errors
 /// See [`ProposeError`].
@@ -115,7 +116,8 @@ pub(crate) async fn propose_if(
     }
 }
 
-/// A voter without disk space neither leads nor follows, so that is the reason to report.
+/// The error after the time limit. A voter without disk space neither leads nor follows, so a full disk is
+/// reported as the reason.
 fn gave_up(core: &Core, waited: Duration, unsure: bool) -> ProposeError {
     match core.disk.check() {
         Ok(()) => ProposeError::NoQuorum { waited, may_apply: unsure },
@@ -318,7 +320,7 @@ pub(crate) mod fuzz {
             let command = sample::command(op);
             let request = command.request.expect("has one");
             let (actor, op) = (command.actor, command.op);
-            // One of them has a field that the first format does not know.
+            // One of the operations has a field that the first format does not know.
             let if_revision = matches!(op, super::Op::RemoveService { .. }).then_some(Revision(7));
             frame::encode(&Forward { actor, request, op, if_revision }).to_vec()
         };

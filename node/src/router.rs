@@ -17,13 +17,13 @@ use crate::doctor::peer_clocks;
 use crate::membership::{authority, certificate, departure, join, sealing, upkeep};
 use crate::reach::{load, logs, top};
 use crate::recovery::{incarnation, readmission};
-use crate::{dispatch, images, propose, reach};
+use crate::{dispatch, images, network, propose, reach};
 
 /// Routes calls to the parts of one node.
 #[derive(Debug)]
 pub(crate) struct Router {
-    /// A weak reference: the core owns the transport, which owns the router. A strong one would keep the port in
-    /// use after a restart of the node.
+    /// A weak reference, because the core owns the transport, and the transport owns the router. A strong one
+    /// would keep the port in use after a restart of the node.
     core: Weak<Core>,
 }
 
@@ -123,8 +123,9 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         Method::NodeStatus => async move { upkeep::serve_status(&core) }.boxed(),
         Method::Clock => async move { Ok(peer_clocks::serve(&core)) }.boxed(),
         Method::Readmit => readmission::serve(core, peer, body).boxed(),
-        Method::Greet => async move { incarnation::serve(&core, peer, &body) }.boxed(),
+        Method::Incarnation => async move { incarnation::serve(&core, peer, &body) }.boxed(),
         Method::RegistryLogin => images::login::serve(core, peer, body).boxed(),
+        Method::NetworkKeys => network::serve(core, peer, body).boxed(),
         Method::ImageFind => images::serve::find(core, body).boxed(),
         Method::TaskTop => top::serve(core, body).boxed(),
         Method::TaskLoad => load::serve(core, body).boxed(),
@@ -160,7 +161,7 @@ async fn while_member(
 }
 
 fn not_allowed() -> Refusal {
-    Refusal::new(RefusalCode::NotAllowed, "this call is not made in this way")
+    Refusal::new(RefusalCode::NotAllowed, "this method is not called in this way")
 }
 
 #[cfg(test)]
@@ -177,13 +178,13 @@ mod tests {
             Arc::new(View { nodes, ..View::default() })
         };
         let views = watch::Sender::new(with(None));
-        let served = async || panic!("a stranger is served");
+        let served = async || panic!("a node that is not a member was served");
         while_member(views.subscribe(), id, served()).await;
 
         views.send_replace(with(Some(sample::node(id, Role::Worker))));
         while_member(views.subscribe(), id, async {}).await;
         let mut serving = Box::pin(while_member(views.subscribe(), id, std::future::pending()));
-        assert!(futures::poll!(&mut serving).is_pending(), "a member is served");
+        assert!(futures::poll!(&mut serving).is_pending(), "the member is no longer served");
         views.send_replace(with(None));
         serving.await;
     }

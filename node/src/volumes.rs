@@ -1,7 +1,6 @@
 //! Tells the cluster which volumes have data here, and deletes those that a user removed.
 //!
-//! A directory whose volume this replica does not know stays: the replica may be behind, or restored from a
-//! backup.
+//! The directory of an unknown volume stays, because the replica may be behind or restored from a backup.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +26,7 @@ pub(crate) async fn clean(core: &Core) {
     }
 }
 
-/// Runs until the node ends.
+/// Runs until the daemon ends.
 pub(crate) async fn run(core: Arc<Core>) {
     let (cancel, mut views) = (core.tasks.token(), core.consensus.views());
     let work = async {

@@ -49,7 +49,7 @@ impl Held {
                 table: Table::Votes,
                 file: self.votes.clone(),
                 expected: format!("a vote in term {log_term}"),
-                found: format!("one in term {term}"),
+                found: format!("a vote in term {term}"),
             });
         }
         let last = snapshot.and_then(|snapshot| snapshot.last_log_id);
@@ -61,18 +61,20 @@ impl Held {
             return Err(Error::RolledBack {
                 table: Table::Snapshots,
                 file: self.snapshots.clone(),
-                expected: format!("a state of the history that ends with record {newest}"),
-                found: format!("the state at record {last}"),
+                expected: format!("one that matches the log up to record {newest}"),
+                found: format!("a snapshot of record {last}"),
             });
         }
         let covered = snapshot.and_then(|snapshot| snapshot.last_log_id).map(|last| last.index);
         if covered < self.purged {
-            let at = |index: Option<u64>| index.map_or("none".into(), |index| index.to_string());
+            let at = |index: Option<u64>| {
+                index.map_or("no snapshot".into(), |index| format!("a snapshot of record {index}"))
+            };
             return Err(Error::RolledBack {
                 table: Table::Snapshots,
                 file: self.snapshots.clone(),
-                expected: format!("the state at record {}", at(self.purged)),
-                found: format!("the state at record {}", at(covered)),
+                expected: at(self.purged),
+                found: at(covered),
             });
         }
         Ok(())

@@ -33,14 +33,14 @@ use crate::machine::{Raft, StateMachine};
 use crate::network::Peers;
 use crate::news::{self, News, Published};
 use crate::options::{Options, Tables};
-use crate::outline::{Outline, Records, Told};
+use crate::outline::{Outline, OutlineAnswer, Records};
 use crate::pace::Pace;
 use crate::pacemaker::{Pacemaker, Random};
 use crate::service::{Guard, Service};
 use crate::snapshot::Snapshots;
 use crate::status::Status;
 use crate::steward;
-use crate::tail::{Archive, Tail, Teller};
+use crate::tail::{Archive, Tail, TailServer};
 use crate::timing::Timing;
 use crate::types::Id;
 use crate::work::{Work, users};
@@ -168,7 +168,7 @@ impl Consensus {
             cancel: options.tasks.token(),
         };
         options.tasks.spawn("raft tail", tail.run());
-        let teller = Teller::new(
+        let tail_server = TailServer::new(
             raft.clone(),
             contact.clone(),
             options.gate.clone(),
@@ -181,7 +181,7 @@ impl Consensus {
             contact.clone(),
             options.gate.clone(),
             work,
-            teller,
+            tail_server,
             records.clone(),
             guard.clone(),
         );
@@ -275,8 +275,8 @@ impl Consensus {
         Ok((machine, Position { index, term }))
     }
 
-    /// The outline of this replica's log at the positions `ends` and at both of its ends. If `ends` is empty, it
-    /// has some positions of the whole log.
+    /// A summary of this replica's log at the positions `ends`, at its beginning and at its end. If `ends` is
+    /// empty, the positions are spread over the whole log.
     ///
     /// # Errors
     /// [`Error::Stopped`].
@@ -284,22 +284,34 @@ impl Consensus {
         self.inner.records.outline(ends).await
     }
 
-    /// The outline of the log of `peer`, at the positions `ends` and at both of its ends; `None` if the peer's
-    /// version does not support outlines.
+    /// The same summary of the log of `peer`; `None` if the peer's version does not support it.
     ///
     /// # Errors
     /// When the peer does not answer.
-    pub async fn outline_of(&self, peer: NodeId, ends: &[u64]) -> Result<Option<Told>, CallError> {
+    pub async fn outline_of(
+        &self,
+        peer: NodeId,
+        ends: &[u64],
+    ) -> Result<Option<OutlineAnswer>, CallError> {
         self.inner.records.of(peer, ends).await
     }
 
-    /// The creation times of the first and the last command from record `first` on, as far as they are here;
-    /// `None` if there is no command. Blocks on the disk.
+    /// The creation times of the first and the last command in this node's log from record `first` on; `None` if
+    /// there is no command. Blocks on the disk.
     ///
     /// # Errors
     /// [`Error::Stopped`], also when the log cannot be read.
     pub fn made(&self, first: Revision) -> Result<Option<(Timestamp, Timestamp)>, Error> {
         self.inner.records.made(first)
+    }
+
+    /// Makes the next start begin with the present view or a newer one, also after a power cut. Otherwise it may
+    /// begin with one that is some seconds older, or empty. Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`Error::Stopped`], also when the disk cannot be written.
+    pub fn save_position(&self) -> Result<(), Error> {
+        self.inner.records.save_position()
     }
 
     /// Answers a member's call: a heartbeat, a vote, a pre-vote or a leadership transfer.
@@ -334,6 +346,9 @@ impl Consensus {
         {
             tracing::info!(%error, "stopping without a successor");
         }
+        // openraft logs an error for each call that it cannot answer any more.
+        self.inner.gate.shut();
+        drop(tokio::time::timeout(STOP_DEADLINE, self.inner.service.idle()).await);
         self.halt().await;
     }
 

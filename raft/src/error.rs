@@ -1,4 +1,4 @@
-//! Errors of consensus, by what the caller can do.
+//! Errors of consensus. Each variant tells the caller what it can do.
 
 use std::time::Duration;
 
@@ -28,12 +28,12 @@ pub enum Error {
         /// How long the call was tried.
         waited: Duration,
     },
-    /// Something did not happen in time. Nothing changed.
-    #[error("{what} did not happen within {} ms", waited.as_millis())]
+    /// A step took too long. Nothing changed.
+    #[error("{what} took longer than {} ms", waited.as_millis())]
     Deadline {
-        /// The expected event.
+        /// The step, such as "applying the revision".
         what: &'static str,
-        /// How long.
+        /// The time limit.
         waited: Duration,
     },
     /// The command is over the limit of one log record. Nothing changed: split it.
@@ -59,8 +59,8 @@ pub enum Error {
         /// The node.
         node: NodeId,
     },
-    /// The leader would have to replicate to too many learners. Nothing changed.
-    #[error("the cluster has {limit} followers already, which is the most it can have")]
+    /// The leader cannot replicate to more learners. Nothing changed.
+    #[error("the leader already sends records to the maximum of {limit} learners")]
     TooManyLearners {
         /// The most learners.
         limit: usize,

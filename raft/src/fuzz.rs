@@ -11,7 +11,7 @@ use swarm_model::fuzz::Target;
 use swarm_net::frame;
 use swarm_net::fuzz::message;
 
-use crate::outline::{Ask, Outline, Told};
+use crate::outline::{Ask, Outline, OutlineAnswer};
 use crate::payload;
 use crate::types::{
     AppendRequest, AppendResult, Encoded, Entry, Id, LogId, Membership, Payload, SnapshotMeta,
@@ -68,9 +68,9 @@ pub const TARGETS: &[Target] = &[
         ]
     }),
     Target::new("raft.outline", message::<Ask>, || vec![bytes(&Ask { ends: vec![0, 40, 300] })]),
-    Target::new("raft.outline-answer", message::<Told>, || {
+    Target::new("raft.outline-answer", message::<OutlineAnswer>, || {
         let outline = Outline::of_records([(1, 7), (2, 8)]);
-        vec![bytes(&Told { outline, leads: true })]
+        vec![bytes(&OutlineAnswer { outline, leads: true })]
     }),
     Target::new("raft.snapshot-head", head, || vec![bytes(&SnapshotHead::from(&meta()))]),
     Target::new("raft.payload", record, || {

@@ -1,6 +1,6 @@
 //! Changes the group: its first voter, learners, voters and the leader.
 //!
-//! `membership` decides who should vote, the leader's loop decides when to change it.
+//! `membership` decides who should vote, and the leader's loop decides when the group changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -36,18 +36,24 @@ impl Consensus {
             }
             RaftError::Fatal(fatal) => stopped(&fatal),
         })?;
-        self.wait_status("leading the new group", CHANGE_DEADLINE, Status::is_leader).await?;
+        self.wait_status(
+            "becoming the leader of the new group",
+            CHANGE_DEADLINE,
+            Status::is_leader,
+        )
+        .await?;
         // The group's first record must be committed before anything else can be changed.
         self.read_index(CHANGE_DEADLINE).await?;
         Ok(())
     }
 
-    /// The most learners that this node replicates to as the leader; the other nodes tail a replica.
+    /// The most learners that this node replicates to as the leader. The other nodes get the records from other
+    /// replicas.
     pub fn max_learners(&self) -> usize {
         self.inner.max_learners
     }
 
-    /// Adds a learner, which receives records from now on. Only on the leader. Adding it again is no error.
+    /// Adds a learner, which receives records from now on. Only on the leader. Adding it again is not an error.
     ///
     /// # Errors
     /// [`Error::TooManyLearners`], [`Error::NotLeader`], [`Error::ChangeInProgress`]: nothing changed.
@@ -69,8 +75,8 @@ impl Consensus {
 
     /// Makes exactly `voters` the voters, through joint consensus. A node that loses its vote stays a learner.
     ///
-    /// A leader that is to lose its vote hands over first and answers [`Error::NotLeader`]: the
-    /// new leader makes the change.
+    /// A leader that would lose its vote hands over the leadership first and returns [`Error::NotLeader`]. The new
+    /// leader then makes the change.
     ///
     /// # Errors
     /// [`Error::NotMember`] for a voter that is not a learner yet, [`Error::NotLeader`],
@@ -88,8 +94,8 @@ impl Consensus {
         self.change(ChangeMembers::ReplaceAllVoters(voters)).await.map(drop)
     }
 
-    /// Takes `node` out of the group. A leader that removes itself hands over first and answers
-    /// [`Error::NotLeader`]: the new leader removes it.
+    /// Removes `node` from the group. A leader that would remove itself hands over the leadership first and
+    /// returns [`Error::NotLeader`]. The new leader then removes it.
     ///
     /// # Errors
     /// The same as for [`Consensus::set_voters`].
@@ -111,7 +117,7 @@ impl Consensus {
     ///
     /// # Errors
     /// [`Error::NotLeader`]; [`Error::NotMember`] if there is no such voter; [`Error::Deadline`] if no node took
-    /// over in time: then the winner of the next election leads.
+    /// over in time: the next election then decides.
     pub async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<(), Error> {
         let status = self.status_now();
         if !status.is_leader() {
@@ -127,7 +133,7 @@ impl Consensus {
         let asked = self.inner.raft.trigger().transfer_leader(Id(successor)).await;
         asked.map_err(|fatal| stopped(&fatal))?;
         let wait = 2 * self.inner.timing.election_max;
-        self.wait_status("handing over the lead", wait, |status| !status.is_leader()).await
+        self.wait_status("handing over the leadership", wait, |status| !status.is_leader()).await
     }
 
     /// Reports that the leader seems to be gone: this node campaigns as soon as Raft allows it. A wrong hint costs

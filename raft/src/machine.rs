@@ -134,7 +134,7 @@ impl RaftStateMachine<Types> for StateMachine {
         let kept = bytes.clone();
         let work = self.snapshots.work();
         let machine = work.run(move || Machine::restore(&kept).map_err(io::Error::other)).await?;
-        // Restore first, then store: bytes that are no valid state must not replace the old snapshot.
+        // Restore first, then store: bytes that are not a valid state must not replace the old snapshot.
         self.snapshots.save(meta.clone(), bytes).await?;
         self.machine = machine;
         self.last = meta.last_log_id;

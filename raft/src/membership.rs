@@ -13,8 +13,8 @@ use swarm_model::node::Role;
 pub const MAX_VOTERS: usize = 7;
 /// Default number of voters.
 pub const DEFAULT_VOTERS: usize = 5;
-/// How long a voter must be unreachable before another manager replaces it, and how long that manager must have
-/// been reachable.
+/// How long a voter must be unreachable before another manager replaces it. A manager also takes over the seat of
+/// a reachable voter of another zone only after it has been reachable for this time.
 pub const REPLACE_AFTER: Duration = Duration::from_secs(30);
 
 /// The data about one manager or worker as a possible voter.
@@ -47,9 +47,9 @@ impl Candidate {
 ///
 /// Voters keep their seats until they have been unreachable for [`REPLACE_AFTER`] and a reachable manager can take
 /// over. An unreachable manager never becomes a voter. Free seats go to the zone with the fewest voters. When all
-/// voters are reachable, one seat at a time moves for a better spread ([`exchange`]). The number of voters never
-/// falls because voters are unreachable: a smaller set would survive less. The result is empty only if no manager
-/// can vote; then keep the current voters.
+/// voters are reachable, one seat at a time moves for a better spread ([`exchange`]). Unreachable voters do not
+/// reduce the number of voters: a smaller set would survive fewer failures. The result is empty only if no manager
+/// can vote. The caller then keeps the current voters.
 pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
     let managers = candidates.iter().filter(|candidate| match candidate.role {
         Role::Manager => true,
@@ -75,9 +75,9 @@ pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
     voters
 }
 
-/// Finds a voter that gives its seat to a manager of another zone, which has at least two voters fewer. The loss
-/// of one zone then takes fewer votes. Only if the current voters are the right ones and all answer, and only
-/// among nodes with a zone label.
+/// Finds a voter that gives its seat to a manager of another zone with at least two voters fewer, so that the loss
+/// of one zone costs fewer votes. This needs the right number of voters, all of them reachable, and considers only
+/// nodes with a zone label.
 ///
 /// This terminates: each exchange lowers the sum of the squares of the voters per zone. Only a changed label, a
 /// new or removed member, or a voter that is gone for [`REPLACE_AFTER`] raises it. A manager that comes back must

@@ -20,8 +20,8 @@ pub const DEFAULT_MAX_LEARNERS: usize = 32;
 const REQUESTS_WAITING: u64 = 4096;
 /// Records in one message to a follower; its bytes are limited by the log store.
 pub(crate) const RECORDS_PER_MESSAGE: u64 = 1024;
-/// The log keeps the interval divided by this number of applied records behind a snapshot. A follower that lags
-/// less needs no snapshot.
+/// After a snapshot, the log still keeps older records: the snapshot interval divided by this number. A follower
+/// that lags less needs no snapshot.
 const TAIL_PART: u64 = 4;
 
 /// The options of consensus on a node.
@@ -31,7 +31,7 @@ pub struct Options {
     pub node_id: NodeId,
     /// The timeouts of elections.
     pub timing: Timing,
-    /// Records between two snapshots; the log is cut behind each.
+    /// Records between two snapshots. Each snapshot allows older records to be purged.
     pub snapshot_interval: u64,
     /// The tables on disk; consensus is their only user.
     pub tables: Tables,
@@ -45,7 +45,7 @@ pub struct Options {
     pub seed: u64,
     /// Whether the replica takes part in the group.
     pub gate: Gate,
-    /// The most followers without a vote, while this node leads; the other nodes tail a replica.
+    /// The most learners while this node leads. The other nodes get the records from other replicas.
     pub max_learners: usize,
     /// The nodes that this node may ask for records that the leader does not send.
     pub sources: Sources,

@@ -24,8 +24,8 @@ struct Count {
     interval: u64,
     records: u64,
     bytes: u64,
-    /// Size of the last snapshot. It is unknown at first, so the first snapshot depends on the number of records
-    /// alone.
+    /// Size of the last snapshot. It is unknown at first, so the first snapshot depends only on the number of
+    /// records.
     snapshot_bytes: u64,
 }
 
@@ -95,7 +95,7 @@ mod tests {
         pace.applied(9, 900);
         assert!(!due(&pace), "too few records");
         pace.applied(1, 100);
-        assert!(due(&pace), "the first snapshot depends on the number of records alone");
+        assert!(due(&pace), "the first snapshot depends only on the number of records");
         pace.begun();
         pace.took(5000);
         pace.applied(40, 4999);

@@ -62,7 +62,7 @@ impl Pacemaker {
 
     async fn beat(&mut self) {
         let mut server = self.raft.server_metrics();
-        let mut vain = 0;
+        let mut failures = 0;
         let mut was = Duty::Rest;
         let mut wake = Instant::now();
         loop {
@@ -75,7 +75,7 @@ impl Pacemaker {
                     self.contact.touch();
                 }
                 was = duty;
-                vain = 0;
+                failures = 0;
                 wake = self.first_wake(duty);
             }
             tokio::select! {
@@ -86,14 +86,14 @@ impl Pacemaker {
                     }
                 }
                 () = self.hint.notified() => {
-                    vain = 0;
+                    failures = 0;
                     wake = wake.min(self.first_wake(duty).max(Instant::now()));
                 }
                 () = sleep_until(wake), if duty != Duty::Rest => {
                     if !self.gate.is_open() {
                         continue;
                     }
-                    let Some(next) = self.act(duty, wake, &mut vain).await else { return };
+                    let Some(next) = self.act(duty, wake, &mut failures).await else { return };
                     wake = next;
                 }
             }
@@ -117,7 +117,7 @@ impl Pacemaker {
     }
 
     /// Does what is due and returns the time of the next wake-up; `None` when openraft has stopped.
-    async fn act(&mut self, duty: Duty, due: Instant, vain: &mut u32) -> Option<Instant> {
+    async fn act(&mut self, duty: Duty, due: Instant, failures: &mut u32) -> Option<Instant> {
         match duty {
             Duty::Rest => Some(due),
             Duty::Lead => {
@@ -127,29 +127,29 @@ impl Pacemaker {
             }
             Duty::Rule => {
                 self.raft.trigger().elect(true).await.ok()?;
-                Some(Instant::now() + self.retry(vain))
+                Some(Instant::now() + self.retry(failures))
             }
             Duty::Watch { rank } => {
                 let lease_end = self.lease_end(rank);
                 // A contact in the meantime has extended the lease.
                 if self.contact.direct() + self.timing.election_max > Instant::now() {
-                    *vain = 0;
+                    *failures = 0;
                     return Some(lease_end);
                 }
-                tracing::debug!(vain, "the leader is silent: campaigning");
+                tracing::debug!(failures, "the leader is silent: campaigning");
                 let mut pre_vote = true;
                 plant(Mistake::NoPreVote, &mut pre_vote, false);
                 self.raft.trigger().elect(pre_vote).await.ok()?;
-                Some(Instant::now() + self.retry(vain))
+                Some(Instant::now() + self.retry(failures))
             }
         }
     }
 
     /// The wait after a failed campaign. It doubles, so that nodes without a majority do not drain their
     /// batteries.
-    fn retry(&mut self, vain: &mut u32) -> Duration {
-        let doubled = self.timing.stagger * 2u32.pow((*vain).min(MAX_DOUBLINGS));
-        *vain = vain.saturating_add(1);
+    fn retry(&mut self, failures: &mut u32) -> Duration {
+        let doubled = self.timing.stagger * 2u32.pow((*failures).min(MAX_DOUBLINGS));
+        *failures = failures.saturating_add(1);
         doubled.min(2 * self.timing.election_max) + self.random.up_to(self.timing.stagger)
     }
 }

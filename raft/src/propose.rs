@@ -127,7 +127,7 @@ impl Consensus {
     /// Waits until the view contains all records of this node's log. On a new leader these are the inherited
     /// records, later also proposals with an unknown outcome. Decisions on an older view would miss them.
     ///
-    /// It waits as long as there is no majority, and for ever if another node leads by now.
+    /// It waits while there is no majority, and never returns if another node has become the leader.
     ///
     /// # Errors
     /// [`Error::Stopped`] when nothing will be applied any more.

@@ -34,15 +34,16 @@ pub struct Readmission {
 }
 
 impl Consensus {
-    /// Removes `node` from the group and returns the proof: a record of the named term that is durable on a
-    /// majority of voters without `node`.
+    /// Removes `node` from the group. Returns a record that is durable on a majority of the voters without `node`,
+    /// and its term.
     ///
-    /// A member that lost its replica may come back under that term's vote once it has that record: it then has
-    /// every record that the lost replica acknowledged. Only on the leader. Repeating the call is no error.
-    /// Meanwhile `node` must take no part in the group (see [`crate::Gate`]).
+    /// A member that lost its replica may return when it has recorded a vote of that term
+    /// ([`Consensus::adopt_vote`]) and has received that record: it then has every record that the lost replica
+    /// acknowledged. Until then, `node` must take no part in the group (see [`crate::Gate`]). Only on the leader.
+    /// Repeating the call is not an error.
     ///
     /// # Errors
-    /// [`Error::NoQuorum`] when the others are no majority without it: nothing changed.
+    /// [`Error::NoQuorum`] when the others are not a majority without it: nothing changed.
     /// [`Error::NotLeader`], [`Error::ChangeInProgress`], [`Error::Unknown`]: ask again.
     pub async fn expel(&self, node: NodeId) -> Result<Readmission, Error> {
         // Check for a majority first: a change that can never be committed would block all others.
@@ -82,7 +83,7 @@ impl Consensus {
     }
 
     /// Lets this node receive records, and take part fully once the record of `grounds` is durable here. Until
-    /// then it does not vote: a replica without the records that the lost one had acknowledged could elect a
+    /// then it does not vote: without the records that the lost replica had acknowledged, it could help to elect a
     /// leader that lacks them, too.
     ///
     /// # Errors

@@ -44,7 +44,7 @@ pub struct Replica {
 }
 
 /// Called for each command of the log with its revision and the events that it caused.
-pub type Tell<'a> = dyn FnMut(Revision, &Command, &[Event]) + 'a;
+pub type OnCommand<'a> = dyn FnMut(Revision, &Command, &[Event]) + 'a;
 
 impl Replica {
     /// Reads the whole replica. Blocks on the disk.
@@ -55,11 +55,11 @@ impl Replica {
         Self::read_along(tables, &mut |_at, _command, _events| {})
     }
 
-    /// The same as [`Replica::read`], and calls `tell` for every command of the log after the snapshot.
+    /// The same as [`Replica::read`], and calls `on_command` for every command of the log after the snapshot.
     ///
     /// # Errors
     /// See [`Replica::read`].
-    pub fn read_along(tables: &Tables, tell: &mut Tell<'_>) -> io::Result<Self> {
+    pub fn read_along(tables: &Tables, on_command: &mut OnCommand<'_>) -> io::Result<Self> {
         let mut replica = Self {
             machine: Machine::new(),
             snapshot: Revision(0),
@@ -87,11 +87,11 @@ impl Replica {
             let Some(newest) = records.last() else { break };
             next = after(newest.index)?;
             for record in records {
-                replica.apply(record, tell)?;
+                replica.apply(record, on_command)?;
             }
         }
         if replica.voters.is_empty() {
-            return Err(io::Error::other("it holds no cluster's state yet"));
+            return Err(io::Error::other("it does not hold the state of a cluster yet"));
         }
         if let Some(vote) = tables.vote.read()? {
             replica.voted_in = decode::<Ballot>(&vote)?.term;
@@ -103,7 +103,7 @@ impl Replica {
         Ok(replica)
     }
 
-    fn apply(&mut self, record: Record, tell: &mut Tell<'_>) -> io::Result<()> {
+    fn apply(&mut self, record: Record, on_command: &mut OnCommand<'_>) -> io::Result<()> {
         let (at, term) = (Revision(record.index), record.term);
         self.last = Position { index: record.index, term };
         match payload::decode(record.payload).map_err(io::Error::other)? {
@@ -116,7 +116,7 @@ impl Replica {
                 let command = codec::decode_command(encoded.command()).map_err(io::Error::other)?;
                 self.newest = self.newest.max(Some(command.at));
                 let (_outcome, events) = self.machine.apply(at, Term(term), &command);
-                tell(at, &command, &events);
+                on_command(at, &command, &events);
             }
         }
         Ok(())

@@ -40,8 +40,8 @@ pub(crate) async fn run(raft: Raft, status: watch::Sender<Status>, cancel: Cance
     status.send_replace(Status::read(&raft.metrics().borrow_watched()));
 }
 
-/// The status, once both reports agree. openraft sends the short report first and the full one after it, and then
-/// nothing until the short one changes again.
+/// The status, once openraft's short report `server` and its full report `all` agree. The short one comes first.
+/// After the full one, no further report comes until the short one changes again.
 fn whole(server: &RaftServerMetrics<Types>, all: &RaftMetrics<Types>) -> Option<Status> {
     let same = all.state == server.state
         && all.vote == server.vote
@@ -59,7 +59,7 @@ pub(crate) async fn take_snapshots(raft: Raft, pace: Pace, cancel: CancellationT
     }
 }
 
-/// Adding no node completes a joint membership.
+/// Completes a joint membership, with a change that adds no node.
 async fn settle(raft: &Raft) {
     tracing::info!("finishing a change of the voters that an earlier leader began");
     let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slow_links_get_ten_round_trips_of_patience() {
+    fn timeouts_of_slow_links_are_ten_round_trips() {
         assert_eq!(Timing::for_round_trip(Duration::from_millis(2)), Timing::LAN);
         let slow = Timing::for_round_trip(Duration::from_millis(200));
         assert_eq!(slow.election_max, Duration::from_secs(2));

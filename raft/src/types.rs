@@ -1,4 +1,4 @@
-//! Short names for the types that openraft is used with. None of them leaves this crate.
+//! Short names for openraft's types with this crate's parameters. None of them leaves this crate.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,7 +10,7 @@ use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
 use swarm_model::outcome::Outcome;
 
-/// A node id as openraft takes it (its test suite makes ids from numbers).
+/// A node id for openraft, whose test suite makes ids from numbers.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -58,7 +58,7 @@ impl Encoded {
         &self.0
     }
 
-    /// The encoded command alone.
+    /// Only the encoded command.
     pub(crate) fn command(&self) -> &[u8] {
         self.0.get(1..).unwrap_or_default()
     }
@@ -81,7 +81,7 @@ impl fmt::Display for Encoded {
 pub(crate) type Answer = (Revision, Outcome);
 
 openraft::declare_raft_types!(
-    /// Textbook Raft: at most one leader a term, a log id is (term, index).
+    /// Textbook Raft: at most one leader per term, and a log id is (term, index).
     pub(crate) Types:
         D = Encoded,
         R = Answer,

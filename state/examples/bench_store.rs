@@ -1,9 +1,9 @@
 //! Compares storage engines for the Raft log: a raw file, the log table, sled.
 //!
 //! `bench_store DIR [ROUNDS]` prints the table of docs/design/storage.md. It measures durable commits of 1, 8 and
-//! 64 entries of 256 bytes, as a group commit writes them for that many waiting writers, with the engines taking
-//! turns. Then it flips single bits and shows how each engine reacts. Bytes are counted at the device, so they are
-//! exact only if DIR is a file system of its own. The ratio is relative to a raw append + `fdatasync`.
+//! 64 entries of 256 bytes, which are group commits for as many waiting writers. The engines take turns. Then it
+//! flips single bits and shows how each engine reacts. Bytes are counted at the device, so they are exact only if
+//! DIR is a file system of its own. The ratio is relative to a raw append + `fdatasync`.
 #![expect(
     clippy::print_stdout,
     clippy::disallowed_methods,
@@ -24,7 +24,7 @@ use swarm_state::store::disk::RealDisk;
 use swarm_state::store::{LogOptions, Record, Store};
 
 const ENGINES: [&str; 4] = ["raw", "log", "log-unzeroed", "sled"];
-/// Entries per commit: what a group commit collects from that many waiting writers.
+/// Entries per commit. A group commit has one entry of each waiting writer.
 const BATCHES: [u64; 3] = [1, 8, 64];
 /// Commits of one engine before the next engine's turn.
 const TURNS: u64 = 10;
@@ -112,9 +112,9 @@ fn payload(seed: u64) -> Bytes {
     Bytes::from(bytes)
 }
 
-/// Bytes that the block device below `dir` has written, including those of the file system. They come from this
-/// program alone only if the file system is its own, such as ext4 on a loop device. (The process's own counter is
-/// no substitute: it counts a whole large folio for each small write.)
+/// Bytes that the block device below `dir` has written, including those of the file system and of other programs.
+/// So the figure is exact only on a file system of its own, such as ext4 on a loop device. (The counter of the
+/// process is not usable: it counts a whole large folio for each small write.)
 fn device_bytes(dir: &Path) -> u64 {
     let device = fs::metadata(dir).unwrap().dev();
     let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xf_ff00));
@@ -132,7 +132,8 @@ fn payloads(seed: u64, count: u64) -> Vec<Bytes> {
     (0..count).map(|at| payload(seed << 20 | at)).collect()
 }
 
-/// Measures one engine and prints its device bytes per entry and its peak memory for the parent process.
+/// Measures one engine in a process of its own. Prints the device bytes per entry and the peak memory; the parent
+/// process reads them.
 fn measure(engine: &str, batch: u64, dir: &Path) {
     let mut engine = open(engine, dir);
     let before = device_bytes(dir);
@@ -184,7 +185,8 @@ fn flip(file: &Path, turn: u64) -> (u64, Vec<u8>) {
     (at, bytes)
 }
 
-/// Flips one bit in a small closed store, and counts how often that was refused, lost silently, or harmless.
+/// Flips single bits in a small closed store, and counts how often the engine refused the store, lost data
+/// silently, or read everything.
 fn flips(engine: &str, dir: &Path) {
     fresh(dir);
     let payloads: Vec<_> = (0..400).map(payload).collect();

@@ -40,7 +40,7 @@ pub enum CodecError {
         limit: usize,
     },
     /// Bytes are left after the value.
-    #[error("{0} bytes left over")]
+    #[error("{0} bytes follow the value")]
     Trailing(usize),
     /// The bytes cannot be decoded.
     #[error("malformed bytes")]
@@ -107,8 +107,8 @@ pub fn decode_command(bytes: &[u8]) -> Result<Command, CodecError> {
     decode(COMMANDS, COMMAND_BYTES_MAX, bytes)
 }
 
-/// The stored form of a snapshot, in a format that is not older than `oldest`: trying a format in vain costs as
-/// much as writing the snapshot.
+/// The stored form of a snapshot, in a format that is not older than `oldest`. An attempt in a format that is too
+/// old would cost as much as writing the snapshot.
 pub(crate) fn encode_snapshot<T: Serialize>(
     oldest: Format,
     value: &T,
@@ -217,7 +217,7 @@ mod tests {
         op
     }
 
-    /// The samples of operations that format 1 knows: newer ones come after them.
+    /// The samples of operations that format 1 knows. Newer operations come after them.
     fn ops_of_format_1() -> Vec<Op> {
         let first = |op: &Op| matches!(op, Op::RollbackService { .. });
         sample::ops().into_iter().take_while(|op| !first(op)).collect()
@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_by_field_name_is_as_short_as_the_docs_say() {
+    fn size_of_a_service_by_field_name_is_as_documented() {
         let bytes = |spec: &ServiceSpec| {
             let id = ServiceId::from_raw(u128::MAX);
             let op = Op::CreateService { id, spec: spec.clone().into() };
@@ -469,7 +469,7 @@ mod tests {
         let big = sample::service(ServiceMode::Replicated { replicas: 3 });
         assert_eq!(
             (bytes(&plain), bytes(&big)),
-            ([97, 144, 138, 138, 138], [411, 411, 1327, 1327, 1327])
+            ([97, 144, 138, 138, 138, 138], [411, 411, 1327, 1327, 1327, 1327])
         );
     }
 
@@ -479,7 +479,7 @@ mod tests {
         assert!(matches!(decode_command(&[]), Err(CodecError::Empty)));
         assert!(matches!(
             decode_command(&[9, 1]),
-            Err(CodecError::UnknownFormat { found: 9, known: 5 })
+            Err(CodecError::UnknownFormat { found: 9, known: 6 })
         ));
         assert!(matches!(decode_command(&good[..5]), Err(CodecError::Malformed(_))));
         let long = [good, vec![0]].concat();

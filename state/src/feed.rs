@@ -1,6 +1,7 @@
 //! The newest events, kept in memory, so that a watcher can resume.
 //!
-//! The number of events is limited: a watcher that was away for longer is told so, and starts from a new view.
+//! The number of events is limited. A watcher that was away for too long gets an error, and starts from a new
+//! view.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +14,9 @@ pub const EVENTS_KEPT: usize = 4096;
 
 /// The history does not reach back that far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("events after revision {asked} are no longer kept here: the oldest kept follow {oldest}")]
+#[error(
+    "events after revision {asked} are no longer kept here, only those after revision {oldest}"
+)]
 pub struct Gone {
     /// The requested revision.
     pub asked: Revision,

@@ -1,12 +1,12 @@
-//! Typical mistakes of systems like this one. The test suite plants them to show that it finds them:
-//! `chaos-tests/mistakes` runs it against each.
+//! Typical mistakes of systems like this one. Planting them shows that the test suite finds them:
+//! `chaos-tests/mistakes` runs the suite against each mistake.
 //!
 //! Without the feature `mistakes`, which only that script enables, none of them is compiled. A build without debug
 //! assertions refuses the feature. Each mistake is a call of [`plant`] or [`planted`] on a separate line, so that
 //! the code around it stays readable. The list below describes the mistakes.
 
 #[cfg(all(feature = "mistakes", not(debug_assertions)))]
-compile_error!("the feature `mistakes` breaks the program on purpose: it is for tests alone");
+compile_error!("the feature `mistakes` breaks the program on purpose: it is only for tests");
 
 /// A mistake that can be planted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,10 +1,17 @@
 //! Checks that every member of a cluster can read a command before it is proposed.
 
+use std::time::Duration;
+
 use serde::Serialize;
 use swarm_model::encoding::{Format, beyond};
 use swarm_model::id::NodeId;
 use swarm_model::node::Node;
 use swarm_model::view::View;
+
+/// How long all members must have been able to read a new kind of record before the leader adds the first one by
+/// itself. Until then, an upgrade may restore the old program of a node, and the old program would stop at such a
+/// record.
+pub const SETTLED: Duration = Duration::from_secs(600);
 
 /// Why `value` must not be stored in `format`: a member runs a program that cannot read it. Members that are down
 /// count, too: they would stop when they come back. This node, `own`, does not count: it can read what it writes.

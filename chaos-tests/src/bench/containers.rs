@@ -1,14 +1,13 @@
-//! Measures containers: the time from `create` until they run, an update of many, and the cost of each one besides
-//! its program. The limits derive from the same runtime without a cluster, and from `runc` where it is installed.
+//! Measures containers: the time from `create` until they run, the time of an update, and the CPU time and memory
+//! that each container needs besides its program. The limits are multiples of what the same runtime needs without
+//! a cluster, and of what `runc` needs if it is installed.
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::{Value, json};
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::TaskId;
 use swarm_model::runtime::{Program, RuntimeSpec};
@@ -22,12 +21,17 @@ use swarm_runtime::{Container, Launch, ProcessConfig, ProcessRuntime, TaskRuntim
 use super::create;
 use super::report::{Report, Row};
 use super::rolling;
+use super::runc;
 use super::samples::Samples;
-use crate::real::{BUSYBOX, Cluster, Stopwatch, Swarm, busybox, spec};
+use crate::real::{BUSYBOX, Cluster, Stopwatch, Swarm, busybox, processes, spec};
 
 const IMAGE: &str = "bench:1";
 /// Maximum time until one replica runs, as a multiple of a bare start.
 const ONE: u32 = 5;
+/// Number of replicas of which each node gets some.
+const SPREAD: u32 = 9;
+/// Number of replicas when memory is measured: ten on each node, since they share a part of it.
+const DENSE: u32 = 30;
 /// Maximum time until 100 replicas run.
 const HUNDRED: Duration = Duration::from_secs(3);
 /// Number of replicas in the update.
@@ -70,15 +74,13 @@ fn service(name: &str, replicas: u32) -> Result<ServiceSpec> {
 }
 
 async fn create(cluster: &Cluster, bare: &Bare, runs: usize, report: &mut Report) -> Result<()> {
+    // This copies the image to all nodes.
+    create::of(cluster, 0, &service("first", SPREAD)?).await?;
     for (replicas, target) in [(1, bare.wall * ONE), (100, HUNDRED)] {
         let mut created = Samples::new();
-        for run in 0..=runs {
+        for run in 0..runs {
             let spec = service(&format!("container-{replicas}-{run}"), replicas)?;
-            let took = create::of(cluster, run % cluster.len(), &spec).await?;
-            // The first run also copies the image to the nodes.
-            if run > 0 {
-                created.push(took);
-            }
+            created.push(create::of(cluster, run % cluster.len(), &spec).await?);
         }
         let what = format!("create → Running, {replicas} containers, image present");
         report.add(Row::span(&what, created.median(), ("a bare start", bare.wall), target));
@@ -89,30 +91,41 @@ async fn create(cluster: &Cluster, bare: &Bare, runs: usize, report: &mut Report
 /// Measures the memory that a running container needs besides its program.
 async fn memory(cluster: &Cluster, report: &mut Report) -> Result<()> {
     let mut client = cluster.client(0);
-    client.post::<Written>("/v1/services/create", &service("memory", 9)?).await?;
+    client.post::<Written>("/v1/services/create", &service("memory", DENSE)?).await?;
     cluster.converged(0, "memory", Duration::from_secs(60)).await?;
-    let mut shares = Vec::new();
+    let (mut supervisors, mut zygotes) = (Vec::new(), Vec::new());
     for node in cluster.nodes() {
-        let supervisors = node.task_processes()?.into_iter().filter(|process| process.supervisor);
-        for process in supervisors {
-            let rollup = fs::read_to_string(format!("/proc/{}/smaps_rollup", process.pid))?;
-            let line =
-                rollup.lines().find_map(|line| line.strip_prefix("Pss:")).context("no Pss")?;
-            shares.push(line.trim_end_matches("kB").trim().parse::<u64>()? << 10);
+        for process in processes::of_node(&node.dir)? {
+            if process.supervisor {
+                supervisors.push(share_of(process.pid)?);
+            } else if process.is_zygote() {
+                zygotes.push(share_of(process.pid)?);
+            }
         }
     }
     client.delete("/v1/services/memory").await?;
     create::gone(cluster).await?;
-    shares.sort_unstable();
-    let share = *shares.get(shares.len() / 2).context("no supervisor runs")?;
+    let median = |mut shares: Vec<u64>| {
+        shares.sort_unstable();
+        shares.get(shares.len() / 2).copied()
+    };
+    let share = median(supervisors).context("no supervisor runs")?;
+    let zygote = median(zygotes).map_or(0, |share| share >> 10);
     report.add(Row {
-        what: "memory of a container beside its program (PSS)".to_owned(),
-        figure: format!("{} KiB", share >> 10),
+        what: "memory of each of ten containers on a node, besides its program (PSS)".to_owned(),
+        figure: format!("{} KiB, and {zygote} KiB a node", share >> 10),
         target: format!("≤ {} KiB", MEMORY >> 10),
         met: Some(share <= MEMORY),
         ..Row::default()
     });
     Ok(())
+}
+
+/// The memory of a process, with its share of what it has in common with others.
+fn share_of(pid: i32) -> Result<u64> {
+    let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
+    let line = rollup.lines().find_map(|line| line.strip_prefix("Pss:")).context("no Pss")?;
+    Ok(line.trim_end_matches("kB").trim().parse::<u64>()? << 10)
 }
 
 async fn update(cluster: &Cluster, runs: usize, report: &mut Report) -> Result<()> {
@@ -162,9 +175,11 @@ impl Bare {
             ensure!(runtime.wait(task).await.code == Some(0), "a bare container failed");
             runtime.remove(task).await?;
         }
+        // The time of the process that forks supervisors counts when it has ended.
+        drop(runtime);
         let processor = (used()? - before) / STARTS;
-        let bundle = scratch.join("bundle");
-        let runc = runc(&bundle, layer).inspect_err(|error| tracing::warn!(%error, "no runc"));
+        let runc = runc::measure(&scratch.join("bundle"), layer, STARTS);
+        let runc = runc.inspect_err(|error| tracing::warn!(%error, "no runc"));
         Ok(Self { wall: walls.median(), processor, runc: runc.ok() })
     }
 }
@@ -174,7 +189,7 @@ fn started(bare: &Bare, report: &mut Report) {
     let share = bare.runc.map(|runc| bare.processor.as_secs_f64() / runc.as_secs_f64());
     let is_small = bare.runc.is_none_or(|runc| bare.processor * SHARE <= runc);
     report.add(Row {
-        what: "processor time of a container's start and end".to_owned(),
+        what: "CPU time of a container's start and end".to_owned(),
         figure: millis(bare.processor),
         raw: bare
             .runc
@@ -186,31 +201,9 @@ fn started(bare: &Bare, report: &mut Report) {
 }
 
 /// CPU time of this process and of all its descendants that have exited.
-fn used() -> Result<Duration> {
+pub(super) fn used() -> Result<Duration> {
     let stat = fs::read_to_string("/proc/self/stat")?;
     let fields = stat.rsplit_once(')').context("no name")?.1.split_whitespace().skip(11).take(4);
     let ticks = fields.map(str::parse::<u64>).sum::<Result<u64, _>>()?;
     Ok(Duration::from_millis(ticks * 1000 / rustix::param::clock_ticks_per_second()))
-}
-
-/// CPU time of `runc` for the same container with its default settings: no system call filter, and a plain
-/// directory as the root.
-fn runc(bundle: &Path, layer: &Path) -> Result<Duration> {
-    fs::create_dir_all(bundle)?;
-    let spec = Command::new("runc").args(["spec", "-b"]).arg(bundle).status()?;
-    ensure!(spec.success(), "runc spec failed");
-    let file = bundle.join("config.json");
-    let mut config: Value = serde_json::from_slice(&fs::read(&file)?)?;
-    config["root"] = json!({ "path": layer, "readonly": true });
-    config["process"]["terminal"] = false.into();
-    config["process"]["args"] = json!(["/bin/busybox", "true"]);
-    fs::write(&file, config.to_string())?;
-    let before = used()?;
-    for number in 0..STARTS {
-        let name = format!("swarm-bench-{}-{number}", std::process::id());
-        let mut run = Command::new("runc");
-        run.arg("--root").arg(bundle.join("state")).args(["run", "-b"]).arg(bundle).arg(name);
-        ensure!(run.stdin(Stdio::null()).status()?.success(), "runc run failed");
-    }
-    Ok((used()? - before) / STARTS)
 }

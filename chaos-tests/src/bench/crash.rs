@@ -15,7 +15,7 @@ use crate::real::{Cluster, Stopwatch, encode, processes, spec};
 const TARGET: Duration = Duration::from_millis(150);
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Adds the row. Each slot of the service crashes once.
+/// Adds the row to the report. Each slot of the service crashes once.
 pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;
     let mut client = cluster.client(0);

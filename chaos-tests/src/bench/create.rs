@@ -77,7 +77,7 @@ pub(super) async fn of(cluster: &Cluster, number: usize, spec: &ServiceSpec) -> 
 
 /// Waits until no node has tasks left.
 pub(super) async fn gone(cluster: &Cluster) -> Result<()> {
-    wait_until("its processes are gone", PATIENCE, async || {
+    wait_until("all processes of the service have ended", PATIENCE, async || {
         let left = cluster.nodes().iter().map(|node| node.task_processes().map(|it| it.len()));
         (left.sum::<Result<usize>>().ok()? == 0).then_some(())
     })

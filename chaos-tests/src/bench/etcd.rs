@@ -28,6 +28,8 @@ const FIRST_ADDRESS: usize = 8;
 pub(super) struct Etcd {
     members: Vec<Child>,
     addresses: Vec<SocketAddr>,
+    /// Keeps the addresses until the members have ended.
+    _block: Block,
     tasks: TaskGroup,
 }
 
@@ -47,7 +49,8 @@ impl Etcd {
         let peer = |ip: &Ipv4Addr| format!("http://{ip}:{PEER_PORT}");
         let all: Vec<_> =
             ips.iter().enumerate().map(|(number, ip)| format!("m{number}={}", peer(ip))).collect();
-        let mut etcd = Self { members: Vec::new(), addresses: Vec::new(), tasks: TaskGroup::new() };
+        let (members, addresses, tasks) = (Vec::new(), Vec::new(), TaskGroup::new());
+        let mut etcd = Self { members, addresses, _block: block, tasks };
         for (number, ip) in ips.iter().enumerate() {
             let client = format!("http://{ip}:{CLIENT_PORT}");
             let mut member = Command::new("etcd");

@@ -11,7 +11,8 @@ use crate::real::{Cluster, processes};
 /// Time for start-up work to finish.
 const SETTLE: Duration = Duration::from_secs(20);
 const WINDOW: Duration = Duration::from_secs(60);
-const RSS_TARGET: u64 = 30 << 20;
+/// 2 MiB more than a node needs without the code for containers.
+const RSS_TARGET: u64 = 206 * (1 << 20) / 10;
 const CPU_TARGET: f64 = 0.5;
 const DISK_TARGET: u64 = 10 << 10;
 /// `USER_HZ`, which has this value on all Linux platforms of Rust.
@@ -21,8 +22,11 @@ const TICKS_PER_SECOND: f64 = 100.0;
 pub(super) async fn run(report: &mut Report) -> Result<()> {
     let cluster = Cluster::start(3, 0).await?;
     sleep(SETTLE).await;
-    let pids: Vec<i32> =
-        cluster.nodes().iter().map(|node| node.pid().context("runs")).collect::<Result<_>>()?;
+    let pids: Vec<i32> = cluster
+        .nodes()
+        .iter()
+        .map(|node| node.pid().context("the node does not run"))
+        .collect::<Result<_>>()?;
     let look = || pids.iter().map(|pid| processes::usage(*pid)).collect::<Result<Vec<_>>>();
     let before = look()?;
     sleep(WINDOW).await;
@@ -41,7 +45,7 @@ pub(super) async fn run(report: &mut Report) -> Result<()> {
     };
     let mebibytes = (rss * 10) >> 20;
     let shown = format!("{}.{} MiB", mebibytes / 10, mebibytes % 10);
-    report.add(row("resident memory", shown, "≤ 30 MiB", rss <= RSS_TARGET));
+    report.add(row("resident memory", shown, "≤ 20.6 MiB", rss <= RSS_TARGET));
     report.add(row("processor", format!("{cpu:.2} %"), "≤ 0.5 %", cpu <= CPU_TARGET));
     let shown = format!("{} KiB/min", written / 1024);
     report.add(row("written to disk", shown, "≤ 10 KiB/min", written <= DISK_TARGET));

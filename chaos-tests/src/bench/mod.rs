@@ -12,8 +12,10 @@ mod pull;
 mod raw;
 mod report;
 mod rolling;
+mod runc;
 mod samples;
 mod scheduler;
+mod sharing;
 mod size;
 mod start;
 mod view;
@@ -25,7 +27,7 @@ pub use samples::Samples;
 use anyhow::{Result, bail};
 
 /// All benchmarks, in the order in which they run.
-pub const NAMES: [&str; 14] = [
+pub const NAMES: [&str; 15] = [
     "size",
     "view",
     "scheduler",
@@ -33,6 +35,7 @@ pub const NAMES: [&str; 14] = [
     "create",
     "containers",
     "pull",
+    "sharing",
     "crash",
     "writes",
     "writes-spread",
@@ -56,6 +59,7 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
         "create" => Box::pin(create::run(runs, report)).await,
         "containers" => Box::pin(containers::run(runs, report)).await,
         "pull" => Box::pin(pull::run(runs, report)).await,
+        "sharing" => Box::pin(sharing::run(report)).await,
         "crash" => Box::pin(crash::run(runs, report)).await,
         "writes" => Box::pin(writes::run(writes::Aim::Leader, runs, report)).await,
         "writes-spread" => Box::pin(writes::run(writes::Aim::Spread, runs, report)).await,

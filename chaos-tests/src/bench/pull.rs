@@ -1,5 +1,5 @@
-//! Measures a pull of 100 MB from a registry on a loopback address. The limit derives from the work that every
-//! pull has to do: one thread decompresses the same layer, computes its digest and writes it.
+//! Measures a pull of 100 MB from a registry on a loopback address. The limit is a multiple of the time for the
+//! work that every pull has to do: one thread decompresses the same layer, computes its digest and writes it.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -31,7 +31,7 @@ pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
         return Ok(());
     }
     let cluster = Cluster::start(1, 0).await?;
-    let (packed, archive) = layer(cluster.scratch())?;
+    let (packed, archive) = layer(cluster.scratch(), SIZE)?;
     let registry = Registry::start()?;
     let name = registry.packed_image(packed.clone().into(), &archive);
     drop(archive);
@@ -51,11 +51,11 @@ pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
 }
 
 /// Builds a layer of real files, and returns it compressed and uncompressed.
-fn layer(scratch: &Path) -> Result<(Vec<u8>, Vec<u8>)> {
+pub(super) fn layer(scratch: &Path, size: u64) -> Result<(Vec<u8>, Vec<u8>)> {
     let (archive, packed) = (scratch.join("layer"), scratch.join("layer.gz"));
     let script = format!(
         "find {FILES} -xdev -type f -size +8k -size -4000k -printf '%s %p\\n' | sort -k 2 | \
-         awk '{{ sum += $1; if (sum > {SIZE}) exit; sub(/^[0-9]+ /, \"\"); print }}' | \
+         awk '{{ sum += $1; if (sum > {size}) exit; sub(/^[0-9]+ /, \"\"); print }}' | \
          tar -c -f {0} -T - 2>/dev/null; gzip -1 -k {0}",
         archive.display()
     );

@@ -56,7 +56,7 @@ pub(super) async fn of(cluster: &Cluster, mut spec: ServiceSpec) -> Result<Durat
     let watch = Stopwatch::start();
     client.post::<Written>(&format!("/v1/services/{name}/update"), &spec).await?;
     let mut state = String::new();
-    wait_until("the update is through", PATIENCE, async || {
+    wait_until("the update is complete", PATIENCE, async || {
         let entry: ServiceEntry = client.get(&target).await.ok()?;
         state = entry.update_status?.state;
         (state != "updating").then_some(())

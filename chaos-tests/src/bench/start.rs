@@ -65,7 +65,7 @@ async fn once() -> Result<(Duration, Duration)> {
     let watch = Stopwatch::start();
     let init = ["init", "--listen-addr", &first, "--advertise-addr", &first];
     Swarm::at(&a, &init).run().await?.ok()?;
-    client.get::<serde_json::Value>("/v1/nodes").await.context("serving")?;
+    client.get::<serde_json::Value>("/v1/nodes").await.context("the node does not answer")?;
     let initialized = watch.elapsed();
 
     let token: TokenAnswer = client.get("/v1/tokens/manager").await?;

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail};
 use swarm_chaos::bench::{self, NAMES, Report};
-use swarm_runtime::process::supervisor;
+use swarm_runtime::process;
 
 /// Default number of runs for each measurement.
 const RUNS: usize = 5;
@@ -38,7 +38,7 @@ fn options() -> Result<Options> {
 
 fn main() -> Result<ExitCode> {
     // The supervisor of containers without a cluster is this program.
-    if let Some(code) = supervisor::run_if_asked(std::env::args_os()) {
+    if let Some(code) = process::run_if_asked(std::env::args_os()) {
         return Ok(code);
     }
     let machine = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;

@@ -194,7 +194,7 @@ async fn greedy_tasks(ask: Ask) -> Result<Sheet> {
         limits.memory = Some(Bytes(MEMORY_MIB * 1024 * 1024));
         limits.pids = Some(PIDS);
         stage.cluster.client(0).post::<Written>("/v1/services/create", &service).await?;
-        stage.sheet.injected(&format!("tasks that eat {what}"), 2);
+        stage.sheet.injected(&format!("tasks that use as much {what} as they can"), 2);
     }
     sleep(ask.seconds(60, 15)).await;
     let changes = stage.watch.leaders_since(began).len();

@@ -82,7 +82,7 @@ async fn sync_fails(ask: Ask) -> Result<Sheet> {
         })
         .await
         .with_context(|| format!("a failed sync went unnoticed: k = {k}"))?;
-        stage.sheet.say(format!("round {round}: k = {k}, node {number}: told"));
+        stage.sheet.say(format!("round {round}: k = {k}, node {number}: reported"));
         // The daemon has ended, or has restarted within its process and would fail again.
         stage.cluster.node(number).kill()?;
         stage.cluster.node(number).wrap(Vec::new());
@@ -116,7 +116,7 @@ async fn disk_full(ask: Ask) -> Result<Sheet> {
         let written = stage.load.journal().writes_since(from).len();
         stage.sheet.fact(&format!("writes acknowledged while full: {who}"), written.to_string());
         if who != "all" {
-            let what = format!("no write while there is no room on {who} alone");
+            let what = format!("no write while only the disk of {who} is full");
             stage.sheet.no_more(&what, u64::from(written == 0), 0);
         }
         drop(fillers);

@@ -38,16 +38,13 @@ const ADMISSION: &str = "net/src/quic/tests/admission.rs";
 const HOSTILE: &str = "net/src/quic/tests/hostile.rs";
 const TRICKLE: &str = "net/src/quic/tests/trickle.rs";
 const SESSION: &str = "node/src/dispatch/session.rs";
+const DOUBLES: &str = "chaos-tests/tests/real/doubles.rs";
+const HISTORIES: &str = "chaos-tests/tests/real/histories.rs";
+const VOLUMES: &str = "chaos-tests/tests/real/volumes.rs";
 
 const DAMAGED_FILE: Place = Place::Test(DAMAGE, "damaged_file_is_named_or_has_no_effect");
 const CUT_ANYWHERE: Place =
     Place::Test(POWER, "power_cut_at_any_change_loses_no_acknowledged_data");
-
-/// Faults that no entry covers, and the reason.
-pub const OPEN: [(u8, &str); 1] = [(
-    58,
-    "CA replaced during a partition: only tested with nodes that are off (ca-replaced-while-leaders-die)",
-)];
 
 /// An entry that other tests cover.
 const fn tested(
@@ -60,7 +57,7 @@ const fn tested(
     Scenario { number, name, injects, figure, needs: &[], run: Run::Elsewhere(places) }
 }
 
-pub(super) const ALL: [Scenario; 20] = [
+pub(super) const ALL: [Scenario; 30] = [
     tested(
         9,
         "delay",
@@ -78,7 +75,7 @@ pub(super) const ALL: [Scenario; 20] = [
     tested(
         15,
         "lanes",
-        "gossip cut only, Raft cut only",
+        "only gossip cut, only Raft cut",
         "tasks stay while one lane works",
         &[Place::Simulated("gossip-lane-cut"), Place::Simulated("raft-lane-cut")],
     ),
@@ -142,9 +139,10 @@ pub(super) const ALL: [Scenario; 20] = [
         "a copied data directory started twice",
         "the earlier process stops; a directory in use is refused",
         &[
+            Place::Test(DOUBLES, "the_earlier_of_two_processes_of_one_node_stops"),
             Place::Test(
-                "chaos-tests/tests/real/doubles.rs",
-                "the_earlier_of_two_processes_of_one_node_stops",
+                DOUBLES,
+                "a_leader_hands_over_if_a_later_process_of_its_node_needs_a_replica",
             ),
             Place::Test(ADMISSION, "a_copy_of_the_node_itself_is_not_let_in"),
             Place::Test(
@@ -218,6 +216,13 @@ pub(super) const ALL: [Scenario; 20] = [
         &[Place::Test(ABSENCES, "nodes_that_were_off_for_100_days_come_back_except_a_removed_one")],
     ),
     tested(
+        58,
+        "ca-rotated",
+        "the CA is replaced while a minority with the leader is cut off",
+        "the minority cannot replace it, and gets new certificates after the heal",
+        &[Place::Simulated("ca-replaced-during-a-partition")],
+    ),
+    tested(
         60,
         "slow-loris",
         "streams that announce many bytes and send one a second",
@@ -233,7 +238,7 @@ pub(super) const ALL: [Scenario; 20] = [
             ),
             Place::Test(
                 HOSTILE,
-                "a_member_that_announces_much_fills_its_own_budget_and_no_small_call_waits",
+                "large_requests_of_a_member_fill_its_budget_and_delay_no_small_call",
             ),
         ],
     ),
@@ -259,10 +264,113 @@ pub(super) const ALL: [Scenario; 20] = [
         "a flood of statuses",
         "limited to the rate; other nodes are not affected",
         &[
-            Place::Test(SESSION, "a_flood_of_reports_waits_in_its_stream_and_holds_up_nobody_else"),
+            Place::Test(
+                SESSION,
+                "a_flood_of_reports_waits_in_its_stream_and_does_not_delay_other_agents",
+            ),
             Place::Test(
                 "node/src/dispatch/pace.rs",
                 "a_burst_passes_and_a_flood_is_slowed_to_the_rate",
+            ),
+        ],
+    ),
+    tested(
+        67,
+        "volumes-cut",
+        "daemons killed and machines lost while volumes are written, filled and imported",
+        "all data of the volumes remain, and no part of an import",
+        &[
+            Place::Test(
+                VOLUMES,
+                "data_survive_updates_crashes_and_reboots_until_their_volume_is_removed",
+            ),
+            Place::Test(VOLUMES, "a_killed_daemon_leaves_no_part_of_an_import"),
+            Place::Test(
+                "node/runtime/src/container/fill.rs",
+                "a_volume_without_enough_space_is_filled_by_the_next_start",
+            ),
+        ],
+    ),
+    tested(
+        68,
+        "foreign-disk",
+        "a machine gets the disk of a clone of the cluster that ran separately",
+        "all replicas become equal; the node names the records that it loses",
+        &[
+            Place::Test(HISTORIES, "a_disk_from_a_copied_cluster_gets_the_records_of_the_majority"),
+            Place::Simulated("disk-of-a-clone"),
+        ],
+    ),
+    tested(
+        69,
+        "majority-went-back",
+        "a majority lacks acknowledged records, because one disk is an old copy",
+        "all replicas become equal; the lost records are named",
+        &[
+            Place::Test(HISTORIES, "acknowledged_records_that_a_majority_lacks_are_named"),
+            Place::Simulated("majority-went-back"),
+        ],
+    ),
+    tested(
+        70,
+        "removed-founder",
+        "a removed manager is started with `init --force-new-cluster`; then a new manager joins",
+        "the cluster continues with its services",
+        &[Place::Test(
+            "chaos-tests/tests/real/removed_managers.rs",
+            "removed_manager_does_not_take_over_managers_that_missed_its_removal",
+        )],
+    ),
+    tested(
+        71,
+        "boot-without-space",
+        "a machine boots with a full disk",
+        "its tasks run; changes are refused until there is space",
+        &[Place::Test(
+            "chaos-tests/tests/real/bad_disk.rs",
+            "machine_that_boots_with_a_full_disk_runs_its_tasks_and_refuses_changes",
+        )],
+    ),
+    tested(
+        72,
+        "clocks-behind",
+        "all nodes start with clocks that are behind their certificates",
+        "all are ready",
+        &[Place::Test(ABSENCES, "nodes_with_clocks_behind_the_newest_certificate_keep_running")],
+    ),
+    tested(
+        73,
+        "all-addresses-change",
+        "all nodes get other addresses at the same time",
+        "all are ready at their new addresses, with the same tasks",
+        &[
+            Place::Test(
+                "chaos-tests/tests/real/addresses.rs",
+                "nodes_that_all_move_find_each_other_even_after_a_recovery",
+            ),
+            Place::Simulated("addresses-change"),
+        ],
+    ),
+    tested(
+        74,
+        "machine-shutdown",
+        "the machine shuts down while tasks run",
+        "tasks get their stop signal and their grace period, and run again after the boot",
+        &[Place::Test(
+            "chaos-tests/tests/real/reboots.rs",
+            "tasks_survive_a_restart_of_the_daemon_and_stop_gracefully_at_a_reboot",
+        )],
+    ),
+    tested(
+        75,
+        "drain-while-paused",
+        "a node is drained while a failed update is paused",
+        "the version that works replaces its tasks",
+        &[
+            Place::Simulated("drained-while-an-update-is-paused"),
+            Place::Test(
+                "node/control/src/tests/falling_back.rs",
+                "previous_version_replaces_lost_tasks_while_a_failed_update_is_paused",
             ),
         ],
     ),

@@ -18,13 +18,13 @@ use crate::load::{Churned, Done, Journal, updated};
 use crate::real::{Cluster, Stopwatch, processes, wait_until};
 use crate::register::number;
 
-/// C: maximum time after the heal until there is one leader and all nodes have caught up.
+/// Invariant C: maximum time after the heal until there is one leader and all nodes have caught up.
 pub(super) const CAUGHT_UP: Duration = Duration::from_secs(30);
-/// Z: maximum time until removed services are gone.
+/// Invariant Z: maximum time until removed services are gone.
 const GONE: Duration = Duration::from_secs(30);
-/// R and I: maximum time until the number of replicas is exact.
+/// Invariants R and I: maximum time until the number of replicas is exact.
 const EXACT: Duration = Duration::from_secs(60);
-/// A: maximum memory of a daemon.
+/// Invariant A: maximum memory of a daemon.
 const RSS_MIB: u64 = 256;
 /// Maximum time for a node to answer a read at the end.
 const ANSWERS: Duration = Duration::from_secs(30);
@@ -131,7 +131,7 @@ async fn read_all(
     Ok(finals)
 }
 
-/// Z: checks that no program of a removed service is left.
+/// Invariant Z: checks that no program of a removed service is left.
 async fn gone(cluster: &Cluster, churned: &Churned) -> Result<()> {
     let mut last = Vec::new();
     let gone = wait_until("the programs of removed services end", GONE, async || {
@@ -142,8 +142,8 @@ async fn gone(cluster: &Cluster, churned: &Churned) -> Result<()> {
     gone.await.map_err(|error| error.context(format!("{last:?}")))
 }
 
-/// D for services: checks that every node has the acknowledged services in their acknowledged state and none of
-/// the removed ones, and that their programs run with the last settings.
+/// Invariant D for services: checks that every node has the acknowledged services in their acknowledged state and
+/// none of the removed ones, and that their programs run with the last settings.
 async fn services(cluster: &Cluster, churned: &Churned) -> Result<()> {
     let mut there = BTreeMap::new();
     for node in 0..cluster.len() {
@@ -162,7 +162,8 @@ async fn services(cluster: &Cluster, churned: &Churned) -> Result<()> {
         there = seen.await.map_err(|error| error.context(format!("D: node {node}: {last}")))?;
     }
     for name in churned.kept.keys() {
-        let (variable, wanted) = there.get(name).map(|spec| updated(spec)).context("just seen")?;
+        let (variable, wanted) =
+            there.get(name).map(|spec| updated(spec)).context("the service disappeared")?;
         for program in programs(cluster, name)? {
             let has = processes::variable(program.pid, variable);
             ensure!(has.as_ref() == wanted, "R: {variable} is {has:?} for {program:?}");
@@ -187,7 +188,7 @@ fn tell_load(sheet: &mut Sheet, done: &Done, changes: u64) {
     sheet.fact("history", done.path.display().to_string());
 }
 
-/// Checks D and L.
+/// Checks the invariants D and L.
 fn histories(
     sheet: &mut Sheet,
     done: &Done,
@@ -243,14 +244,14 @@ fn kept(done: &Done, finals: &BTreeMap<String, Vec<Option<Held>>>) -> Result<()>
     Ok(())
 }
 
-/// A: checks that every daemon runs and that none used too much memory.
+/// Invariant A: checks that every daemon runs and that none used too much memory.
 fn alive(sheet: &mut Sheet, cluster: &mut Cluster, watched: &Watched) -> Result<()> {
     for number in 0..cluster.len() {
         let node = cluster.node(number);
         ensure!(node.is_running(), "A: the daemon of node {number} ended: {}", node.log_end());
     }
     let Watched { looks, leaders, rss } = watched;
-    sheet.fact("E M T", format!("{looks} looks at nodes, {leaders} terms with one leader each"));
-    sheet.no_more("A most memory of a daemon, MiB", rss / (1024 * 1024), RSS_MIB);
+    sheet.fact("E M T", format!("{looks} polls of nodes, {leaders} terms with one leader each"));
+    sheet.no_more("A maximum memory of a daemon, MiB", rss / (1024 * 1024), RSS_MIB);
     Ok(())
 }

@@ -46,7 +46,7 @@ const WAYS_OUT: [&str; 5] = ["restore", "join", "`swarm", "remove", "backup"];
 
 /// The result of a start on a damaged file.
 enum Start {
-    /// The node has all its data. `named`: whether its log names the file.
+    /// The node has all its data. `named` tells whether its log names the file.
     Whole { named: bool },
     /// The node refused to start, with this message.
     Refused(String),
@@ -140,7 +140,7 @@ async fn start(cluster: &mut Cluster, path: &Path, truth: &[Value]) -> Result<St
     fs::write(node.log_file(), "")?;
     node.restart()?;
     if node.serving().await.is_err() {
-        ensure!(!node.is_running(), "it neither serves nor ends: {}", node.log_end());
+        ensure!(!node.is_running(), "the daemon neither serves nor ends: {}", node.log_end());
         return Ok(Start::Refused(node.log_end()));
     }
     for service in ["web", "box"] {

@@ -33,7 +33,7 @@ pub(super) const ALL: [Scenario; 2] = [
         number: 66,
         name: "mount-missing",
         injects: "6 containers whose mounted directory is missing for 10 s; 3 managers",
-        figure: "all tasks run ≤ 60 s after it is there",
+        figure: "all tasks run ≤ 60 s after the directory exists",
         needs: &[Need::Containers],
         run: Run::Real(|ask| Box::pin(mount_missing(ask))),
     },
@@ -108,7 +108,7 @@ async fn mount_missing(ask: Ask) -> Result<Sheet> {
         sleep(ask.seconds(10, 5)).await;
         stage.sheet.injected("mount without its directory", 6);
         fs::create_dir(&data)?;
-        stage.recovers(&name, "all tasks run after the directory is there").await?;
+        stage.recovers(&name, "all tasks run after the directory exists").await?;
         fs::remove_dir(&data)?;
     }
     stage.finish().await

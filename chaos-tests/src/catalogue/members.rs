@@ -57,7 +57,7 @@ pub(super) const ALL: [Scenario; 7] = [
         number: 44,
         name: "removed-while-cut",
         injects: "a manager removed while it is cut off, then the network heals",
-        figure: "it stays out and changes nothing: ≤ 1 leader change",
+        figure: "the removed manager stays out and changes nothing: ≤ 1 leader change",
         needs: &[Need::Nft],
         run: Run::Real(|ask| Box::pin(removed_while_cut(ask))),
     },
@@ -99,7 +99,7 @@ async fn address_changes(ask: Ask) -> Result<Sheet> {
         stage.sheet.at_most("ready at its new address", watch.elapsed(), Duration::from_secs(30));
         ensure!(stage.id(number).await? == id, "node {number} came back as another node");
         let after = programs(&stage.cluster, STEADY)?;
-        ensure!(pids(&before) == pids(&after), "tasks touched: {before:?}, then {after:?}");
+        ensure!(pids(&before) == pids(&after), "tasks were changed: {before:?}, then {after:?}");
     }
     stage.sheet.fact("programs whose node moved", moved.to_string());
     if moved == 0 {
@@ -135,10 +135,10 @@ async fn join_killed(ask: Ask) -> Result<Sheet> {
         stage.cluster.node(number).spawn(&join)?;
         if stage.cluster.node(number).serving().await.is_err() {
             stage.cluster.node(number).kill()?;
-            stage.restart(number).await.context("neither joins nor starts")?;
+            stage.restart(number).await.context("the node neither joins nor starts")?;
         }
         let own = stage.id(number).await?;
-        wait_until("it is a ready member", PATIENCE, async || {
+        wait_until("the node is a ready member", PATIENCE, async || {
             let all = nodes(&stage.cluster, 0).await.ok()?;
             all.iter()
                 .any(|it| it.node.id == own && it.node.status.reachability == Reachability::Ready)
@@ -242,14 +242,14 @@ async fn removed_while_cut(ask: Ask) -> Result<Sheet> {
     // The removed manager is back on the network and may disturb the cluster.
     sleep(Duration::from_secs(15)).await;
     let all = nodes(&stage.cluster, leader).await?;
-    ensure!(all.iter().all(|it| it.node.id != id), "it is a member again");
+    ensure!(all.iter().all(|it| it.node.id != id), "the removed node is a member again");
     let mut client = stage.cluster.client(number).with_patience(Duration::from_secs(12));
     let write = client.post::<Written>("/v1/configs/create", &spec::config("fenced", b"1")?).await;
     ensure!(write.is_err(), "the removed node still writes: {write:?}");
     let changes = stage.watch.leaders_since(began).len();
     stage.sheet.no_more("leader changes", u64::try_from(changes)?, 1);
     let mut gone = stage.cluster.take(number);
-    stage.sheet.fact("its daemon still runs", gone.is_running().to_string());
+    stage.sheet.fact("the daemon of the removed node still runs", gone.is_running().to_string());
     gone.lose_machine()?;
     stage.finish().await
 }
@@ -314,7 +314,7 @@ async fn snapshot_killed(ask: Ask) -> Result<Sheet> {
             ballast(&stage, "update").await?;
         }
         let goal = stage.load.acknowledged() + 400;
-        wait_until("it falls behind", PATIENCE, async || {
+        wait_until("the node lags behind the log", PATIENCE, async || {
             (stage.load.acknowledged() >= goal).then_some(())
         })
         .await?;
@@ -322,7 +322,7 @@ async fn snapshot_killed(ask: Ask) -> Result<Sheet> {
         for life in 0..3 {
             stage.cluster.node(number).restart()?;
             if life == 0 {
-                wait_until("a snapshot is sent to it", PATIENCE, async || {
+                wait_until("a snapshot is sent to the restarted node", PATIENCE, async || {
                     snapshots(&stage, number).is_ok_and(|now| now.0 > sent).then_some(())
                 })
                 .await?;

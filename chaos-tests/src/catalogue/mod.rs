@@ -22,7 +22,7 @@ mod verdict;
 mod watch;
 
 pub use ask::Ask;
-pub use elsewhere::{OPEN, Place};
+pub use elsewhere::Place;
 pub use needs::Need;
 pub use sheet::{Figure, Sheet, percentile};
 pub use soak::soak;
@@ -60,8 +60,8 @@ pub struct Scenario {
     pub run: Run,
 }
 
-/// The requested scenarios have the numbers from 1 to this one.
-pub const ASKED: u8 = 66;
+/// The catalogue has to cover the scenarios with the numbers from 1 to this one.
+pub const ASKED: u8 = 75;
 
 /// All scenarios, sorted by number.
 pub fn all() -> Vec<Scenario> {
@@ -106,7 +106,10 @@ pub fn find(name: &str) -> Result<Scenario> {
     }
     let near = by_similarity(name, all.iter().map(|it| it.name));
     let near: Vec<_> = near.into_iter().take(3).collect();
-    anyhow::bail!("there is no scenario \"{name}\"; near it: {}; see `chaos list`", near.join(", "))
+    anyhow::bail!(
+        "there is no scenario \"{name}\"; similar names: {}; see `chaos list`",
+        near.join(", ")
+    )
 }
 
 #[cfg(test)]
@@ -125,23 +128,24 @@ mod tests {
     }
 
     #[test]
-    fn every_requested_number_has_an_entry_with_a_figure_or_is_listed_as_open() {
+    fn every_requested_number_has_an_entry_with_a_figure() {
         let all = all();
         for number in 1..=ASKED {
             let entry = all.iter().find(|it| it.number == number);
-            let open = OPEN.iter().any(|(left, _why)| *left == number);
-            assert!(entry.is_some() != open, "{number} is neither there nor open, or both");
-            assert!(entry.is_none_or(|it| !it.figure.is_empty()), "{number} has no figure");
+            assert!(
+                entry.is_some_and(|it| !it.figure.is_empty()),
+                "{number} has no entry or figure"
+            );
         }
         assert!(all.iter().all(|it| it.number <= ASKED));
     }
 
     #[test]
     fn unknown_name_is_refused_with_similar_names() {
-        assert_eq!(find("leader-killed").expect("it is there").number, 17);
+        assert_eq!(find("leader-killed").expect("the scenario exists").number, 17);
         assert_eq!(find("17").expect("by number").name, "leader-killed");
         let error = find("leader-kiled").expect_err("a slip").to_string();
-        assert!(error.contains("near it: leader-killed"), "{error}");
+        assert!(error.contains("similar names: leader-killed"), "{error}");
         let error = find("paused").expect_err("no name, a part of one").to_string();
         assert!(error.contains("leader-paused"), "{error}");
     }

@@ -68,7 +68,7 @@ fn check_room(ask: &Ask, history_mib: u64) -> Result<()> {
     };
     room(&std::env::temp_dir(), NODES_MIB)?;
     std::fs::create_dir_all(&ask.out).map_err(|error| {
-        skipped(format!("histories cannot go to {}: {error}", ask.out.display()))
+        skipped(format!("histories cannot be stored in {}: {error}", ask.out.display()))
     })?;
     room(&ask.out, history_mib)
 }
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(verdict.code(), 4);
         assert!(verdict.to_string().contains("MiB free"), "{verdict}");
         let refused = || Err(anyhow::anyhow!("no loop device"));
-        let told = no_mount("ext4", |_at| refused()).expect("it is missing");
+        let told = no_mount("ext4", |_at| refused()).expect("a missing requirement is a reason");
         assert!(told == "root is needed" || told == "ext4 is needed: no loop device", "{told}");
     }
 
@@ -157,7 +157,7 @@ mod tests {
     fn histories_that_cannot_be_stored_are_a_reason_to_skip() {
         let out = PathBuf::from("/proc/nowhere");
         let ask = Ask { name: "x".to_owned(), seed: 1, short: true, rounds: None, out };
-        let error = check_all(&[], &ask).expect_err("nobody writes there");
+        let error = check_all(&[], &ask).expect_err("no file can be created there");
         assert_eq!(super::super::Verdict::of(&Err(error)).code(), 4);
     }
 

@@ -72,7 +72,7 @@ pub(super) const ALL: [Scenario; 10] = [
     Scenario {
         number: 7,
         name: "flapping",
-        injects: "a follower's links down each other second, 5 min",
+        injects: "a follower's links down every other second, 5 min",
         figure: "≤ 1 leader change a minute",
         needs: &[Need::Nft],
         run: Run::Real(|ask| Box::pin(flapping(ask))),
@@ -193,7 +193,7 @@ async fn one_way(ask: Ask) -> Result<Sheet> {
         stage.sheet.say(format!("round {round}: {what}, term +{rise}"));
         worst = rise.max(worst);
     }
-    stage.sheet.no_more("terms a one-way link cost, worst", worst, 2);
+    stage.sheet.no_more("terms caused by a one-way link, worst", worst, 2);
     stage.finish().await
 }
 
@@ -317,9 +317,9 @@ async fn loss(ask: Ask) -> Result<Sheet> {
 
 async fn mtu_hole(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, MANAGERS, WORKERS).await?;
+    // 1200 bytes of QUIC plus the headers of UDP and IP.
     let cut = Partition::matching(all_links(&stage.addrs()), "meta length > 1228")?;
     let outage = stage.outage().await?;
-    // 1200 bytes of QUIC plus the headers of UDP and IP.
     let large = stage.large_write().await?;
     stage.during("MTU hole", cut, ask.seconds(60, 15)).await?;
     stage.sheet.at_most("write after the fault began", outage, Duration::from_secs(10));

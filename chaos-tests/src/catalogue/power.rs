@@ -65,7 +65,12 @@ async fn cut(stage: &mut Stage, hit: &[usize], dark: Duration) -> Result<usize> 
     let mut lost = 0;
     for number in hit {
         lost += usize::from(fs::read(file(stage, *number)).unwrap_or_default().is_empty());
-        stage.cluster.node(*number).serving().await.context("after a power cut")?;
+        stage
+            .cluster
+            .node(*number)
+            .serving()
+            .await
+            .context("the node does not answer after a power cut")?;
     }
     Ok(lost)
 }

@@ -66,7 +66,7 @@ pub(super) const ALL: [Scenario; 7] = [
         number: 22,
         name: "restart-storm",
         injects: "one manager killed as soon as it serves, ×30",
-        figure: "its disk < 2 × that of the others",
+        figure: "the disk of the killed manager < 2 × that of the others",
         needs: &[],
         run: Run::Real(|ask| Box::pin(restart_storm(ask))),
     },
@@ -106,8 +106,8 @@ async fn starved(ask: Ask) -> Result<Sheet> {
     }
     let downs = stage.watch.downs();
     let others = downs.keys().filter(|id| !ids.contains(*id)).count();
-    stage.sheet.fact("starved nodes reported as down", (downs.len() - others).to_string());
-    stage.sheet.no_more("others reported as down", u64::try_from(others)?, 0);
+    stage.sheet.fact("nodes without CPU time reported as down", (downs.len() - others).to_string());
+    stage.sheet.no_more("other nodes reported as down", u64::try_from(others)?, 0);
     stage.heals().await?;
     stage.finish().await
 }
@@ -149,7 +149,7 @@ async fn minority_killed(ask: Ask) -> Result<Sheet> {
         for number in &all[..2] {
             stage.cluster.node(*number).serving().await?;
         }
-        // The next managers can only be starved once these have recovered. Otherwise there would be no majority.
+        // The next managers are killed only after these have recovered. Otherwise there would be no majority.
         stage.heals().await?;
     }
     stage.slots(from, 99.0);
@@ -227,7 +227,7 @@ async fn restart_storm(ask: Ask) -> Result<Sheet> {
         stage.kill(number)?;
         stage.restart(number).await?;
     }
-    stage.heals().await.context("the stormed node")?;
+    stage.heals().await.context("the node that is killed repeatedly")?;
     let size = |number: usize| crate::real::disk_usage(&stage.cluster.nodes()[number].dir);
     let own = size(number)?;
     let mut others = Vec::new();
@@ -235,6 +235,6 @@ async fn restart_storm(ask: Ask) -> Result<Sheet> {
         others.push(size(other)?);
     }
     let most = others.into_iter().max().unwrap_or_default();
-    stage.sheet.no_more("its disk, KiB", own / 1024, 2 * most / 1024);
+    stage.sheet.no_more("disk usage of the killed node, KiB", own / 1024, 2 * most / 1024);
     stage.finish().await
 }

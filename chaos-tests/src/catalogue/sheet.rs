@@ -1,5 +1,5 @@
 //! The report of a run: the injected faults, the checks, and the figures with their limits.
-#![expect(clippy::print_stdout, reason = "what it prints is what a run is for")]
+#![expect(clippy::print_stdout, reason = "the report is printed")]
 
 use std::collections::BTreeMap;
 use std::time::Duration;

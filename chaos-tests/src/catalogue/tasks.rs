@@ -32,7 +32,7 @@ pub(super) const ALL: [Scenario; 7] = [
         number: 13,
         name: "udp-blocked",
         injects: "all packets between all nodes dropped, 60 s",
-        figure: "no task is touched",
+        figure: "no task ends",
         needs: &[super::Need::Nft],
         run: Run::Real(|ask| Box::pin(udp_blocked(ask))),
     },
@@ -64,7 +64,7 @@ pub(super) const ALL: [Scenario; 7] = [
         number: 27,
         name: "removed-while-down",
         injects: "a service removed while its worker is down",
-        figure: "its programs gone ≤ 30 s after the worker is back",
+        figure: "the service's programs gone ≤ 30 s after the worker is back",
         needs: &[],
         run: Run::Real(|ask| Box::pin(removed_while_down(ask))),
     },
@@ -99,12 +99,12 @@ async fn udp_blocked(ask: Ask) -> Result<Sheet> {
     let cut = Partition::of(all_links(&stage.addrs()))?;
     stage.during("all UDP blocked", cut, ask.seconds(60, 20)).await?;
     let within = pids(&programs(&stage.cluster, STEADY)?);
-    ensure!(before == within, "tasks were touched: {before:?}, then {within:?}");
+    ensure!(before == within, "tasks were changed: {before:?}, then {within:?}");
     let healed = stage.heals().await?;
     stage.sheet.at_most("whole again", healed, Duration::from_secs(30));
     let after = pids(&programs(&stage.cluster, STEADY)?);
     let touched = before.difference(&after).count();
-    stage.sheet.no_more("tasks touched", u64::try_from(touched)?, 0);
+    stage.sheet.no_more("tasks that ended", u64::try_from(touched)?, 0);
     stage.finish().await
 }
 
@@ -121,7 +121,7 @@ async fn killed_placing(ask: Ask) -> Result<Sheet> {
         let other = (leader + 1) % MANAGERS;
         stage.cluster.client(other).post::<Written>("/v1/services/create", &many).await?;
         let enough = chance.between(1, 100) as usize;
-        let placed = wait_until("some of its tasks run", PATIENCE, async || {
+        let placed = wait_until("some tasks of the service run", PATIENCE, async || {
             let placed = programs(&stage.cluster, &name).ok()?.len();
             (placed >= enough).then_some(placed)
         })
@@ -204,8 +204,8 @@ async fn killed_replying(ask: Ask) -> Result<Sheet> {
         let told = first.as_ref().map(|it| it.revision == second.revision).unwrap_or(true);
         wrong += u64::from(last != wanted || !told);
         stage.sheet.say(format!(
-            "round {round}: first {}, applied {seen}, ends as {last}; next after {pause:?}",
-            if first.is_ok() { "answered" } else { "open" }
+            "round {round}: first request {}, value {seen} after the kill, {last} at the end; next kill after {pause:?}",
+            if first.is_ok() { "answered" } else { "unanswered" }
         ));
         stage.restart(leader).await?;
         stage.heals().await?;
@@ -253,10 +253,14 @@ async fn removed_while_down(ask: Ask) -> Result<Sheet> {
         }
         stage.kill(WORKER)?;
         stage.cluster.client(0).delete(&format!("/v1/services/{name}")).await?;
-        wait_until("all others have removed their tasks of it", PATIENCE, async || {
-            let left = programs(&stage.cluster, &name).ok()?;
-            left.iter().all(|it| it.node == WORKER).then_some(())
-        })
+        wait_until(
+            "all other nodes have removed their tasks of the service",
+            PATIENCE,
+            async || {
+                let left = programs(&stage.cluster, &name).ok()?;
+                left.iter().all(|it| it.node == WORKER).then_some(())
+            },
+        )
         .await?;
         let watch = Stopwatch::start();
         stage.restart(WORKER).await?;
@@ -300,7 +304,7 @@ async fn job_leaders(ask: Ask) -> Result<Sheet> {
     stage.finish().await
 }
 
-/// After a node has been silent for two seconds, the others replace its tasks.
+/// Maximum time for a daemon to stop. After a node has been silent for two seconds, the others replace its tasks.
 const STOPS_WITHIN: Duration = Duration::from_secs(1);
 
 async fn rolling_restarts(ask: Ask) -> Result<Sheet> {

@@ -127,7 +127,7 @@ async fn days_off(ask: Ask) -> Result<Sheet> {
     for (number, what) in [(ahead, "ahead"), (behind, "behind")] {
         let leader = stage.cluster.nodes()[number].info().await?.leader;
         let word = if leader.is_some() { "follows a leader" } else { "knows no leader" };
-        stage.sheet.fact(&format!("the one 10 days {what}"), word.to_owned());
+        stage.sheet.fact(&format!("the manager whose clock is 10 days {what}"), word.to_owned());
     }
     for number in [ahead, behind] {
         under(&mut clocks, &mut stage, number, Vec::new()).await?;

@@ -128,7 +128,7 @@ impl Watch {
             bail!("seen while faults happened: {}", seen.wrong.join("; "));
         }
         if seen.looks == 0 {
-            bail!("no node ever answered the watch");
+            bail!("no node ever answered the observer");
         }
         let rss = seen.rss.values().copied().max().unwrap_or_default();
         Ok(Watched { looks: seen.looks, leaders: seen.led.len(), rss })

@@ -5,7 +5,6 @@
 //! The changes start from valid values, and accepted results are changed further. Code coverage is not used. The
 //! decoders are listed by the `fuzz` modules of their crates.
 
-mod cli;
 pub mod corpus;
 pub mod meter;
 mod mutate;
@@ -24,8 +23,10 @@ pub fn targets() -> Vec<Target> {
         swarm_net::fuzz::TARGETS,
         swarm_raft::fuzz::TARGETS,
         swarm_runtime::fuzz::TARGETS,
+        swarm_network::fuzz::TARGETS,
         swarm_node::fuzz::TARGETS,
-        cli::TARGETS,
+        swarm_manifest::fuzz::TARGETS,
+        swarm_options::fuzz::TARGETS,
         whole::TARGETS,
     ];
     lists.concat()

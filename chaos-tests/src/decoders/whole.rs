@@ -1,5 +1,5 @@
 //! Applies decoded commands. Any command that can be decoded must be applied or refused on any state, and the
-//! state must remain fit for the scheduler and for a snapshot. Otherwise a replica would panic again after each
+//! scheduler and a snapshot must still work with the state. Otherwise a replica would panic again after each
 //! restart.
 
 use swarm_control::{Scope, explain, reconcile};
@@ -78,6 +78,10 @@ fn apply(mut bytes: &[u8]) -> bool {
     }
     let snapshot = machine.snapshot().expect("is small");
     let restored = Machine::restore(&snapshot).expect("was just written");
-    assert_eq!(restored.snapshot().ok(), Some(snapshot), "a snapshot is not stable");
+    assert_eq!(
+        restored.snapshot().ok(),
+        Some(snapshot),
+        "the snapshot of a restored state differs"
+    );
     true
 }

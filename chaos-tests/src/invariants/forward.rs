@@ -1,4 +1,4 @@
-//! T: the observed state of a task never goes back, and its node never changes.
+//! Invariant T: the observed state of a task never goes back, and its node never changes.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! E: there is at most one leader per term.
+//! Invariant E: there is at most one leader per term.
 
 use std::collections::BTreeMap;
 

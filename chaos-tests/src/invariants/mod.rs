@@ -1,4 +1,4 @@
-//! Properties that always hold for a cluster, one per file.
+//! Invariants of a cluster, one per file. Their letters are explained in docs/reliability.md.
 
 mod acknowledged;
 mod forward;

@@ -55,7 +55,7 @@ impl Observer {
         self.stop.cancel();
         let looks = self.watching.join_next().await.context("no watch")?.context("panicked")??;
         if looks == 0 {
-            bail!("no node ever answered the watch");
+            bail!("no node ever answered the observer");
         }
         Ok(looks)
     }

@@ -1,4 +1,5 @@
-//! I: every program belongs to a task that is wanted on its node, and every running task has its program.
+//! Invariant I: every program belongs to a task that is wanted on its node, and every running task has its
+//! program.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

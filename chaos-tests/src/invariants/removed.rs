@@ -1,4 +1,4 @@
-//! Z: the tasks of a removed service end soon.
+//! Invariant Z: the tasks of a removed service end soon.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! O: at most one task runs per slot. The check counts processes and does not rely on the state of the cluster.
+//! Invariant O: at most one task runs per slot. The check counts processes and does not rely on the state of the
+//! cluster.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! I and R: the running programs of all services match the wanted tasks, with one per slot.
+//! Invariants I and R: the running programs of all services match the wanted tasks, with one per slot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -231,7 +231,7 @@ mod tests {
         assert!(done.check(&there(2)).is_err(), "an acknowledged change is lost");
         assert!(done.check(&BTreeMap::new()).is_err(), "an acknowledged service is lost");
         done.kept.clear();
-        assert!(done.check(&there(3)).is_ok(), "nothing is known of it");
+        assert!(done.check(&there(3)).is_ok(), "the service is in neither list");
         done.removed.insert("kept".to_owned());
         assert!(done.check(&there(3)).is_err(), "an acknowledged removal is lost");
     }

@@ -1,33 +1,54 @@
 //! Assigns loopback addresses that no other test process and no other cluster of this process uses.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Condvar, Mutex, PoisonError};
 
 use anyhow::{Result, ensure};
 
-/// Number of addresses in a block.
+/// Number of addresses in a block. The 16 blocks of a process are 127.x.y.0 to 127.x.y.255.
 const BLOCK: u32 = 16;
-/// Number of blocks of a process, which uses 127.x.y.0 to 127.x.y.255.
-const BLOCKS: u32 = 16;
 /// The port of nodes, which is also the default of the product.
 const PORT: u16 = 2377;
 
-static TAKEN: AtomicU32 = AtomicU32::new(0);
+/// The blocks of this process.
+#[derive(Debug)]
+struct Blocks {
+    /// The blocks in use, one bit each.
+    taken: u16,
+    /// The block that was taken last.
+    last: u32,
+}
 
-/// A block of addresses of this process.
-#[derive(Debug, Clone, Copy)]
+static BLOCKS: Mutex<Blocks> = Mutex::new(Blocks { taken: 0, last: 0 });
+static RETURNED: Condvar = Condvar::new();
+
+/// A block of addresses of this process. Its owner keeps it as long as it uses the addresses.
+#[derive(Debug)]
 pub struct Block {
-    base: u32,
+    number: u32,
 }
 
 impl Block {
-    /// Takes the next block.
+    /// Takes a free block. Waits for one if all are in use.
     pub fn take() -> Self {
+        let blocks = BLOCKS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut blocks = RETURNED
+            .wait_while(blocks, |blocks| blocks.taken == u16::MAX)
+            .unwrap_or_else(PoisonError::into_inner);
+        // A returned block rests as long as possible, because programs on its addresses may still be ending.
+        let after = blocks.last + 1;
+        let number = (after + blocks.taken.rotate_right(after).trailing_ones()) % u16::BITS;
+        blocks.taken |= 1 << number;
+        blocks.last = number;
+        Self { number }
+    }
+
+    /// The address before the first one of this block.
+    fn base(&self) -> u32 {
         let pid = std::process::id();
         // 127.0 to 127.15 are left for other uses.
         let (high, low) = (16 + (pid / 256) % 239, pid % 256);
-        let number = TAKEN.fetch_add(1, Ordering::Relaxed) % BLOCKS;
-        Self { base: (127 << 24) + (high << 16) + (low << 8) + number * BLOCK }
+        (127 << 24) + (high << 16) + (low << 8) + self.number * BLOCK
     }
 
     /// The address with this number, starting at 0.
@@ -38,7 +59,7 @@ impl Block {
         let number = u32::try_from(number)?;
         // The first address of the first block is that of the network itself.
         ensure!(number + 1 < BLOCK, "a block has {} addresses", BLOCK - 1);
-        Ok(Ipv4Addr::from_bits(self.base + number + 1))
+        Ok(Ipv4Addr::from_bits(self.base() + number + 1))
     }
 
     /// The address for the node with this number.
@@ -50,15 +71,28 @@ impl Block {
     }
 }
 
+impl Drop for Block {
+    fn drop(&mut self) {
+        BLOCKS.lock().unwrap_or_else(PoisonError::into_inner).taken &= !(1 << self.number);
+        RETURNED.notify_one();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn blocks_do_not_overlap() {
-        let (a, b) = (Block::take(), Block::take());
-        let all = |block: Block| (0..15).map(move |number| block.ip(number).expect("in it"));
-        assert!(all(a).all(|ip| ip.is_loopback() && all(b).all(|other| other != ip)));
-        assert!(a.ip(15).is_err());
+    fn blocks_in_use_do_not_overlap() {
+        let long = Block::take();
+        let all =
+            |block: &Block| (0..15).map(|number| block.ip(number)).collect::<Result<Vec<_>>>();
+        let first = all(&long).expect("in it");
+        assert!(first.iter().all(Ipv4Addr::is_loopback));
+        assert!(long.ip(15).is_err());
+        for _ in 0..40 {
+            let short = all(&Block::take()).expect("in it");
+            assert!(short.iter().all(|ip| !first.contains(ip)));
+        }
     }
 }

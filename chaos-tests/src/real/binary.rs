@@ -9,7 +9,8 @@ use std::time::SystemTime;
 use anyhow::{Context as _, Result, anyhow, bail};
 
 /// Source directories of the binary.
-const SOURCES: [&str; 6] = ["cli/src", "net/src", "node", "raft/src", "state", "Cargo.lock"];
+const SOURCES: [&str; 7] =
+    ["cli/manifest", "cli/src", "net/src", "node", "raft/src", "state", "Cargo.lock"];
 
 /// The path of the binary: `SWARM_BIN`, or the binary in the target directory of this program.
 ///

@@ -132,7 +132,7 @@ impl Client {
     ) -> Result<Reply, ClientError> {
         let sent = timeout(self.patience, self.exchange(method, target, body)).await;
         let reply = sent.unwrap_or_else(|_elapsed| {
-            Err(ClientError::Unknown(format!("nothing came within {:?}", self.patience)))
+            Err(ClientError::Unknown(format!("no answer within {:?}", self.patience)))
         });
         if reply.is_err() {
             self.connection = None;

@@ -166,7 +166,7 @@ impl Cluster {
         let number = self.nodes.len();
         let dir = self.scratch.path().join(format!("n{number}"));
         self.nodes.push(NodeProcess::new(dir, self.block.node(number)?, self.tasks.clone()));
-        self.nodes.last_mut().context("just added")
+        self.nodes.last_mut().context("no node was added")
     }
 
     /// Creates the first node with `swarm init --foreground`.

@@ -77,7 +77,7 @@ impl Disk {
     /// # Errors
     /// When it cannot be mounted.
     pub fn mount(&mut self) -> Result<()> {
-        let image = self.image.as_ref().context("it has no device")?;
+        let image = self.image.as_ref().context("this disk is in memory and has no image")?;
         run(Command::new("mount").args(["-o", "loop"]).arg(image).arg(&self.at))?;
         self.mounted = true;
         Ok(())

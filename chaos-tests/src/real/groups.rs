@@ -1,4 +1,4 @@
-//! Removes the cgroups that tasks of a killed node leave.
+//! Removes the cgroups that the tasks of a killed node leave behind.
 
 use std::fs;
 use std::path::{Path, PathBuf};

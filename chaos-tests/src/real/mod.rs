@@ -31,5 +31,5 @@ pub use disk::Disk;
 pub use disk_usage::disk_usage;
 pub use node::NodeProcess;
 pub use partition::{Partition, all_links, can_partition};
-pub use registry::{BUSYBOX, Outage, Registry, architecture, busybox};
+pub use registry::{BUSYBOX, Outage, PASSWORD, Registry, architecture, busybox};
 pub use wait::{Stopwatch, wait_until};

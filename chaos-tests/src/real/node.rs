@@ -9,7 +9,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use rustix::process::Signal;
 use swarm_net::task::TaskGroup;
+use swarm_network::control::{Ask, Client as Networks};
 use swarm_node::api::types::Info;
+use swarm_runtime::process::DATA_PLANE;
 
 use super::client::Client;
 use super::{binary, command, groups, processes, wait_until};
@@ -64,8 +66,8 @@ impl NodeProcess {
         Ok(())
     }
 
-    /// Runs the daemon with this program from the next start on, or directly if `words` is empty. The program has
-    /// to become the daemon itself, like `strace -D`.
+    /// From the next start on, runs the daemon through the program in `words`, or directly if `words` is empty.
+    /// The program has to become the daemon itself, like `strace -D`.
     pub fn wrap(&mut self, words: Vec<String>) {
         self.wrapper = words;
     }
@@ -205,14 +207,15 @@ impl NodeProcess {
         processes::signal(self.pid().context("no daemon runs")?, Signal::CONT)
     }
 
-    /// The processes of the tasks and their supervisors.
+    /// The processes of the tasks and their supervisors, without the zygote, which waits for more tasks.
     ///
     /// # Errors
     /// When `/proc` cannot be read.
     pub fn task_processes(&self) -> Result<Vec<processes::Process>> {
         let daemon = self.pid();
-        let all = processes::of_node(&self.dir)?.into_iter();
-        Ok(all.filter(|process| Some(process.pid) != daemon).collect())
+        let mut all = processes::of_node(&self.dir)?;
+        all.retain(|process| Some(process.pid) != daemon && !process.is_zygote());
+        Ok(all)
     }
 
     /// Whether `path` is in the data directory.
@@ -223,6 +226,8 @@ impl NodeProcess {
 
 impl Drop for NodeProcess {
     fn drop(&mut self) {
+        // Most nodes have no networks of containers.
+        Networks::new(&self.dir.join(DATA_PLANE)).ask(&Ask::Remove, STOPS_WITHIN).ok();
         if let Err(error) = self.lose_machine() {
             tracing::error!(dir = %self.dir.display(), %error, "processes may be left");
         }

@@ -25,6 +25,13 @@ pub struct Process {
     pub supervisor: bool,
 }
 
+impl Process {
+    /// Whether it is the process that forks supervisors.
+    pub fn is_zygote(&self) -> bool {
+        self.command.starts_with("swarm task-zygote ")
+    }
+}
+
 /// The resources that a process has used since its start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {

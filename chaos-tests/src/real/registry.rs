@@ -39,15 +39,23 @@ struct State {
     held: Vec<TcpStream>,
     /// Number of responses that an outage has spoiled.
     spoiled: u64,
+    /// Number of bytes of manifests, configurations and layers that were sent.
+    sent: u64,
 }
 
 /// The registry, which runs until this process exits. Its images are in the repository `app`. The repository
-/// `private` requires a login, `lying` returns wrong bytes, and no other repository exists.
+/// `private` has the same ones for the user `me` with the password [`PASSWORD`], `lying` returns wrong bytes, and
+/// no other repository exists.
 #[derive(Debug, Clone)]
 pub struct Registry {
     address: SocketAddr,
     state: Arc<Mutex<State>>,
 }
+
+/// The password for private images.
+pub const PASSWORD: &str = "swordfish";
+/// The header with the login for private images, in lower case.
+const LOGIN: &str = "authorization: basic bwu6c3dvcmrmaxno";
 
 /// The only program in the images of these tests.
 pub const BUSYBOX: &str = "/bin/busybox";
@@ -132,6 +140,11 @@ impl Registry {
         std::mem::take(&mut state.spoiled)
     }
 
+    /// The number of bytes of images that were sent since the last call.
+    pub fn take_sent(&self) -> u64 {
+        std::mem::take(&mut self.state().sent)
+    }
+
     /// Adds a blob, and returns its descriptor.
     fn add(&self, bytes: impl Into<Bytes>) -> Value {
         let bytes = bytes.into();
@@ -180,9 +193,10 @@ impl Registry {
     fn answer(&self, stream: TcpStream) -> Result<()> {
         let mut lines = BufReader::new(&stream).lines();
         let first = lines.next().context("no request")??;
-        let mut start = 0;
+        let (mut start, mut has_login) = (0, false);
         for line in lines {
             let line = line?.to_lowercase();
+            has_login |= line == LOGIN;
             if let Some(range) = line.strip_prefix("range: bytes=") {
                 start = range.trim_end_matches('-').parse()?;
             }
@@ -192,6 +206,8 @@ impl Registry {
         }
         let path = first.split(' ').nth(1).context("no path")?;
         let (repository, wanted) = (path.split('/').nth(2), path.rsplit('/').next());
+        let repository =
+            if has_login && repository == Some("private") { Some("app") } else { repository };
         let mut most = usize::MAX;
         let blob = {
             let mut state = self.state();
@@ -212,7 +228,9 @@ impl Registry {
             wanted.and_then(|wanted| state.blobs.get(wanted).cloned())
         };
         let status = match (repository, &blob) {
-            (Some("private"), _) => "401 x\r\nwww-authenticate: Basic realm=\"x\"",
+            // Clients check a login with a request for no repository.
+            (Some(""), _) if has_login => "200 x",
+            (Some("" | "private"), _) => "401 x\r\nwww-authenticate: Basic realm=\"x\"",
             (Some("lying"), _) => "200 x",
             (Some("app"), Some(_)) if start > 0 => "206 x",
             (Some("app"), _) => "200 x",
@@ -230,6 +248,7 @@ impl Registry {
         );
         (&stream).write_all(head.as_bytes())?;
         let sent = if path.contains("/blobs/") { rest.len().min(most) } else { rest.len() };
+        self.state().sent += sent as u64;
         Ok((&stream).write_all(&rest[..sent])?)
     }
 }

@@ -1,5 +1,5 @@
-//! L, D: checks the whole history of a run at its end, with and without revisions. The answers must be those of a
-//! single copy of the state.
+//! Invariants L and D: checks the whole history of a run at its end, with and without revisions. The answers must
+//! be those of a single copy of the state.
 
 use anyhow::anyhow;
 use swarm_node::api::backend::Backend;
@@ -32,7 +32,7 @@ pub(super) fn check(cluster: &Cluster, ledger: &Ledger) -> anyhow::Result<()> {
         .map_err(|wrong| anyhow!("L: by revision: {wrong}"))?;
     world.count_many("check: answers in the order of revisions", ordered.placed);
     world.count_many("check: unanswered writes found in the log", ordered.resolved);
-    world.count_many("check: unanswered writes that never were", ordered.refuted);
+    world.count_many("check: unanswered writes without an effect", ordered.refuted);
     let blind = blind::check(&history).map_err(|wrong| anyhow!("L: {wrong}"))?;
     world.count_many("check: operations linearizable", blind.operations);
     world.count_many("check: registers with too many concurrent operations", blind.given_up);

@@ -50,7 +50,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::chance::Chance;
 use super::clock::{SeededIds, SimClock};
-use super::world::{Seat, Up, World};
+use super::world::{MachineState, Up, World};
 
 pub use copies::Copy;
 
@@ -156,8 +156,8 @@ impl Cluster {
     /// # Errors
     /// When the machine does not exist or its daemon does not run.
     pub fn node(&self, number: u32) -> anyhow::Result<Node> {
-        let seat = self.world.seats().remove(&number).and_then(|seat| seat.up);
-        Ok(seat.with_context(|| format!("node {number} is down"))?.node)
+        let machine = self.world.machines().remove(&number).and_then(|machine| machine.up);
+        Ok(machine.with_context(|| format!("node {number} is down"))?.node)
     }
 
     /// The id of the node on a machine.
@@ -239,7 +239,7 @@ impl Cluster {
         key: &NodeKey,
         number: u32,
     ) -> anyhow::Result<JoinGrant> {
-        let first = self.network.address(self.machine(1)?.id).context("node 1 listens")?;
+        let first = self.network.address(self.machine(1)?.id).context("node 1 has no address")?;
         let mut ask_at = first;
         for _ in 0..JOIN_ATTEMPTS {
             let token: JoinToken = self.node(1)?.join_token(role).await?.parse()?;
@@ -290,7 +290,7 @@ impl Cluster {
     /// # Errors
     /// When the daemon does not start although its disk is intact.
     pub async fn boot(&mut self, number: u32) -> anyhow::Result<()> {
-        let machine = self.machines.get_mut(&number).context("a known machine")?;
+        let machine = self.machines.get_mut(&number).context("the machine does not exist")?;
         machine.life += 1;
         let (life, tasks) = (machine.life, TaskGroup::new());
         machine.tasks = Some(tasks.clone());
@@ -301,7 +301,7 @@ impl Cluster {
         self.follow_certificate(&node);
         let ended = CancellationToken::new();
         let up = Some(Up { node, life, ended });
-        self.world.seat(number, Seat { id, runtime, up });
+        self.world.put_machine(number, MachineState { id, runtime, up });
         Ok(())
     }
 
@@ -316,7 +316,10 @@ impl Cluster {
         let (asked, answers) = (members.clone(), Arc::new(handler.clone()));
         let transport = self.network.node(machine.id, identity.role(), asked, answers);
         let listens = self.network.address(machine.id);
-        ensure!(listens == Some(config.advertise), "n{number} is not where it says it is");
+        ensure!(
+            listens == Some(config.advertise),
+            "n{number} does not listen at its advertised address"
+        );
         let peers = config::load_peers(dir)?;
         let home = SimHome(machine.disk.clone());
         let (store, quarantine) = quarantine::open(dir, !peers.is_empty(), &home)?;
@@ -385,7 +388,7 @@ impl Cluster {
         let lost = managers.map(|node| node.id).filter(|id| *id != machine.id).collect();
         let order = Order { lost, at: self.world.clock.now(), draw: self.seed };
         let epoch = recover::perform_on(tables, machine.id, &order)?;
-        self.world.note(&format!("n{number} goes on as epoch {epoch}"));
+        self.world.note(&format!("n{number} continues as epoch {epoch}"));
         self.world.count("fault: recovered");
         Ok(())
     }
@@ -406,7 +409,7 @@ impl Cluster {
     /// When the machine does not exist.
     pub fn empty(&mut self, number: u32) -> anyhow::Result<()> {
         self.world.note(&format!("n{number}: its tables are gone"));
-        let machine = self.machines.get_mut(&number).context("a known machine")?;
+        let machine = self.machines.get_mut(&number).context("the machine does not exist")?;
         machine.disk = MemDisk::new(self.seed);
         Ok(())
     }
@@ -445,8 +448,8 @@ impl Cluster {
         number: u32,
         how: Kill,
     ) -> anyhow::Result<(Option<TaskGroup>, Option<Up>)> {
-        let up = self.world.seats().remove(&number).and_then(|seat| seat.up);
-        let machine = self.machines.get_mut(&number).context("a known machine")?;
+        let up = self.world.machines().remove(&number).and_then(|machine| machine.up);
+        let machine = self.machines.get_mut(&number).context("the machine does not exist")?;
         self.network.stop(machine.id);
         match how {
             Kill::Process => machine.disk.kill(),
@@ -477,7 +480,7 @@ impl Cluster {
     pub async fn bury(&mut self, number: u32) -> anyhow::Result<NodeId> {
         self.kill(number, Kill::Power).await?;
         self.world.bury(number);
-        let gone = self.machines.remove(&number).context("a known machine")?;
+        let gone = self.machines.remove(&number).context("the machine does not exist")?;
         Ok(gone.id)
     }
 

@@ -16,11 +16,11 @@ use super::cluster::Cluster;
 use super::faults::leader;
 use super::ledger::Ledger;
 
-/// C: there is one leader and no joint membership, and all nodes are reachable and have caught up.
+/// Invariant C: there is one leader and no joint membership, and all nodes are reachable and have caught up.
 const SETTLED_WITHIN: Duration = Duration::from_secs(30);
-/// Z: the tasks of removed services are gone.
+/// Invariant Z: the tasks of removed services are gone.
 const REMOVED_WITHIN: Duration = Duration::from_secs(30);
-/// R: the number of replicas is exact.
+/// Invariant R: the number of replicas is exact.
 const EXACT_WITHIN: Duration = Duration::from_secs(60);
 /// Pause between two checks.
 const LOOK: Duration = Duration::from_millis(50);
@@ -49,7 +49,7 @@ pub async fn wait_until(
     }
 }
 
-/// Requires the healed cluster to meet C, Z, R, D and H within their time limits.
+/// Requires the healed cluster to meet the invariants C, Z, R, D and H within their time limits.
 ///
 /// # Errors
 /// The first requirement that is not met.
@@ -79,7 +79,7 @@ fn leading_view(cluster: &Cluster) -> Result<std::sync::Arc<View>, String> {
     Ok(cluster.node(number).map_err(|error| error.to_string())?.view())
 }
 
-/// Checks C.
+/// Checks invariant C.
 pub fn settled(cluster: &Cluster) -> Result<(), String> {
     let number = leader(cluster).ok_or("there is no leader")?;
     let node = cluster.node(number).map_err(|error| error.to_string())?;
@@ -97,13 +97,16 @@ pub fn settled(cluster: &Cluster) -> Result<(), String> {
             return Err(format!("n{other} has stopped: {fault}"));
         }
         if theirs.applied.0 + 5 < status.last_log.0 {
-            return Err(format!("n{other} is at {} of {}", theirs.applied, status.last_log));
+            return Err(format!(
+                "n{other} has applied only {} of {}",
+                theirs.applied, status.last_log
+            ));
         }
         let id = up.node.core().id;
         match view.nodes.get(&id) {
-            None => return Err(format!("n{other} is no member")),
+            None => return Err(format!("n{other} is not a member")),
             Some(member) if member.status.reachability != Reachability::Ready => {
-                return Err(format!("n{other} counts as {}", member.status.reachability));
+                return Err(format!("n{other} is recorded as {}", member.status.reachability));
             }
             Some(_) => {}
         }
@@ -121,18 +124,19 @@ fn really_running(
     view: &View,
 ) -> Result<BTreeMap<ServiceId, Vec<(Slot, TaskId)>>, String> {
     let mut running: BTreeMap<ServiceId, Vec<(Slot, TaskId)>> = BTreeMap::new();
-    for (number, seat) in cluster.world.seats() {
-        for id in seat.runtime.running() {
+    for (number, machine) in cluster.world.machines() {
+        for id in machine.runtime.running() {
             let task = view.tasks.get(&id);
-            let task =
-                task.ok_or_else(|| format!("n{number} runs {}, which is forgotten", id.short()))?;
+            let task = task.ok_or_else(|| {
+                format!("n{number} runs {}, which the cluster has deleted", id.short())
+            })?;
             running.entry(task.service).or_default().push((task.slot, id));
         }
     }
     Ok(running)
 }
 
-/// Checks Z.
+/// Checks invariant Z.
 fn nothing_left_over(cluster: &Cluster) -> Result<(), String> {
     let view = leading_view(cluster)?;
     if let Some(service) = view.services.values().find(|service| service.removing) {
@@ -145,8 +149,8 @@ fn nothing_left_over(cluster: &Cluster) -> Result<(), String> {
     really_running(cluster, &view).map(drop)
 }
 
-/// Checks R: the running tasks are the requested ones, and the cluster knows it. If no node accepts tasks,
-/// existing tasks keep running and are not replaced.
+/// Checks invariant R: the running tasks are the requested ones, and the cluster knows it. If no node accepts
+/// tasks, existing tasks keep running and are not replaced.
 pub fn exact(cluster: &Cluster) -> Result<(), String> {
     let view = leading_view(cluster)?;
     let running = really_running(cluster, &view)?;
@@ -164,7 +168,7 @@ pub fn exact(cluster: &Cluster) -> Result<(), String> {
         let name = &service.spec.name;
         if !(least..=wanted).contains(&runs.len()) || slots.len() != runs.len() {
             return Err(format!(
-                "{name}: {} tasks in {} slots run, {wanted} are wanted{}",
+                "{name}: {} tasks run in {} slots, expected {wanted}{}",
                 runs.len(),
                 slots.len(),
                 tasks_of(&view, service.id)
@@ -174,13 +178,13 @@ pub fn exact(cluster: &Cluster) -> Result<(), String> {
             let task = view.tasks.get(id).ok_or("a task vanished")?;
             if task.status.state != ObservedState::Running {
                 return Err(format!(
-                    "{name}: {} runs and counts as {}",
+                    "{name}: {} runs, but is recorded as {}",
                     id.short(),
                     task.status.state
                 ));
             }
             if task.template_version != service.template_version && hosts > 0 {
-                return Err(format!("{name}: {} is not updated", id.short()));
+                return Err(format!("{name}: {} has not been updated", id.short()));
             }
         }
     }
@@ -191,7 +195,7 @@ fn tasks_of(view: &View, service: ServiceId) -> String {
     let task = |task: &std::sync::Arc<swarm_model::task::Task>| {
         let node = task.node.and_then(|id| view.nodes.get(&id));
         format!(
-            "; {}: slot {} on {} wanted {} is {} {}",
+            "; task {}: slot {}, node {}, desired {}, observed {} {}",
             task.id.short(),
             task.slot,
             node.map_or("nobody", |node| node.description.hostname.as_str()),
@@ -203,16 +207,19 @@ fn tasks_of(view: &View, service: ServiceId) -> String {
     view.tasks_of(service).map(task).collect()
 }
 
-/// Checks H for a cluster at rest.
+/// Checks invariant H for a cluster at rest.
 fn same_everywhere(cluster: &Cluster) -> Result<(), String> {
     let view = leading_view(cluster)?;
     for (number, up) in cluster.world.up() {
         let theirs = up.node.view();
         if theirs.revision != view.revision {
-            return Err(format!("n{number} is at {}, not {}", theirs.revision, view.revision));
+            return Err(format!(
+                "n{number} has applied revision {}, not {}",
+                theirs.revision, view.revision
+            ));
         }
         if theirs != view {
-            return Err(format!("n{number} differs at {}", view.revision));
+            return Err(format!("n{number} has another state at revision {}", view.revision));
         }
     }
     Ok(())

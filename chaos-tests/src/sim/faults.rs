@@ -66,11 +66,11 @@ impl Faults {
             cluster.boot(number).await?;
         }
         cluster.restart_on_request().await?;
-        self.bury_stopped(cluster).await
+        self.restart_stopped(cluster).await
     }
 
     /// Restarts daemons that have exited because their disk failed.
-    async fn bury_stopped(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+    async fn restart_stopped(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         for (number, up) in cluster.world.up() {
             let core = up.node.core();
             let ended = core.broken_disk.is_cancelled();
@@ -186,11 +186,11 @@ impl Faults {
     }
 
     fn crash_tasks(&mut self, cluster: &Cluster) {
-        for seat in cluster.world.seats().values() {
-            for task in seat.runtime.running() {
+        for machine in cluster.world.machines().values() {
+            for task in machine.runtime.running() {
                 if self.chance.percent(20) {
                     cluster.world.count("fault: task crashed");
-                    seat.runtime.crash(task, 1);
+                    machine.runtime.crash(task, 1);
                 }
             }
         }
@@ -251,7 +251,7 @@ impl Faults {
         }
         // Operations in progress may still report a disk failure after a moment.
         sleep(LAST_FAILURE).await;
-        self.bury_stopped(cluster).await?;
+        self.restart_stopped(cluster).await?;
         self.back.clear();
         for number in cluster.numbers() {
             if !cluster.is_up(number) {

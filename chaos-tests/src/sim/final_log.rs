@@ -1,7 +1,7 @@
 //! Reads the committed writes of a run from the log on the leader's disk.
 //!
-//! The log goes back to the newest snapshot, which is the beginning in half of the runs. The writes are checked
-//! by [`revisions`](crate::history::revisions).
+//! The log begins after the newest snapshot. In half of the runs, it is complete. The writes are checked by
+//! [`revisions`](crate::history::revisions).
 
 use std::collections::{BTreeMap, BTreeSet};
 

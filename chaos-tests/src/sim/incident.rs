@@ -61,7 +61,7 @@ impl Incident {
     }
 
     /// Starts the clients, and causes the incident under their load. An incident that would lose their writes
-    /// happens before.
+    /// happens before they start.
     ///
     /// # Errors
     /// The violated check.
@@ -92,7 +92,7 @@ fn some(run: &mut Run, most: usize) -> Vec<u32> {
 }
 
 async fn old_copy(run: &mut Run) -> anyhow::Result<()> {
-    let victim = *some(run, 1).first().context("machines")?;
+    let victim = *some(run, 1).first().context("there is no machine")?;
     run.cluster.kill(victim, Kill::Process).await?;
     let copy = run.cluster.copy(victim)?;
     run.cluster.boot(victim).await?;

@@ -1,4 +1,5 @@
-//! D: the ledger of all acknowledged writes. Every state of at least the same revision must contain them.
+//! Invariant D: the ledger of all acknowledged writes. Every state of at least the same revision must contain
+//! them.
 //!
 //! Each object has a single writer, which waits for an answer before its next write. So there is only one correct
 //! value at a time. Nothing is checked while an answer is missing.
@@ -173,7 +174,7 @@ mod tests {
         let page = ledger.page();
         assert!(ledger.verify(&page, &empty).is_err(), "the write is lost");
         ledger.begin("a");
-        assert_eq!(ledger.verify(&page, &empty), Ok(0), "it is being written again");
+        assert_eq!(ledger.verify(&page, &empty), Ok(0), "a write to the object is in progress");
         ledger.acknowledge("a", Value::Absent, Revision(10));
         assert!(ledger.verify(&ledger.page(), &empty).is_err(), "the read is stale");
     }

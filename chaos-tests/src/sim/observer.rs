@@ -64,12 +64,12 @@ impl Observer {
                 }
                 leader = leader.max(Some((status.term, number, status.voters.clone())));
             }
-            // Before its first turn, the consensus has no state. With a broken disk, it shows a term that it could
-            // not store and therefore told nobody.
+            // The status is empty until consensus has run for the first time. With a broken disk, it has a term
+            // that the node could not store, and that no other node knows.
             if !status.voters.is_empty() && status.fault.is_none() {
                 self.progress.see(number, seen(&up, &status))?;
             }
-            // A replica behind a closed gate is ignored, regardless of its content.
+            // A replica that does not take part in consensus is ignored, regardless of its content.
             let counts = up.node.core().consensus.gate().lets_records_in();
             if counts && !world.is_overtaken(number, up.life) {
                 self.look_at_view(world, number, up.node.view())?;
@@ -105,13 +105,13 @@ impl Observer {
 
     fn look_at_tasks(&mut self, world: &World, leader: Option<u32>) -> Result<(), String> {
         let mut running = BTreeSet::new();
-        for (number, seat) in world.seats() {
-            let reached =
-                seat.up.is_some() && leader.is_some_and(|leader| world.connected(leader, number));
+        for (number, machine) in world.machines() {
+            let reached = machine.up.is_some()
+                && leader.is_some_and(|leader| world.connected(leader, number));
             if !reached {
                 continue;
             }
-            for task in seat.runtime.running() {
+            for task in machine.runtime.running() {
                 if let Some(known) = self.filled.get(&task) {
                     running.insert(Running { machine: number, ..*known });
                 }

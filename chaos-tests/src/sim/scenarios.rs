@@ -58,6 +58,7 @@ const fn shape(managers: u32, workers: u32, snapshot_interval: u64) -> Shape {
 }
 
 const ONE: Shape = shape(1, 0, 10_000);
+const ONE_AND_TWO: Shape = shape(1, 2, 10_000);
 const THREE: Shape = shape(3, 0, 10_000);
 const THREE_AND_TWO: Shape = shape(3, 2, 10_000);
 const FIVE: Shape = shape(5, 0, 10_000);
@@ -68,7 +69,7 @@ const COMPACTING_FIVE: Shape = shape(5, 0, 100);
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
-pub const ALL: [Scenario; 57] = [
+pub const ALL: [Scenario; 61] = [
     Scenario {
         name: "leader-killed-placing-200-tasks",
         shape: THREE_AND_TWO,
@@ -107,6 +108,11 @@ pub const ALL: [Scenario; 57] = [
         shape: THREE_AND_TWO,
         body: jobs::schedule_day_without_quorum,
     },
+    Scenario {
+        name: "drained-while-an-update-is-paused",
+        shape: THREE_AND_TWO,
+        body: updates::drained_while_paused,
+    },
     Scenario { name: "drain", shape: THREE_AND_TWO, body: drains::one },
     Scenario { name: "drain-all", shape: THREE, body: drains::all },
     Scenario { name: "quorum-lost-and-back", shape: THREE_AND_TWO, body: quorum_lost },
@@ -118,6 +124,11 @@ pub const ALL: [Scenario; 57] = [
     Scenario { name: "follower-behind-a-snapshot", shape: COMPACTING, body: behind_a_snapshot },
     Scenario { name: "join-while-leaders-die", shape: THREE, body: join_while_leaders_die },
     Scenario { name: "one-seven-one", shape: ONE, body: members::one_seven_one },
+    Scenario {
+        name: "promoted-before-the-manager-fails",
+        shape: ONE_AND_TWO,
+        body: members::promoted_and_alone,
+    },
     Scenario { name: "standbys-take-votes", shape: THREE, body: standbys::take_votes },
     Scenario { name: "one-way-links", shape: FIVE, body: one_way_links },
     Scenario { name: "slow-links", shape: FIVE, body: links::slow },
@@ -184,6 +195,11 @@ pub const ALL: [Scenario; 57] = [
         body: authorities::replaced_while_leaders_die,
     },
     Scenario {
+        name: "ca-replaced-during-a-partition",
+        shape: FIVE_AND_ONE,
+        body: authorities::replaced_during_a_partition,
+    },
+    Scenario {
         name: "ca-replaced-and-majority-lost",
         shape: THREE_AND_TWO,
         body: authorities::replaced_and_recovered,
@@ -192,6 +208,11 @@ pub const ALL: [Scenario; 57] = [
         name: "key-of-the-ca-is-stolen",
         shape: THREE_AND_TWO,
         body: impostors::with_the_key_of_the_ca,
+    },
+    Scenario {
+        name: "worker-pretends-to-lead",
+        shape: THREE_AND_TWO,
+        body: impostors::as_a_leading_worker,
     },
     Scenario { name: "its-voters-are-gone", shape: FIVE, body: lost_replicas::voters_gone },
 ];
@@ -246,7 +267,7 @@ async fn goes_on(run: &Run, seconds: u64, least: u64, meanwhile: &str) -> anyhow
     let before = run.ledger.acknowledged();
     sleep(Duration::from_secs(seconds)).await;
     let written = run.ledger.acknowledged() - before;
-    ensure!(written >= least, "{written} writes in {seconds} s {meanwhile}");
+    ensure!(written >= least, "only {written} writes were acknowledged in {seconds} s {meanwhile}");
     Ok(())
 }
 
@@ -264,12 +285,12 @@ async fn power_cut(run: &mut Run) -> anyhow::Result<()> {
 }
 
 fn running(run: &Run) -> BTreeSet<(u32, TaskId)> {
-    let seats = run.cluster.world.seats();
-    let of = |(number, seat): (&u32, &super::world::Seat)| {
+    let machines = run.cluster.world.machines();
+    let of = |(number, machine): (&u32, &super::world::MachineState)| {
         let number = *number;
-        seat.runtime.running().into_iter().map(move |task| (number, task)).collect::<Vec<_>>()
+        machine.runtime.running().into_iter().map(move |task| (number, task)).collect::<Vec<_>>()
     };
-    seats.iter().flat_map(of).collect()
+    machines.iter().flat_map(of).collect()
 }
 
 /// A machine that runs tasks and is not the leader.
@@ -301,7 +322,7 @@ fn leader_in_the_minority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         run.start_clients(6);
         sleep(run.chance.millis(500, 3000)).await;
         let old = leader_of(run)?;
-        let with = *others(run, &[old]).first().context("five nodes")?;
+        let with = *others(run, &[old]).first().context("there is no other node")?;
         let majority = others(run, &[old, with]);
         run.cluster.partition(&[old, with], &majority)?;
         new_leader(run, &majority, old, 5).await?;
@@ -390,7 +411,7 @@ fn daemon_restart_adopts(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         run.cluster.boot(number).await?;
         until_settled(run, 30).await?;
         sleep(Duration::from_secs(5)).await;
-        ensure!(running(run) == before, "a daemon's restart changed what runs");
+        ensure!(running(run) == before, "the restart of a daemon changed the running tasks");
         let starts = run.cluster.runtime(number)?.events().into_iter();
         let starts = starts.filter(|event| event.what == MockEventKind::Started).count();
         let held = before.iter().filter(|(machine, _)| *machine == number).count();
@@ -406,10 +427,10 @@ fn worker_lost_and_back(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 10).await?;
         until_exact(run, 10).await?;
-        let worker = *run.cluster.numbers().last().context("a worker")?;
+        let worker = *run.cluster.numbers().last().context("there is no node")?;
         let old: BTreeSet<_> =
             running(run).into_iter().filter(|(number, _)| *number == worker).collect();
-        ensure!(!old.is_empty(), "the worker runs nothing");
+        ensure!(!old.is_empty(), "the worker runs no task");
         let cut_off = run.chance.percent(50);
         let rest = others(run, &[worker]);
         if cut_off {
@@ -420,7 +441,7 @@ fn worker_lost_and_back(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         let limit = Duration::from_secs(6);
         wait_until(&run.cluster, "replacements elsewhere", limit, || {
             let now = running(run).into_iter().filter(|(number, _)| *number != worker).count();
-            if now == 10 { Ok(()) } else { Err(format!("{now} run elsewhere")) }
+            if now == 10 { Ok(()) } else { Err(format!("{now} tasks run on other nodes")) }
         })
         .await?;
         sleep(run.chance.millis(0, 20_000)).await;
@@ -432,7 +453,7 @@ fn worker_lost_and_back(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         until_settled(run, 30).await?;
         wait_until(&run.cluster, "the old tasks to end", Duration::from_secs(15), || {
             let left = running(run).intersection(&old).count();
-            if left == 0 { Ok(()) } else { Err(format!("{left} still run")) }
+            if left == 0 { Ok(()) } else { Err(format!("{left} old tasks still run")) }
         })
         .await?;
         run.settle().await
@@ -479,7 +500,7 @@ fn quorum_lost(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         let acknowledged = run.ledger.acknowledged();
         sleep(run.chance.millis(5000, 20_000)).await;
         ensure!(run.ledger.acknowledged() == acknowledged, "acknowledged without a majority");
-        ensure!(before.is_subset(&running(run)), "tasks were touched without a majority");
+        ensure!(before.is_subset(&running(run)), "tasks were changed without a majority");
         for number in [1, 2] {
             run.cluster.boot(number).await?;
         }
@@ -494,7 +515,7 @@ fn removed_while_down(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let id = create(run, "web", 10).await?;
         until_exact(run, 10).await?;
-        let worker = *run.cluster.numbers().last().context("a worker")?;
+        let worker = *run.cluster.numbers().last().context("there is no node")?;
         let how = if run.chance.percent(50) { Kill::Power } else { Kill::Process };
         run.cluster.kill(worker, how).await?;
         sleep(run.chance.millis(0, 5000)).await;
@@ -512,19 +533,19 @@ fn removed_while_down(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
 /// Scenario 49 of the catalogue, in part: the log was truncated, so a node that was down needs a snapshot.
 fn behind_a_snapshot(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
-        let away = *others(run, &[leader_of(run)?]).first().context("three nodes")?;
+        let away = *others(run, &[leader_of(run)?]).first().context("there is no other node")?;
         run.cluster.kill(away, Kill::Power).await?;
-        let stood_at = run.cluster.node(leader_of(run)?)?.view().revision;
+        let before = run.cluster.node(leader_of(run)?)?.view().revision;
         run.start_clients(5);
         let limit = Duration::from_secs(120);
         wait_until(&run.cluster, "a cut log", limit, || {
             let leader = leader(&run.cluster).ok_or("there is no leader")?;
             let node = run.cluster.node(leader).map_err(|error| error.to_string())?;
             let snapshot = node.core().consensus.status_now().snapshot.unwrap_or_default();
-            if snapshot.0 > stood_at.0 + 250 {
+            if snapshot.0 > before.0 + 250 {
                 Ok(())
             } else {
-                Err(format!("the newest snapshot stands at {snapshot}"))
+                Err(format!("the newest snapshot is at revision {snapshot}"))
             }
         })
         .await?;
@@ -559,7 +580,7 @@ fn join_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
             let leader = leader(&run.cluster).ok_or("there is no leader")?;
             let leading = run.cluster.node(leader).map_err(|error| error.to_string())?;
             let voters = leading.core().consensus.status_now().voters.len();
-            if voters == 5 { Ok(()) } else { Err(format!("{voters} of five managers vote")) }
+            if voters == 5 { Ok(()) } else { Err(format!("only {voters} of five managers vote")) }
         };
         // Nodes only become voters after they have caught up, and the last one has just returned.
         wait_until(&run.cluster, "five voters", Duration::from_secs(30), all_vote).await?;
@@ -574,7 +595,7 @@ fn one_way_links(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         run.start_clients(3);
         let leading = leader_of(run)?;
         let before = run.cluster.node(leading)?.core().consensus.status_now().term.0;
-        let deaf = *others(run, &[leading]).first().context("five nodes")?;
+        let deaf = *others(run, &[leading]).first().context("there is no other node")?;
         if run.chance.percent(50) {
             run.cluster.cut(leading, deaf)?;
         } else {
@@ -585,7 +606,7 @@ fn one_way_links(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         until_settled(run, 30).await?;
         let view = run.cluster.node(leader_of(run)?)?.view();
         let down = view.nodes.values().find(|n| n.status.reachability != Reachability::Ready);
-        ensure!(down.is_none(), "a node that answers counts as down");
+        ensure!(down.is_none(), "a node that answers is recorded as down");
         let after = run.cluster.node(leader_of(run)?)?.core().consensus.status_now().term.0;
         ensure!(after <= before + 2, "terms went from {before} to {after}");
         run.settle().await

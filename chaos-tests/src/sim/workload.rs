@@ -265,7 +265,7 @@ impl Client {
         }
     }
 
-    /// L: a read returns everything that was acknowledged before it began.
+    /// Invariant L: a read returns everything that was acknowledged before it began.
     async fn read(&mut self) {
         let up = self.world.up();
         let Some((number, up)) = self.chance.pick(&up) else { return };
@@ -332,7 +332,7 @@ async fn propose_within(world: &World, chance: &mut Chance, op: Op, patience: Du
                 | ProposeError::TooLarge { .. }
                 | ProposeError::Unreadable { .. }),
             ))) => {
-                world.violate(&format!("a fair request was turned away: {error}"));
+                world.violate(&format!("a valid request was refused: {error}"));
                 return Settled::GaveUp;
             }
             Ok(Some(Err(

@@ -27,7 +27,7 @@ pub struct World {
 
 #[derive(Debug, Default)]
 struct Inner {
-    seats: BTreeMap<u32, Seat>,
+    machines: BTreeMap<u32, MachineState>,
     /// The runtimes of removed machines, whose health reports remain valid.
     buried: Vec<MockRuntime>,
     cuts: BTreeSet<(u32, u32)>,
@@ -43,7 +43,7 @@ struct Inner {
 
 /// The state of a machine for other parts of the simulation.
 #[derive(Debug, Clone)]
-pub struct Seat {
+pub struct MachineState {
     /// The id of its node.
     pub id: NodeId,
     /// Its task runtime, which continues without the daemon.
@@ -123,39 +123,43 @@ impl World {
     }
 
     /// All machines by number.
-    pub fn seats(&self) -> BTreeMap<u32, Seat> {
-        self.lock().seats.clone()
+    pub fn machines(&self) -> BTreeMap<u32, MachineState> {
+        self.lock().machines.clone()
     }
 
     /// The machines with running daemons.
     pub fn up(&self) -> Vec<(u32, Up)> {
         let inner = self.lock();
-        let up = inner.seats.iter();
-        up.filter_map(|(number, seat)| Some((*number, seat.up.clone()?))).collect()
+        let up = inner.machines.iter();
+        up.filter_map(|(number, machine)| Some((*number, machine.up.clone()?))).collect()
     }
 
     /// The number of the machine with this node.
     pub fn number(&self, node: NodeId) -> Option<u32> {
-        self.lock().seats.iter().find(|(_, seat)| seat.id == node).map(|(number, _)| *number)
+        self.lock()
+            .machines
+            .iter()
+            .find(|(_, machine)| machine.id == node)
+            .map(|(number, _)| *number)
     }
 
     /// Adds or replaces a machine.
-    pub(super) fn seat(&self, number: u32, seat: Seat) {
-        self.lock().seats.insert(number, seat);
+    pub(super) fn put_machine(&self, number: u32, machine: MachineState) {
+        self.lock().machines.insert(number, machine);
     }
 
     /// Removes a machine forever.
     pub(super) fn bury(&self, number: u32) {
         let mut inner = self.lock();
-        let gone = inner.seats.remove(&number);
-        inner.buried.extend(gone.map(|seat| seat.runtime));
+        let gone = inner.machines.remove(&number);
+        inner.buried.extend(gone.map(|machine| machine.runtime));
     }
 
     /// Whether the task was ever reported as healthy, on any current or removed machine.
     pub fn was_well(&self, task: TaskId) -> bool {
         let inner = self.lock();
-        let seated = inner.seats.values().map(|seat| &seat.runtime);
-        seated.chain(&inner.buried).any(|runtime| runtime.was_well(task))
+        let current = inner.machines.values().map(|machine| &machine.runtime);
+        current.chain(&inner.buried).any(|runtime| runtime.was_well(task))
     }
 
     /// Records that the tables of a machine were replaced.
@@ -174,8 +178,8 @@ impl World {
         let mut inner = self.lock();
         inner.went_back = true;
         for holder in holders {
-            let seat = inner.seats.get(holder);
-            if let Some(life) = seat.and_then(|seat| Some(seat.up.as_ref()?.life)) {
+            let machine = inner.machines.get(holder);
+            if let Some(life) = machine.and_then(|machine| Some(machine.up.as_ref()?.life)) {
                 inner.overtaken.insert(*holder, life);
             }
         }
@@ -193,7 +197,7 @@ impl World {
 
     /// Records that the daemon of a machine has stopped.
     pub(super) fn down(&self, number: u32) {
-        let ended = self.lock().seats.get_mut(&number).and_then(|seat| seat.up.take());
+        let ended = self.lock().machines.get_mut(&number).and_then(|machine| machine.up.take());
         if let Some(up) = ended {
             up.ended.cancel();
         }

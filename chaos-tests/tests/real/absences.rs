@@ -79,7 +79,7 @@ async fn a_single_node_that_was_off_for_100_days_comes_back() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clocks_behind_the_newest_certificate_stop_nobody() -> Result<()> {
+async fn nodes_with_clocks_behind_the_newest_certificate_keep_running() -> Result<()> {
     if wrong_clock("+0").is_none() {
         return skip("libfaketime is needed");
     }

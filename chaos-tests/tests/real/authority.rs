@@ -38,7 +38,7 @@ async fn is_let_in(cluster: &Cluster, number: usize, ca: &Root, id: NodeId) -> R
     let node = &cluster.nodes()[number];
     let to = node.info().await?.node_id;
     mesh.set_address(to, node.addr);
-    let reached = mesh.connect(to, Method::Greet, PATIENCE).await.is_ok();
+    let reached = mesh.connect(to, Method::Incarnation, PATIENCE).await.is_ok();
     mesh.close().await;
     tasks.shutdown(PATIENCE).await;
     Ok(reached)
@@ -58,7 +58,7 @@ async fn join(cluster: &Cluster, number: usize, token: &str, manager: usize) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_ca_is_replaced_under_a_running_service_and_its_old_key_opens_nothing() -> Result<()> {
+async fn the_ca_is_replaced_under_a_running_service_and_its_old_key_is_refused() -> Result<()> {
     let mut cluster = Cluster::start(4, 1).await?;
     let ids = cluster.ids().await;
     let (removed, absent) = (3, [2, 4]);
@@ -76,15 +76,21 @@ async fn the_ca_is_replaced_under_a_running_service_and_its_old_key_opens_nothin
     cluster.node(removed).stop().await?;
     Swarm::at(&dir, &["node", "rm", "--force", &ids[removed].to_string()]).run().await?.ok()?;
     let new = NodeId::from_raw(7);
-    ensure!(is_let_in(&cluster, 0, &stolen, new).await?, "the CA still counts");
-    ensure!(!is_let_in(&cluster, 0, &stolen, ids[1]).await?, "node 1 has another key");
+    ensure!(
+        is_let_in(&cluster, 0, &stolen, new).await?,
+        "the CA was refused before its replacement"
+    );
+    ensure!(
+        !is_let_in(&cluster, 0, &stolen, ids[1]).await?,
+        "a certificate with another key was accepted for node 1"
+    );
     for node in absent {
         cluster.node(node).stop().await?;
     }
 
     let said = Swarm::at(&dir, &["ca", "--rotate", "--timeout", "60s"]).run().await?.ok()?;
-    ensure!(said.contains("The CA was replaced. All join tokens have changed"), "{said}");
-    ensure!(said.contains("when they are back"), "two nodes are off: {said}");
+    ensure!(said.contains("the CA was replaced; ") && said.contains("All join tokens"), "{said}");
+    ensure!(said.contains("when they are back"), "the absent nodes are not mentioned: {said}");
     ensure!(tasks(&cluster).await? == before, "tasks were replaced");
     let late = cluster.len();
     cluster.add_place()?;

@@ -70,7 +70,7 @@ async fn lost_log_is_not_taken_for_a_new_node() -> Result<()> {
         fs::remove_file(file)?;
     }
     let output = start(dir).await?;
-    ensure!(output.code == 1 && !output.stderr.is_empty(), "it started: {output:?}");
+    ensure!(output.code == 1 && !output.stderr.is_empty(), "the node started: {output:?}");
     Ok(())
 }
 
@@ -99,6 +99,6 @@ async fn tables_or_identity_of_another_cluster_are_refused() -> Result<()> {
     let output = start(dir).await?;
     ensure!(output.code == 1 && !output.stderr.is_empty(), "{output:?}");
     ensure!(output.stderr.contains("another"), "{}", output.stderr);
-    ensure!(fs::read(dir.join("identity.pem"))? != own, "the test mixed nothing up");
+    ensure!(fs::read(dir.join("identity.pem"))? != own, "the tables of both nodes are the same");
     Ok(())
 }

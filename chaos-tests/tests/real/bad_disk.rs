@@ -81,7 +81,7 @@ async fn machine_that_boots_with_a_full_disk_runs_its_tasks_and_refuses_changes(
     cluster.node(0).wrap(booted(&id.display().to_string()));
     cluster.node(0).restart()?;
     cluster.node(0).serving().await?;
-    wait_until("its tasks run", SOON, async || {
+    wait_until("the node's tasks run", SOON, async || {
         (programs(&cluster, "web").ok()?.len() == 2).then_some(())
     })
     .await?;
@@ -123,8 +123,14 @@ async fn full_disk_refuses_writes_keeps_reads_and_recovers() -> Result<()> {
     let refusal = refusal.context("the disk never got full")?;
     ensure!(matches!(&refusal, ClientError::Refused(..)), "not refused: {refusal}");
     let told = refusal.to_string().to_lowercase();
-    ensure!(told.contains("disk") || told.contains("space"), "it does not say why: {refusal}");
-    client.get::<Value>("/v1/configs/before?stale=true").await.context("reads go on")?;
+    ensure!(
+        told.contains("disk") || told.contains("space"),
+        "the refusal does not name the disk: {refusal}"
+    );
+    client
+        .get::<Value>("/v1/configs/before?stale=true")
+        .await
+        .context("reads fail while the disk is full")?;
     ensure!(cluster.node(0).is_running(), "the daemon ended");
 
     fs::remove_file(filler)?;
@@ -169,7 +175,7 @@ async fn containers_start_on_a_read_only_disk_and_the_node_recovers_when_it_is_w
     .await
     .with_context(|| cluster.nodes()[0].log_end())?;
     let log = fs::read_to_string(cluster.nodes()[0].log_file())?;
-    ensure!(log.contains("what the container writes is kept in memory"), "{log}");
+    ensure!(log.contains("files of the container are in memory"), "{log}");
     ensure!(run(&["image", "ls"]).await?.ok()?.contains("one"), "no image is listed");
     fails(&run(&["image", "tag", "app:one", "app:two"]).await?, 5, "takes no writes")?;
 
@@ -178,9 +184,9 @@ async fn containers_start_on_a_read_only_disk_and_the_node_recovers_when_it_is_w
         run(&["image", "tag", "app:one", "app:two"]).await.ok()?.ok().ok()
     })
     .await?;
-    assert_eq!(run(&write).await?.ok()?, "written\none", "the container went on");
+    assert_eq!(run(&write).await?.ok()?, "written\none", "the container was restarted");
     run(&["service", "rm", "web"]).await?.ok()?;
-    wait_until("it ends", SOON, async || {
+    wait_until("the container ends", SOON, async || {
         cluster.nodes()[0].task_processes().ok()?.is_empty().then_some(())
     })
     .await?;

@@ -69,7 +69,10 @@ async fn service_ps_shows_each_problem_with_an_image() -> Result<()> {
     .await?;
     let mounts = fs::read_to_string("/proc/self/mountinfo")?;
     ensure!(!mounts.contains(&*dir.to_string_lossy()), "{mounts}");
-    ensure!(run(&["image", "ls", "-q"]).await?.lines().count() == 1, "half an image has a name");
+    ensure!(
+        run(&["image", "ls", "-q"]).await?.lines().count() == 1,
+        "an incomplete image has a name"
+    );
     node.kill()
 }
 

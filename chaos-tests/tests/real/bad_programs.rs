@@ -74,7 +74,7 @@ async fn a_wait_ends_when_all_restarts_are_used() -> Result<()> {
 async fn a_wait_ends_when_no_node_can_start_the_program() -> Result<()> {
     let cluster = Cluster::start(1, 1).await?;
     let output = create(&cluster, "--timeout 20s", "/no/such/program").await?;
-    fails(&output, 1, "no node that may run it starts it: program /no/such/program")?;
+    fails(&output, 1, "every suitable node has rejected it: program /no/such/program")?;
     let dir = &cluster.nodes()[0].dir;
     let shown = Swarm::at(dir, &["service", "explain", "bad"]).run().await?.ok()?;
     ensure!(shown.contains("rejected this version"), "service explain shows {shown}");

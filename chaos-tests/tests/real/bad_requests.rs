@@ -43,7 +43,7 @@ async fn wrong_names_and_rules_are_refused_and_change_nothing() -> Result<()> {
     let reply = client.send(Method::POST, "/v1/services/create", b"{\"Name\":".to_vec()).await?;
     refused(reply.json::<Value>(), "invalid", "body")?;
     let services: Vec<ServiceEntry> = alive(&mut client, "/v1/services").await?;
-    ensure!(services.len() == 1, "something was half-done: {services:?}");
+    ensure!(services.len() == 1, "a refused request created a service: {services:?}");
     Ok(())
 }
 
@@ -85,10 +85,10 @@ async fn an_update_whose_only_node_is_drained_is_rolled_back_and_fails() -> Resu
     let create = "service create --name web --constraint node.role==worker --runtime process";
     run(&format!("{create} --update-start-timeout 2s -- /bin/sleep 86400")).await?.ok()?;
     run(&format!("node update --availability drain {worker}")).await?.ok()?;
-    // The start time-out ends the wait, not one of the command.
+    // The wait ends because of the service's start timeout. The command itself has no timeout.
     let watch = Stopwatch::start();
     fails(&run("service update --force web").await?, 1, "service web was rolled back")?;
-    ensure!(watch.elapsed() < SOON, "it took {:?}", watch.elapsed());
+    ensure!(watch.elapsed() < SOON, "the update took {:?}", watch.elapsed());
     Ok(())
 }
 
@@ -154,6 +154,6 @@ async fn a_body_of_100_mebibytes_is_refused_and_the_node_continues() -> Result<(
         client.send(Method::POST, "/v1/configs/create", serde_json::to_vec(&large)?).await?;
     ensure!(reply.status == StatusCode::BAD_REQUEST, "{reply:?}");
     let configs: Vec<Value> = alive(&mut client, "/v1/configs").await?;
-    ensure!(configs.is_empty(), "something was half-done");
+    ensure!(configs.is_empty(), "a refused request created a config");
     Ok(())
 }

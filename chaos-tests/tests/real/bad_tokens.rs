@@ -32,7 +32,11 @@ async fn invalid_tokens_are_refused_and_no_files_are_left() -> Result<()> {
     let nobody = addr.replace(":2377", ":2399");
     let output = join(&token, &nobody).await?;
     ensure!(output.code == 1 || output.code == 5, "exit code {}: {}", output.code, output.stderr);
-    ensure!(output.stderr.contains(&nobody), "it does not say whom it asked: {}", output.stderr);
+    ensure!(
+        output.stderr.contains(&nobody),
+        "the error does not name the address that was asked: {}",
+        output.stderr
+    );
     ensure!(!dir.exists(), "a failed join left {}", dir.display());
 
     let mut client = cluster.client(0);

@@ -103,7 +103,7 @@ async fn a_user_starts_a_cluster_that_survives_the_loss_of_its_leader() -> Resul
     processes::signal(i32::try_from(dead.daemon_pid)?, Signal::KILL)?;
     swarm(alive, "service scale web=9").await?;
     // The tasks of the dead node count as running until the node is known to be down. Then they are replaced.
-    wait_until("all nine run", SOON, async || {
+    wait_until("all nine tasks run", SOON, async || {
         swarm(alive, "service ls").await.ok().filter(|shown| shown.contains("9/9"))
     })
     .await?;
@@ -140,10 +140,13 @@ async fn managers_join_with_their_zones_and_the_requested_number_votes() -> Resu
     fails(&refused, 1, "a worker cannot set its own node labels")?;
     ensure!(!d.exists(), "a refused join left its directory");
 
-    ensure!(voters(&b).await.is_none() && voters(&c).await.is_none(), "more than one votes");
+    ensure!(
+        voters(&b).await.is_none() && voters(&c).await.is_none(),
+        "more than one manager votes"
+    );
     swarm(&b, "update --max-voters 3").await?;
     for dir in [&b, &c] {
-        wait_until("all three vote", SOON, async || voters(dir).await).await?;
+        wait_until("all three managers vote", SOON, async || voters(dir).await).await?;
     }
     fails(&Swarm::at(&a, &["update", "--max-voters", "2"]).run().await?, 2, "1, 3, 5 or 7")
 }
@@ -174,7 +177,7 @@ async fn a_named_node_is_drained_started_again_and_removed_while_it_is_stopped()
 
     stop(&a).await?;
     let id = swarm(&a, "start").await?;
-    ensure!(swarm(&a, "start").await? == id, "it runs already");
+    ensure!(swarm(&a, "start").await? == id, "a second start replaced the running daemon");
     let shown = swarm(&a, "service ls").await?;
     ensure!(shown.contains("4/4"), "service ls shows {shown}");
 
@@ -182,6 +185,6 @@ async fn a_named_node_is_drained_started_again_and_removed_while_it_is_stopped()
     fails(&Swarm::at(&a, &["leave"]).run().await?, 5, "add --force")?;
     let said = swarm(&a, "leave --force").await?;
     ensure!(said.contains(&format!("swarm node rm --force {}", id.trim())), "leave said {said}");
-    ensure!(std::fs::read_dir(&a)?.next().is_none(), "the directory is empty");
+    ensure!(std::fs::read_dir(&a)?.next().is_none(), "the directory is not empty");
     fails(&Swarm::at(&a, &["start"]).run().await?, 3, "there is no node in")
 }

@@ -1,4 +1,5 @@
-//! Configs of running services: a service keeps its version of a config until it is updated, also after a rollback.
+//! Configs of running services: a service keeps its version of a config until it is updated, even after a
+//! rollback.
 
 use anyhow::{Result, ensure};
 use rustix::process::Signal;
@@ -47,7 +48,7 @@ async fn a_rollback_brings_the_config_back_and_a_restart_keeps_it() -> Result<()
     })
     .await?;
     let mut said = String::new();
-    let same = wait_until("it reads the same config", SOON, async || {
+    let same = wait_until("the new task reads the same config", SOON, async || {
         said = run("service logs --raw web", "").await.ok()?.ok().ok()?;
         (said.lines().filter(|it| *it == "read good").count() == 2).then_some(())
     });

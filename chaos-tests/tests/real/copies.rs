@@ -25,7 +25,7 @@ async fn running() -> Result<(Cluster, PathBuf, Vec<PathBuf>)> {
     let mut homes = Vec::new();
     for slot in 1..=2 {
         let task: Task = cluster.client(0).get(&format!("/v1/tasks/web.{slot}")).await?;
-        let number = cluster.number_of(task.node.context("it runs")?).await?;
+        let number = cluster.number_of(task.node.context("the task has no node")?).await?;
         homes.push(cluster.nodes()[number].dir.join(format!("tasks/{}/work", task.id)));
     }
     let asked = cluster.nodes()[0].dir.clone();
@@ -91,11 +91,11 @@ async fn paths_out_of_the_working_directory_are_refused() -> Result<()> {
         // Links out of the directory are refused in both directions.
         symlink("/etc", home.join("out"))?;
         let said = cp(&asked, format!("{name}:out/passwd"), here.join("stolen")).run().await?;
-        fails(&said, 1, "leads out of the directory")?;
+        fails(&said, 1, "leads out of the accessible directory")?;
         let said = cp(&asked, here.join("tree/a"), format!("{name}:out/swarm-test")).run().await?;
-        fails(&said, 1, "leads out of the directory")?;
+        fails(&said, 1, "leads out of the accessible directory")?;
         let said = cp(&asked, format!("{name}:../launch"), here.join("stolen")).run().await?;
-        fails(&said, 1, "leads out of the directory")?;
+        fails(&said, 1, "leads out of the accessible directory")?;
         ensure!(!here.join("stolen").exists() && !Path::new("/etc/swarm-test").exists());
         // An archive from a task cannot write outside the destination either.
         symlink("/etc/passwd", home.join("tree/b"))?;
@@ -130,14 +130,14 @@ async fn a_killed_copy_leaves_no_partial_file() -> Result<()> {
         fs::write(inside.join("a"), "old")?;
         fs::write(inside.join("b"), "old")?;
         let mut copy = cp(&asked, "-", format!("web.{}:inside", slot + 1)).start()?;
-        let stdin = copy.stdin.as_mut().context("it has a pipe")?;
+        let stdin = copy.stdin.as_mut().context("stdin is not a pipe")?;
         stdin.write_all(&archive.as_bytes()[..MUCH / 2]).await?;
         wait_until("the first file is there", SOON, async || {
             (fs::read_to_string(inside.join("a")).ok()? == "new").then_some(())
         })
         .await?;
         copy.kill().await?;
-        wait_until("nothing of it is left", SOON, async || {
+        wait_until("the partial file is removed", SOON, async || {
             (names(&inside).ok()? == ["a", "b"]).then_some(())
         })
         .await?;
@@ -163,7 +163,7 @@ async fn a_copy_to_a_full_disk_fails_and_keeps_the_old_file() -> Result<()> {
         fails(&said, 1, "cannot write much: No space left on device")?;
         assert_eq!(names(small.at())?, ["much"]);
         assert_eq!(fs::read_to_string(small.at().join("much"))?, "old");
-        // The same when copying from the task.
+        // A copy from the task to a full disk fails in the same way.
         let from = format!("web.{}:much", slot + 1);
         fs::write(home.join("much"), vec![b'n'; MUCH])?;
         let said = cp(&asked, &from, small.at()).run().await?;

@@ -43,25 +43,31 @@ async fn a_service_starts_once_the_one_it_depends_on_is_healthy_and_outlives_it(
         format!("service create --name db {probe} -d --runtime process -- /bin/sleep 86400");
     swarm(&cluster, &create).await?.ok()?;
     says(&cluster, "waits for service db: none of its tasks is running").await?;
-    ensure!(programs(&cluster, "db")?.len() == 1, "it starts");
-    ensure!(programs(&cluster, "web")?.is_empty(), "it did not wait until db is healthy");
+    ensure!(programs(&cluster, "db")?.len() == 1, "db did not start");
+    ensure!(programs(&cluster, "web")?.is_empty(), "web did not wait until db is healthy");
     fs::write(&well, "")?;
     cluster.converged(0, "web", SOON).await?;
     let before = pids(&programs(&cluster, "web")?);
     ensure!(before.len() == 2, "{before:?}");
 
     fs::remove_file(&well)?;
-    wait_until("db is ill", SOON, async || {
+    wait_until("db is unhealthy", SOON, async || {
         let said = swarm(&cluster, "service explain web").await.ok()?.ok().ok()?;
         said.contains("One more task of web waits for service db").then_some(())
     })
     .await?;
     let update = "service update --timeout 2s web -- /bin/sleep 86401";
     fails(&swarm(&cluster, update).await?, 124, "web: its update waits for service db: ")?;
-    ensure!(pids(&programs(&cluster, "web")?) == before, "it was touched");
+    ensure!(
+        pids(&programs(&cluster, "web")?) == before,
+        "the waiting update changed the running tasks"
+    );
     processes::signal(before[0], Signal::KILL)?;
     says(&cluster, "waits for service db: none of its tasks is running").await?;
-    ensure!(pids(&programs(&cluster, "web")?) == before[1..], "the other one goes on alone");
+    ensure!(
+        pids(&programs(&cluster, "web")?) == before[1..],
+        "the remaining task of web was changed"
+    );
 
     fs::write(&well, "")?;
     wait_until("the update goes on", SOON, async || {

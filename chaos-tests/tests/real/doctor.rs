@@ -33,7 +33,7 @@ async fn doctor_checks_clocks_with_a_daemon_and_the_port_without_one() -> Result
     cluster.node(1).kill()?;
     let stopped = findings(&dir).await?;
     ensure!(of(&stopped, "port")?.found.contains("is free"), "{stopped:?}");
-    ensure!(of(&stopped, "clocks").is_err(), "nobody was there to ask: {stopped:?}");
+    ensure!(of(&stopped, "clocks").is_err(), "clocks were compared without a daemon: {stopped:?}");
 
     let taken = UdpSocket::bind(addr)?;
     let ill = findings(&dir).await?;
@@ -50,7 +50,7 @@ async fn doctor_works_without_a_node_and_contacts_no_other_machine() -> Result<(
     let mut cluster = Cluster::empty()?;
     let dir = cluster.add_place()?.dir.clone();
     let before = findings(&dir).await?;
-    let machine = ["kernel", "cgroups", "published ports", "mtu", "clock"];
+    let machine = ["kernel", "cgroups", "published ports", "mtu", "networks", "clock"];
     for check in machine.into_iter().chain(["disk kept", "disk room", "disk sync", "port"]) {
         of(&before, check)?;
     }

@@ -39,8 +39,8 @@ async fn the_page_on_placement_shows_what_happens() -> Result<()> {
         "anti-affinity=node.labels.zone==south:20",
         "I see through /dev/zero",
         "too few devices of class camera, needs 1",
-        "exit 2: a need is never of nothing",
-        "made room for vital.1, which is more important",
+        "exit 2: a reservation of 0 is refused",
+        "made room for vital.1, which has a higher priority",
         "; its place went to vital.1",
     ];
     page_says("placement", &expected).await
@@ -51,12 +51,12 @@ async fn the_page_on_updates_shows_what_happens() -> Result<()> {
     let expected = [
         "service web was rolled back: ",
         " of 3 tasks failed; slot ",
-        "exit 1: it was no good",
+        "exit 1: the new version failed",
         "rollback_completed: ",
         "updating web is paused: ",
         "exit 1: it waits for you",
         "3/3 (paused)",
-        "held back by --min-available 100%: 3 run, 3 have to",
+        "held back by --min-available 100%: 3 run, at least 3 must",
         "update of web: paused, ",
         "the canary runs: 1 of 3 tasks are updated; `swarm service promote web` updates",
         "update of web: canary, 1 of 3 tasks are up to date",
@@ -104,7 +104,7 @@ async fn the_page_on_secrets_shows_what_happens() -> Result<()> {
 async fn the_page_on_scaling_shows_what_happens() -> Result<()> {
     let expected = [
         "scaling of worker: 3 tasks (1 to 3, at 50% of their CPU) since ",
-        "% of their CPU, 50% is the aim",
+        "% of their CPU, the target is 50%",
         "no more than 1 needed in 3 s",
         "exit 2: the bounds are still there",
     ];
@@ -117,7 +117,7 @@ async fn the_page_on_services_shows_what_happens() -> Result<()> {
         "I would listen at 8080\n",
         "*:8080->80/tcp",
         "1 node: port 8080/tcp in use",
-        "exit 2: that is another kind of port",
+        "exit 2: only tasks in networks have ports on all nodes",
         "80       many.2   ",
         "\nhello\n",
         "service db, which it depends on, does not exist",
@@ -160,8 +160,8 @@ async fn the_page_on_plans_shows_what_happens() -> Result<()> {
         "insufficient licence, needs 1",
         "exit 1: not all of it fits",
         "node update --if-revision ",
-        "4 of its tasks on the one, 0 on the other",
-        "2 tasks are moving",
+        "4 of its tasks on the old node, 0 on the new one",
+        "moving 2 tasks: see",
     ];
     page_says("plan", &expected).await
 }
@@ -189,6 +189,28 @@ async fn the_page_on_files_shows_what_happens() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_page_on_compose_files_shows_what_happens() -> Result<()> {
+    if !can_run() || !Path::new("/dev/net/tun").exists() {
+        return skip(
+            "networks of containers need root, /dev/net/tun, and their image /bin/busybox",
+        );
+    }
+    let expected = [
+        "service shop_web created",
+        "hello from the shop\nswordfish",
+        "config shop_page updated\n",
+        "To make exactly this change:\nswarm stack deploy --if-revision ",
+        "good evening from the shop",
+        "typo.yaml, line 4: service web: there is no key comand: did you mean command?",
+        "exit 2: a typo",
+        "shop_default",
+        "service shop_web removed",
+        "shop_data",
+    ];
+    page_says("compose", &expected).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_page_on_jobs_shows_what_happens() -> Result<()> {
     let expected = [
         "20/20",
@@ -198,14 +220,14 @@ async fn the_page_on_jobs_shows_what_happens() -> Result<()> {
         "its restarts are used up (at most 1)",
         "exit 1: no use",
         "(failed)",
-        "its deadline is over and 1 of 1 are left",
+        "its deadline has passed, and 1 of 1 tasks have not succeeded",
         "exit 1: too slow",
         "run 4 of batch is still active",
         "exit 4: one at a time",
         "4 stopped 0/5",
         "3 complete 20/20",
         "0/1 (next in ",
-        "never comes: none of its months has such a day",
+        "is never due: none of its months has such a day",
         "exit 2: no such day",
         "no time zone \"Europe/Berln\"; similar names: Europe/Berlin",
         ": no such zone",
@@ -245,6 +267,16 @@ async fn the_page_on_containers_shows_what_happens() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_page_on_networks_shows_what_happens() -> Result<()> {
+    if !can_run() || !Path::new("/dev/net/tun").exists() {
+        return skip(
+            "networks of containers need root, /dev/net/tun, and their image /bin/busybox",
+        );
+    }
+    page_says("networks", &["hello from the shop\n", "exit 4", "shop"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_page_on_volumes_shows_what_happens() -> Result<()> {
     if !can_run() {
         return skip("containers need root, and their image /bin/busybox");
@@ -260,11 +292,19 @@ async fn the_page_on_volumes_shows_what_happens() -> Result<()> {
     page_says("volumes", &expected).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_page_on_the_api_shows_what_happens() -> Result<()> {
+    if !Path::new("/usr/bin/curl").exists() {
+        return skip("the page uses curl");
+    }
+    page_says("api", &[r#""Name":"motd""#, r#""Revision":"#, r#""Action":"create""#]).await
+}
+
 /// Runs the commands of a page. Their output has to contain all of `expected`.
 async fn page_says(name: &str, expected: &[&str]) -> Result<()> {
     let said = run_page(name).await?;
     let missing = expected.iter().find(|expected| !said.contains(**expected));
-    ensure!(missing.is_none(), "nothing says {missing:?}: {said}");
+    ensure!(missing.is_none(), "the output lacks {missing:?}: {said}");
     Ok(())
 }
 
@@ -281,7 +321,7 @@ async fn run_page(name: &str) -> Result<String> {
         script = script.replace(&format!("127.0.0.{}", number + 1), &own);
     }
     let swarm = swarm_chaos::real::swarm()?;
-    let folder = swarm.parent().context("a program is in a folder")?;
+    let folder = swarm.parent().context("the program is not in a folder")?;
     let path = std::env::var("PATH").unwrap_or_default();
     let run = Command::new("bash")
         .args(["-euo", "pipefail", "-c", &script])

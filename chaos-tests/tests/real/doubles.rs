@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, wait_until};
 
-use crate::support::{Run, SOON, copy_dir};
+use crate::support::{LONG, Run, copy_dir};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_earlier_of_two_processes_of_one_node_stops() -> Result<()> {
@@ -38,6 +38,32 @@ async fn a_leader_stops_if_a_later_process_of_its_node_appears() -> Result<()> {
     gives_way(&mut cluster, leader, load).await
 }
 
+/// The later process has an old copy of the disk, so it needs a new replica. Only a leader can give it one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_hands_over_if_a_later_process_of_its_node_needs_a_replica() -> Result<()> {
+    let mut cluster = Cluster::start(3, 0).await?;
+    let load = Run::start(&cluster);
+    load.goes_on(10).await?;
+    cluster.node(1).kill()?;
+    let dir = cluster.nodes()[1].dir.clone();
+    let copy = cluster.add_place()?.dir.clone();
+    copy_dir(&dir, &copy)?;
+    cluster.node(1).restart()?;
+    cluster.node(1).serving().await?;
+    while cluster.leader().await? != 1 {
+        // Node 1 is the only possible successor of node 0.
+        for number in [2, 0] {
+            cluster.node(number).stop().await?;
+        }
+        for number in [2, 0] {
+            cluster.node(number).restart()?;
+            cluster.node(number).serving().await?;
+        }
+    }
+    load.goes_on(10).await?;
+    gives_way(&mut cluster, 1, load).await
+}
+
 /// Starts the copy on the last machine. The daemon that runs as node `earlier` then has to end.
 async fn gives_way(cluster: &mut Cluster, earlier: usize, load: Run) -> Result<()> {
     let dir = cluster.nodes()[earlier].dir.clone();
@@ -45,11 +71,12 @@ async fn gives_way(cluster: &mut Cluster, earlier: usize, load: Run) -> Result<(
     cluster.node(3).restart()?;
     cluster.node(3).serving().await?;
     let process = cluster.node(earlier);
-    wait_until("the earlier one ends", SOON, async || (!process.is_running()).then_some(()))
+    // The later one may have to start twice and to get a new replica first.
+    wait_until("the earlier process ends", LONG, async || (!process.is_running()).then_some(()))
         .await?;
     let log = cluster.nodes()[earlier].log_end();
-    ensure!(log.contains("another process runs as this node"), "it does not say why: {log}");
-    ensure!(dir.join("quarantine.json").exists(), "it would start again");
+    ensure!(log.contains("another process runs as this node"), "the log has no reason: {log}");
+    ensure!(dir.join("quarantine.json").exists(), "the earlier process would start again");
     cluster.take(earlier).lose_machine()?;
     cluster.settled().await?;
     load.goes_on(10).await?;

@@ -37,7 +37,8 @@ async fn running(managers: usize, workers: usize) -> Result<(Cluster, Vec<PathBu
     cluster.converged(0, "web", SOON).await?;
     let mut dirs = Vec::new();
     for slot in 1..=count {
-        let node = task(&cluster, &format!("web.{slot}")).await?.node.context("it runs")?;
+        let node =
+            task(&cluster, &format!("web.{slot}")).await?.node.context("the task has no node")?;
         dirs.push(cluster.nodes()[cluster.number_of(node).await?].dir.clone());
     }
     Ok((cluster, dirs))
@@ -69,7 +70,7 @@ async fn a_program_runs_in_a_task_on_any_node() -> Result<()> {
         assert_eq!(said.stdout.trim(), home.to_string_lossy());
         assert_eq!(said.stderr.trim(), format!("{id} {slot}"));
         let group = shell(&asked, &name, "cat /proc/self/cgroup").await?.ok()?;
-        let own = task(&cluster, &name).await?.status.pid.context("it runs")?;
+        let own = task(&cluster, &name).await?.status.pid.context("the task has no process")?;
         let groups = std::fs::read_to_string(format!("/proc/{own}/cgroup"))?;
         // The cgroup is that of the task, or one below it for the program's processes.
         let same = groups.lines().zip(group.lines()).all(|(own, of_it)| of_it.starts_with(own));
@@ -113,14 +114,14 @@ async fn programs_that_cannot_run_give_the_exit_codes_of_a_shell() -> Result<()>
     })
     .await?;
     let ended = shell(&manager, "once.1", "true").await?;
-    fails(&ended, 4, "has ended")?;
+    fails(&ended, 4, " ended ")?;
     fails(&ended, 4, "exit code 3")?;
     // A worker only has access to its own tasks.
     let mut refused = 0;
     for name in ["web.1", "web.2"] {
         let said = shell(&worker, name, "true").await?;
         if said.code != 0 {
-            fails(&said, 1, "only managers reach into tasks of other nodes")?;
+            fails(&said, 1, "only managers have access to tasks of other nodes")?;
             refused += 1;
         }
     }
@@ -131,10 +132,10 @@ async fn programs_that_cannot_run_give_the_exit_codes_of_a_shell() -> Result<()>
 /// Starts these processes in a task and waits until they run.
 async fn family(asked: &Path, task: &str) -> Result<Child> {
     let mut child = exec(asked, &["-i"], task, &["sh", "-c", FAMILY]).start()?;
-    let stdout = child.stdout.as_mut().context("it has a pipe")?;
+    let stdout = child.stdout.as_mut().context("stdout is not a pipe")?;
     let mut line = String::new();
     BufReader::new(stdout).read_line(&mut line).await?;
-    ensure!(line == "begun\n", "it said {line:?}");
+    ensure!(line == "begun\n", "the program printed {line:?}");
     Ok(child)
 }
 
@@ -152,14 +153,18 @@ async fn gone(why: &str, dir: &Path) -> Result<()> {
 async fn additional_programs_end_with_their_client_and_their_task() -> Result<()> {
     let (mut cluster, dirs) = running(3, 0).await?;
     let number = |dir: &Path, cluster: &Cluster| {
-        cluster.nodes().iter().position(|node| node.dir == dir).context("a node of it")
+        cluster
+            .nodes()
+            .iter()
+            .position(|node| node.dir == dir)
+            .context("no node has this directory")
     };
     for (name, dir) in [("web.1", &dirs[0]), ("web.2", &dirs[1])] {
         let mut client = family(&cluster.nodes()[0].dir, name).await?;
-        wait_until("both run", SOON, async || (members(dir) >= 2).then_some(())).await?;
+        wait_until("both processes run", SOON, async || (members(dir) >= 2).then_some(())).await?;
         // The program does not read this input, so the buffers are full. The end of the client is noticed
         // nevertheless.
-        let stdin = client.stdin.as_mut().context("it has a pipe")?;
+        let stdin = client.stdin.as_mut().context("stdin is not a pipe")?;
         let flood = vec![b'x'; 8 << 20];
         drop(tokio::time::timeout(Duration::from_secs(1), stdin.write_all(&flood)).await);
         client.kill().await?;
@@ -191,8 +196,8 @@ async fn additional_programs_end_with_their_client_and_their_task() -> Result<()
     cluster.client(home).delete("/v1/services/web").await?;
     let end = client.wait_with_output().await?;
     let said = String::from_utf8_lossy(&end.stderr).into_owned();
-    ensure!(end.status.code() == Some(137), "it ended with {:?}: {said}", end.status);
-    ensure!(said.contains("the task has ended"), "it said {said}");
+    ensure!(end.status.code() == Some(137), "the client ended with {:?}: {said}", end.status);
+    ensure!(said.contains("the task has ended"), "the client printed {said}");
     gone("the task has ended", &dirs[1]).await
 }
 
@@ -232,7 +237,10 @@ async fn a_terminal_gets_the_users_size_and_is_restored_afterwards() -> Result<(
     fails(&none, 2, "stdin is not a terminal")?;
     let alone =
         exec(&asked, &["-t"], "web.2", &["sh", "-c", "tty; stty size"]).run().await?.ok()?;
-    ensure!(alone.starts_with("/dev/pts/") && alone.contains("24 80"), "it said {alone:?}");
+    ensure!(
+        alone.starts_with("/dev/pts/") && alone.contains("24 80"),
+        "the terminal printed {alone:?}"
+    );
     for (name, ending) in [("web.1", "exit 5"), ("web.2", "kill")] {
         let (master, slave) = terminal()?;
         resize(&master, 33, 101)?;
@@ -249,9 +257,9 @@ async fn a_terminal_gets_the_users_size_and_is_restored_afterwards() -> Result<(
         let mut person = tokio::fs::File::from_std(person);
         until(&mut person, "33 101").await?;
         let raw = tcgetattr(&slave)?.local_modes;
-        ensure!(!raw.contains(LocalModes::ICANON), "the terminal is raw meanwhile");
+        ensure!(!raw.contains(LocalModes::ICANON), "the terminal is not raw during the session");
         resize(&master, 40, 120)?;
-        let pid = i32::try_from(child.id().context("it runs")?)?;
+        let pid = i32::try_from(child.id().context("the client has ended")?)?;
         // The terminal has no session, so the kernel does not send this signal.
         processes::signal(pid, rustix::process::Signal::WINCH)?;
         let mut said = String::new();
@@ -263,7 +271,7 @@ async fn a_terminal_gets_the_users_size_and_is_restored_afterwards() -> Result<(
                 break;
             }
         }
-        ensure!(said.contains("size 40 120"), "it said {said:?}");
+        ensure!(said.contains("size 40 120"), "the terminal printed {said:?}");
         if ending == "kill" {
             processes::signal(pid, rustix::process::Signal::TERM)?;
         } else {
@@ -283,15 +291,17 @@ async fn a_terminal_gets_the_users_size_and_is_restored_afterwards() -> Result<(
 async fn an_exec_whose_output_is_not_read_can_be_stopped() -> Result<()> {
     let (_cluster, dirs) = running(1, 0).await?;
     let mut child = exec(&dirs[0], &[], "web.1", &["yes"]).start()?;
-    let stdout = child.stdout.as_ref().context("it has a pipe")?.as_fd().try_clone_to_owned()?;
+    let stdout =
+        child.stdout.as_ref().context("stdout is not a pipe")?.as_fd().try_clone_to_owned()?;
     let full = u64::try_from(fcntl_getpipe_size(&stdout)?)?;
     wait_until("the pipe is full", SOON, async || {
         (ioctl_fionread(&stdout).ok()? == full).then_some(())
     })
     .await?;
-    let pid = i32::try_from(child.id().context("it runs")?)?;
+    let pid = i32::try_from(child.id().context("the client has ended")?)?;
     processes::signal(pid, rustix::process::Signal::TERM)?;
-    let code = tokio::time::timeout(GONE, child.wait()).await.context("it goes on")??.code();
+    let code =
+        tokio::time::timeout(GONE, child.wait()).await.context("the client does not end")??.code();
     assert_eq!(code, Some(128 + 15));
     Ok(())
 }

@@ -121,7 +121,10 @@ async fn a_machine_with_text_in_an_old_encoding_runs_and_stops_programs() -> Res
     // Arguments have to be UTF-8, so a shell finds the program by a pattern.
     let script = format!("{}/d*mon 86400 & wait", cluster.scratch().display());
     run(&[&create[..], &["latin", "--", "/bin/sh", "-c", &script]].concat()).await?;
-    ensure!(run(&["exec", "half", "id", "-u"]).await?.trim() == "71", "it has another user");
+    ensure!(
+        run(&["exec", "half", "id", "-u"]).await?.trim() == "71",
+        "the task runs as another user"
+    );
     ensure!(run(&["node", "ls"]).await?.contains("caf\u{fffd}"), "the host name is not shown");
     let shown = run(&["top"]).await?;
     ensure!(shown.contains("dienst") && shown.contains("mon 86400"), "top shows {shown}");

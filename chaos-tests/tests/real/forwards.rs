@@ -42,7 +42,8 @@ async fn forward(asked: &Path, to: &str) -> Result<(Child, String)> {
     let mut child = Swarm::at(asked, &["forward", to, "0:7070"]).start()?;
     let mut line = String::new();
     BufReader::new(child.stdout.as_mut().context("a pipe")?).read_line(&mut line).await?;
-    let at = line.split_whitespace().nth(1).with_context(|| format!("it said {line:?}"))?;
+    let at =
+        line.split_whitespace().nth(1).with_context(|| format!("the command printed {line:?}"))?;
     Ok((child, at.to_owned()))
 }
 
@@ -83,10 +84,10 @@ async fn connections_go_to_each_task_in_turn_and_can_be_half_closed() -> Result<
     fails(&taken, 4, "cannot listen on 127.0.0.1:")?;
     // Ctrl-C ends the command and its connections.
     let (mut open, _slot) = connect(&at).await?;
-    let pid = i32::try_from(command.id().context("it runs")?)?;
+    let pid = i32::try_from(command.id().context("the command has ended")?)?;
     kill_process(Pid::from_raw(pid).context("a process")?, Signal::INT)?;
     command.wait().await?;
-    ensure!(matches!(open.read(&mut [0; 9]).await, Ok(0) | Err(_)), "it goes on");
+    ensure!(matches!(open.read(&mut [0; 9]).await, Ok(0) | Err(_)), "the connection is still open");
     ensure!(TcpStream::connect(&at).await.is_err(), "somebody listens on {at}");
     Ok(())
 }
@@ -97,10 +98,14 @@ async fn connections_end_with_their_task_and_new_ones_reach_another() -> Result<
     let (_command, at) = forward(&asked, "echo").await?;
     let (mut open, slot) = connect(&at).await?;
     let task: Task = cluster.client(0).get(&format!("/v1/tasks/echo.{slot}")).await?;
-    let pid = i32::try_from(task.status.pid.context("it runs")?)?;
+    let pid = i32::try_from(task.status.pid.context("the task has no process")?)?;
     kill_process(Pid::from_raw(pid).context("a process")?, Signal::KILL)?;
     let mut rest = Vec::new();
-    drop(tokio::time::timeout(SOON, open.read_to_end(&mut rest)).await.context("it goes on")?);
+    drop(
+        tokio::time::timeout(SOON, open.read_to_end(&mut rest))
+            .await
+            .context("the connection is still open")?,
+    );
     let (_connection, _slot) = connect(&at).await?;
     Ok(())
 }
@@ -117,16 +122,16 @@ async fn a_stopping_task_gets_no_new_connection() -> Result<()> {
     })
     .await?;
     Swarm::at(&asked, &["service", "scale", "--detach", "echo=1"]).run().await?.ok()?;
-    let stopping = wait_until("the second task is to end", SOON, async || {
+    let stopping = wait_until("the second task is to be stopped", SOON, async || {
         let task: Task = cluster.client(0).get("/v1/tasks/echo.2").await.ok()?;
         (task.desired > DesiredState::Running).then_some(task)
     })
     .await?;
     for _connection in 0..6 {
-        ensure!(connect(&at).await?.1 == '1', "a task that is to end was sent work");
+        ensure!(connect(&at).await?.1 == '1', "a stopping task got a new connection");
     }
     let task: Task = cluster.client(0).get(&format!("/v1/tasks/{}", stopping.id)).await?;
-    ensure!(task.status.state == ObservedState::Running, "it has ended: {:?}", task.status);
+    ensure!(task.status.state == ObservedState::Running, "the task has ended: {:?}", task.status);
     Ok(())
 }
 
@@ -143,7 +148,7 @@ async fn a_port_without_a_listener_is_reported() -> Result<()> {
     ensure!(matches!(connection.read(&mut [0; 9]).await, Ok(0) | Err(_)), "somebody answers");
     let mut said = String::new();
     BufReader::new(child.stderr.as_mut().context("a pipe")?).read_line(&mut said).await?;
-    ensure!(said.contains("does not listen on port 7071"), "it said {said}");
+    ensure!(said.contains("does not listen on port 7071"), "the command printed {said}");
     // Ports of other programs on the same machine are not reachable through the task.
     let other = TcpListener::bind("127.0.0.1:0").await?;
     let port = other.local_addr()?.port();
@@ -152,11 +157,14 @@ async fn a_port_without_a_listener_is_reported() -> Result<()> {
     BufReader::new(child.stdout.as_mut().context("a pipe")?).read_line(&mut line).await?;
     let at = line.split_whitespace().nth(1).context("an address")?;
     let mut connection = TcpStream::connect(at).await?;
-    ensure!(matches!(connection.read(&mut [0; 9]).await, Ok(0) | Err(_)), "it was reached");
+    ensure!(
+        matches!(connection.read(&mut [0; 9]).await, Ok(0) | Err(_)),
+        "the port of another program was reached"
+    );
     let mut said = String::new();
     BufReader::new(child.stderr.as_mut().context("a pipe")?).read_line(&mut said).await?;
-    let refusal = format!("does not listen on port {port}, it does on 7070");
-    ensure!(said.contains(&refusal), "it said {said}");
+    let refusal = format!("does not listen on port {port}, only on 7070");
+    ensure!(said.contains(&refusal), "the command printed {said}");
     fails(&Swarm::at(&asked, &["forward", "nothing", "0:1"]).run().await?, 3, "nothing")
 }
 

@@ -51,7 +51,7 @@ const SERVERS: u32 = 3;
 
 /// A port of 127.0.0.1 for this test only. It is below the range that the kernel assigns to others.
 fn own_port(test: u32) -> Result<u16> {
-    ensure!(test < SERVERS, "a number of another process' tests");
+    ensure!(test < SERVERS, "the number belongs to the tests of another process");
     Ok(u16::try_from(10_000 + std::process::id() % 5000 * SERVERS + test)?)
 }
 
@@ -71,21 +71,25 @@ async fn a_task_counts_as_running_once_healthy_and_is_replaced_when_unhealthy() 
     let check = Check::Http { path: "/healthz".to_owned(), port };
     let (mut spec, well) = server(&cluster, port, check)?;
     // The start period is long enough for the test to see the task before it is healthy.
-    spec.task_template.health.as_mut().context("it has a probe")?.start_period_ms = 60_000;
+    spec.task_template.health.as_mut().context("the task has no health probe")?.start_period_ms =
+        60_000;
     create(&cluster, &spec).await?;
-    let waits = sees(&cluster, "why it waits", |it| says(it, "503 Service")).await?;
+    let waits = sees(&cluster, "the task waits for its first successful probe", |it| {
+        says(it, "503 Service")
+    })
+    .await?;
     ensure!(waits.task.status.state == ObservedState::Starting, "{:?}", waits.task.status);
     fs::write(&well, "")?;
-    let first = sees(&cluster, "it runs", runs).await?.task;
-    let health = first.status.health.as_ref().context("it has a probe")?;
+    let first = sees(&cluster, "the task runs", runs).await?.task;
+    let health = first.status.health.as_ref().context("the task has no health probe")?;
     ensure!((health.status, health.ready) == (HealthState::Healthy, true), "{health:?}");
     fs::remove_file(&well)?;
     let unhealthy = |it: &TaskEntry| it.task.status.error.starts_with("unhealthy: GET /heal");
-    let failed = sees(&cluster, "it is found unhealthy", unhealthy).await?.task;
+    let failed = sees(&cluster, "the task is unhealthy", unhealthy).await?.task;
     ensure!(failed.status.state == ObservedState::Failed, "{:?}", failed.status);
     fs::write(&well, "")?;
-    sees(&cluster, "another one runs", |it| it.task.id != first.id && runs(it)).await?;
-    ensure!(programs(&cluster, "web")?.len() == 1, "the unhealthy one still runs");
+    sees(&cluster, "another task runs", |it| it.task.id != first.id && runs(it)).await?;
+    ensure!(programs(&cluster, "web")?.len() == 1, "the unhealthy task still runs");
     Ok(())
 }
 
@@ -96,7 +100,7 @@ async fn a_probe_ignores_ports_of_other_programs() -> Result<()> {
     let port = other.local_addr()?.port();
     create(&cluster, &probed(often(Check::Tcp { port }))?).await?;
     let silent = format!("unhealthy: the task does not listen on port {port} (3 times in a row)");
-    sees(&cluster, "it is found unhealthy", |it| it.task.status.error == silent).await?;
+    sees(&cluster, "the task is unhealthy", |it| it.task.status.error == silent).await?;
     Ok(())
 }
 
@@ -116,14 +120,19 @@ async fn a_version_that_never_listens_is_rolled_back_although_the_old_one_has_th
     spec.rollback = UpdatePolicy { failure_action: None, ..spec.update };
     fs::write(&well, "")?;
     create(&cluster, &spec).await?;
-    let first = sees(&cluster, "it runs", runs).await?.task.id;
+    let first = sees(&cluster, "the task runs", runs).await?.task.id;
     let mut deaf = spec.clone();
     let stays = spec::service("web", 1, &spec::STAYS)?;
     deaf.task_template.runtime = stays.task_template.runtime;
     let silent = format!("the task does not listen on port {port}");
     turns_back(&cluster, &spec, &deaf, &silent).await?;
-    ensure!(sees(&cluster, "it runs", runs).await?.task.id == first, "the old one was stopped");
-    TcpStream::connect(("127.0.0.1", port)).await.context("the old one serves")?;
+    ensure!(
+        sees(&cluster, "the task runs", runs).await?.task.id == first,
+        "the old task was stopped"
+    );
+    TcpStream::connect(("127.0.0.1", port))
+        .await
+        .context("the old task does not listen any more")?;
     Ok(())
 }
 
@@ -136,13 +145,14 @@ async fn health_and_readiness_have_separate_probes() -> Result<()> {
     spec.task_template.ready = Some(often(shell(&format!("test -e {}", ready.display()))));
     spec.task_template.drain_delay_ms = 1500;
     create(&cluster, &spec).await?;
-    let waits = sees(&cluster, "it runs and is not ready", |it| runs(it) && says(it, "exit code"));
+    let waits =
+        sees(&cluster, "the task runs and is not ready", |it| runs(it) && says(it, "exit code"));
     let waits = waits.await?.task;
     ensure!(!waits.status.is_ready(), "{:?}", waits.status);
     fs::write(&ready, "")?;
     let is_ready = |it: &TaskEntry| it.task.status.is_ready();
-    let task = sees(&cluster, "it is ready", is_ready).await?.task;
-    ensure!(task.id == waits.id, "it was restarted");
+    let task = sees(&cluster, "the task is ready", is_ready).await?.task;
+    ensure!(task.id == waits.id, "the task was restarted");
     // A task that is stopped first becomes not ready, and then gets the signal.
     cluster
         .client(0)
@@ -153,7 +163,7 @@ async fn health_and_readiness_have_separate_probes() -> Result<()> {
         })
         .await?;
     let mut drained = false;
-    wait_until("it has ended", SOON, async || {
+    wait_until("the task has ended", SOON, async || {
         let runs = programs(&cluster, "web").ok()?;
         let target = format!("/v1/tasks/{}", task.id);
         if let Ok(entry) = cluster.client(0).get::<TaskEntry>(&target).await {
@@ -162,7 +172,7 @@ async fn health_and_readiness_have_separate_probes() -> Result<()> {
         runs.is_empty().then_some(())
     })
     .await?;
-    ensure!(drained, "it was stopped without a word");
+    ensure!(drained, "the task was stopped without being drained");
     Ok(())
 }
 
@@ -190,7 +200,7 @@ fn hangs_when(file: &Path, seconds: &str) -> Check {
 
 /// A sleeping time that no other process on this machine uses. Each test has its own number.
 fn own_seconds(test: u32) -> String {
-    assert!(test < TESTS, "a number of another process' tests");
+    assert!(test < TESTS, "the number belongs to the tests of another process");
     format!("{}", 4_000_000_000 - TESTS * std::process::id() - test)
 }
 
@@ -201,25 +211,25 @@ async fn a_hanging_probe_leaves_no_processes_after_any_kill() -> Result<()> {
     let hanging = hangs_when(&file, &seconds);
     let slow = Probe { interval_ms: 1000, timeout_ms: 700, retries: 1000, ..Probe::new(hanging) };
     create(&cluster, &probed(slow)?).await?;
-    let first = sees(&cluster, "it runs", runs).await?.task;
+    let first = sees(&cluster, "the task runs", runs).await?.task;
     let before = programs(&cluster, "web")?;
     fs::write(&file, "")?;
     for _ in 0..3 {
         until_sleepers(&seconds, "the probe hangs", |count| count == 3).await?;
-        until_sleepers(&seconds, "it was killed", |count| count == 0).await?;
+        until_sleepers(&seconds, "the probe was killed", |count| count == 0).await?;
     }
     // The daemon is killed during a probe.
     until_sleepers(&seconds, "the probe hangs", |count| count == 3).await?;
     cluster.node(0).kill()?;
     until_sleepers(&seconds, "the probe ended with its daemon", |count| count == 0).await?;
-    ensure!(programs(&cluster, "web")? == before, "the task was hurt");
+    ensure!(programs(&cluster, "web")? == before, "the task changed when its daemon was killed");
     fs::remove_file(&file)?;
     cluster.node(0).restart()?;
     cluster.node(0).serving().await?;
     let adopted = |it: &TaskEntry| runs(it) && it.task.status.message == "adopted";
-    let adopted = sees(&cluster, "it was adopted and is asked again", adopted).await?.task;
-    ensure!(adopted.id == first.id, "it was restarted");
-    ensure!(programs(&cluster, "web")? == before, "it was restarted");
+    let adopted = sees(&cluster, "the task was adopted and is probed again", adopted).await?.task;
+    ensure!(adopted.id == first.id, "the task was restarted");
+    ensure!(programs(&cluster, "web")? == before, "the task was restarted");
     // The task is stopped during a probe.
     fs::write(&file, "")?;
     until_sleepers(&seconds, "the probe hangs", |count| count == 3).await?;
@@ -239,13 +249,13 @@ async fn an_unhealthy_task_is_stopped_with_all_its_processes() -> Result<()> {
     spec.task_template.stop_grace_ms = 300;
     spec.task_template.restart_policy.delay_ms = Some(60_000);
     create(&cluster, &spec).await?;
-    sees(&cluster, "it runs", runs).await?;
-    until_sleepers(&seconds, "it has started its own", |count| count == 1).await?;
+    sees(&cluster, "the task runs", runs).await?;
+    until_sleepers(&seconds, "the task has started its own process", |count| count == 1).await?;
     fs::write(&file, "")?;
     let failed =
         |it: &TaskEntry| it.task.status.error == "unhealthy: exit code 1 (3 times in a row)";
-    sees(&cluster, "it is found unhealthy", failed).await?;
-    until_sleepers(&seconds, "nothing is left", |count| count == 0).await
+    sees(&cluster, "the task is unhealthy", failed).await?;
+    until_sleepers(&seconds, "all processes of the task have ended", |count| count == 0).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -261,7 +271,7 @@ async fn a_version_that_never_becomes_healthy_is_rolled_back_while_the_old_one_r
     };
     spec.rollback = UpdatePolicy { failure_action: None, ..spec.update };
     create(&cluster, &spec).await?;
-    let first: TaskId = sees(&cluster, "it runs", runs).await?.task.id;
+    let first: TaskId = sees(&cluster, "the task runs", runs).await?.task.id;
     // The first version is found unhealthy before the start timeout. For the second one, only the timeout ends the
     // wait.
     let forgiving = Probe { start_period_ms: 3_600_000, ..often(shell("exit 7")) };
@@ -271,8 +281,8 @@ async fn a_version_that_never_becomes_healthy_is_rolled_back_while_the_old_one_r
         let mut bad = spec.clone();
         bad.task_template.health = Some(probe);
         turns_back(&cluster, &spec, &bad, word).await?;
-        let now = sees(&cluster, "it runs", runs).await?.task;
-        ensure!(now.id == first, "the old one was stopped");
+        let now = sees(&cluster, "the task runs", runs).await?.task;
+        ensure!(now.id == first, "the old task was stopped");
     }
     Ok(())
 }
@@ -296,7 +306,7 @@ async fn contradictory_probes_are_refused_by_command_line_and_api() -> Result<()
     let wrong = probed(Probe { timeout_ms: 301, ..often(Check::Tcp { port: 80 }) })?;
     let refused = cluster.client(0).post::<Written>("/v1/services/create", &wrong).await;
     crate::support::refused(refused, "invalid", "TaskTemplate.HealthCheck.TimeoutMs")?;
-    ensure!(processes::of_node(dir)?.len() == 1, "only the daemon runs");
+    ensure!(processes::of_node(dir)?.len() == 1, "a refused service has a process");
     Ok(())
 }
 
@@ -318,13 +328,16 @@ async fn a_user_sees_why_a_task_does_not_run_yet() -> Result<()> {
     let explained = said("service explain web").await?;
     ensure!(explained.contains("UNREADY TASK"), "{explained}");
     let tasks: Vec<TaskEntry> = cluster.client(0).get("/v1/tasks").await?;
-    let health = tasks[0].task.status.health.as_ref().context("it has a probe")?;
+    let health = tasks[0].task.status.health.as_ref().context("the task has no health probe")?;
     ensure!((health.status, health.ready) == (HealthState::Starting, false), "{health:?}");
-    // It is possible to run programs in the task.
-    ensure!(said("exec web.1 echo here").await? == "here\n", "it is there already");
+    // `exec` works before the task is healthy.
+    ensure!(
+        said("exec web.1 echo here").await? == "here\n",
+        "exec does not work before the task is healthy"
+    );
     // Without the probe, the task counts as running.
     let update = said("service update --no-healthcheck web").await?;
     ensure!(update.contains("web"), "{update}");
-    sees(&cluster, "it runs", runs).await?;
+    sees(&cluster, "the task runs", runs).await?;
     Ok(())
 }

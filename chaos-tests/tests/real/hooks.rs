@@ -48,12 +48,15 @@ async fn a_version_whose_hook_fails_is_rolled_back_while_the_old_one_runs() -> R
     };
     spec.rollback = UpdatePolicy { failure_action: None, ..spec.update };
     create(&cluster, &spec).await?;
-    let first = sees(&cluster, "it runs", runs).await?.task.id;
+    let first = sees(&cluster, "the task runs", runs).await?.task.id;
     let mut bad = hooked(shell("sleep 0.2; exit 9"), None)?;
     (bad.update, bad.rollback) = (spec.update, spec.rollback);
     turns_back(&cluster, &spec, &bad, "exit 9\" failed: exit code 9").await?;
-    ensure!(sees(&cluster, "it runs", runs).await?.task.id == first, "the old one was stopped");
-    ensure!(programs(&cluster, "web")?.len() == 1, "something is left");
+    ensure!(
+        sees(&cluster, "the task runs", runs).await?.task.id == first,
+        "the old task was stopped"
+    );
+    ensure!(programs(&cluster, "web")?.len() == 1, "the service has more than one program");
     Ok(())
 }
 
@@ -73,14 +76,16 @@ async fn a_start_is_completed_although_the_daemon_is_killed_during_a_hook() -> R
     let mut cluster = Cluster::start(1, 0).await?;
     let (pre, begun, go) = gate(&cluster);
     create(&cluster, &hooked(pre, None)?).await?;
-    let first = sees(&cluster, "its hook runs", waits).await?.task.id;
+    let first = sees(&cluster, "the pre hook runs", waits).await?.task.id;
+    // The status is written before the start. A daemon that is killed in between starts the hook later.
+    wait_until("the pre hook has begun", SOON, async || begun.exists().then_some(())).await?;
     for _ in 0..2 {
         cluster.node(0).kill()?;
         cluster.node(0).restart()?;
         cluster.node(0).serving().await?;
     }
     let same = |it: &TaskEntry| waits(it) && it.task.id == first;
-    sees(&cluster, "its hook runs on", same).await?;
+    sees(&cluster, "the pre hook still runs", same).await?;
     // The end of the hook and the start of the program happen while the daemon is down.
     cluster.node(0).kill()?;
     fs::write(&go, "")?;
@@ -90,9 +95,9 @@ async fn a_start_is_completed_although_the_daemon_is_killed_during_a_hook() -> R
     cluster.node(0).restart()?;
     cluster.node(0).serving().await?;
     let same = |it: &TaskEntry| runs(it) && it.task.id == first;
-    sees(&cluster, "it runs", same).await?;
-    ensure!(programs(&cluster, "web")? == before, "it was started again");
-    ensure!(fs::read_to_string(&begun)? == "x\n", "its hook ran again");
+    sees(&cluster, "the task runs", same).await?;
+    ensure!(programs(&cluster, "web")? == before, "the program was started again");
+    ensure!(fs::read_to_string(&begun)? == "x\n", "the hook ran again");
     cluster.client(0).delete("/v1/services/web").await?;
     removed_services_are_gone(&cluster, "web").await
 }
@@ -111,17 +116,17 @@ async fn removing_a_service_stops_its_pre_hook_and_runs_its_post_hook() -> Resul
     let post = shell(&format!("echo $SWARM_EXIT_SIGNAL > {}", over.display()));
     let spec = hooked(pre, post)?;
     create(&cluster, &spec).await?;
-    sees(&cluster, "its hook runs", waits).await?;
+    sees(&cluster, "the pre hook runs", waits).await?;
     cluster.client(0).delete("/v1/services/web").await?;
     removed_services_are_gone(&cluster, "web").await?;
-    ensure!(!over.exists(), "no program has run");
+    ensure!(!over.exists(), "the post hook ran, but no program had run before");
     fs::write(&go, "")?;
     create(&cluster, &spec).await?;
-    sees(&cluster, "it runs", runs).await?;
+    sees(&cluster, "the task runs", runs).await?;
     cluster.client(0).delete("/v1/services/web").await?;
     // The post hook runs after the program has ended and all its processes are gone.
     let told = async || fs::read_to_string(&over).ok().filter(|text| text == "15\n").map(drop);
-    wait_until("it is told how the program ended", SOON, told).await?;
+    wait_until("the post hook knows how the program ended", SOON, told).await?;
     removed_services_are_gone(&cluster, "web").await
 }
 
@@ -129,7 +134,7 @@ async fn removing_a_service_stops_its_pre_hook_and_runs_its_post_hook() -> Resul
 async fn a_user_sees_hooks_that_run_or_are_invalid() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let create = async |name: &str, options: &[&str]| {
-        let words = ["service", "create", "--name", name, "--timeout", "2s"];
+        let words = ["service", "create", "--name", name, "--timeout", "5s"];
         let program = ["--runtime", "process", "--", "/bin/sleep", "86400"];
         swarm(&cluster, &[&words, options, &program].concat()).await
     };
@@ -140,7 +145,7 @@ async fn a_user_sees_hooks_that_run_or_are_invalid() -> Result<()> {
     let inside = swarm(&cluster, &["exec", "slow.1", "true"]).await?;
     fails(&inside, 1, "does not run yet: its pre hook is running")?;
     let missing = create("missing", &["--post", "/no/such/hook --now"]).await?;
-    fails(&missing, 1, "no node that may run it starts it: ")?;
+    fails(&missing, 1, "every suitable node has rejected it: ")?;
     ensure!(missing.stderr.contains("program /no/such/hook not found"), "{}", missing.stderr);
     let once = ["--pre", "exit 3", "--restart-condition", "none"];
     let failed = create("failing", &once).await?;
@@ -156,7 +161,7 @@ async fn a_task_of_a_job_is_complete_after_its_hooks_even_if_the_post_hook_fails
     let words: Vec<_> = create.split_whitespace().collect();
     swarm(&cluster, &words).await?.ok()?;
     let shown = swarm(&cluster, &["service", "ps", "job", "--no-trunc"]).await?.ok()?;
-    let line = shown.lines().nth(1).context("it has a task")?;
+    let line = shown.lines().nth(1).context("the job has no task")?;
     ensure!(line.contains("Complete"), "{shown}");
     ensure!(line.contains("its post hook failed: exit code 1"), "{shown}");
     Ok(())
@@ -198,8 +203,8 @@ async fn sidecars_run_without_the_daemon_and_end_with_the_task() -> Result<()> {
     cluster.node(0).serving().await?;
     cluster.converged(0, "web", SOON).await?;
     no_orphans(&cluster, 0, "web", SOON).await?;
-    ensure!(programs(&cluster, "web")? == own, "the program was hurt");
-    ensure!(sidecars(&cluster, "web")? == after, "the sidecars were hurt");
+    ensure!(programs(&cluster, "web")? == own, "the program was affected");
+    ensure!(sidecars(&cluster, "web")? == after, "the sidecars were affected");
     let update = ["service", "update", "--sidecar-rm", "proxy", "--update-monitor", "100ms", "web"];
     swarm(&cluster, &update).await?.ok()?;
     let one = async || sidecars(&cluster, "web").ok().filter(|all| all.len() == 1).map(drop);

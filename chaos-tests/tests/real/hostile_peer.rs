@@ -1,6 +1,6 @@
 //! Invalid data from a member and from strangers. It is refused, and the node keeps running.
 //!
-//! Frames that the product's own transport refuses to send are covered by the tests of net.
+//! Frames that the product's own transport refuses to send are covered by the tests of swarm-net.
 
 use std::net::UdpSocket;
 use std::sync::Arc;
@@ -124,12 +124,12 @@ async fn invalid_data_from_a_member_is_refused_and_the_cluster_continues() -> Re
     let port = cluster.nodes()[rude].addr;
     wait_until("the port is free", PATIENCE, async || UdpSocket::bind(port).ok().map(drop)).await?;
 
-    // The same from a stranger.
+    // A program that is not a member sends invalid data, too.
     let stranger = UdpSocket::bind("127.0.0.1:0")?;
     for _ in 0..500 {
         stranger.send_to(&garbage(&mut random, 1400), victim_addr)?;
     }
-    ensure!(cluster.node(victim).is_running(), "the daemon died of it; seed {SEED}");
+    ensure!(cluster.node(victim).is_running(), "the daemon has ended; seed {SEED}");
     let mut client = cluster.client(victim);
     client.post::<Written>("/v1/configs/create", &spec::config("after", b"1")?).await?;
     alive::<Value>(&mut client, "/v1/configs/after").await?;

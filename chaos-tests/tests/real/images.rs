@@ -1,11 +1,13 @@
 //! Containers from an image that only one node has.
 
+use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use swarm_chaos::real::{BUSYBOX, Cluster, Swarm, busybox};
+use swarm_chaos::real::{BUSYBOX, Cluster, PASSWORD, Registry, Swarm, busybox, wait_until};
 
-use crate::support::{fails, skip};
+use crate::reboots::booted;
+use crate::support::{LONG, SOON, fails, skip};
 
 /// Whether this machine can run containers and has the program for them.
 pub(crate) fn can_run() -> bool {
@@ -47,12 +49,15 @@ async fn an_image_that_was_loaded_on_one_node_runs_on_all() -> Result<()> {
     }
     fails(&run(0, &["image", "rm", "app:one"]).await?, 4, "is in use")?;
 
-    // Nobody listens there. The name is enough to copy the image.
+    // No registry listens at this address, so the image is copied from the other node.
     let name = "127.0.0.1:1/app:two";
     fails(&run(1, &["image", "pull", name]).await?, 5, "cannot be reached")?;
     run(0, &["image", "tag", "app:two", name]).await?.ok()?;
     run(1, &["image", "pull", name]).await?.ok()?;
-    ensure!(run(1, &["image", "ls"]).await?.ok()?.contains("127.0.0.1:1/app"), "it has no name");
+    ensure!(
+        run(1, &["image", "ls"]).await?.ok()?.contains("127.0.0.1:1/app"),
+        "the pulled image has no name"
+    );
 
     let update = run(1, &["service", "update", "--image", "app:two", "web"]).await?;
     fails(&update, 1, "rolled back")?;
@@ -60,4 +65,74 @@ async fn an_image_that_was_loaded_on_one_node_runs_on_all() -> Result<()> {
         assert_eq!(run(0, &["exec", slot, "cat", "/version"]).await?.ok()?, "one");
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_nodes_use_the_mirrors_of_a_registry() -> Result<()> {
+    if !can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let cluster = Cluster::start(1, 1).await?;
+    let dirs: Vec<_> = cluster.nodes().iter().map(|node| node.dir.clone()).collect();
+    let run = async |node: usize, line: &str| {
+        Swarm::at(&dirs[node], &line.split(' ').collect::<Vec<_>>()).run().await
+    };
+    let mirror = Registry::start()?;
+    let files = fs::read(busybox(cluster.scratch(), "one", "exec sleep 86400")?)?;
+    // No registry listens at this address.
+    let down = "127.0.0.1:1";
+    let image = mirror.image(vec![files]).replace(&mirror.address().to_string(), down);
+    fails(&run(1, &format!("image pull {image}")).await?, 5, "cannot be reached")?;
+    fails(&run(0, &format!("registry mirror {down}")).await?, 3, "has no mirrors")?;
+    run(0, &format!("registry mirror {down} http://{}", mirror.address())).await?.ok()?;
+    let shown = run(0, &format!("registry mirror {down}")).await?.ok()?;
+    assert_eq!(shown, format!("http://{}\n", mirror.address()));
+    // The other node gets the change a moment later.
+    let pull = format!("image pull {image}");
+    wait_until("the mirror is used", SOON, async || run(1, &pull).await.ok()?.ok().ok()).await?;
+    run(0, &format!("registry mirror --rm {down}")).await?.ok()?;
+    fails(&run(0, &format!("registry mirror --rm {down}")).await?, 3, "has no mirrors")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_runs_a_private_image_and_starts_it_again_when_it_boots_alone() -> Result<()> {
+    if !can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let mut cluster = Cluster::start(1, 1).await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    let run = async |line: &str, input: &str| {
+        Swarm::at(&dir, &line.split(' ').collect::<Vec<_>>()).run_with(input.as_bytes()).await
+    };
+    let registry = Registry::start()?;
+    let script = "cat /run/secrets/key >>/out/seen; exec sleep 86400";
+    let files = fs::read(busybox(cluster.scratch(), "one", script)?)?;
+    let image = registry.image(vec![files]).replace("/app@", "/private@");
+    let login = format!("registry login -u me --password-stdin {}", registry.address());
+    fails(&run(&login, "wrong").await?, 1, "does not accept the login")?;
+    run(&login, PASSWORD).await?.ok()?;
+    run("secret create key -", "key\n").await?.ok()?;
+    let out = cluster.scratch().join("out");
+    fs::create_dir(&out)?;
+    let mount = format!("-v {}:/out", out.display());
+    let place = "--constraint node.role==worker --secret key";
+    run(&format!("service create --name web {place} {mount} {image}"), "").await?.ok()?;
+    let starts = async |count: usize| {
+        let seen = async || {
+            let seen = fs::read_to_string(out.join("seen")).ok()?;
+            (seen == "key\n".repeat(count)).then_some(())
+        };
+        wait_until(&format!("the container has started {count} times"), LONG, seen).await
+    };
+    starts(1).await?;
+
+    // The site's power fails, and only the worker comes back.
+    for number in 0..2 {
+        cluster.node(number).lose_machine()?;
+    }
+    let id = cluster.scratch().join("boot_id");
+    fs::write(&id, "5f2d4f2c-6f0e-4a63-9f0b-000000000004\n")?;
+    cluster.node(1).wrap(booted(&id.display().to_string()));
+    cluster.node(1).restart()?;
+    starts(2).await
 }

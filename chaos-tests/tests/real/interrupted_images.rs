@@ -1,5 +1,5 @@
-//! Pulls, layers, starts and removals of containers that are cut short: by a kill at any moment, by a full disk,
-//! or by damage of a file. The next attempt succeeds, and no half-done data stays.
+//! Pulls, layers, starts and removals of containers that are interrupted by a kill at any moment, by a full disk,
+//! or by a damaged file. The next attempt succeeds, and no incomplete data stays.
 
 use std::fs;
 use std::io::Write as _;
@@ -123,7 +123,7 @@ async fn a_layer_that_does_not_fit_on_the_disk_is_removed_again() -> Result<()> 
     let _disk = Disk::small(&dir.join("images"), SMALL)?;
     cluster.node(0).restart()?;
     cluster.node(0).serving().await?;
-    // Compressed, it is small enough to be pulled.
+    // The compressed layer is small enough to be pulled.
     let large = archive(&scratch, "large", LARGE, b'l')?;
     let mut pack = Command::new("gzip");
     let mut pack = pack.arg("-1").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
@@ -141,7 +141,8 @@ async fn a_layer_that_does_not_fit_on_the_disk_is_removed_again() -> Result<()> 
     let mut last = String::new();
     let told = wait_until("the full disk is named", LONG, async || {
         last = run(&["service", "ps", "--no-trunc", "big"]).await.ok()?;
-        (last.contains("the disk is full at") && last.contains("swarm image prune")).then_some(())
+        let words = ["the disk is full at", " MiB must be free", "swarm image prune"];
+        words.iter().all(|word| last.contains(word)).then_some(())
     });
     told.await.with_context(|| last)?;
     let left = unfinished(&dir.join("images"))?;

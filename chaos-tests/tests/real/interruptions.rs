@@ -18,9 +18,9 @@ async fn interrupted(cluster: &Cluster, line: &str, why: &str) -> Result<Output>
     let mut stderr = String::new();
     let end = async {
         while !stderr.contains(why) {
-            ensure!(pipe.read_line(&mut stderr).await? > 0, "it ended: {stderr}");
+            ensure!(pipe.read_line(&mut stderr).await? > 0, "the command ended: {stderr}");
         }
-        let pid = i32::try_from(child.id().context("it runs")?)?;
+        let pid = i32::try_from(child.id().context("the command has ended")?)?;
         kill_process(Pid::from_raw(pid).context("a process")?, Signal::INT)?;
         pipe.read_to_string(&mut stderr).await?;
         Ok::<_, anyhow::Error>(child.wait().await?.code().unwrap_or(-1))

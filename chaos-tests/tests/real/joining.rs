@@ -128,7 +128,7 @@ async fn a_join_without_quorum_fails_and_leaves_no_files() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_does_not_show_its_token_in_its_arguments() -> Result<()> {
     let cluster = Cluster::start(1, 1).await?;
-    let pid = cluster.nodes()[1].pid().context("it runs")?;
+    let pid = cluster.nodes()[1].pid().context("the daemon does not run")?;
     let arguments = fs::read_to_string(format!("/proc/{pid}/cmdline"))?;
     ensure!(arguments.contains("--foreground") && !arguments.contains("SWMTKN"), "{arguments:?}");
     Ok(())

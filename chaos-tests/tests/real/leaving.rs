@@ -22,7 +22,7 @@ async fn leave(cluster: &mut Cluster, number: usize, options: &[&str]) -> Result
     let took = watch.elapsed();
     ensure!(took < LEAVES_WITHIN, "the leave of node {number} took {took:?}");
     ensure!(said.contains("left the cluster"), "leave said {said}");
-    let left = fs::read_dir(&dir).context("the directory itself stays")?.count();
+    let left = fs::read_dir(&dir).context("the data directory was removed")?.count();
     ensure!(left == 0, "{left} files are left in {}", dir.display());
     if cluster.node(number).pid().is_some() {
         let status = cluster.node(number).ended().await?;
@@ -52,7 +52,7 @@ async fn leave_and_come_back(
     let join = ["join", "--token", token.trim(), "--listen-addr", &own, &through];
     Swarm::at(&dir, &join).run().await?.ok()?;
     let again = cluster.nodes()[number].info().await?.node_id;
-    ensure!(again != id, "who left comes back as a new node");
+    ensure!(again != id, "the node has its old id again");
     Ok(())
 }
 
@@ -125,7 +125,7 @@ async fn if_all_managers_leave_at_once_one_of_them_stays() -> Result<()> {
             ensure!(stays.replace(number).is_none(), "two nodes stayed");
         }
     }
-    let number = stays.context("nobody stayed")?;
+    let number = stays.context("no node stayed")?;
     let nodes: Vec<NodeEntry> = cluster.client(number).get("/v1/nodes").await?;
     let spec = nodes.iter().map(|entry| entry.node.spec.clone()).collect::<Vec<_>>();
     ensure!(spec.len() == 1, "{nodes:?}");

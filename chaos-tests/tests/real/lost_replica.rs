@@ -100,7 +100,7 @@ async fn a_damaged_node_waits_for_a_majority_and_reports_it() -> Result<()> {
     })
     .await?;
     let client = || cluster.client(0);
-    wait_until("another node shows it", SOON, async || {
+    wait_until("another node reports the quarantine", SOON, async || {
         let nodes: Vec<NodeEntry> = client().get("/v1/nodes?stale=true").await.ok()?;
         nodes.iter().any(|node| node.quarantine.is_some()).then_some(())
     })
@@ -127,7 +127,7 @@ async fn a_node_detects_that_its_data_directory_is_an_old_copy() -> Result<()> {
     cluster.node(1).restart()?;
     back(&cluster, 1).await?;
     let log = fs::read_to_string(cluster.nodes()[1].log_file())?;
-    ensure!(log.contains("old copy"), "it did not find out: {log}");
+    ensure!(log.contains("old copy"), "the node did not detect the old copy: {log}");
     load.verify(&cluster, &[]).await
 }
 
@@ -141,5 +141,5 @@ async fn a_node_with_a_wiped_disk_is_refused_under_its_old_identity() -> Result<
     let output = swarm_chaos::real::Swarm::at(&dir, &["daemon"]).run().await?;
     crate::support::fails(&output, 1, "swarm join")?;
     let nodes: Vec<NodeEntry> = cluster.client(0).get("/v1/nodes").await?;
-    nodes.get(2).map(|_| ()).context("the lost node stays in the list")
+    nodes.get(2).map(|_| ()).context("the lost node is not in the list")
 }

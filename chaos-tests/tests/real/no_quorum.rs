@@ -31,7 +31,10 @@ async fn without_quorum_tasks_keep_running_reads_are_stale_and_writes_fail() -> 
     let watch = Stopwatch::start();
     let read = client.send(Method::GET, "/v1/services/web", Vec::new()).await?;
     ensure!(read.status.is_success() && read.is_stale(), "{read:?}");
-    ensure!(read.headers.contains_key("swarm-leader-silent-ms"), "it does not say how stale");
+    ensure!(
+        read.headers.contains_key("swarm-leader-silent-ms"),
+        "the answer does not say how old its data may be"
+    );
     ensure!(watch.elapsed() < Duration::from_secs(4), "read took {:?}", watch.elapsed());
     // The answer is marked as stale, since the object may exist by now.
     let missing = client.send(Method::GET, "/v1/configs/nowhere", Vec::new()).await?;

@@ -1,48 +1,17 @@
 //! Runs the commands in the documentation for operators on a cluster of three managers and a worker.
 
 use std::fs;
-use std::path::Path;
-use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Cluster, wait_until};
 use swarm_model::node::{Reachability, Role};
-use tokio::process::Command;
-use tokio::time::timeout;
 
-use crate::support::{LONG, SOON};
-
-/// The commands below a heading, without their comments.
-fn commands(page: &str, heading: &str) -> Result<Vec<String>> {
-    let section = page.split(&format!("\n## {heading}\n")).nth(1);
-    let block = section.and_then(|section| section.split("```").nth(1)).context("no commands")?;
-    let commands = block.lines().filter_map(|line| line.split('#').next());
-    Ok(commands.map(|line| line.trim().to_owned()).filter(|line| !line.is_empty()).collect())
-}
-
-/// Runs a shell command for the node in `dir`.
-async fn run(dir: &Path, line: &str) -> Result<String> {
-    let swarm = swarm_chaos::real::swarm()?;
-    let folder = swarm.parent().context("a program is in a folder")?;
-    let path = std::env::var("PATH").unwrap_or_default();
-    let run = Command::new("bash")
-        .args(["-euo", "pipefail", "-c", line])
-        .env("PATH", format!("{}:{path}", folder.display()))
-        .env("SWARM_DATA_DIR", dir)
-        .env("SWARM_SYSTEMD", "0")
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .output();
-    let output = timeout(LONG, run).await.with_context(|| line.to_owned())??;
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    ensure!(output.status.success(), "{line}: {said}");
-    Ok(said)
-}
+use crate::pages::{commands, page, run};
+use crate::support::SOON;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_commands_on_the_page_about_operations_work() -> Result<()> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations.md");
-    let page = fs::read_to_string(page)?;
+    let (page, security) = (page("docs/operations.md")?, page("docs/security.md")?);
     let mut cluster = Cluster::start(3, 1).await?;
     let dirs: Vec<_> = cluster.nodes().iter().map(|node| node.dir.clone()).collect();
     let ids = cluster.ids().await;
@@ -57,6 +26,22 @@ async fn the_commands_on_the_page_about_operations_work() -> Result<()> {
     let backup = commands(&page, "Back up and restore")?;
     let [create, restore] = &backup[..] else { anyhow::bail!("other commands: {backup:?}") };
     run(&dirs[0], &here(create)).await?;
+
+    // As in a new cluster.
+    run(&dirs[0], "swarm update --worker-changes refuse").await?;
+    for command in commands(&security, "Permissions")? {
+        run(&dirs[0], &command).await?;
+    }
+
+    let reboot = commands(&page, "Reboot a machine")?;
+    let [drain, activate] = &reboot[..] else { anyhow::bail!("other commands: {reboot:?}") };
+    run(&dirs[1], drain.trim_end_matches(" && systemctl reboot")).await?;
+    run(&dirs[0], &activate.replace("NODE", &ids[1].to_string())).await?;
+
+    let authority = commands(&page, "Replace the certificate authority")?;
+    for command in &authority {
+        run(&dirs[0], &here(command)).await?;
+    }
 
     let replace = commands(&page, "Replace a machine")?;
     let [drain, leave, remove, rotate] = &replace[..] else {

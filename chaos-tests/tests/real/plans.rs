@@ -56,14 +56,14 @@ async fn a_command_does_what_its_plan_has_shown() -> Result<()> {
         ensure!(told.finished && told.is_well(), "{told:?}");
         ensure!(told.steps.iter().all(|step| step.kind == kind), "{line}: {told:?}");
         ensure!(!told.steps.is_empty() && told.left_out == 0, "{line}: {told:?}");
-        ensure!(places(&cluster, "web").await? == before, "a plan changes nothing");
+        ensure!(places(&cluster, "web").await? == before, "the plan moved tasks");
         let mut expect = before;
         for step in &told.steps {
             expect.insert(step.name.clone(), step.to.as_ref().map(|place| place.id));
         }
         make(&apply).await?.ok().context(line)?;
         let mut last = BTreeMap::new();
-        let same = wait_until("all tasks are where they were foretold", SOON, async || {
+        let same = wait_until("all tasks are where the plan placed them", SOON, async || {
             last = places(&cluster, "web").await.ok()?;
             (last == expect).then_some(())
         });

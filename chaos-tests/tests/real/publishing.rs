@@ -56,7 +56,7 @@ async fn a_service_with_a_fixed_port_can_be_updated_and_blocks_others_on_it() ->
 
     run(&format!("{create} other --detach"), &perl("other")).await?.ok()?;
     let reason = format!("no suitable node (1 node: port {port}/tcp in use)");
-    wait_until("the other one says why it waits", SOON, async || {
+    wait_until("the other service reports why it waits", SOON, async || {
         let told = run("service ps other --no-trunc", &[]).await.ok()?.ok().ok()?;
         told.contains(&reason).then_some(())
     })
@@ -67,6 +67,25 @@ async fn a_service_with_a_fixed_port_can_be_updated_and_blocks_others_on_it() ->
     says("other").await?;
     let short = run(&format!("service update other --publish-add {port}:80"), &[]).await?;
     fails(&short, 2, &format!("with {publish}"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_port_that_another_program_has_is_named_and_used_when_it_is_free() -> Result<()> {
+    let cluster = Cluster::start(1, 0).await?;
+    let dir = &cluster.nodes()[0].dir;
+    let foreign = TcpListener::bind("127.0.0.1:0").await?;
+    let port = foreign.local_addr()?.port();
+    let publish = format!("mode=host,published={port},target=80");
+    // On a busy machine, it takes a while until the program tries to listen.
+    let create = ["service", "create", "--monitor", "10s", "--publish", &publish];
+    let program = ["--name", "web", "--runtime", "process", "--", "/usr/bin/perl", "-e", SERVER];
+    let refused = Swarm::at(dir, &[&create[..], &program, &["web"]].concat()).run().await?;
+    fails(&refused, 1, &format!("port {port}/tcp is in use by another program of this node"))?;
+    drop(foreign);
+    let expect = format!("web {port}");
+    wait_until(&expect, SOON, async || who_answers(port).await.filter(|said| *said == expect))
+        .await
+        .map(drop)
 }
 
 /// The addresses of a service's tasks, as `NAME PORT`.
@@ -108,7 +127,10 @@ async fn each_task_gets_a_free_port_and_keeps_it() -> Result<()> {
     };
     all_answer(&first).await?;
     let listed = run("service ls --format {{.Ports}}", &[]).await?;
-    let (low, high) = (ports.first().context("three")?, ports.last().context("three")?);
+    let (low, high) = (
+        ports.first().context("the service has no ports")?,
+        ports.last().context("the service has no ports")?,
+    );
     ensure!(listed.contains(&low.to_string()) && listed.contains(&high.to_string()), "{listed}");
     let shown = run("service ps web --no-trunc", &[]).await?;
     ensure!(ports.iter().all(|port| shown.contains(&format!("*:{port}->80/tcp"))), "{shown}");
@@ -117,11 +139,11 @@ async fn each_task_gets_a_free_port_and_keeps_it() -> Result<()> {
     cluster.node(0).restart()?;
     cluster.node(0).serving().await?;
     cluster.converged(0, "web", SOON).await?;
-    ensure!(endpoints(&dir, "web").await? == first, "a restart of the daemon");
+    ensure!(endpoints(&dir, "web").await? == first, "a restart changed the ports");
 
     let crash = async || {
         let pids = run("service ps web --filter name=web.1 --format {{.PID}}", &[]).await?;
-        let pid = pids.lines().next().context("web.1 has a process")?.trim().parse()?;
+        let pid = pids.lines().next().context("web.1 has no process")?.trim().parse()?;
         signal(pid, Signal::KILL)?;
         anyhow::Ok(pid)
     };
@@ -134,7 +156,7 @@ async fn each_task_gets_a_free_port_and_keeps_it() -> Result<()> {
         .await
     };
     let crashed = runs_again(crash().await?).await?;
-    ensure!(crashed == first, "a crash of the program: {crashed:?}, {first:?}");
+    ensure!(crashed == first, "a crash changed the ports: {crashed:?}, {first:?}");
     all_answer(&first).await?;
 
     // Another program takes the port while the task waits for its restart.

@@ -61,14 +61,14 @@ async fn a_machine_that_boots_alone_starts_its_tasks_and_keeps_them() -> Result<
         cluster.node(number).wrap(booted(&id.display().to_string()));
         cluster.node(number).restart()?;
     }
-    wait_until("the others lead again", LONG, async || {
+    wait_until("the other managers have a leader again", LONG, async || {
         let worker: Info = cluster.nodes()[3].info().await.ok()?;
         worker.leader.map(drop)
     })
     .await?;
     cluster.converged(0, "web", LONG).await?;
     let looked = Stopwatch::start();
-    wait_until("the leader has looked", LONG, async || {
+    wait_until("the leader has checked the tasks", LONG, async || {
         (looked.elapsed() > LOOKED_AT).then_some(())
     })
     .await?;
@@ -121,7 +121,7 @@ async fn tasks_survive_a_restart_of_the_daemon_and_stop_gracefully_at_a_reboot()
     fs::write(&state, "stopping\n")?;
     cluster.node(0).stop().await?;
     ensure!(programs(&cluster, "db")?.is_empty(), "the task runs on");
-    ensure!(fs::read_to_string(&saved)? == "saved\n", "it got no stop signal, or no time");
+    ensure!(fs::read_to_string(&saved)? == "saved\n", "the program was not stopped gracefully");
 
     cluster.node(0).restart()?;
     cluster.node(0).serving().await?;
@@ -131,6 +131,6 @@ async fn tasks_survive_a_restart_of_the_daemon_and_stop_gracefully_at_a_reboot()
     .await?;
     cluster.converged(0, "db", SOON).await?;
     let tasks: Vec<TaskEntry> = cluster.client(0).get("/v1/tasks").await?;
-    ensure!(tasks.len() == 1, "a reboot counts as a crash: {tasks:?}");
+    ensure!(tasks.len() == 1, "a reboot was recorded as a crash: {tasks:?}");
     Ok(())
 }

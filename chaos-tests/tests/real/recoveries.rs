@@ -45,7 +45,7 @@ async fn a_manager_that_still_runs_follows_the_survivor_without_restarting_tasks
         cluster.node(lost).lose_machine()?;
     }
     let dir = cluster.nodes()[0].dir.clone();
-    wait_until("the survivor does not hear the lost", SOON, async || {
+    wait_until("the survivor has noticed that the others are lost", SOON, async || {
         let shown = Swarm::at(&dir, &["recover"]).run().await.ok()?;
         shown.stdout.contains("3 of 5 lost").then_some(())
     })
@@ -61,9 +61,9 @@ async fn a_manager_that_still_runs_follows_the_survivor_without_restarting_tasks
         cluster.node(lost).restart()?;
     }
     for lost in [2, 3, 4] {
-        info_says(&cluster, lost, "a lost one is fenced", left_out).await?;
+        info_says(&cluster, lost, "a lost manager is fenced", left_out).await?;
     }
-    wait_until("all tasks run on those that are left", LONG, async || {
+    wait_until("all tasks run on the remaining nodes", LONG, async || {
         let now = programs(&cluster, "web").ok()?;
         (now.len() == 10 && now.iter().all(|it| it.node < 2)).then_some(())
     })
@@ -90,7 +90,7 @@ async fn two_independent_recoveries_stay_separate_and_report_each_other() -> Res
     let cut = Partition::between(&[one], &[other])?;
     for survivor in [0, 1] {
         let dir = cluster.nodes()[survivor].dir.clone();
-        wait_until("nobody is heard any more", SOON, async || {
+        wait_until("the survivor has noticed that the others are unreachable", SOON, async || {
             let shown = Swarm::at(&dir, &["recover"]).run().await.ok()?;
             shown.stdout.contains("2 of 3 lost").then_some(())
         })
@@ -102,7 +102,7 @@ async fn two_independent_recoveries_stay_separate_and_report_each_other() -> Res
     }
     drop(cut);
     for (survivor, theirs) in [(0, "of1"), (1, "of0")] {
-        info_says(&cluster, survivor, "the rival is told", rivals).await?;
+        info_says(&cluster, survivor, "the rival is reported", rivals).await?;
         let said = Swarm::at(&cluster.nodes()[survivor].dir, &["status"]).run().await?.ok()?;
         ensure!(said.contains("Rival:") && said.contains("leave --force"), "status said {said}");
         let mut client = cluster.client(survivor);
@@ -119,7 +119,7 @@ async fn two_independent_recoveries_stay_separate_and_report_each_other() -> Res
     let (addr, to) = (other.to_string(), one.to_string());
     let join = ["join", "--foreground", "--listen-addr", &addr, "--advertise-addr", &addr];
     cluster.node(1).spawn(&[&join[..], &["--token", &token, &to]].concat())?;
-    info_says(&cluster, 1, "it is one of the other cluster", |info| {
+    info_says(&cluster, 1, "the node is a member of the other cluster", |info| {
         info.epoch == 2 && info.rival.is_none() && info.nodes == 2
     })
     .await
@@ -146,7 +146,7 @@ async fn impossible_and_repeated_recoveries_are_refused_with_the_reason() -> Res
     ensure!(worker.code != 0 && worker.stderr.contains("no CA key"), "{worker:?}");
     cluster.node(3).restart()?;
 
-    wait_until("the others are lost", SOON, async || {
+    wait_until("the survivor has noticed that the others are lost", SOON, async || {
         let shown = Swarm::at(&dirs[0], &["recover"]).run().await.ok()?;
         shown.stdout.contains("2 of 3 lost").then_some(())
     })
@@ -154,10 +154,10 @@ async fn impossible_and_repeated_recoveries_are_refused_with_the_reason() -> Res
     let yes = || Swarm::at(&dirs[0], &["recover", "--yes"]);
     let (first, second) = (yes(), yes());
     let (first, second) = tokio::join!(first.run(), second.run());
-    ensure!(first?.code == 0 || second?.code == 0, "neither recovered");
+    ensure!(first?.code == 0 || second?.code == 0, "no recovery succeeded");
     let info = cluster.nodes()[0].info().await?;
     ensure!(info.epoch == 2, "epoch {} after two at once", info.epoch);
-    fails(&yes().run().await?, 4, "has quorum")
+    fails(&yes().run().await?, 4, "has a quorum")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -168,11 +168,11 @@ async fn a_stopped_manager_of_a_healthy_cluster_is_started_without_a_recovery() 
     let nobody = format!("unix://{}", cluster.scratch().join("nobody.sock").display());
     cluster.node(0).stop().await?;
     let elsewhere = Swarm::at(&dir, &["--host", &nobody, "recover", "--yes"]).run().await?;
-    ensure!(elsewhere.code == 5, "another node was recovered than was named: {elsewhere:?}");
-    fails(&Swarm::at(&dir, &["recover", "--yes"]).run().await?, 4, "has quorum")?;
+    ensure!(elsewhere.code == 5, "a node was recovered that --host did not name: {elsewhere:?}");
+    fails(&Swarm::at(&dir, &["recover", "--yes"]).run().await?, 4, "has a quorum")?;
     cluster.client(1).post::<Written>("/v1/configs/create", &spec::config("c", b"1")?).await?;
     for number in 0..3 {
-        info_says(&cluster, number, "all go on as they were", |info| {
+        info_says(&cluster, number, "all nodes continue without a recovery", |info| {
             info.epoch == 1 && info.quarantine.is_none() && info.nodes == 3 && info.leader.is_some()
         })
         .await?;
@@ -192,12 +192,15 @@ async fn a_stopped_survivor_is_started_and_keeps_the_other_running_manager() -> 
     let shown = Swarm::at(&dir, &["recover", "--format", "json"]).run().await?.ok()?;
     let report: serde_json::Value = serde_json::from_str(&shown)?;
     let count = |what: &str| report[what].as_array().map(Vec::len);
-    ensure!(count("Kept") == Some(2) && count("Lost") == Some(3), "it shows {shown}");
+    ensure!(count("Kept") == Some(2) && count("Lost") == Some(3), "the report is {shown}");
     // Long enough for the survivor to report that it waits for the lost majority.
-    info_says(&cluster, 0, "it waits", |info| info.quarantine.is_some() && info.epoch == 1).await?;
+    info_says(&cluster, 0, "the node waits for a majority", |info| {
+        info.quarantine.is_some() && info.epoch == 1
+    })
+    .await?;
     Swarm::at(&dir, &["recover", "--yes"]).run().await?.ok()?;
     for number in [0, 1] {
-        info_says(&cluster, number, "both are of the next epoch", |info| {
+        info_says(&cluster, number, "both managers are in the next epoch", |info| {
             info.epoch == 2 && info.quarantine.is_none() && info.leader.is_some()
         })
         .await?;
@@ -220,7 +223,7 @@ async fn stopped_manager_is_made_the_only_one_by_force() -> Result<()> {
     cluster.node(0).stop().await?;
     cluster.node(0).spawn(&["init", "--force-new-cluster", "--foreground"])?;
     cluster.node(0).serving().await?;
-    info_says(&cluster, 0, "it leads the next epoch", |info| {
+    info_says(&cluster, 0, "the node leads the next epoch", |info| {
         info.epoch == 2 && info.leader == Some(info.node_id) && info.nodes == 1
     })
     .await?;
@@ -263,17 +266,17 @@ async fn damaged_backups_wrong_passphrases_and_full_directories_restore_nothing(
             bytes[at] ^= 0x20;
             fs::write(&damaged, bytes)?;
             let refused = restore(&key).run().await?;
-            ensure!(refused.code != 0, "byte {at} of {} was not missed", whole.len());
+            ensure!(refused.code != 0, "the changed byte {at} of {} was not noticed", whole.len());
             ensure!(refused.stderr.contains("nothing was restored"), "{at}: {}", refused.stderr);
         }
         fs::write(&damaged, &whole[..whole.len() / 2])?;
-        fails(&restore(&key).run().await?, 1, "cut short")?;
+        fails(&restore(&key).run().await?, 1, "is incomplete")?;
     }
     ensure!(!new.join("node.json").exists(), "something was restored");
     let occupied = ["backup", "restore", &plain];
     let refused = Swarm::at(&dir, &occupied).run().await?;
     ensure!(refused.code != 0, "a node's directory was overwritten");
-    let info = cluster.nodes()[0].info().await.context("the node of before goes on")?;
-    ensure!(info.epoch == 1, "it is of epoch {}", info.epoch);
+    let info = cluster.nodes()[0].info().await.context("the existing node does not answer")?;
+    ensure!(info.epoch == 1, "the existing node is in epoch {}", info.epoch);
     Ok(())
 }

@@ -12,7 +12,7 @@ use crate::support::{LONG, SOON, fails};
 
 /// Waits until a node reports that it was excluded.
 async fn fenced(cluster: &Cluster, number: usize) -> Result<()> {
-    wait_until("the old node knows that it was left out", LONG, async || {
+    wait_until("the old node knows that it was excluded", LONG, async || {
         let info: Info = cluster.nodes()[number].info().await.ok()?;
         info.quarantine.filter(|why| why.contains("left out") && why.contains("leave --force"))
     })
@@ -35,7 +35,7 @@ async fn a_survivor_continues_alone_without_restarting_tasks_and_fences_the_lost
     cluster.converged(0, "web", SOON).await?;
     let dir = cluster.nodes()[0].dir.clone();
     let refused = Swarm::at(&dir, &["recover", "--yes"]).run().await?;
-    fails(&refused, 4, "has quorum")?;
+    fails(&refused, 4, "has a quorum")?;
     cluster.settled().await?;
 
     let before = programs(&cluster, "web")?;
@@ -44,15 +44,19 @@ async fn a_survivor_continues_alone_without_restarting_tasks_and_fences_the_lost
     }
     let unasked = Swarm::at(&dir, &["recover"]).run().await?;
     fails(&unasked, 2, "--yes")?;
-    ensure!(unasked.stdout.contains("2 of 3 lost"), "it shows {}", unasked.stdout);
+    ensure!(unasked.stdout.contains("2 of 3 lost"), "the report is {}", unasked.stdout);
     let said = Swarm::at(&dir, &["recover", "--yes"]).run().await?.ok()?;
     ensure!(said.contains("continues as epoch 2"), "recover said {said}");
     cluster.client(0).post::<Written>("/v1/configs/create", &spec::config("c", b"1")?).await?;
-    wait_until("the worker follows, the tasks of the lost run elsewhere", LONG, async || {
-        let now = programs(&cluster, "web").ok()?;
-        let worker: Info = cluster.nodes()[3].info().await.ok()?;
-        (now.len() == 8 && worker.epoch == 2 && worker.quarantine.is_none()).then_some(())
-    })
+    wait_until(
+        "the worker follows, and the tasks of the lost managers run on other nodes",
+        LONG,
+        async || {
+            let now = programs(&cluster, "web").ok()?;
+            let worker: Info = cluster.nodes()[3].info().await.ok()?;
+            (now.len() == 8 && worker.epoch == 2 && worker.quarantine.is_none()).then_some(())
+        },
+    )
     .await?;
     let after = programs(&cluster, "web")?;
     for kept in [0, 3] {
@@ -108,7 +112,7 @@ async fn a_restored_backup_replaces_the_cluster_and_fences_its_managers() -> Res
     let here = ["--foreground", "--listen-addr", &addr, "--advertise-addr", &addr, &file];
     cluster.node(2).spawn(&[&unlocked[..], &here[..]].concat())?;
     cluster.node(2).serving().await?;
-    wait_until("a word about the former managers", SOON, async || {
+    wait_until("no advice about the former managers", SOON, async || {
         let said = fs::read_to_string(cluster.nodes()[2].log_file()).ok()?;
         said.contains("Their tasks may still run beside the replacements here").then_some(())
     })

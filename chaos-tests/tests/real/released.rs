@@ -22,7 +22,7 @@ fn missing(want: &Value, have: &Value, at: &str) -> Option<String> {
     match (want, have) {
         (Value::Object(want), Value::Object(have)) => want.iter().find_map(|(key, want)| {
             let at = format!("{at}.{key}");
-            have.get(key).map_or(Some(format!("{at} is gone")), |have| missing(want, have, &at))
+            have.get(key).map_or(Some(format!("{at} is missing")), |have| missing(want, have, &at))
         }),
         (Value::Array(want), Value::Array(have)) if want.len() == have.len() => {
             let mut pairs = want.iter().zip(have).enumerate();

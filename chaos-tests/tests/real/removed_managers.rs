@@ -21,7 +21,7 @@ async fn found_its_own(cluster: &mut Cluster, number: usize, words: &[&str]) -> 
 /// Waits until a node in epoch `epoch` reports the other cluster with these words.
 async fn tells(cluster: &Cluster, number: usize, epoch: u64, words: &str) -> Result<()> {
     let mut last = String::new();
-    wait_until("the node tells of the other cluster", LONG, async || {
+    wait_until("the node reports the other cluster", LONG, async || {
         let info: Info = cluster.nodes()[number].info().await.ok()?;
         last = format!("{} {:?} {:?}", info.epoch, info.quarantine, info.rival);
         (info.epoch == epoch && info.rival?.contains(words)).then_some(())

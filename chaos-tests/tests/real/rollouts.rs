@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::Write as _;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use swarm_chaos::real::{Block, swarm, wait_until};
@@ -12,10 +13,11 @@ use crate::upgrades::{BROKEN, Machine, is_same_file};
 
 /// Three managers and a worker, called `n0` to `n3`, with a task on each.
 async fn cluster() -> Result<Vec<Machine>> {
-    let block = Block::take();
+    let addresses = Arc::new(Block::take());
     let mut nodes: Vec<Machine> = Vec::new();
     for number in 0..4 {
-        let (machine, addr) = (Machine::new()?, block.node(number)?.to_string());
+        let machine = Machine::new(Arc::clone(&addresses), number)?;
+        let addr = machine.addr()?;
         let name = format!("n{number}");
         let place = ["--name", &name, "--listen-addr", &addr, "--advertise-addr", &addr];
         let (token, manager);
@@ -23,7 +25,7 @@ async fn cluster() -> Result<Vec<Machine>> {
         if let Some(first) = nodes.first() {
             let role = if number < 3 { "manager" } else { "worker" };
             let told = first.run(&first.program, &["join-token", "--quiet", role]).await?.ok()?;
-            (token, manager) = (told.trim().to_owned(), block.node(0)?.to_string());
+            (token, manager) = (told.trim().to_owned(), first.addr()?);
             words = vec!["join", "--token", &token, &manager];
         } else {
             words = vec!["init"];

@@ -42,8 +42,8 @@ async fn load_adds_tasks_and_its_end_removes_them() -> Result<()> {
     cluster.converged(0, "worker", SOON).await?;
     fs::write(&file, "")?;
     let busy = until_tasks(&cluster, 3).await?;
-    let reason = busy.service.scaling.context("it was scaled")?.reason;
-    ensure!(reason.contains("60% is the aim"), "it says {reason}");
+    let reason = busy.service.scaling.context("the service was not scaled")?.reason;
+    ensure!(reason.contains("the target is 60%"), "the reason is {reason}");
     let dir = cluster.nodes()[1].dir.clone();
     let run = async |line: &str| {
         let words: Vec<_> = line.split(' ').collect();
@@ -56,7 +56,7 @@ async fn load_adds_tasks_and_its_end_removes_them() -> Result<()> {
     until_tasks(&cluster, 1).await?;
     let events = run("events --since 10m --until 0s --filter type=service --format json").await?;
     let events = events.ok()?;
-    for told in ["60% is the aim", "no more than 1 needed in 4 s"] {
+    for told in ["the target is 60%", "no more than 1 needed in 4 s"] {
         ensure!(events.contains(told), "no event says {told}: {events}");
     }
     Ok(())

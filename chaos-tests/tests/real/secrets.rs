@@ -25,10 +25,10 @@ async fn swarm(cluster: &Cluster, command: &str, input: &str) -> Result<Output> 
 /// The content of the file, as the task's program sees it.
 fn seen(cluster: &Cluster, file: &str) -> Result<String> {
     let all = programs(cluster, "web")?;
-    let program = all.first().context("nothing runs")?;
+    let program = all.first().context("no program runs")?;
     let environment = fs::read_to_string(format!("/proc/{}/environ", program.pid))?;
     let dir = environment.split('\0').find_map(|it| it.strip_prefix("SWARM_SECRETS_DIR="));
-    let dir = dir.context("it has no secrets")?;
+    let dir = dir.context("the task has no secrets")?;
     Ok(fs::read_to_string(format!("/proc/{}/root{dir}/{file}", program.pid))?)
 }
 
@@ -92,7 +92,7 @@ async fn only_the_task_sees_its_secret_in_the_version_of_its_service() -> Result
     .await?;
     sees(&cluster, "key", FIRST).await?;
     for node in cluster.nodes() {
-        ensure!(!shows(&node.dir)?, "{} has a secret in the clear", node.dir.display());
+        ensure!(!shows(&node.dir)?, "{} has an unencrypted secret", node.dir.display());
     }
 
     // The site's power fails, and only the worker comes back.
@@ -104,7 +104,7 @@ async fn only_the_task_sees_its_secret_in_the_version_of_its_service() -> Result
     cluster.node(WORKER).wrap(booted(&id.display().to_string()));
     cluster.node(WORKER).restart()?;
     sees(&cluster, "key", FIRST).await?;
-    ensure!(!shows(&cluster.nodes()[WORKER].dir)?, "the worker has a secret in the clear");
+    ensure!(!shows(&cluster.nodes()[WORKER].dir)?, "the worker has an unencrypted secret");
     Ok(())
 }
 
@@ -115,9 +115,10 @@ async fn a_running_task_gets_all_new_versions_even_after_an_absence_of_its_node(
     }
     let mut cluster = Cluster::start(1, 1).await?;
     swarm(&cluster, "secret create key -", FIRST).await?.ok()?;
-    // SIGCONT changes nothing for this program.
+    // SIGCONT changes nothing for this program. The task waits for its node, however long the absence takes.
     let create = "service create --name web --runtime process --constraint node.role==worker \
-                  --secret key --on-change signal --reload-signal SIGCONT -- /bin/sleep 86400";
+                  --reschedule never --secret key --on-change signal --reload-signal SIGCONT \
+                  -- /bin/sleep 86400";
     swarm(&cluster, create, "").await?.ok()?;
     sees(&cluster, "key", FIRST).await?;
     let program = |cluster: &Cluster| anyhow::Ok(programs(cluster, "web")?[0].pid);
@@ -153,13 +154,16 @@ async fn a_demoted_manager_gets_no_new_keys() -> Result<()> {
     let keys = cluster.nodes()[other].dir.join("sealing-keys");
     ensure!(keys.exists(), "a manager lacks the key");
     swarm(&cluster, &format!("node demote {id}"), "").await?.ok()?;
-    wait_until("there is another key", SOON, async || {
+    wait_until("the key was replaced", SOON, async || {
         (key(&cluster).await? != before).then_some(())
     })
     .await?;
-    wait_until("it has dropped its keys", SOON, async || (!keys.exists()).then_some(())).await?;
+    wait_until("the demoted manager has removed its keys", SOON, async || {
+        (!keys.exists()).then_some(())
+    })
+    .await?;
 
-    // It can still decrypt earlier secrets.
+    // The other managers can still decrypt earlier secrets.
     let create = "service create --name web --runtime process --secret one -- /bin/sleep 86400";
     swarm(&cluster, create, "").await?.ok()?;
     sees(&cluster, "one", FIRST).await

@@ -31,7 +31,7 @@ async fn the_session_with_a_bad_update_matches_the_page() -> Result<()> {
     let session = cluster.scratch().join("session");
     fs::write(&session, lines.flatten().collect::<String>())?;
     let program = swarm()?;
-    let folder = program.parent().context("a program is in a folder")?;
+    let folder = program.parent().context("the program is not in a folder")?;
     let path = std::env::var("PATH").unwrap_or_default();
     let run = Command::new("bash")
         .args(["-c", "exec bash -v \"$0\" 2>&1"])
@@ -51,7 +51,7 @@ async fn the_session_with_a_bad_update_matches_the_page() -> Result<()> {
     };
     let shown = shown.replace("\n$ ", "\n");
     let shown = gist(shown.trim_start_matches("$ "));
-    ensure!(gist(&said) == shown, "it says {said}\nand not {shown:#?}");
+    ensure!(gist(&said) == shown, "the output is {said}\nand not {shown:#?}");
     Ok(())
 }
 

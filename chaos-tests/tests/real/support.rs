@@ -99,7 +99,7 @@ pub(crate) async fn turns_back(
     let mut client = cluster.client(0);
     client.post::<Written>("/v1/services/web/update", bad).await?;
     let mut last = String::new();
-    wait_until("it was turned back", SOON, async || {
+    wait_until("the service was rolled back", SOON, async || {
         let entry: ServiceEntry = client.get("/v1/services/web").await.ok()?;
         let status = entry.update_status?;
         last = format!("{status:?}");

@@ -59,11 +59,18 @@ async fn the_processes_of_all_tasks_are_shown_with_their_resource_use() -> Resul
     // A node that does not answer is named, and the others are shown.
     let all: Vec<TopEntry> = cluster.client(0).get("/v1/top").await?;
     let other = cluster.nodes()[0].info().await?.node_id;
-    let lost = all.iter().find(|entry| entry.node_id != other).context("there are others")?;
+    let lost = all
+        .iter()
+        .find(|entry| entry.node_id != other)
+        .context("no task of another node is listed")?;
     let number = cluster.number_of(lost.node_id).await?;
     cluster.node(number).kill()?;
     let shown = Swarm::at(&dir, &["top", "--stale", "busy", "--format", "{{.Name}}"]).run().await?;
-    ensure!(shown.code == 0 && shown.stderr.contains(&lost.name), "it said {}", shown.stderr);
+    ensure!(
+        shown.code == 0 && shown.stderr.contains(&lost.name),
+        "the message is {}",
+        shown.stderr
+    );
     ensure!(!shown.stdout.contains(&lost.name) && shown.stdout.contains("busy."), "{shown:?}");
     Ok(())
 }

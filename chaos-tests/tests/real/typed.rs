@@ -63,7 +63,7 @@ async fn a_nodes_files_are_private_and_it_inherits_no_open_files() -> Result<()>
         let entry = entry?;
         let mode = entry.metadata()?.permissions().mode();
         let most = match entry.file_type()? {
-            _ if entry.file_name() == "swarm.sock" => 0o660,
+            _ if entry.file_name() == "swarm.sock" || entry.file_name() == "docker.sock" => 0o660,
             kind if kind.is_dir() => 0o700,
             _ => 0o600,
         };

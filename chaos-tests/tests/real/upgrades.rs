@@ -1,9 +1,10 @@
 //! `swarm upgrade`: a node gets another program, and has the old one back if the new one does not work.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
@@ -27,6 +28,8 @@ pub(crate) struct Machine {
     home: tempfile::TempDir,
     pub(crate) program: PathBuf,
     pub(crate) data_dir: PathBuf,
+    addresses: Arc<Block>,
+    number: usize,
 }
 
 impl Drop for Machine {
@@ -36,17 +39,21 @@ impl Drop for Machine {
 }
 
 impl Machine {
-    /// A machine without a node.
-    pub(crate) fn new() -> Result<Self> {
+    /// A machine without a node, which has the address with this number.
+    pub(crate) fn new(addresses: Arc<Block>, number: usize) -> Result<Self> {
         let home = tempfile::Builder::new().prefix("swarm-").tempdir()?;
         let (program, data_dir) = (home.path().join("swarm"), home.path().join("node"));
         fs::copy(swarm()?, &program)?;
-        Ok(Self { home, program, data_dir })
+        Ok(Self { home, program, data_dir, addresses, number })
+    }
+
+    pub(crate) fn addr(&self) -> Result<String> {
+        Ok(self.addresses.node(self.number)?.to_string())
     }
 
     async fn start() -> Result<Self> {
-        let machine = Self::new()?;
-        let addr = Block::take().node(0)?.to_string();
+        let machine = Self::new(Arc::new(Block::take()), 0)?;
+        let addr = machine.addr()?;
         let init = ["init", "--listen-addr", &addr, "--advertise-addr", &addr];
         machine.run(&machine.program, &init).await?.ok()?;
         Ok(machine)
@@ -121,6 +128,14 @@ async fn a_node_gets_a_new_program_and_keeps_its_tasks() -> Result<()> {
     ensure!(machine.task().await? == task, "the task was replaced");
     ensure!(machine.home.path().join("swarm.old").exists(), "the old program is gone");
 
+    let create = "service create --name next --runtime process -- /bin/sleep 30000";
+    machine.run(&machine.program, &create.split(' ').collect::<Vec<_>>()).await?.ok()?;
+    let all = processes::of_node(&machine.data_dir)?;
+    let program = all.iter().find(|it| it.command == "/bin/sleep 30000").context("no new task")?;
+    // The supervisor runs from a mount of the file, so the path does not tell.
+    let supervisor = fs::metadata(format!("/proc/{}/exe", program.parent))?;
+    ensure!(supervisor.ino() == fs::metadata(&machine.program)?.ino(), "it has an old supervisor");
+
     // The power fails while the node rejoins. The next start of the daemon completes the upgrade.
     processes::kill_all(&machine.data_dir)?;
     let record = json!({
@@ -158,7 +173,10 @@ async fn a_new_program_that_does_not_work_is_replaced_by_the_old_one() -> Result
 
     // The power fails meanwhile. After the boot, systemd runs this:
     let mut upgrade = machine.command(&machine.program, &["upgrade", &download]).spawn()?;
-    wait_until("it is tried", SOON, async || (machine.step()? == "Rejoin").then_some(())).await?;
+    wait_until("the new program runs on trial", SOON, async || {
+        (machine.step()? == "Rejoin").then_some(())
+    })
+    .await?;
     upgrade.kill().await?;
     processes::kill_all(&machine.data_dir)?;
     ensure!(is_same_file(&machine.program, Path::new(&download))?, "the new program is not there");

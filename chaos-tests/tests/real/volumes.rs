@@ -115,20 +115,25 @@ async fn a_killed_daemon_leaves_no_part_of_an_import() -> Result<()> {
 
     let begin = async || {
         let mut import = Swarm::at(&dir, &["volume", "import", "copy", "-"]).start()?;
-        let mut input = import.stdin.take().context("is piped")?;
+        let mut input = import.stdin.take().context("stdin is not a pipe")?;
         input.write_all(&bytes[..bytes.len() / 2]).await?;
         let arrive = async || volumes(&dir).ok()?.first()?.starts_with("import-").then_some(());
         wait_until("files arrive", SOON, arrive).await?;
         anyhow::Ok((import, input))
     };
     let (import, _input) = begin().await?;
-    let pid = i32::try_from(import.id().context("it runs")?)?;
+    let pid = i32::try_from(import.id().context("the import has ended")?)?;
     kill_process(Pid::from_raw(pid).context("a process")?, Signal::INT)?;
     let ended = import.wait_with_output().await?;
     ensure!(ended.status.code() == Some(130), "{ended:?}");
-    ensure!(run(&["volume", "ls", "-q"]).await?.ok()?.is_empty(), "an interrupted one is left");
-    wait_until("its files are gone", SOON, async || volumes(&dir).ok()?.is_empty().then_some(()))
-        .await?;
+    ensure!(
+        run(&["volume", "ls", "-q"]).await?.ok()?.is_empty(),
+        "an interrupted import left a volume"
+    );
+    wait_until("the files of the interrupted import are removed", SOON, async || {
+        volumes(&dir).ok()?.is_empty().then_some(())
+    })
+    .await?;
 
     let (import, input) = begin().await?;
     cluster.node(0).kill()?;
@@ -144,6 +149,6 @@ async fn a_killed_daemon_leaves_no_part_of_an_import() -> Result<()> {
     fails(&run(&typo).await?, 3, "node typo")?;
     fails(&run(&["volume", "import", "copy", &file]).await?, 1, "has data on this node already")?;
     let node = run(&["volume", "ls", "--format", "{{.Nodes}}"]).await?.ok()?;
-    ensure!(node.trim() != "[]" && !node.trim().is_empty(), "nobody knows where the data are");
+    ensure!(node.trim() != "[]" && !node.trim().is_empty(), "no node has data of the volume");
     Ok(())
 }

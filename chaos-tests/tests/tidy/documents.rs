@@ -1,4 +1,5 @@
-//! Rules for the documents: links and file names are valid, and nothing refers to one particular machine.
+//! Rules for the documents: links and file names are valid, lines are short, and nothing refers to one particular
+//! machine.
 
 use super::expect_none;
 use super::tree::{Text, files, root};
@@ -9,19 +10,38 @@ const MACHINE: [&str; 3] = [concat!("/ro", "ot/"), concat!("/wo", "rk/"), concat
 const FOLDERS: [&str; 9] =
     ["state/", "raft/", "net/", "node/", "cli/", "chaos-tests/", "docs/", "examples/", ".ci/"];
 
+/// Maximum width of prose. Tables and commands may be wider.
+const COLUMNS_MAX: usize = 160;
+
+/// The lines of a page outside of code blocks, with their numbers.
+fn prose(page: &str) -> impl Iterator<Item = (usize, &str)> {
+    let mut fenced = false;
+    let lines = page.lines().enumerate().map(|(index, line)| (index + 1, line));
+    lines.filter(move |(_, line)| {
+        let is_fence = line.trim_start().starts_with("```");
+        fenced ^= is_fence;
+        !fenced && !is_fence
+    })
+}
+
 /// Texts between single backticks, outside of code blocks.
 fn quoted(file: &Text) -> Vec<(usize, String)> {
-    let mut fenced = false;
-    let mut found = Vec::new();
-    for (index, line) in file.content.lines().enumerate() {
-        if line.trim_start().starts_with("```") {
-            fenced = !fenced;
-        } else if !fenced {
-            let parts = line.split('`').skip(1).step_by(2);
-            found.extend(parts.map(|part| (index + 1, part.to_owned())));
-        }
-    }
-    found
+    let parts = |(number, line): (usize, &str)| {
+        let parts: Vec<_> = line.split('`').skip(1).step_by(2).map(str::to_owned).collect();
+        parts.into_iter().map(move |part| (number, part))
+    };
+    prose(&file.content).flat_map(parts).collect()
+}
+
+/// The anchors of a page's headings, as GitHub derives them.
+fn anchors(page: &str) -> Vec<String> {
+    let headings = prose(page).filter_map(|(_, line)| line.strip_prefix('#'));
+    let anchor = |heading: &str| {
+        let text = heading.trim_start_matches('#').trim().to_lowercase();
+        let kept = text.chars().filter(|c| c.is_alphanumeric() || [' ', '-', '_'].contains(c));
+        kept.map(|c| if c == ' ' { '-' } else { c }).collect::<String>()
+    };
+    headings.map(anchor).collect()
 }
 
 /// Targets of `[text](target)`.
@@ -40,15 +60,35 @@ fn links(file: &Text) -> Vec<(usize, String)> {
 fn links_in_documents_are_valid() {
     let mut findings = Vec::new();
     for file in files(&[".md"]) {
-        let folder = root().join(&file.path).parent().expect("a file is in a folder").to_owned();
-        for (line, target) in links(&file) {
-            let path = target.split('#').next().unwrap_or_default();
-            if !path.is_empty() && !path.contains("://") && !folder.join(path).exists() {
+        let own = root().join(&file.path);
+        let folder = own.parent().expect("a file is in a folder");
+        for (line, target) in links(&file).into_iter().filter(|(_, it)| !it.contains("://")) {
+            let (path, anchor) = target.split_once('#').unwrap_or((&target, ""));
+            let path = if path.is_empty() { own.clone() } else { folder.join(path) };
+            let has_anchor = || {
+                let page = std::fs::read_to_string(&path).unwrap_or_default();
+                anchor.is_empty() || anchors(&page).iter().any(|it| it == anchor)
+            };
+            if !path.exists() || !has_anchor() {
                 findings.push(format!("{} leads to {target}", file.at(line)));
             }
         }
     }
     expect_none("links that lead nowhere", &findings);
+}
+
+#[test]
+fn prose_fits_on_a_screen() {
+    let mut findings = Vec::new();
+    for file in files(&[".md"]) {
+        for (number, line) in prose(&file.content) {
+            let columns = line.chars().count();
+            if columns > COLUMNS_MAX && !line.starts_with('|') {
+                findings.push(format!("{}: {columns} columns", file.at(number)));
+            }
+        }
+    }
+    expect_none("prose over 160 columns", &findings);
 }
 
 #[test]

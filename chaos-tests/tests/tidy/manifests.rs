@@ -9,7 +9,7 @@ use super::tree::{Text, files, root};
 /// Package keys that are inherited from the workspace.
 const SHARED: [&str; 5] = ["version", "edition", "rust-version", "license", "publish"];
 
-/// Replaces a crate of the registry, so it has the version of that crate.
+/// A crate that replaces one from the registry. It has the version of the replaced crate.
 const STAND_IN: &str = "raft/histogram/Cargo.toml";
 
 /// The manifests of the workspace's members.
@@ -89,7 +89,7 @@ fn every_member_uses_the_lints_and_settings_of_the_workspace() {
             }
         }
     }
-    expect_none("manifests that go their own way", &findings);
+    expect_none("manifests that do not use the settings of the workspace", &findings);
 }
 
 #[test]
@@ -122,12 +122,13 @@ fn every_dependency_between_crates_is_explained() {
 fn every_dependency_has_its_reason() {
     let manifest = files(&["Cargo.toml"]).into_iter().find(|file| file.path == "Cargo.toml");
     let manifest = manifest.expect("the root manifest");
-    let text = std::fs::read_to_string(root().join("ARCHITECTURE.md")).expect("ARCHITECTURE.md");
+    let page = root().join("docs/design/dependencies.md");
+    let text = std::fs::read_to_string(page).expect("the page");
     let missing: Vec<_> = entries(&manifest)
         .into_iter()
         .filter(|(table, name, _)| table == "workspace.dependencies" && !name.starts_with("swarm-"))
         .map(|(_, name, _)| name)
         .filter(|name| !text.contains(&format!("`{name}`")))
         .collect();
-    expect_none("dependencies that ARCHITECTURE.md does not explain", &missing);
+    expect_none("dependencies that docs/design/dependencies.md does not explain", &missing);
 }

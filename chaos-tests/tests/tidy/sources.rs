@@ -20,7 +20,7 @@ const OWNED: [(&[&str], &[&str]); 11] = [
     // comparison.
     (&["sled::"], &["node/images/src/store/index.rs", "state/examples/"]),
     (&["axum::"], &["node/src/api/", "node/tests/"]),
-    (&["libc::"], &["node/runtime/src/"]),
+    (&["libc::"], &["node/runtime/src/", "node/network/src/"]),
     // The fuzzer replaces the system's randomness, and the driver of the decoders counts memory. Other test
     // programs may not use unsafe code.
     (
@@ -29,6 +29,7 @@ const OWNED: [(&[&str], &[&str]); 11] = [
             "node/runtime/src/process/",
             "node/runtime/src/bpf/kernel.rs",
             "node/runtime/src/container/kernel.rs",
+            "node/network/src/kernel/",
             "chaos-tests/src/bin/fuzz/",
             "chaos-tests/src/decoders/meter.rs",
         ],
@@ -38,6 +39,7 @@ const OWNED: [(&[&str], &[&str]); 11] = [
         &[
             "node/runtime/src/",
             "node/images/src/registry/helper.rs",
+            "node/network/src/start.rs",
             "cli/src/hosting/",
             "cli/build.rs",
         ],

@@ -27,7 +27,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// A request. With `key` the server applies it only once, however often it is sent.
+    /// A request. With `key`, the server applies it only once, even if it is sent several times.
     pub(super) fn new(
         method: Method,
         target: String,
@@ -151,8 +151,8 @@ impl SendError {
         matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused)
     }
 
-    /// The error of a retry after the connection was lost for the reason `lost`. If nothing listens any more,
-    /// further retries are useless.
+    /// Converts the error of a retry. `lost` says why the connection was lost before. If nothing listens any
+    /// more, further retries are useless.
     pub(super) fn after(self, lost: &str) -> Self {
         if self.is_absence() { Self::Gone(lost.to_owned()) } else { self }
     }

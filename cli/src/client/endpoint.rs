@@ -47,7 +47,7 @@ impl Endpoint {
     /// Connects to the node.
     ///
     /// # Errors
-    /// The error for the usual socket, also if the spare one was tried.
+    /// The error of the usual socket, even if the spare socket was tried, too.
     pub(crate) async fn connect(&self) -> io::Result<UnixStream> {
         match (UnixStream::connect(&self.socket).await, &self.spare) {
             (Err(error), Some(spare)) => UnixStream::connect(spare).await.map_err(|_none| error),

@@ -1,4 +1,4 @@
-//! Sends data through a session to its end.
+//! Sends all data of a source through a session.
 
 use bytes::Bytes;
 use swarm_runtime::chunk::{Chunk, ChunkWriter, DATA_MAX, Ended};
@@ -15,7 +15,7 @@ impl Session {
     /// When `input` cannot be read, or the connection is lost.
     pub(crate) async fn feed(self, input: Option<Source>) -> Result<Ended, Failure> {
         let Self { mut reader, mut writer } = self;
-        let hear = async {
+        let result = async {
             loop {
                 match reader.next().await {
                     Ok(Some(Chunk::Ended(ended))) => return Ok(ended),
@@ -25,12 +25,12 @@ impl Session {
                 }
             }
         };
-        tokio::pin!(hear);
+        tokio::pin!(result);
         tokio::select! {
-            ended = &mut hear => return ended,
+            ended = &mut result => return ended,
             sent = send(&mut writer, input) => sent?,
         }
-        hear.await
+        result.await
     }
 }
 

@@ -15,6 +15,8 @@ pub(crate) use session::{Session, lost};
 pub(crate) use stream::Lines;
 pub(crate) use transfer::Source;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -48,12 +50,14 @@ pub(crate) type Query<'a> = &'a [(&'a str, &'a str)];
 pub(crate) struct Client {
     endpoint: Endpoint,
     tasks: TaskGroup,
+    /// Whether a warning of a stale answer was printed. One is enough for a command with several requests.
+    has_warned: Arc<AtomicBool>,
 }
 
 impl Client {
     /// A client of the node at `endpoint`. It connects with the first request.
     pub(crate) fn new(endpoint: Endpoint) -> Self {
-        Self { endpoint, tasks: TaskGroup::new() }
+        Self { endpoint, tasks: TaskGroup::new(), has_warned: Arc::default() }
     }
 
     /// The address of the node.
@@ -72,7 +76,7 @@ impl Client {
     ) -> Result<T, Failure> {
         let request = connection::Request::new(Method::GET, target(path, query), None, None);
         let reply = self.send(&request, DEADLINE).await?;
-        warn_if_stale(&reply.headers, query);
+        self.warn_if_stale(&reply.headers, query);
         decode(&reply.body)
     }
 
@@ -122,7 +126,7 @@ impl Client {
             .map_err(|error| Failure::failed(format!("cannot write the request: {error}")))?;
         let request = connection::Request::new(Method::POST, target(path, query), None, Some(body));
         let reply = self.send(&request, DEADLINE).await?;
-        warn_if_stale(&reply.headers, query);
+        self.warn_if_stale(&reply.headers, query);
         decode(&reply.body)
     }
 
@@ -194,9 +198,9 @@ impl Client {
         Err(refusal::failure(reply.status, &reply.body))
     }
 
-    /// Sends a request, and retries after a lost connection. Fails at once if the first connection cannot be made
-    /// or if the socket has no listener any more. The exception is a daemon that has announced its stop: then it
-    /// waits for the restart.
+    /// Sends a request, and retries after a lost connection. Fails at once if the first connection cannot be
+    /// made or if the socket has no listener any more. If the daemon has announced its stop, the client waits
+    /// for the restart instead.
     async fn send(
         &self,
         request: &connection::Request,
@@ -232,13 +236,34 @@ impl Client {
                 },
                 Err(_elapsed) => return Err(too_slow(&self.endpoint)),
             };
-            let final_word = lost.is_none() || matches!(error, SendError::Gone(_));
-            if final_word || Instant::now() + pause >= end {
+            let is_final = lost.is_none() || matches!(error, SendError::Gone(_));
+            if is_final || Instant::now() + pause >= end {
                 return Err(error.into_failure(&self.endpoint));
             }
             sleep(pause).await;
             pause = (pause * 2).min(RETRY_PAUSE_MAX);
         }
+    }
+
+    /// Warns once of stale answers, unless `--stale` was given.
+    fn warn_if_stale(&self, headers: &HeaderMap, query: Query<'_>) {
+        let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
+        let is_wanted = query.iter().any(|(key, _)| *key == "stale");
+        if header("swarm-stale") != Some("true")
+            || is_wanted
+            || self.has_warned.swap(true, Ordering::Relaxed)
+        {
+            return;
+        }
+        let silent = header("swarm-leader-silent-ms").and_then(|millis| millis.parse().ok());
+        let age = silent.map(|millis| {
+            let span = Duration::from_millis(millis);
+            format!(" (no contact with a leader for {})", swarm_manifest::duration::format(span))
+        });
+        let age = age.unwrap_or_default();
+        output::warning(&format!(
+            "no quorum: this is the node's own copy, which may be outdated{age}"
+        ));
     }
 }
 
@@ -267,21 +292,6 @@ fn too_slow(endpoint: &Endpoint) -> Failure {
         "the node at {endpoint} did not answer in time: see its log (daemon.log), or try again"
     );
     Failure::new(Exit::Unreachable, message)
-}
-
-/// Warns of a stale answer unless `--stale` was given.
-fn warn_if_stale(headers: &HeaderMap, query: Query<'_>) {
-    let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    if header("swarm-stale") != Some("true") || query.iter().any(|(key, _)| *key == "stale") {
-        return;
-    }
-    let silent = header("swarm-leader-silent-ms").and_then(|millis| millis.parse().ok());
-    let age = silent.map(|millis| {
-        let span = Duration::from_millis(millis);
-        format!(" (no contact with a leader for {})", crate::parse::duration::format(span))
-    });
-    let age = age.unwrap_or_default();
-    output::warning(&format!("no quorum: this is the node's own copy, which may be outdated{age}"));
 }
 
 /// Warns if requested events are no longer kept.

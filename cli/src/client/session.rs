@@ -25,7 +25,7 @@ impl Client {
     ///
     /// # Errors
     /// The refusal of the API with its exit code, or unreachable if no node answers.
-    pub(crate) async fn converse<B: Serialize + Sync>(
+    pub(crate) async fn open_session<B: Serialize + Sync>(
         &self,
         path: &str,
         query: Query<'_>,
@@ -57,7 +57,7 @@ impl Client {
     }
 }
 
-/// The connection ended before the other end said so.
+/// The error of a connection that ended too early.
 pub(crate) fn lost(why: &str) -> Failure {
     Failure::new(Exit::Unreachable, format!("the connection to the node was lost: {why}"))
 }

@@ -56,7 +56,7 @@ impl Source {
     /// The next bytes, at most `most`; none at the end.
     ///
     /// # Errors
-    /// Names the file.
+    /// When the data cannot be read. The message names the file.
     pub(crate) async fn read(&mut self, most: usize) -> Result<Bytes, Failure> {
         let mut part = BytesMut::with_capacity(most);
         match (&mut self.reader).take(most as u64).read_buf(&mut part).await {

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use swarm_options::address::{self, LocalAddress};
 
 use crate::commands::node_options::OfferOptions;
 use crate::exit::Failure;
 use crate::hosting::{backend, systemd, upgrade};
 use crate::output;
-use crate::parse::address::{self, LocalAddress};
 
 /// Run the node of a data directory; `init` and `join` start this
 ///

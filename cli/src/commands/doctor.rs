@@ -8,7 +8,8 @@ use swarm_model::id::NodeId;
 use swarm_node::api::types::Info;
 use swarm_node::config::NodeConfig;
 use swarm_node::doctor::peer_clocks::PeerClock;
-use swarm_node::doctor::{self, Finding, Patient, Verdict};
+use swarm_node::doctor::{self, Finding, Inputs, Verdict};
+use swarm_options::address::DEFAULT_PORT;
 
 use crate::args::Global;
 use crate::client::Client;
@@ -17,7 +18,6 @@ use crate::exit::Failure;
 use crate::output::escape::one_line;
 use crate::output::format::Format;
 use crate::output::{inspect, line, table};
-use crate::parse::address::DEFAULT_PORT;
 
 /// Check whether this machine is ready for a node, and show how to fix problems
 ///
@@ -47,7 +47,7 @@ impl Doctor {
                 "doctor checks this machine: run it on the other machine, without --host",
             ));
         }
-        let findings = doctor::examine(&patient(global).await?);
+        let findings = doctor::examine(&inputs(global).await?);
         match self.format {
             Some(format) if format != Format::Table => {
                 for finding in &findings {
@@ -65,7 +65,7 @@ impl Doctor {
     }
 }
 
-async fn patient(global: &Global) -> Result<Patient, Failure> {
+async fn inputs(global: &Global) -> Result<Inputs, Failure> {
     let data_dir = global.data_dir()?;
     let client = global.client()?;
     let is_running = client.get::<serde_json::Value>("/v1/ping", &[]).await.is_ok();
@@ -73,11 +73,11 @@ async fn patient(global: &Global) -> Result<Patient, Failure> {
         true => (clocks(&client).await, impersonated(&client).await),
         false => Default::default(),
     };
-    // The default, if there is no node yet or its settings cannot be read. The node reports the latter when it
-    // starts.
+    // The default, if there is no node yet or its settings cannot be read. In the second case, the node reports
+    // the error when it starts.
     let listen = NodeConfig::load(&data_dir)
         .map_or_else(|_| SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT)), |it| it.listen);
-    Ok(Patient { data_dir, listen, is_running, now: now(), peers, impersonated })
+    Ok(Inputs { data_dir, listen, is_running, now: now(), peers, impersonated })
 }
 
 /// The clocks of the other nodes; none if the daemon is an older version.

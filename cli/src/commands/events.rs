@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 use swarm_node::api::types::{EventEntry, EventLine};
+use swarm_options::{key_value, moment};
 use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
@@ -14,7 +15,6 @@ use crate::exit::{Exit, Failure};
 use crate::output::escape::one_line;
 use crate::output::format::Format;
 use crate::output::{self, inspect, list};
-use crate::parse::{key_value, moment};
 
 /// Time for an unreachable daemon to come back.
 const RESUME_WITHIN: Duration = Duration::from_secs(30);
@@ -23,14 +23,14 @@ const RESUME_PAUSE: Duration = Duration::from_millis(200);
 
 /// Show events of the cluster as they happen
 ///
-/// Shows new events until Ctrl-C; with --since also earlier ones. Prints JSON lines if stdout is
-/// not a terminal. To continue after an event, pass its Cursor to --since. With a revision,
-/// continues after the last event of that revision.
+/// Shows new events until Ctrl-C; with --since also earlier ones. Prints JSON lines if stdout is not a terminal.
+/// To continue after an event, pass its Cursor to --since; to continue after all events of a revision, pass the
+/// revision.
 ///
-/// The attribute `by` is the user who made the change, `labels` has the changed labels of a node
-/// (+zone=b -rack). The filter service also finds removed services. Each node keeps the newest 4096
-/// events; after a restart, those since its last snapshot. If --since goes back further, a message
-/// on stderr says so. After a lost connection the command continues without a gap.
+/// The attribute `by` is the user who made the change, `labels` has the changed labels of a node (+zone=b
+/// -rack). `--filter service=NAME` also finds removed services. Each node keeps the newest 4096 events; after a
+/// restart, it has only the events since its last snapshot. If --since goes back further, a message on stderr
+/// says so. After a lost connection the command continues without a gap.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm events\n  \

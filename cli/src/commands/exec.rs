@@ -6,18 +6,18 @@ use std::io;
 use bytes::Bytes;
 use clap::Args;
 use swarm_node::api::ExecSpec;
+use swarm_options::key_value;
 use swarm_runtime::chunk::{Chunk, ChunkWriter, DATA_MAX, Ended};
 use swarm_runtime::work::Work;
 use tokio::io::{AsyncReadExt as _, AsyncWrite};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::client::{Client, Session};
+use crate::client::{Client, Session, lost};
 use crate::commands::only_task;
 use crate::commands::quit::Quit;
 use crate::exit::{Exit, Failure};
 use crate::output;
 use crate::output::terminal::{self, RawTerminal};
-use crate::parse::key_value;
 
 /// Run a command in a running task
 ///
@@ -64,7 +64,7 @@ impl Exec {
             let hint = "leave out -t, or run the command on a terminal";
             return Err(Failure::usage(format!("-t with -i: stdin is not a terminal; {hint}")));
         }
-        let session = only_task::converse(client, &self.task, "exec", &self.spec()?).await?;
+        let session = only_task::open_session(client, &self.task, "exec", &self.spec()?).await?;
         let failed = |error: io::Error| Failure::failed(format!("the terminal: {error}"));
         let mut quit = Quit::new().map_err(failed)?;
         // The terminal is restored before any message is printed.
@@ -73,7 +73,7 @@ impl Exec {
             false => None,
         };
         let ended = tokio::select! {
-            ended = talk(session, self.interactive, self.tty) => ended,
+            ended = transfer(session, self.interactive, self.tty) => ended,
             signal = quit.asked() => Err(Failure::new(Exit::Program(128 + signal), "")),
         };
         drop(raw);
@@ -105,10 +105,10 @@ impl Exec {
 }
 
 /// Transfers input and output until the program exits.
-async fn talk(session: Session, input: bool, tty: bool) -> Result<Ended, Failure> {
+async fn transfer(session: Session, input: bool, tty: bool) -> Result<Ended, Failure> {
     let Session { mut reader, writer } = session;
-    let speak = speak(writer, input, tty);
-    let hear = async {
+    let sending = send_input(writer, input, tty);
+    let result = async {
         loop {
             match reader.next().await {
                 // A blocked stdout occupies a thread, but signals are still handled.
@@ -126,18 +126,13 @@ async fn talk(session: Session, input: bool, tty: bool) -> Result<Ended, Failure
         }
     };
     tokio::select! {
-        ended = hear => ended,
-        never = speak => match never {},
+        ended = result => ended,
+        never = sending => match never {},
     }
 }
 
-fn lost(why: &str) -> Failure {
-    let message = format!("the connection to the node was lost: {why}");
-    Failure::new(Exit::Unreachable, message)
-}
-
 /// Sends stdin and the terminal's size. Errors are ignored, since the reading side reports a lost connection.
-async fn speak<W: AsyncWrite + Unpin>(
+async fn send_input<W: AsyncWrite + Unpin>(
     mut to: ChunkWriter<W>,
     input: bool,
     tty: bool,

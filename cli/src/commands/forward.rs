@@ -27,9 +27,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Forward a local port to the tasks of a service
 ///
-/// Listens on 127.0.0.1:LOCAL until Ctrl-C. Each connection goes through the mesh to port REMOTE of
-/// a running task; with a service, to its tasks in turn. REMOTE is the port that the program
-/// listens on. No port of its node has to be open.
+/// Listens on 127.0.0.1:LOCAL until Ctrl-C. Each connection goes through the mesh to port REMOTE of a running
+/// task; the connections to a service are spread over its tasks. REMOTE is the port that the program listens on.
+/// The node needs no open port for this.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm forward web 8080:80\n  \
@@ -67,7 +67,7 @@ impl Forward {
     /// Forwards connections until the command is interrupted.
     ///
     /// # Errors
-    /// When no service or task has this name or none runs, or when the local port is taken.
+    /// When no service or task has this name, when none of its tasks runs, or when the local port is taken.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let path = Arc::new(self.find(client).await?);
         let at = SocketAddr::from((Ipv4Addr::LOCALHOST, self.ports.local));
@@ -150,7 +150,7 @@ async fn carry(
 ) -> Result<(), Failure> {
     let port = port.to_string();
     let Session { mut reader, mut writer } =
-        client.converse(path, &[("port", &port)], &Value::Null).await?;
+        client.open_session(path, &[("port", &port)], &Value::Null).await?;
     let (mut reading, mut writing) = connection.split();
     let up = async {
         let mut part = vec![0; DATA_MAX];

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
+use swarm_manifest::duration;
 use swarm_model::cluster::{ClusterSpec, WorkerChanges};
 use swarm_node::api::types::TokenAnswer;
 use swarm_node::membership::interfaces;
@@ -15,7 +16,6 @@ use crate::client::Client;
 use crate::exit::Failure;
 use crate::hosting::{addresses, backend, serving, systemd};
 use crate::output::{line, note};
-use crate::parse::duration;
 
 /// Start a new cluster with this machine as its first node
 ///
@@ -32,7 +32,7 @@ pub(crate) struct Init {
     #[command(flatten)]
     node: NodeOptions,
     /// Continue the cluster with the stopped node of the data directory as the only manager. Other managers are
-    /// excluded. Unlike `swarm recover`, does not check whether they run and does not ask for confirmation
+    /// excluded. Unlike `swarm recover`, this neither checks whether they run nor asks for confirmation
     #[arg(long, conflicts_with_all = [
         "advertise_addr", "listen_addr", "availability", "cert_expiry", "task_history_limit",
         "snapshot_interval", "name", "generic_resources", "devices", "engine_labels", "labels", "max_voters",

@@ -7,6 +7,7 @@ use clap::Args;
 use swarm_net::ca::JoinToken;
 use swarm_node::membership::interfaces;
 use swarm_node::setup::{JoinOptions, Prepared};
+use swarm_options::address;
 
 use super::node_options::NodeOptions;
 use crate::client::Client;
@@ -14,7 +15,6 @@ use crate::commands::text_file;
 use crate::exit::Failure;
 use crate::hosting::{addresses, backend, serving, systemd};
 use crate::output::{line, note};
-use crate::parse::address;
 
 /// Join this machine to a cluster
 ///
@@ -131,7 +131,7 @@ fn resolve(managers: &[(String, u16)]) -> Result<Vec<SocketAddr>, Failure> {
         }
     }
     if found.is_empty() {
-        let message = format!("no address of the cluster is known: {}", failed.join("; "));
+        let message = format!("no manager address can be resolved: {}", failed.join("; "));
         return Err(Failure::usage(message));
     }
     Ok(found)

@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 use clap::Args;
+use swarm_manifest::duration;
 use swarm_model::node::Role;
 use swarm_node::api::types::{TokenAnswer, TokenRequest};
 
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::line;
-use crate::parse::duration;
 
 /// Show, replace or create join tokens
 ///
 /// Without options, shows the permanent token of a role. --ttl and --uses create a new token with limits.
 ///
-/// A removed manager still knows the permanent tokens from its time in the cluster. Rotate the tokens of both
-/// roles after removing one.
+/// A removed manager still knows the permanent tokens from its time in the cluster. After removing a manager,
+/// rotate the tokens of both roles.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm join-token worker\n  \
@@ -24,7 +24,7 @@ use crate::parse::duration;
     swarm join-token worker --rotate\n  \
     swarm join-token worker --ttl 1h --uses 3")]
 pub(crate) struct JoinToken {
-    /// Role of the nodes that join with it: worker or manager
+    /// Role of the nodes that join with the token: worker or manager
     role: Role,
     /// Replace the permanent token; the old one becomes invalid
     #[arg(long, conflicts_with_all = ["ttl", "uses"])]

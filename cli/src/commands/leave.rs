@@ -19,7 +19,7 @@ use crate::output::progress::Progress;
 const LEAVE_DEADLINE: Duration = Duration::from_secs(5 * 60);
 /// Time for the daemon to exit after the node has left. Tasks that could not move still have their grace periods.
 const END_DEADLINE: Duration = Duration::from_secs(5 * 60);
-/// What continues after Ctrl-C.
+/// Printed after Ctrl-C: what continues without this command.
 const REST: &str = "the node continues to leave; if it cannot, it stays a member: see `swarm info`";
 /// Pause between two checks whether the daemon has exited.
 const END_PAUSE: Duration = Duration::from_millis(20);
@@ -29,8 +29,8 @@ const END_PAUSE: Duration = Duration::from_millis(20);
 /// Moves the node's tasks to other nodes, removes the node from the cluster, ends its daemon and
 /// empties its data directory.
 ///
-/// Tasks have 30 s to move; the others are stopped (stop signal, grace period, --post). The
-/// departure is completed or undone even if this command is interrupted.
+/// Tasks that have not moved within 30 s are stopped (stop signal, grace period, --post). The departure is
+/// completed or undone even if this command is interrupted.
 ///
 /// With --force, also removes a node whose daemon does not run. Its tasks are stopped. The cluster
 /// still lists the node: remove it there with `swarm node rm`.
@@ -73,9 +73,17 @@ impl Leave {
             // node left.
             Err(failure) => Some(failure),
         };
-        progress.show("left: the daemon ends");
-        let ended = interrupt::watch(has_ended(info.daemon_pid), REST).await?;
+        progress.show("left the cluster: waiting for the daemon to exit");
+        // The node restarts within its daemon if it learns meanwhile that it was excluded from the cluster.
+        let is_unsure = unsure.is_some();
+        let serves_again = || is_unsure && socket.exists();
+        let ended = interrupt::watch(has_ended(info.daemon_pid, serves_again), REST).await?;
         match unsure {
+            Some(failure) if serves_again() => {
+                let message = "the node restarted before it had left: see `swarm status`, then \
+                               repeat the command";
+                return Err(Failure::new(failure.exit, message));
+            }
             Some(failure) if !is_empty(data_dir) => return Err(failure),
             None if !ended => {
                 let message = "the node left the cluster, but its daemon still runs: see its log";
@@ -88,7 +96,7 @@ impl Leave {
         line("Node left the cluster.")
     }
 
-    /// Removes a node whose daemon does not answer, for `silence`.
+    /// Removes a node whose daemon does not answer. `silence` is the error of the request.
     async fn discard(self, data_dir: &Path, silence: Failure) -> Result<(), Failure> {
         if !self.force {
             let hint = "to remove the node without its daemon, add --force";
@@ -102,11 +110,11 @@ impl Leave {
     }
 }
 
-/// Waits until the process has exited. Returns `false` if it still runs after the deadline.
-async fn has_ended(pid: u32) -> bool {
+/// Waits until the process has exited. Returns `false` if it still runs after the deadline, or serves again.
+async fn has_ended(pid: u32, serves_again: impl Fn() -> bool) -> bool {
     let end = Instant::now() + END_DEADLINE;
     while is_alive(pid) {
-        if Instant::now() >= end {
+        if Instant::now() >= end || serves_again() {
             return false;
         }
         sleep(END_PAUSE).await;
@@ -122,8 +130,8 @@ fn is_empty(data_dir: &Path) -> bool {
     )
 }
 
-/// Whether the process runs. It exits after its directory is empty. A zombie counts as running until its last
-/// thread has ended, since that closes the port.
+/// Whether the process runs. It exits after its directory is empty. A zombie still counts as running while it
+/// has other threads, since they keep the port open.
 fn is_alive(pid: u32) -> bool {
     let stat = std::fs::read(format!("/proc/{pid}/stat"));
     stat.is_ok_and(|stat| !is_zombie(&String::from_utf8_lossy(&stat)))
@@ -141,6 +149,11 @@ fn is_zombie(stat: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_wait_ends_when_the_daemon_serves_again() {
+        assert!(!has_ended(std::process::id(), || true).await);
+    }
 
     #[test]
     fn the_state_is_read_after_the_name() {

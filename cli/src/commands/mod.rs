@@ -1,4 +1,4 @@
-//! The commands: a folder for each noun, a file for each verb. `shared` has what several of them need.
+//! The commands: a folder for each noun, a file for each verb. `shared` has the parts that several commands use.
 
 pub(crate) mod apply;
 pub(crate) mod backup;
@@ -7,6 +7,7 @@ pub(crate) mod completion;
 pub(crate) mod cp;
 pub(crate) mod daemon;
 pub(crate) mod dev;
+pub(crate) mod docker_env;
 pub(crate) mod doctor;
 pub(crate) mod events;
 pub(crate) mod exec;
@@ -28,6 +29,7 @@ pub(crate) mod recover;
 pub(crate) mod registry;
 pub(crate) mod service;
 mod shared;
+pub(crate) mod stack;
 pub(crate) mod start;
 pub(crate) mod status;
 pub(crate) mod top;
@@ -42,8 +44,8 @@ use tokio::runtime::Builder;
 
 pub(crate) use shared::query::{inspect_all, list_query, stale_query};
 pub(crate) use shared::{
-    absent, archive_file, guard, label_changes, last_words, node_options, only_task,
-    progress_watch, quit, tasks, text_file,
+    absent, archive_file, guard, label_changes, last_line, node_options, only_task, progress_watch,
+    quit, tasks, text_file,
 };
 
 use crate::args::{Cli, Command, Global};
@@ -115,7 +117,8 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Node(command) => Box::pin(command.run(&global.client()?)).await,
         Command::Service(command) => Box::pin(command.run(global)).await,
         Command::Apply(command) => Box::pin(command.run(global)).await,
-        Command::Plan(command) => Box::pin(command.run(&global.client()?)).await,
+        Command::Plan(command) => Box::pin(command.run(global)).await,
+        Command::Stack(command) => Box::pin(command.run(global)).await,
         Command::Rebalance(command) => command.run(&global.client()?).await,
         Command::Object(command) => command.run(&global.client()?).await,
         Command::Registry(command) => Box::pin(command.run(&global.client()?)).await,
@@ -129,6 +132,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Status(command) => command.run(&global.client()?).await,
         Command::Info(command) => command.run(&global.client()?).await,
         Command::Doctor(command) => command.run(global).await,
+        Command::DockerEnv(command) => command.run(global),
         Command::Version(command) => command.run(&global.client()?).await,
     }
 }

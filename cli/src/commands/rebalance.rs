@@ -14,20 +14,20 @@ use crate::output::{inspect, line, note, table};
 
 /// Time for the answer. Scheduling that is in progress is completed first.
 const DEADLINE: Duration = Duration::from_secs(40);
-/// What continues after Ctrl-C.
+/// Printed after Ctrl-C: what continues without this command.
 const REST: &str = "tasks may still move without this command: see `swarm events`";
-/// The same with `--dry-run`.
+/// Printed after Ctrl-C with `--dry-run`.
 const NO_REST: &str = "nothing was changed";
 
 /// Move tasks to more suitable nodes
 ///
-/// Use it after nodes have joined or come back: the cluster never moves running tasks by itself. A
-/// move can make room for others, so repeat the command until nothing moves.
+/// Use it after nodes have joined or come back: the cluster never moves running tasks by itself. One move can
+/// make room for another, so repeat the command until nothing moves.
 ///
-/// Starts with the tasks that gain most, one of each service at a time. The new task starts before
-/// the old one stops. Nodes are compared by placement preferences, then by tasks of the service,
-/// then by all tasks; a move never makes a more important criterion worse. Global services,
-/// services with binpack and services that are being updated stay as they are.
+/// Moves the tasks that benefit most, one of each service at a time. The new task starts before the old one
+/// stops. Nodes are compared by placement preferences, then by the number of tasks of the service, then by the
+/// number of all tasks; a move never makes a more important criterion worse. Global services, services with
+/// binpack and services that are being updated stay as they are.
 ///
 /// JSON fields: Moves Applied Refused.
 #[derive(Debug, Args)]
@@ -64,7 +64,7 @@ impl Rebalance {
             return inspect::one(&object, &self.format);
         }
         if made.moves.is_empty() {
-            note("no other node suits a task better");
+            note("no task would be placed better on another node");
             return Ok(());
         }
         line(&text(&made.moves))?;
@@ -82,12 +82,14 @@ fn text(moves: &[Move]) -> String {
 }
 
 fn verdict(made: &Rebalanced, dry: bool) -> String {
-    let count = made.moves.len();
+    let tasks =
+        |count: usize| if count == 1 { "1 task".to_owned() } else { format!("{count} tasks") };
+    let all = tasks(made.moves.len());
     match made.refused {
-        _ if dry => format!("{count} tasks would move: run it without --dry-run to move them"),
-        0 => format!("{count} tasks are moving: see `swarm service ps`"),
-        refused => format!(
-            "{} tasks are moving; {refused} others stay, because they changed at the same moment",
+        _ if dry => format!("without --dry-run, {all} would be moved"),
+        0 => format!("moving {all}: see `swarm service ps`"),
+        _ => format!(
+            "moving {} of {all}: the others changed at the same moment and stay",
             made.applied
         ),
     }
@@ -103,15 +105,15 @@ mod tests {
             "TaskID": "0000000000000000000000007", "Version": 4, "Name": "web.3", "Gain": 3,
             "From": {"ID": "0000000000000000000000001", "Hostname": "n1"},
             "To": {"ID": "0000000000000000000000002", "Hostname": "n2"},
-            "Reason": "4 of its tasks on the one, 1 on the other"
+            "Reason": "4 of its tasks on the old node, 1 on the new one"
         }]))
         .expect("is a move");
         let want = "\
 TASK    FROM   TO   REASON
-web.3   n1     n2   4 of its tasks on the one, 1 on the other";
+web.3   n1     n2   4 of its tasks on the old node, 1 on the new one";
         assert_eq!(text(&moves), want);
         let made = Rebalanced { moves, applied: 0, refused: 1 };
-        assert!(verdict(&made, true).contains("would move"));
-        assert!(verdict(&made, false).contains("1 others stay"));
+        assert!(verdict(&made, true).contains("1 task would be moved"));
+        assert!(verdict(&made, false).contains("moving 0 of 1 task:"));
     }
 }

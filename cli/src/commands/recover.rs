@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Value, json};
+use swarm_manifest::duration;
 use swarm_node::api::types::{Info, RecoverRequest, RecoveryMember, RecoveryReport};
 use tokio::time::{Instant, sleep};
 
@@ -18,7 +19,6 @@ use crate::hosting::{backend, launch};
 use crate::output::format::Format;
 use crate::output::progress::Progress;
 use crate::output::{inspect, line, note, raw, table};
-use crate::parse::duration;
 
 /// Time for the survivor to become leader.
 const LEADS_WITHIN: Duration = Duration::from_secs(60);
@@ -33,21 +33,20 @@ const WORD: &str = "recover";
 
 /// Recover the cluster after the permanent loss of most managers
 ///
-/// Makes this manager the only voter and excludes the managers that do not answer. Before that,
-/// shows what this node has and what would be lost, and asks for confirmation. Running tasks are
-/// not restarted. Workers and reachable managers continue with it automatically. Excluded managers
-/// are fenced when they come back: they cannot form a second cluster.
+/// Makes this manager the only voter and excludes the managers that do not answer. Before that, shows what this
+/// node has and what would be lost, and asks for confirmation. Running tasks are not restarted. Workers and
+/// reachable managers follow this manager automatically. Excluded managers are fenced when they come back: they
+/// cannot form a second cluster.
 ///
-/// Run it on the remaining manager with the highest revision. The command refuses while a majority
-/// of the managers answers. If the daemon is stopped, the command starts it and gives it ten
-/// seconds to find other managers.
+/// Run it on the remaining manager with the highest revision. The command fails if a majority of the managers
+/// answers. If the daemon is stopped, the command starts it and gives it ten seconds to find other managers.
 ///
-/// --format prints the report for a program, and recovers only with --yes.
+/// --format prints the report as JSON or with a template, and recovers only with --yes.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm recover                    # shows what would happen, then asks\n  \
     swarm recover --yes              # does it without asking\n  \
-    swarm recover --format json      # what it holds, for a program; recovers only with --yes")]
+    swarm recover --format json      # the report as JSON; recovers only with --yes")]
 pub(crate) struct Recover {
     /// Do not ask for confirmation
     #[arg(short, long)]
@@ -159,7 +158,7 @@ pub(crate) fn done(report: &RecoveryReport, info: &Info) -> String {
     format!(
         "\nThe cluster continues as epoch {} at revision {}; this node is its only voter.\n\
          Excluded: {}. Add managers with `swarm node promote NODE` or `swarm join-token manager`.\n\
-         To add an excluded node again: `swarm leave --force` there, then `swarm join`.",
+         To add an excluded node again, run `swarm leave --force` on it, then `swarm join`.",
         info.epoch,
         info.revision,
         match report.lost.len() {
@@ -265,9 +264,9 @@ pub(crate) fn text(report: &RecoveryReport) -> String {
     text.push('\n');
     text.push_str(&table::render(&["ID", "HOSTNAME", "ROLE", "ADDRESS", "FATE"], &all));
     text.push_str(
-        "\n\nAll changes are lost that only the excluded managers have stored since this node last\n\
-         heard from a leader. Make sure that these managers are off or disconnected: one that still\n\
-         runs is fenced only when it hears of the recovery.",
+        "\n\nChanges since this node last heard from a leader are lost if only the excluded managers\n\
+         have stored them. Make sure that these managers are off or disconnected: a manager that\n\
+         still runs is fenced only when it hears of the recovery.",
     );
     text
 }

@@ -26,7 +26,7 @@ impl Start {
     /// Starts the node and shows its id.
     ///
     /// # Errors
-    /// When there is no node, or the last error in the log of its daemon.
+    /// When there is no node, or its daemon does not start. The message has the last error in the daemon's log.
     pub(crate) async fn run(self, data_dir: &Path) -> Result<(), Failure> {
         let config = NodeConfig::load(data_dir).map_err(|error| {
             let exit = match error {

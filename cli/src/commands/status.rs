@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use clap::Args;
 use serde_json::Value;
+use swarm_manifest::duration;
 use swarm_model::units::{Bytes, Timestamp};
 use swarm_node::api::types::ClusterStatus;
 
@@ -13,7 +14,6 @@ use crate::exit::Failure;
 use crate::output::escape::one_line;
 use crate::output::format::Format;
 use crate::output::{inspect, line, table};
-use crate::parse::duration;
 
 /// Show the cluster on one screen
 ///
@@ -56,6 +56,15 @@ fn nodes(status: &ClusterStatus) -> String {
     }
 }
 
+fn quorum(status: &ClusterStatus) -> &'static str {
+    let is_majority_heard = status.voters_reachable * 2 > status.voters;
+    match (status.quorum, is_majority_heard) {
+        (true, _) => "yes",
+        (false, true) => "no leader yet: only reads are answered",
+        (false, false) => "LOST: only reads are answered",
+    }
+}
+
 /// The whole screen.
 fn screen(status: &ClusterStatus, now: Timestamp) -> String {
     let info = &status.info;
@@ -67,7 +76,7 @@ fn screen(status: &ClusterStatus, now: Timestamp) -> String {
             format!("{} {name}", leader.short())
         }
     };
-    let quorum = if status.quorum { "yes" } else { "LOST: only reads are answered" };
+    let quorum = quorum(status);
     let certificate = match info.certificate_expires_at.since(now) {
         left if left.is_zero() => "EXPIRED: renewed as soon as a manager is reached".to_owned(),
         left => format!("ends in {}", duration::in_words(left).to_lowercase()),
@@ -85,7 +94,7 @@ fn screen(status: &ClusterStatus, now: Timestamp) -> String {
             "Disk writes",
             status.disk_bytes_per_day.map_or_else(
                 || format!("{} since the start", Bytes(info.disk_bytes_written)),
-                |bytes| format!("{} a day, by the last hour", Bytes(bytes)),
+                |bytes| format!("{} a day, based on the last hour", Bytes(bytes)),
             ),
         ),
     ];
@@ -95,8 +104,11 @@ fn screen(status: &ClusterStatus, now: Timestamp) -> String {
         let text = format!("{} {}: {}", node.node_id.short(), node.hostname, node.reason);
         ("Quarantine", text)
     });
+    let full = status.full_disks.iter().map(|disk| {
+        ("Disk", format!("{} {}: {}", disk.node_id.short(), disk.hostname, disk.reason))
+    });
     let mut text = String::new();
-    for (name, value) in facts.into_iter().chain(trouble).chain(quarantined) {
+    for (name, value) in facts.into_iter().chain(trouble).chain(quarantined).chain(full) {
         // Writing to a `String` cannot fail.
         let _infallible = writeln!(text, "{:<13}{}", format!("{name}:"), one_line(&value));
     }
@@ -147,6 +159,9 @@ mod tests {
             "Quorum": true, "Voters": 1, "VotersReachable": 1,
             "Replicas": [{"NodeID": format!("{id}1"), "Hostname": "alpha", "Voter": true, "Lag": 0}],
             "NodesReady": 1, "NodesDown": 1, "NodesUnknown": 2, "Services": 2,
+            "FullDisks": [{
+                "NodeID": format!("{id}3"), "Hostname": "beta", "Reason": "/srv has 3 KiB left"
+            }],
             "ServicesShort": [{"Name": "web", "Running": 1, "Desired": 3, "Reason": "no node fits"}],
             "DiskBytesPerDay": 2_097_152
         }))
@@ -161,9 +176,10 @@ Nodes:       1 ready, 1 down, 2 unknown
 Services:    2, 1 short
 This node:   000000000000 alpha (manager)
 Certificate: ends in 3 days
-Disk writes: 2MiB a day, by the last hour
+Disk writes: 2MiB a day, based on the last hour
 Rival:       node 9
 Lost:        revisions 3 to 4
+Disk:        000000000000 beta: /srv has 3 KiB left
 
 REPLICA        HOSTNAME   VOTES   LAG
 000000000000   alpha      yes     0
@@ -171,5 +187,12 @@ REPLICA        HOSTNAME   VOTES   LAG
 SHORT SERVICE   REPLICAS   REASON
 web             1/3        no node fits";
         assert_eq!(screen(&status, now), want);
+
+        let status = ClusterStatus { quorum: false, ..status };
+        assert!(
+            screen(&status, now).contains("\nQuorum:      no leader yet: only reads are answered")
+        );
+        let status = ClusterStatus { voters_reachable: 0, ..status };
+        assert!(screen(&status, now).contains("\nQuorum:      LOST: only reads are answered"));
     }
 }

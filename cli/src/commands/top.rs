@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde::Serialize;
+use swarm_manifest::duration;
 use swarm_model::units::Bytes;
 use swarm_node::api::{TopEntry, TopProcess};
 
@@ -13,12 +14,11 @@ use crate::exit::Failure;
 use crate::output;
 use crate::output::list::{self, Column, Cut, ListOptions, Row};
 use crate::output::secret;
-use crate::parse::duration;
 
 /// Show the processes of running tasks and their resource use
 ///
-/// Measures on all nodes for half a second. 100% is one CPU. Names tasks whose processes cannot be
-/// read on stderr. Filters: service, node.
+/// Measures on all nodes for half a second. 100% is one CPU. Tasks whose processes cannot be read are listed on
+/// stderr. Filters: service, node.
 ///
 /// JSON fields: ID Name Node NodeID PID ParentPID User CPUPerc CPUMilli CPUTimeMs MemUsage Memory
 /// Time AgeMs Command.

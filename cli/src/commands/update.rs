@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use swarm_manifest::duration;
 use swarm_model::cluster::{Cluster, ClusterSpec, WorkerChanges};
 use swarm_node::api::types::Written;
 
@@ -10,7 +11,6 @@ use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::exit::Failure;
 use crate::output;
-use crate::parse::duration;
 
 /// Change the settings of the cluster
 ///

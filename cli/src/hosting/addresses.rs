@@ -1,11 +1,11 @@
-//! Chooses the addresses that a new node listens on and advertises. Pure.
+//! Chooses the addresses that a new node listens on and advertises. The functions are pure.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use swarm_node::membership::interfaces::InterfaceAddress;
+use swarm_options::address::{DEFAULT_PORT, LocalAddress, LocalHost};
 
 use crate::exit::Failure;
-use crate::parse::address::{DEFAULT_PORT, LocalAddress, LocalHost};
 
 /// Prefixes of interfaces for containers and virtual machines. Other nodes cannot reach their addresses.
 const INNER: [&str; 10] =
@@ -117,8 +117,9 @@ fn listing(addresses: &[&InterfaceAddress]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use swarm_options::address::local;
+
     use super::*;
-    use crate::parse::address::local;
 
     fn machine(addresses: &[(&str, &str)]) -> Vec<InterfaceAddress> {
         let one = |(interface, ip): &(&str, &str)| {

@@ -9,7 +9,7 @@ use std::process::Command;
 const OPTION: &[u8] = b"--token";
 
 /// Executes the program again in the same process, with the token on stdin and `--token-file -` instead of
-/// `--token TOKEN`. Returns only if there is no such option or if that fails.
+/// `--token TOKEN`. Returns only if there is no such option, or if the program cannot be executed.
 pub(crate) fn hide_token() {
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
     if let Some(token) = take_token(&mut arguments) {

@@ -4,12 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarm_docker::Docker;
 use swarm_model::clock::Clock as _;
 use swarm_model::id::{IdSource as _, NodeId};
 use swarm_model::node::Role;
 use swarm_model::runtime::Signal;
 use swarm_net::ca::JoinToken;
 use swarm_node::agent::offers::Offers;
+use swarm_node::api::Translator;
 use swarm_node::api::types::RecoveryReport;
 use swarm_node::backup::Backup;
 use swarm_node::backup::restore::{self, RestoreError, RestoreOptions, Restored};
@@ -20,6 +22,8 @@ use swarm_node::membership::{address, interfaces};
 use swarm_node::recovery::recover::{self, RecoverError};
 use swarm_node::setup::error::SetupError;
 use swarm_node::setup::{self, InitOptions, JoinOptions, Prepared, running};
+use swarm_options::address::LocalAddress;
+use swarm_options::encoding::MARK;
 use swarm_runtime::logs::LogStore;
 use swarm_runtime::process::{ProcessConfig, ProcessRuntime};
 use swarm_runtime::{AdoptedState, TaskRuntime as _};
@@ -31,8 +35,6 @@ use crate::client::{Client, Endpoint};
 use crate::exit::{Exit, Failure};
 use crate::hosting::addresses;
 use crate::hosting::upgrade::RemoteUpgrade;
-use crate::parse::address::LocalAddress;
-use crate::parse::encoding::MARK;
 
 /// Time for the tasks of a discarded node to stop.
 const TASK_GRACE: Duration = Duration::from_secs(3);
@@ -56,7 +58,7 @@ pub(crate) async fn join(options: &JoinOptions) -> Result<Prepared, Failure> {
 /// Parses a join token.
 ///
 /// # Errors
-/// Says why the token is invalid.
+/// The message says why the token is invalid.
 pub(crate) fn token(text: &str) -> Result<JoinToken, String> {
     // `$(cat token)` includes the byte-order mark of a file saved on Windows.
     let text = text.trim_start_matches(MARK);
@@ -98,12 +100,12 @@ fn unrecovered(error: &RecoverError) -> Failure {
 /// Fails if the cluster of the backup still runs, because restoring the backup would end it.
 ///
 /// # Errors
-/// Names the leader that answered.
+/// The message names the leader that answered.
 pub(crate) async fn check_ended(backup: &Backup) -> Result<(), Failure> {
     let view = backup.machine.view();
     let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
     let managers: Vec<_> = managers.filter_map(|node| node.status.addr.parse().ok()).collect();
-    let leader = running::leader(&managers, backup.keys.root.digest(), Arc::new(SystemClock)).await;
+    let leader = running::leader(&managers, &backup.authorities(), Arc::new(SystemClock)).await;
     match leader {
         None => Ok(()),
         Some(leader) => Err(Failure::new(
@@ -207,7 +209,8 @@ pub(crate) async fn run_daemon(data_dir: &Path, offers: &Offers) -> Result<(), F
     let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
     let stop = CancellationToken::new();
     let upgrader = Arc::new(RemoteUpgrade { data_dir: data_dir.to_owned() });
-    let mut node = Box::pin(daemon::run(data_dir, offers, upgrader, stop.clone()));
+    let translators: Vec<Arc<dyn Translator>> = vec![Arc::new(Docker)];
+    let mut node = Box::pin(daemon::run(data_dir, offers, upgrader, translators, stop.clone()));
     let ended = tokio::select! {
         never = daemon_log::keep_short(data_dir) => match never {},
         ended = &mut node => Some(ended),

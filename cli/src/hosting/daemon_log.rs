@@ -23,7 +23,7 @@ const TAIL: u64 = 16 * 1024;
 const LINES: usize = 3;
 
 /// The last error in the log of this data directory, or else its last lines. Empty without a log.
-pub(crate) fn last_words(data_dir: &Path) -> String {
+pub(crate) fn last_error(data_dir: &Path) -> String {
     let read = || -> io::Result<Vec<u8>> {
         let mut file = File::open(data_dir.join(DAEMON_LOG))?;
         let length = file.metadata()?.len();

@@ -60,7 +60,7 @@ pub(crate) fn start_process(program: &Path, data_dir: &Path) -> Result<Child, Fa
         .map_err(|error| Failure::failed(format!("cannot start {}: {error}", program.display())))
 }
 
-/// The arguments of such a daemon. An upgrade finds the process by them.
+/// The arguments of a daemon in the background. An upgrade finds the daemon by these arguments.
 pub(crate) fn arguments(data_dir: &Path) -> [&OsStr; 4] {
     ["daemon".as_ref(), "--new-session".as_ref(), "--data-dir".as_ref(), data_dir.as_os_str()]
 }
@@ -91,12 +91,12 @@ pub(crate) async fn wait_until_serving(
             return Ok(client);
         }
         if let Some(how) = daemon.has_ended(data_dir) {
-            let said = daemon_log::last_words(data_dir);
+            let said = daemon_log::last_error(data_dir);
             let said = if said.is_empty() { how } else { said };
             return Err(Failure::failed(format!("the node's daemon does not start: {said}")));
         }
         if Instant::now() >= end {
-            let said = daemon_log::last_words(data_dir);
+            let said = daemon_log::last_error(data_dir);
             let message = format!("the node's daemon does not answer; the end of its log: {said}");
             return Err(Failure::new(Exit::TimedOut, message));
         }

@@ -25,7 +25,7 @@ pub(crate) fn is_in_charge() -> bool {
         && std::env::var_os(SWITCH).is_none_or(|value| value != "0")
 }
 
-/// What to tell the user of a new node that runs without a unit, unless the user chose that.
+/// The advice for a new node that runs without a unit; `None` if the user has disabled units.
 pub(crate) fn advice_without_unit() -> Option<&'static str> {
     let is_chosen = std::env::var_os(SWITCH).is_some_and(|value| value == "0");
     (!is_in_charge() && !is_chosen).then_some(
@@ -49,7 +49,7 @@ fn unit_path(data_dir: &Path) -> PathBuf {
     Path::new(UNITS).join(unit_name(data_dir))
 }
 
-/// The unit that belongs to a package.
+/// The path of the unit from a package.
 fn packaged(data_dir: &Path) -> PathBuf {
     Path::new(PACKAGED_UNITS).join(unit_name(data_dir))
 }
@@ -74,7 +74,8 @@ fn quoted(path: &Path) -> String {
     quoted
 }
 
-/// A path in the form of most settings, which extend to the end of the line.
+/// A path for settings other than command lines. It needs no quotes, since its text extends to the end of the
+/// line.
 fn plain(path: &Path) -> String {
     path.to_string_lossy().replace('%', "%%")
 }

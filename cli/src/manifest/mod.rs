@@ -1,37 +1,34 @@
-//! Reads files that declare services, configs, secrets and volumes, in JSON, YAML or TOML, with the names of the
-//! API.
+//! Reads files that declare services, configs, secrets, volumes and networks, in JSON, YAML or TOML, with the
+//! names of the API.
 //!
 //! The parsers of all formats return the same tree, which `typed` converts to the API's types. No node is needed
 //! for that: `POST /v1/apply` resolves names and compares the file with the cluster.
 
-mod json;
 #[cfg(test)]
 mod tests;
-mod toml;
-mod tree;
-mod typed;
-mod yaml;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use swarm_manifest::tree::{Fault, Field, Node, Value};
+use swarm_manifest::{json, toml, typed, yaml};
 use swarm_model::config::{ConfigSpec, Data};
 use swarm_model::kind::Kind;
 use swarm_model::name::Name;
+use swarm_model::network::NetworkSpec;
 use swarm_model::object::ObjectSpec;
 use swarm_model::secret::SecretSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::volume::VolumeSpec;
 use swarm_node::api::types::ApplyRequest;
 
-use self::tree::{Fault, Field, Node, Value};
 use crate::commands::{object, text_file};
 use crate::exit::Failure;
 
 /// Lists that may also be written as objects, with the names of their items as keys.
-const BY_NAME: [&str; 3] = ["Configs", "Secrets", "Volumes"];
+const BY_NAME: [&str; 4] = ["Configs", "Secrets", "Volumes", "Networks"];
 
 /// The content of a file.
 #[derive(Debug, Deserialize)]
@@ -40,6 +37,7 @@ struct Manifest {
     configs: Option<Vec<ConfigEntry>>,
     secrets: Option<Vec<SecretEntry>>,
     volumes: Option<Vec<VolumeSpec>>,
+    networks: Option<Vec<NetworkSpec>>,
     services: Option<Vec<ServiceSpec>>,
 }
 
@@ -74,12 +72,12 @@ struct SecretEntry {
 /// Reads the file at `path`; `-` is stdin.
 ///
 /// # Errors
-/// Names the file, the line and the invalid field.
+/// The message names the file, the line and the invalid field.
 pub(crate) fn read(path: &Path) -> Result<ApplyRequest, Failure> {
     let text = text_file::read(path)?;
     let folder = path.parent().unwrap_or(Path::new(""));
     let extension = path.extension().and_then(|it| it.to_str());
-    parse(&text, extension, folder).map_err(|fault| fault.of(&path.display().to_string()))
+    parse(&text, extension, folder).map_err(|fault| of(&path.display().to_string(), fault))
 }
 
 /// Reads the built-in example, which is JSON.
@@ -87,13 +85,11 @@ pub(crate) fn read(path: &Path) -> Result<ApplyRequest, Failure> {
 /// # Errors
 /// Never, as a test checks.
 pub(crate) fn example(text: &str) -> Result<ApplyRequest, Failure> {
-    parse(text, Some("json"), Path::new("")).map_err(|fault| fault.of("the example"))
+    parse(text, Some("json"), Path::new("")).map_err(|fault| of("the example", fault))
 }
 
-impl Fault {
-    fn of(self, name: &str) -> Failure {
-        Failure::usage(format!("{name}, line {}: {}", self.line, self.reason))
-    }
+fn of(name: &str, fault: Fault) -> Failure {
+    Failure::usage(format!("{name}, line {}: {}", fault.line, fault.reason))
 }
 
 /// Parses `text`. Paths in it are relative to `folder`.
@@ -110,21 +106,22 @@ fn parse(text: &str, extension: Option<&str>, folder: &Path) -> Result<ApplyRequ
     if tree.value == Value::Nothing {
         return Err(Fault::new(
             1,
-            "the file is empty: it declares Services, Configs, Secrets or Volumes",
+            "the file is empty: it has to declare Services, Configs, Secrets, Volumes or Networks",
         ));
     }
     if let Some(field) = tree.field("Services")
         && matches!(field.node.value, Value::Fields(_))
     {
-        let reason = "Services is an object, as in a Compose file, which cannot be read yet: write a list \
-                      of services as `swarm apply --help` shows";
+        let reason = "Services is an object, as in a Compose file, which `swarm stack deploy` takes: here it is \
+                      a list, as `swarm apply --help` shows";
         return Err(Fault::new(field.line, reason));
     }
     let tree = listed(tree)?;
     let manifest: Manifest = typed::read(&tree)?;
-    let Manifest { configs, secrets, volumes, services } = manifest;
-    if configs.is_none() && secrets.is_none() && volumes.is_none() && services.is_none() {
-        let reason = "the file has none of Services, Configs, Secrets and Volumes";
+    let Manifest { configs, secrets, volumes, networks, services } = manifest;
+    let has_objects = configs.is_some() || secrets.is_some() || volumes.is_some();
+    if !has_objects && networks.is_none() && services.is_none() {
+        let reason = "the file has none of Services, Configs, Secrets, Volumes and Networks";
         return Err(Fault::new(tree.line, reason));
     }
     let mut declared = ApplyRequest::default();
@@ -139,6 +136,7 @@ fn parse(text: &str, extension: Option<&str>, folder: &Path) -> Result<ApplyRequ
         declared.secrets.push(read.map_err(|reason| Fault::new(line, reason))?);
     }
     declared.volumes = volumes.unwrap_or_default();
+    declared.networks = networks.unwrap_or_default();
     declared.services = services.unwrap_or_default();
     check(&tree, &declared)?;
     Ok(declared)
@@ -167,7 +165,7 @@ fn named(list: &str, object: Field) -> Result<Node, Fault> {
     let fields = match node.value {
         Value::Fields(fields) => fields,
         Value::Nothing => Vec::new(),
-        Value::Word(_) | Value::Text(_) | Value::List(_) => {
+        Value::Word(_) | Value::Text(_) | Value::List(_) | Value::Marked(..) => {
             return Err(Fault::new(
                 line,
                 format!("{list}.{name}: it is not an object with fields"),
@@ -189,7 +187,8 @@ fn check(tree: &Node, declared: &ApplyRequest) -> Result<(), Fault> {
     let configs = declared.configs.iter().cloned().map(ObjectSpec::from).enumerate();
     let volumes = declared.volumes.iter().cloned().map(ObjectSpec::from).enumerate();
     let secrets = declared.secrets.iter().cloned().map(ObjectSpec::from).enumerate();
-    for (at, spec) in configs.chain(secrets).chain(volumes) {
+    let networks = declared.networks.iter().cloned().map(ObjectSpec::from).enumerate();
+    for (at, spec) in configs.chain(secrets).chain(volumes).chain(networks) {
         let (kind, name) = (spec.kind(), spec.name());
         let node = item(tree, &format!("{kind:?}s"), at);
         spec.validate().map_err(|error| {

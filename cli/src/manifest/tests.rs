@@ -102,7 +102,7 @@ fn an_unknown_field_is_named_with_its_line_and_a_suggestion() {
     refused(
         "colour: red",
         "yaml",
-        &["line 1: ", "\"colour\"; there are Configs, Secrets, Volumes, Services"],
+        &["line 1: ", "\"colour\"; there are Configs, Secrets, Volumes, Networks, Services"],
     );
 }
 
@@ -162,9 +162,13 @@ fn a_syntax_error_is_refused_at_its_line() {
     refused(
         "Services:\n",
         "yaml",
-        &["the file has none of Services, Configs, Secrets and Volumes"],
+        &["the file has none of Services, Configs, Secrets, Volumes and Networks"],
     );
-    refused("{}", "json", &["the file has none of Services, Configs, Secrets and Volumes"]);
+    refused(
+        "{}",
+        "json",
+        &["the file has none of Services, Configs, Secrets, Volumes and Networks"],
+    );
 }
 
 #[test]

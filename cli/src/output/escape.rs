@@ -33,13 +33,12 @@ pub(crate) fn lines(text: &str) -> String {
     escaped(text, |c| matches!(c, '\n' | '\t'))
 }
 
-/// Escapes JSON without changing its values. Only characters that JSON allows and a terminal does not print are
+/// Escapes JSON without changing its values. Characters that JSON allows but that could control the terminal are
 /// replaced by JSON escapes.
 pub(crate) fn json(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
-        // The characters below 0x7f are line breaks between values. JSON strings cannot contain control
-        // characters.
+        // Control characters below 0x7f are line breaks between values, since JSON strings cannot contain them.
         if c >= '\u{7f}' && is_active(c) {
             out.push_str(&format!("\\u{:04x}", u32::from(c)));
         } else {

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use super::template::{Template, TemplateError};
+use swarm_options::template::{Template, TemplateError};
 
 /// The output format for objects.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -4,9 +4,10 @@ use clap::Args;
 use serde::Deserialize as _;
 use serde_json::Value;
 use swarm_model::config::Data;
+use swarm_options::template;
 
 use super::format::Format;
-use super::{escape, exact, line, secret, template};
+use super::{escape, exact, line, secret};
 use crate::exit::Failure;
 
 /// The options of all `inspect` commands.

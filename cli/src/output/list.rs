@@ -3,11 +3,11 @@
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
+use swarm_options::{key_value, template};
 
 use super::format::Format;
-use super::{escape, exact, table, template};
+use super::{escape, exact, table};
 use crate::exit::Failure;
-use crate::parse::key_value;
 
 /// Length of ids in tables, in characters.
 const SHORT_ID: usize = 12;
@@ -53,7 +53,7 @@ impl ShowOptions {
 /// How the text in a column is shortened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cut {
-    /// An id, of which the first characters are shown.
+    /// An id, shortened to its first characters.
     Id,
     /// A long text, shortened with an ellipsis.
     Text,
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_shorten_and_no_trunc_does_not() {
+    fn tables_shorten_texts_unless_no_trunc_is_given() {
         let cut = "x".repeat(69);
         check(&ShowOptions::default(), &format!("ID             ERROR\n0123456789ab   {cut}…"));
         let full = "x".repeat(80);

@@ -7,7 +7,6 @@ pub(crate) mod list;
 pub(crate) mod progress;
 pub(crate) mod secret;
 pub(crate) mod table;
-pub(crate) mod template;
 pub(crate) mod terminal;
 
 use std::io::{self, IsTerminal as _, Write as _};

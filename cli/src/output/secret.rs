@@ -83,7 +83,7 @@ mod tests {
         ] {
             assert_eq!(shown(name, "x") == HIDDEN, secret, "{name}");
         }
-        assert_eq!(shown("TOKEN", ""), "", "that it is empty may be the mistake");
+        assert_eq!(shown("TOKEN", ""), "", "users have to see that a value is empty");
     }
 
     #[test]

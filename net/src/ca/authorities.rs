@@ -17,19 +17,20 @@ const REPLACED: &str = "REPLACED CERTIFICATE";
 /// The CAs of a cluster whose first CA was replaced, as certificates (DER).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Authorities {
-    /// The present CA, then those before it that still count, because some members have certificates of them.
+    /// The present CA, then the earlier ones that are still trusted, because some members have certificates of
+    /// them.
     pub trusted: Vec<Vec<u8>>,
     /// Each CA since the first one, signed by its predecessor, the newest first. With them, a node that only knows
     /// an earlier CA can check certificates of the present one.
     pub bridges: Vec<Vec<u8>>,
-    /// The CA before the present one. A new node with a join token from that time can tell that the cluster is the
-    /// right one.
+    /// The CA before the present one. With it, a new node that has a join token from that time can tell that it
+    /// reached the right cluster, and that the token is outdated.
     pub replaced: Option<Vec<u8>>,
 }
 
 impl Authorities {
-    /// Whether a node that has `known` should take these instead. A CA that does not count any more never counts
-    /// again: the replica of a node that has just started may be behind.
+    /// Whether these CAs should replace `known` on a node. A retired CA never becomes trusted again, even if the
+    /// replica of a node that has just started still lists it.
     pub fn supersede(&self, known: &Self) -> bool {
         match (self.trusted.first(), known.trusted.first()) {
             (None, _) => false,

@@ -10,10 +10,10 @@ pub(crate) fn encode(bytes: &[u8], width: usize) -> String {
         let mut rest: u32 = 0;
         for byte in &mut number {
             let value = rest * 256 + u32::from(*byte);
-            *byte = u8::try_from(value / 36).expect("the rest is below 36");
+            *byte = u8::try_from(value / 36).expect("the remainder is below 36");
             rest = value % 36;
         }
-        *digit = DIGITS[usize::try_from(rest).expect("a rest of 36 fits")];
+        *digit = DIGITS[usize::try_from(rest).expect("it is below 36")];
     }
     String::from_utf8(text).expect("digits are ASCII")
 }
@@ -33,7 +33,7 @@ pub(crate) fn decode<const N: usize>(text: &str, width: usize) -> Option<[u8; N]
         let mut carry = u32::from(value);
         for byte in number.iter_mut().rev() {
             let value = u32::from(*byte) * 36 + carry;
-            *byte = u8::try_from(value % 256).expect("a rest of 256 fits");
+            *byte = u8::try_from(value % 256).expect("it is below 256");
             carry = value / 256;
         }
         if carry != 0 {
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn the_extremes_fit_and_more_does_not() {
+    fn largest_and_smallest_values_fit_and_larger_ones_are_refused() {
         assert_eq!(encode(&[0; 16], 25), "0".repeat(25));
         assert_eq!(decode(&encode(&[255; 32], 50), 50), Some([255u8; 32]));
         assert_eq!(decode::<16>(&"z".repeat(25), 25), None, "above 128 bits");

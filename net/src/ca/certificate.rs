@@ -54,7 +54,7 @@ pub(super) fn length(der: &[u8]) -> Result<usize, Error> {
 }
 
 /// Whether `issuer` has signed `certificate`, both DER.
-pub(crate) fn is_signed_by(certificate: &[u8], issuer: &[u8]) -> bool {
+pub fn is_signed_by(certificate: &[u8], issuer: &[u8]) -> bool {
     let (Ok(certificate), Ok(issuer)) = (parse(certificate), parse(issuer)) else { return false };
     certificate.verify_signature(Some(issuer.public_key())).is_ok()
 }

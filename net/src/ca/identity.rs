@@ -47,8 +47,8 @@ impl Identity {
         Ok(Self { key, certificate, ca, contents, authorities: Authorities::default() })
     }
 
-    /// The same node with a renewed certificate (DER) for the same key. The certificate of its CA follows if that
-    /// has been replaced.
+    /// The same node with a renewed certificate (DER) for the same key. If the CA was replaced, the new CA's
+    /// certificate follows in the same bytes.
     ///
     /// # Errors
     /// When the certificate is for another key, node or cluster, was not signed by the CA, or the CA is older than
@@ -57,7 +57,10 @@ impl Identity {
         let ca = certificate.split_off(certificate::length(&certificate)?);
         let ca = if ca.is_empty() { self.ca.clone() } else { ca };
         if ca != self.ca && !is_older(&self.ca, &ca) {
-            return Err(Error::certificate(WHAT, "the certificate is of a CA that was replaced"));
+            return Err(Error::certificate(
+                WHAT,
+                "the certificate was signed by a CA that was replaced",
+            ));
         }
         let renewed = Self::new(self.key.clone(), certificate, ca)?;
         if renewed.node_id() != self.node_id() {
@@ -78,8 +81,8 @@ impl Identity {
     }
 
     /// The CAs (DER) whose certificates this node accepts: those of the cluster, as far as this node knows them.
-    /// If its own certificate is from a newer CA, the node was away when the CA was replaced. Then it accepts only
-    /// that CA.
+    /// If the node's own certificate is from a newer CA, the node was away when the CA was replaced, and accepts
+    /// only the newer one.
     pub(crate) fn roots(&self) -> Vec<Vec<u8>> {
         let Some(present) = self.authorities.trusted.first() else { return vec![self.ca.clone()] };
         if is_older(present, &self.ca) {
@@ -89,8 +92,8 @@ impl Identity {
         }
     }
 
-    /// The certificates (DER) that this node shows: its own, that of its CA for joining nodes, which know only its
-    /// digest, and those that lead from earlier CAs to the present one.
+    /// The certificates (DER) that this node shows: its own; that of its CA, for joining nodes that only know the
+    /// CA's digest; and those that lead from earlier CAs to the present one.
     pub(crate) fn chain(&self) -> Vec<Vec<u8>> {
         let Authorities { bridges, replaced, .. } = &self.authorities;
         let own = [&self.certificate, &self.ca].into_iter();
@@ -305,7 +308,7 @@ mod tests {
         assert!(refused.contains("a CA that was replaced"), "{refused}");
         assert!(node.renewed(issue(&root(6))).is_err(), "another cluster");
 
-        // Its replica is behind, then knows both.
+        // Its replica is behind at first, then it knows both CAs.
         let [old, new] = [&first, &second].map(|root| root.cert_der().to_vec());
         let known = |trusted: &[&Vec<u8>]| Authorities {
             trusted: trusted.iter().copied().cloned().collect(),
@@ -313,7 +316,7 @@ mod tests {
         };
         assert_eq!(renewed.clone().among(known(&[&old])).roots(), std::slice::from_ref(&new));
         assert_eq!(renewed.among(known(&[&new, &old])).roots(), [new.clone(), old.clone()]);
-        // It was away when the old one was retired.
+        // It was away when the old CA was retired.
         assert_eq!(node.among(known(&[&new])).roots(), [new]);
     }
 

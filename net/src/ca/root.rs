@@ -22,7 +22,7 @@ use time::OffsetDateTime;
 use zeroize::Zeroizing;
 
 use super::certificate::{CLOCK_SKEW, NodeCertificate};
-use super::{NodeKey, certificate, file};
+use super::{ClusterSecret, NodeKey, certificate, file};
 use crate::Error;
 
 /// Validity of the CA certificate. It is long because nobody may be on site to renew it.
@@ -64,7 +64,7 @@ impl Root {
         Self::from_parts(certificate.der().to_vec(), key)
     }
 
-    /// Creates the CA that replaces this one. By the dates in the certificates it is always the newer one.
+    /// Creates the CA that replaces this one. Its certificate always has a later date than the present one.
     ///
     /// # Errors
     /// The same as for [`Root::create`].
@@ -145,6 +145,11 @@ impl Root {
     /// The CA's certificate (DER), which every node holds.
     pub fn cert_der(&self) -> &[u8] {
         &self.certificate
+    }
+
+    /// A secret that only those who have the CA's key can derive.
+    pub fn token_secret(&self) -> ClusterSecret {
+        ClusterSecret::from_bytes(self.key.derive("join tokens"))
     }
 
     /// The SHA-256 of the certificate.

@@ -93,7 +93,7 @@ impl SealKey {
             self.cipher(salt).open_in_place(once(), Aad::from(context.as_bytes()), &mut text);
         let length = opened
             .map_err(|_unspecified| {
-                fault("it was sealed with another key, for something else, or is damaged")
+                fault("it was sealed with another key or for another purpose, or it is damaged")
             })?
             .len();
         text.truncate(length);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_value_in_the_same_context_looks_the_same() {
+    fn only_equal_values_in_one_context_have_equal_ciphertexts() {
         let key = SealKey::from_bytes(KEY);
         let seal = |context, data: &[u8]| key.seal(context, data).expect("sealed");
         assert_eq!(seal("a", b"x"), seal("a", b"x"));

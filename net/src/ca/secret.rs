@@ -100,7 +100,7 @@ mod tests {
     const PINNED_DRAWN: [u8; 4] = [100, 130, 5, 22];
 
     #[test]
-    fn secrets_differ_and_do_not_show() {
+    fn secrets_differ_and_debug_forms_do_not_show_them() {
         let one = ClusterSecret::generate().expect("randomness");
         assert_ne!(one, ClusterSecret::generate().expect("randomness"));
         assert_eq!(format!("{one:?}"), "ClusterSecret(redacted)");

@@ -34,7 +34,7 @@ pub(super) const ROOTS: Target = Target::new(
     |bytes| std::str::from_utf8(bytes).is_ok_and(|text| Root::all_from_pem(text).is_ok()),
     || vec![ROOT_PEM.repeat(2).into()],
 );
-/// The file with the certificates of all CAs that count.
+/// The file with the certificates of all trusted CAs.
 pub(super) const AUTHORITIES: Target =
     Target::new("net.authorities-file", authorities_file, || {
         let ca = identity().ca_der().to_vec();
@@ -69,7 +69,11 @@ fn issue(bytes: &[u8]) -> bool {
         return false;
     };
     let read = NodeCertificate::read(&issued).expect("was just issued");
-    assert_eq!((read.node_id, read.role), (node, Role::Worker), "a request had a say");
+    assert_eq!(
+        (read.node_id, read.role),
+        (node, Role::Worker),
+        "the request does not decide the id and the role"
+    );
     true
 }
 

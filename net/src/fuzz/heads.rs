@@ -1,4 +1,4 @@
-//! Fuzz targets for the heads of requests, answers and messages, and for hellos and refusals.
+//! Fuzz targets for the headers of requests, answers and messages, and for hellos and refusals.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::quic::{Hello, read_closing_message};
 use crate::rpc::wire::{self, RequestHead, Status};
 use crate::rpc::{Method, Refusal, RefusalCode};
 
-/// A request's head.
+/// A request's header.
 pub(super) const REQUEST: Target = Target::new("net.request-head", request, || {
     let head = |method: &Method| {
         let deadline = Duration::from_millis(1500);
@@ -22,7 +22,7 @@ pub(super) const REQUEST: Target = Target::new("net.request-head", request, || {
     };
     Method::ALL.iter().map(head).collect()
 });
-/// An answer's or a message's head.
+/// An answer's or a message's header.
 pub(super) const ANSWER: Target = Target::new("net.answer-head", answer, || {
     let done = wire::encode_answer(Status::Done, 300).expect("is short").to_vec();
     vec![done, wire::encode_message(7).expect("is short").to_vec()]

@@ -24,14 +24,14 @@ use crate::frame::{self, FrameError};
 const DIRECT: usize = 8;
 /// In larger clusters, a status is sent to this many peers, and each of them forwards it to the same number of
 /// peers.
-const RUMOUR: usize = 5;
+const FANOUT: usize = 5;
 /// The most status bytes in one direction of a push/pull; the rest follows in the next round.
 const SYNC_BYTES: usize = 512 * 1024;
 /// Minimum time between two push/pulls with the same peer.
-const SYNC_CALM: Duration = Duration::from_millis(250);
-/// A suspension of this process from which a connection does not recover soon: a lost packet is sent again only
-/// after up to four times this long.
-const STANDSTILL: Duration = Duration::from_secs(3);
+const SYNC_PAUSE: Duration = Duration::from_millis(250);
+/// If this process was suspended for this time, its connections are replaced. Otherwise they could wait for up to
+/// four times the suspension before they send lost packets again.
+const SUSPENSION: Duration = Duration::from_secs(3);
 /// The most members and heads that are accepted from one message.
 const MAX_RECORDS: usize = 8192;
 
@@ -44,7 +44,7 @@ pub(crate) enum Output {
     /// A node announces this address.
     Address(NodeId, SocketAddr),
     /// This process was suspended for so long that its connections must be replaced.
-    StoodStill,
+    Suspended,
 }
 
 /// The state of gossip on this node.
@@ -84,8 +84,8 @@ impl Core {
 
     /// Detects that this process did not run for a while. Call it before every other method with a time argument.
     pub(crate) fn wake(&mut self, now: Instant) {
-        if self.swim.wake(now).is_some_and(|stall| stall >= STANDSTILL) {
-            self.outputs.push(Output::StoodStill);
+        if self.swim.wake(now).is_some_and(|stall| stall >= SUSPENSION) {
+            self.outputs.push(Output::Suspended);
         }
     }
 
@@ -181,7 +181,7 @@ impl Core {
                 Applied::Fresh => fresh.push(delta),
                 Applied::Gap => self.want_sync(now, from),
                 Applied::Stale => {}
-                Applied::Refused => tracing::debug!(peer = %from, "unsound status dropped"),
+                Applied::Refused => tracing::debug!(peer = %from, "invalid status dropped"),
             }
         }
         let about: Vec<NodeId> = fresh.iter().map(|delta| delta.node).collect();
@@ -191,13 +191,13 @@ impl Core {
         }
         let payload = frame::encode(&Packet::Status { deltas: fresh });
         let others = others.into_iter().filter(|node| !about.contains(node));
-        for to in others.sample(&mut self.rng, RUMOUR) {
+        for to in others.sample(&mut self.rng, FANOUT) {
             self.outputs.push(Output::Datagram(to, payload.clone()));
         }
     }
 
     fn want_sync(&mut self, now: Instant, peer: NodeId) {
-        if self.synced.get(&peer).is_none_or(|at| now >= *at + SYNC_CALM) {
+        if self.synced.get(&peer).is_none_or(|at| now >= *at + SYNC_PAUSE) {
             self.synced.insert(peer, now);
             self.outputs.push(Output::Sync(peer));
         }
@@ -216,14 +216,14 @@ impl Core {
         };
         self.flushed = version;
         let active: Vec<NodeId> = self.swim.active().collect();
-        let fanout = if active.len() <= DIRECT { DIRECT } else { RUMOUR };
+        let fanout = if active.len() <= DIRECT { DIRECT } else { FANOUT };
         for to in active.into_iter().sample(&mut self.rng, fanout) {
             let datagrams = packets.iter().map(|packet| Output::Datagram(to, packet.clone()));
             self.outputs.extend(datagrams);
         }
     }
 
-    /// Does what is due.
+    /// Handles everything that is due.
     pub(crate) fn tick(&mut self, now: Instant) {
         self.swim.handle_timers(now);
         if self.flush_at.is_some_and(|at| at <= now) {
@@ -261,7 +261,7 @@ impl Core {
         }
     }
 
-    /// The first message of a push/pull
+    /// The first message of a push/pull.
     pub(crate) fn sync_request(&self) -> Exchange {
         Exchange { members: self.swim.records(), digest: self.status.digest(), deltas: Vec::new() }
     }
@@ -306,7 +306,7 @@ impl Core {
         Ok(more.then(|| Exchange { members: Vec::new(), digest: self.status.digest(), deltas }))
     }
 
-    /// Applies what a peer sent; true if the peer knows more than it has sent.
+    /// Applies a peer's data; true if the peer has more to send.
     fn absorb(&mut self, now: Instant, from: NodeId, exchange: &Exchange) -> bool {
         let members = &exchange.members[..exchange.members.len().min(MAX_RECORDS)];
         if !members.is_empty() {

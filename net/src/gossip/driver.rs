@@ -230,9 +230,9 @@ impl Shared {
                 }
             }
             Output::Address(node, addr) => self.transport.set_address(node, addr),
-            Output::StoodStill => {
+            Output::Suspended => {
                 tracing::info!("this process was suspended: all connections are replaced");
-                self.transport.begin_anew();
+                self.transport.reconnect();
             }
         }
     }

@@ -73,7 +73,7 @@ fn talk() -> Vec<(u8, Vec<u8>)> {
                     let answer = one.handle_sync(now, node(2), &ask).expect("is a request");
                     said.extend([(1, ask), (2, answer.to_vec())]);
                 }
-                Output::Address(..) | Output::StoodStill => {}
+                Output::Address(..) | Output::Suspended => {}
             }
         }
         for output in one.take_outputs() {

@@ -59,7 +59,7 @@ mod tests {
     use foca::Identity as _;
 
     #[test]
-    fn exactly_one_of_two_lives_wins() {
+    fn exactly_one_of_two_identities_wins() {
         let addr = SocketAddr::from(([127, 0, 0, 1], 2377));
         let id = |incarnation, bump| Identity {
             node: NodeId::from_raw(1),

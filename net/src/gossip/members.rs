@@ -17,7 +17,7 @@ const MAX_FORGOTTEN: usize = 4096;
 pub enum Liveness {
     /// It answers.
     Alive,
-    /// It did not answer recently, or was never heard; it has a second or two to refute.
+    /// It did not answer recently, or has not sent anything yet. It has a second or two to refute.
     Suspect,
     /// It has failed or is cut off.
     Down,
@@ -28,7 +28,7 @@ pub enum Liveness {
 pub struct MemberInfo {
     /// The address that the node announces.
     pub addr: SocketAddr,
-    /// Its process; zero if the node was never heard.
+    /// Its process; zero if the node has not sent anything yet.
     pub incarnation: Incarnation,
     /// Whether it seems to be running.
     pub liveness: Liveness,
@@ -49,7 +49,7 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// Adds a node of the member list that was not heard yet.
+    /// Adds a node of the member list that has not sent anything yet.
     pub(crate) fn expect(&mut self, node: NodeId, addr: SocketAddr, now: Instant) -> bool {
         if self.view.contains_key(&node) || self.forgotten.contains(&node) {
             return false;
@@ -61,7 +61,7 @@ impl Members {
         true
     }
 
-    /// An expected node was not heard in time.
+    /// Records an expected node as down, because it has sent nothing in time.
     pub(crate) fn give_up(&mut self, node: NodeId, now: Instant) {
         if let Some(info) = self.view.get_mut(&node)
             && info.liveness == Liveness::Suspect

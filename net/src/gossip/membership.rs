@@ -2,8 +2,8 @@
 //! and deadlines (`settle`) out.
 //!
 //! This module adds the following to foca. Time-outs grow with this node's own problems ([`super::health`]) and
-//! pause while the process does not run ([`super::timers`]). Suspected nodes are told directly. A restarted node
-//! learns at once which incarnation it must exceed. A node that lost all peers forgets their states.
+//! pause while the process does not run ([`super::timers`]). Suspected nodes are notified directly. A restarted
+//! node learns at once which incarnation it must exceed. A node that lost all peers forgets their states.
 
 mod announce;
 mod exchange;
@@ -36,7 +36,7 @@ pub(crate) use exchange::Record;
 const MAX_PACKET: usize = 1024;
 /// The number of helpers for a failed probe, and of receivers in each round of updates.
 const FANOUT: usize = 3;
-/// Interval at which a suspected node is told again.
+/// Interval at which a suspected node is notified again.
 const TELL_SUSPECT: Duration = Duration::from_millis(200);
 /// How long the identities of dead processes are remembered.
 const REMEMBER_DOWN: Duration = Duration::from_secs(3600);
@@ -53,7 +53,7 @@ pub(crate) enum Mail {
     Superseded { bump: u32 },
     /// The request to help with this probe arrived.
     Heard { probe: u8 },
-    /// The receiver is suspected at this number of refutations: it should refute.
+    /// The receiver is suspected, and should refute with a higher number than this one.
     Suspected { refutations: u16 },
 }
 
@@ -85,7 +85,7 @@ pub(crate) struct Swim {
     refutations: u16,
     suspicions: BTreeMap<NodeId, Suspicion>,
     heard: BTreeMap<NodeId, Instant>,
-    greeted: BTreeMap<NodeId, Instant>,
+    announced: BTreeMap<NodeId, Instant>,
     renewed: Option<Instant>,
     spreading: bool,
     announcer: Announcer,
@@ -140,7 +140,7 @@ impl Swim {
             refutations: 0,
             suspicions: BTreeMap::new(),
             heard: BTreeMap::new(),
-            greeted: BTreeMap::new(),
+            announced: BTreeMap::new(),
             renewed: None,
             spreading: false,
             announcer: Announcer::new(config.announce_interval, seed),
@@ -175,8 +175,8 @@ impl Swim {
         self.foca.iter_membership_state().find(|member| member.id().node == node)
     }
 
-    /// Call it before everything else at `now`. If this process did not run until then, it postpones all timers by
-    /// the lost time and returns that time. Timers that are set later must not be postponed.
+    /// If this process was suspended until `now`, postpones all timers by the lost time, and returns that time.
+    /// Call this first after each pause: timers that are set later must not be postponed.
     pub(crate) fn wake(&mut self, now: Instant) -> Option<Duration> {
         let shift = self.timers.skip_stall(now)?;
         tracing::debug!(stalled = ?shift, "gossip did not run for a while");
@@ -185,7 +185,7 @@ impl Swim {
         Some(shift)
     }
 
-    /// Does what is due.
+    /// Handles all timers that are due.
     pub(crate) fn handle_timers(&mut self, now: Instant) {
         while let Some(due) = self.timers.pop(now) {
             match due {
@@ -248,7 +248,7 @@ impl Swim {
         (self.round_trips)(node).unwrap_or_default()
     }
 
-    /// How long a suspected node has to refute, measured by a healthy node.
+    /// How long a suspected node has to refute, if this node is healthy.
     fn objection_time(&self, node: NodeId) -> Duration {
         self.config.suspicion.max(6 * self.round_trip(node))
     }

@@ -41,7 +41,7 @@ impl From<Head> for News {
     }
 }
 
-/// One direction of a push/pull: what the sender knows, and what the receiver seems to lack.
+/// One direction of a push/pull: the sender's versions, and the data that the receiver seems to lack.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Exchange {
     pub(crate) members: Vec<Record>,

@@ -63,8 +63,8 @@ pub(crate) struct Suspicion {
 }
 
 impl Suspicion {
-    /// When the suspicion becomes a failure: after `patience`, later for a node in bad health, later if the
-    /// suspect was heard.
+    /// When the suspicion becomes a failure: after `patience`, or later if this node is unhealthy or other nodes
+    /// have heard from the suspect.
     pub(crate) fn believed_at(
         &self,
         patience: Duration,

@@ -1,9 +1,9 @@
 //! Status maps: each node publishes one small versioned map about itself, which is copied to all nodes.
 //!
 //! Each node writes only its own map. The other nodes hold copies and compare them by [`Head`]s. The newer copy
-//! wins: first by the writer's incarnation, then by version. Pure: this module decides what to send, but not when
-//! or to whom, and has no clock. Scheme: Scuttlebutt reconciliation (van Renesse et al., 2008) with bounded
-//! tombstones.
+//! wins: that of the writer's later process, then that with the higher version. Pure: this module decides what to
+//! send, but not when or to whom, and has no clock. Scheme: Scuttlebutt reconciliation (van Renesse et al., 2008)
+//! with bounded tombstones.
 
 mod ledger;
 #[cfg(test)]
@@ -27,7 +27,7 @@ pub(crate) const MAX_NODES: usize = 4096;
 pub(crate) const MAX_ALL_BYTES: usize = 32 << 20;
 /// The number of removed nodes that are remembered, so that a late copy does not bring them back.
 const MAX_FORGOTTEN: usize = 4096;
-/// An epoch rises by one per restart, so a higher one was made up.
+/// An epoch rises by one per restart, so one above this limit cannot be genuine.
 const MAX_EPOCH: u64 = 1 << 40;
 
 /// The subject of a published value. Append-only: the position is the wire form.
@@ -41,6 +41,8 @@ pub enum StatusKey {
     Quarantine,
     /// The node's disk is full; the text is the message for clients.
     DiskFull,
+    /// Published ports that other programs of the node have, as text.
+    TakenPorts,
 }
 
 /// One map for readers: immutable and cheap to clone.

@@ -135,7 +135,7 @@ fn a_process_that_was_suspended_soon_finds_dead_nodes_again() {
         world.run(20 * SECOND);
         world.thaw_reading(0);
         world.run(SECOND);
-        assert_eq!(world.standstills, 1, "seed {seed}");
+        assert_eq!(world.suspensions, 1, "seed {seed}");
         world.kill(1);
         let took =
             world.run_until(30 * SECOND, |world| world.liveness(0, 1) == Some(Liveness::Down));
@@ -188,7 +188,7 @@ fn a_restarted_node_that_knows_nobody_is_found_by_its_peers() {
 }
 
 #[test]
-fn a_node_that_pauses_for_a_second_objects_in_time_in_a_large_cluster() {
+fn node_that_pauses_for_a_second_refutes_in_time_in_a_large_cluster() {
     for seed in 0..SEEDS / 2 {
         let mut world = up(20, seed);
         world.loss = 0.2;
@@ -257,7 +257,7 @@ fn after_a_partition_all_are_alive_again_within_seconds() {
         assert!(took < 5 * SECOND, "seed {seed}: {took:?}");
         let downs = world.downs.len();
         world.run(20 * SECOND);
-        assert_eq!(world.downs.len(), downs, "seed {seed}: calm after the storm");
+        assert_eq!(world.downs.len(), downs, "seed {seed}: no further node is declared down");
     }
 }
 
@@ -276,7 +276,7 @@ fn a_node_that_was_cut_off_does_not_spread_its_opinion_of_the_others() {
 }
 
 #[test]
-fn two_nodes_that_cannot_see_each_other_believe_the_others_that_both_live() {
+fn two_nodes_without_a_link_learn_from_others_that_both_are_alive() {
     for seed in 0..SEEDS {
         let mut world = up(5, seed);
         world.partition(&[0], &[1]);

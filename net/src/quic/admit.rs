@@ -78,7 +78,10 @@ pub(crate) fn admit(shared: &Shared, connection: &Connection) -> Result<(Lane, G
         return Err(reject(codes::NOT_ADMITTED, "the certificate is of another cluster"));
     }
     if certificate.node_id == shared.me {
-        return Err(reject(codes::NOT_ADMITTED, "the certificate is this node's own: a copy runs"));
+        return Err(reject(
+            codes::NOT_ADMITTED,
+            "the certificate is this node's own: a copy of this node runs",
+        ));
     }
     let NodeCertificate { node_id: id, role, expires_at, public_key: key, .. } = certificate;
     admission::admit(&*shared.members, id, role, Some(key))

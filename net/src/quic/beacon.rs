@@ -65,19 +65,19 @@ pub(crate) fn send(beacon: Beacon, targets: &[SocketAddr]) -> io::Result<()> {
 
 /// The mesh's socket: separates beacons from QUIC packets.
 #[derive(Debug)]
-pub(crate) struct Ear {
+pub(crate) struct BeaconSocket {
     socket: Arc<dyn AsyncUdpSocket>,
     heard: mpsc::Sender<(IpAddr, Beacon)>,
 }
 
-impl Ear {
+impl BeaconSocket {
     pub(crate) fn new(socket: Arc<dyn AsyncUdpSocket>) -> (Self, mpsc::Receiver<(IpAddr, Beacon)>) {
         let (heard, beacons) = mpsc::channel(limits::WAITING_BEACONS);
         (Self { socket, heard }, beacons)
     }
 }
 
-impl AsyncUdpSocket for Ear {
+impl AsyncUdpSocket for BeaconSocket {
     fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
         self.socket.clone().create_io_poller()
     }

@@ -17,7 +17,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut beacons: mpsc::Receiver<(IpAddr
         while let Some((ip, Beacon { cluster, node, port })) = beacons.recv().await {
             // Only for nodes that this one knows: otherwise anybody could make up any number of senders.
             let is_ours = cluster == shared.cluster_id && node != shared.me;
-            let is_known = shared.places.of(node).is_some()
+            let is_known = shared.addresses.of(node).is_some()
                 && shared.members.membership(node) != Membership::Removed;
             if !is_ours || !is_known {
                 continue;

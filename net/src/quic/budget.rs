@@ -1,7 +1,7 @@
-//! Limits the memory for requests and messages of one member: further ones wait.
+//! Limits the memory for requests and messages of one member. Further ones wait.
 //!
 //! Flow control limits the unread bytes. This limits the bytes that were read and are still being processed. Small
-//! messages are free, so that a heartbeat never waits behind a burst.
+//! messages are not counted, so that a heartbeat never waits behind a burst.
 
 use std::sync::Arc;
 
@@ -23,8 +23,7 @@ impl Budget {
         Self(Arc::new(Semaphore::new(kib(bytes))))
     }
 
-    /// Waits until `length` bytes fit. `None` if they are free, or if the budget can never hold them, which the
-    /// method's own limit prevents.
+    /// Waits until `length` bytes fit. `None` for small messages, which are not counted.
     pub(crate) async fn take(&self, length: usize) -> Option<Share> {
         if length <= limits::FREE_BYTES {
             return None;

@@ -55,7 +55,7 @@ impl Call {
     /// Checks limits before anything is sent.
     fn check(&self, kind: Kind) -> Result<(), CallError> {
         if self.method.rule().kind != kind {
-            let message = format!("{:?} is no {kind:?} call", self.method);
+            let message = format!("{:?} is not a {kind:?} call", self.method);
             return Err(Refusal::new(RefusalCode::UnknownMethod, message).into());
         }
         let (size, limit) = (self.body.len(), self.method.longest_request());

@@ -11,7 +11,7 @@ use crate::transport::CallError;
 /// No error: the connection is no longer needed.
 pub(crate) const DONE: VarInt = VarInt::from_u32(0);
 /// The reason, for the peers' logs, when connections are closed after this process was suspended.
-pub(crate) const STOOD_STILL: &[u8] = b"the node stood still";
+pub(crate) const SUSPENDED: &[u8] = b"the node was suspended";
 /// The node is shutting down.
 pub(crate) const SHUTDOWN: VarInt = VarInt::from_u32(1);
 /// The peer was removed from the cluster.

@@ -9,20 +9,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::select_ok;
 use quinn::{Connection, ConnectionError, SendDatagramError};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::hello::Hello;
 use super::link::{Link, Phase, Step};
 use super::shared::Shared;
 use super::{codes, epochs, limits};
+use crate::address_book::NodeAddresses;
 use crate::ca::server_name;
 use crate::frame;
-use crate::places::Place;
 use crate::transport::{CallError, Membership};
 
 impl Link {
-    /// The connection, dialed if necessary. Fails if the dial that it waited for fails; waits for a back-off to
-    /// end.
+    /// Returns the connection. If there is none, waits for the end of a back-off and for a dial, and fails if the
+    /// dial fails.
     pub(crate) async fn connection(
         self: &Arc<Self>,
         shared: &Arc<Shared>,
@@ -80,7 +80,7 @@ impl Link {
         if self.removed(shared) {
             return Err(CallError::PeerRemoved { node: self.node });
         }
-        if shared.places.of(self.node).is_none() {
+        if shared.addresses.of(self.node).is_none() {
             return Err(CallError::UnknownAddress { node: self.node });
         }
         let started = self.state.send_if_modified(|state| {
@@ -146,13 +146,22 @@ impl Link {
         }
     }
 
-    /// Dials the node's announced address and, at the same time, the address from which its packets came, if they
-    /// differ.
+    /// Dials the node's announced address, and a little later also those from which its packets come. They differ
+    /// if the node has moved or is behind a router, or if an earlier process of it has announced the address.
     async fn dial(&self, shared: &Shared) -> Result<Connection, CallError> {
         let unknown = CallError::UnknownAddress { node: self.node };
-        let Place { first, other } = shared.places.of(self.node).ok_or(unknown)?;
-        let Some(other) = other else { return self.dial_at(shared, first).await };
-        let dials = [first, other].map(|addr| Box::pin(self.dial_at(shared, addr)));
+        let NodeAddresses { first, other } = shared.addresses.of(self.node).ok_or(unknown)?;
+        let mut others = shared.inbound.sources(self.node);
+        others.extend(other);
+        others.remove(&first);
+        let dials = std::iter::once(first).chain(others).map(|addr| {
+            Box::pin(async move {
+                if addr != first {
+                    sleep(limits::HEAD_START).await;
+                }
+                self.dial_at(shared, addr).await
+            })
+        });
         let (connection, _slower) = select_ok(dials).await?;
         Ok(connection)
     }
@@ -168,11 +177,11 @@ impl Link {
                 self.dial_fault(&error)
             })?;
         let heed = |error: &ConnectionError| {
-            epochs::note_close_of_dialed(shared, self.node, &connection, error);
+            epochs::heed(shared, self.node, &connection, error);
             self.dial_fault(error)
         };
-        let mut greeting = connection.accept_uni().await.map_err(|error| heed(&error))?;
-        let hello = greeting.read_to_end(limits::HELLO_SIZE).await.map_err(|error| {
+        let mut first_stream = connection.accept_uni().await.map_err(|error| heed(&error))?;
+        let hello = first_stream.read_to_end(limits::HELLO_SIZE).await.map_err(|error| {
             let lost = connection.close_reason();
             lost.map_or_else(|| self.unreachable(&error.to_string()), |why| heed(&why))
         })?;
@@ -180,7 +189,7 @@ impl Link {
         epochs::compare(shared, self.node, &connection, epoch)
             .map_err(|reason| self.unreachable(&reason))?;
         tracing::debug!(peer = %self.node, lane = ?self.lane, %addr, %observed, "connected");
-        shared.places.answered(self.node, addr);
+        shared.addresses.answered(self.node, addr);
         shared.members.accepted_by(self.node);
         Ok(connection)
     }

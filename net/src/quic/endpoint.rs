@@ -14,7 +14,7 @@ use ring::hmac;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::beacon::{Beacon, Ear};
+use super::beacon::{Beacon, BeaconSocket};
 use crate::Error;
 use crate::ca::NodeKey;
 
@@ -50,19 +50,20 @@ pub(crate) fn bind(
     let runtime = Arc::new(TokioRuntime);
     let socket = runtime.wrap_udp_socket(socket).map_err(failed)?;
     let port = Arc::downgrade(&socket);
-    let (ear, beacons) = Ear::new(socket);
-    let endpoint = Endpoint::new_with_abstract_socket(config, Some(accept), Arc::new(ear), runtime);
+    let (socket, beacons) = BeaconSocket::new(socket);
+    let endpoint =
+        Endpoint::new_with_abstract_socket(config, Some(accept), Arc::new(socket), runtime);
     Ok((endpoint.map_err(failed)?, port, beacons))
 }
 
 /// Frees the port of a closed endpoint at once. Its connections may still exist: usually for a few round trips,
-/// but for the maximum idle time if their first packet was also the last one (quinn-proto 0.11.19). They end on
-/// another socket that leads nowhere.
+/// but for the maximum idle time if only one packet was exchanged (quinn-proto 0.11.19). They end on another
+/// socket that leads nowhere.
 ///
 /// # Errors
 /// When the system provides no such socket.
 pub(crate) async fn release(endpoint: &Endpoint, port: &Port) -> io::Result<()> {
-    // An endpoint also listens on the socket before the newest one, so replace it twice.
+    // An endpoint also listens on its previous socket, so its socket is replaced twice.
     for _ in 0..2 {
         endpoint.rebind(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?)?;
     }

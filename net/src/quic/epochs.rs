@@ -1,5 +1,5 @@
-//! Keeps nodes of different epochs apart. Each connection begins with a comparison of epochs, before any request,
-//! and the node with the older epoch is told.
+//! Keeps nodes of different epochs apart. Each connection begins with a comparison of epochs, before any request.
+//! The node with the older epoch learns the newer one.
 //!
 //! How a node reacts to a newer epoch is decided elsewhere.
 
@@ -8,7 +8,6 @@ use std::net::SocketAddr;
 use quinn::{Connection, ConnectionError};
 use swarm_model::epoch::{Encounter, Epoch};
 use swarm_model::id::NodeId;
-use swarm_model::node::Role;
 use tokio::time::timeout;
 
 use super::hello::{Hello, closing_message, read_closing_message};
@@ -44,26 +43,19 @@ pub(super) fn compare(
     };
     let removed = shared.members.membership(node) == Membership::Removed;
     connection.close(codes::OTHER_EPOCH, &closing_message(ours, removed));
-    if newer && let Some(role) = role_of(connection) {
-        shared.members.met(Foreign { node, role, epoch: theirs, left_out: false });
+    if newer {
+        tell(shared, node, connection, (theirs, false));
     }
     Err(other_epoch(ours, theirs))
 }
 
-/// Reads the closing message of a dialed node.
-pub(super) fn note_close_of_dialed(
+/// Reads the message with which `node` has closed the connection.
+pub(super) fn heed(
     shared: &Shared,
     node: NodeId,
     connection: &Connection,
     error: &ConnectionError,
 ) {
-    if let Some(role) = role_of(connection) {
-        heed(shared, node, role, error);
-    }
-}
-
-/// Reads the closing message of `node`, which is certified as `role`.
-pub(super) fn heed(shared: &Shared, node: NodeId, role: Role, error: &ConnectionError) {
     shared.note_close(node, error);
     let ConnectionError::ApplicationClosed(close) = error else { return };
     if close.error_code != codes::OTHER_EPOCH && close.error_code != codes::REMOVED {
@@ -76,13 +68,13 @@ pub(super) fn heed(shared: &Shared, node: NodeId, role: Role, error: &Connection
         Some(Encounter::Same | Encounter::Older) | None => left_out,
     };
     if matters {
-        shared.members.met(Foreign { node, role, epoch, left_out });
+        tell(shared, node, connection, (epoch, left_out));
     }
 }
 
 /// Dials `addr` to tell `node` this node's epoch.
 pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) {
-    let knocking = async {
+    let comparing = async {
         let config = shared.dial_config(Lane::Rpc);
         let dialed = shared.endpoint.connect_with(config, addr, &server_name(node));
         let connection = dialed.map_err(|error| error.to_string())?.await;
@@ -90,11 +82,12 @@ pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) 
         // If the other node counts this one as excluded, too, it refuses the connection: it is a rival, or has a
         // newer epoch.
         let turned_away = |error: &ConnectionError| {
-            note_close_of_dialed(shared, node, &connection, error);
+            heed(shared, node, &connection, error);
             error.to_string()
         };
-        let mut greeting = connection.accept_uni().await.map_err(|error| turned_away(&error))?;
-        let hello = greeting.read_to_end(limits::HELLO_SIZE).await.map_err(|error| {
+        let mut first_stream =
+            connection.accept_uni().await.map_err(|error| turned_away(&error))?;
+        let hello = first_stream.read_to_end(limits::HELLO_SIZE).await.map_err(|error| {
             connection.close_reason().map_or_else(|| error.to_string(), |why| turned_away(&why))
         })?;
         let hello: Hello = frame::decode(&hello).map_err(|error| error.to_string())?;
@@ -105,14 +98,18 @@ pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) 
         }
         compared
     };
-    match timeout(limits::DIAL_DEADLINE, knocking).await {
-        Ok(Ok(())) => tracing::debug!(peer = %node, "knocked"),
-        Ok(Err(reason)) => tracing::debug!(peer = %node, reason, "knocked"),
-        Err(_elapsed) => tracing::debug!(peer = %node, "nobody answers a knock"),
+    match timeout(limits::DIAL_DEADLINE, comparing).await {
+        Ok(Ok(())) => tracing::debug!(peer = %node, "epochs compared"),
+        Ok(Err(reason)) => tracing::debug!(peer = %node, reason, "epochs compared"),
+        Err(_elapsed) => {
+            tracing::debug!(peer = %node, "the node was not told about this epoch: no answer")
+        }
     }
 }
 
-/// The role in the other end's certificate.
-fn role_of(connection: &Connection) -> Option<Role> {
-    expiry::certificate(connection).map(|certificate| certificate.role)
+/// Reports the node at the other end, which belongs to another epoch or counts this node as left out.
+fn tell(shared: &Shared, node: NodeId, connection: &Connection, (epoch, left_out): (Epoch, bool)) {
+    let Some((certificate, shown)) = expiry::certificate(connection) else { return };
+    let role = shown.role;
+    shared.members.met(Foreign { node, role, certificate, epoch, left_out });
 }

@@ -1,14 +1,12 @@
-//! Ends connections whose certificates have become invalid since the handshake: they have expired, or the key of
-//! their node was recorded since and is another one.
+//! Ends connections whose certificates have become invalid since the handshake: they have expired, their CA was
+//! replaced, or another key has been recorded for their node.
 //!
 //! Each call is checked when it is served; this module ends streams that continue.
 
 use std::sync::Arc;
 
 use quinn::Connection;
-use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
-use rustls::time_provider::TimeProvider as _;
 use tokio::time::sleep;
 
 use super::shared::Shared;
@@ -19,7 +17,7 @@ use crate::rpc::admission::{is_impostor, other_key};
 /// The closing message for the peer.
 pub(crate) const REASON: &[u8] = b"the certificate has expired: it must be renewed";
 
-/// Periodically closes connections whose peer's certificate has expired, until the mesh closes.
+/// Periodically closes connections whose peer's certificate has become invalid, until the mesh closes.
 pub(crate) async fn run(shared: Arc<Shared>) {
     let looking = async {
         loop {
@@ -34,29 +32,25 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 }
 
 /// Checks every connection once, dialed or accepted.
+///
+/// When a CA is retired, a connection with one of its certificates stays open only if it belongs to a member and
+/// has that member's recorded key. Nobody else has this key, and closing the connection would disturb the
+/// consensus. A handshake that began before the CA was retired may end after it, so the check is repeated
+/// periodically.
 pub(crate) fn sweep(shared: &Shared) {
-    let now = shared.clock.0.now();
+    let (now, roots) = (shared.clock.0.now(), shared.roots());
     for connection in shared.inbound.all().into_iter().chain(shared.pool.all()) {
-        let Some(shown) = certificate(&connection) else { continue };
+        let Some(chain) = chain(&connection) else { continue };
+        let Some(shown) = chain.first().and_then(|leaf| NodeCertificate::read(leaf).ok()) else {
+            continue;
+        };
+        let is_member = || shared.members.key(shown.node_id) == Some(shown.public_key);
         if now > shown.expires_at {
             tracing::info!(peer = %shown.node_id, "the peer's certificate has expired");
             connection.close(codes::EXPIRED, REASON);
         } else if is_impostor(&*shared.members, shown.node_id, Some(shown.public_key)) {
             connection.close(codes::OTHER_KEY, other_key(shown.node_id).as_bytes());
-        }
-    }
-}
-
-/// Closes connections with certificates of CAs that do not count any more. Those of members with their recorded
-/// keys stay, so that the consensus is not disturbed: nobody else has these keys.
-pub(crate) fn sweep_replaced(shared: &Shared, roots: &RootCertStore) {
-    let now = shared.clock.current_time();
-    for connection in shared.inbound.all().into_iter().chain(shared.pool.all()) {
-        let (Some(chain), Some(now)) = (chain(&connection), now) else { continue };
-        let shown = chain.first().and_then(|leaf| NodeCertificate::read(leaf).ok());
-        let is_member =
-            shown.is_some_and(|it| shared.members.key(it.node_id) == Some(it.public_key));
-        if !is_member && !trust::is_signed(&chain, roots, now) {
+        } else if !is_member() && !trust::is_signed(&chain, &roots, trust::unix(now)) {
             connection.close(codes::DONE, b"the certificate is of a CA that was replaced");
         }
     }
@@ -67,7 +61,9 @@ fn chain(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
     Some(*chain)
 }
 
-/// The other end's certificate, which the handshake has verified.
-pub(crate) fn certificate(connection: &Connection) -> Option<NodeCertificate> {
-    NodeCertificate::read(chain(connection)?.first()?).ok()
+/// The other end's certificate (DER), which the handshake has verified, and its contents.
+pub(crate) fn certificate(connection: &Connection) -> Option<(Vec<u8>, NodeCertificate)> {
+    let leaf = chain(connection)?.into_iter().next()?;
+    let read = NodeCertificate::read(&leaf).ok()?;
+    Some((leaf.to_vec(), read))
 }

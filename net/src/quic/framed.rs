@@ -47,7 +47,7 @@ impl FrameWriter {
         Self { stream, torn: false }
     }
 
-    /// Writes a request's head and body.
+    /// Writes a request's header and body.
     pub(crate) async fn request(
         &mut self,
         head: RequestHead,
@@ -57,7 +57,7 @@ impl FrameWriter {
         self.frame(&head, body).await
     }
 
-    /// Writes an answer's head and body.
+    /// Writes an answer's header and body.
     pub(crate) async fn answer(&mut self, status: Status, body: Bytes) -> Result<(), CallError> {
         let head = wire::encode_answer(status, body.len())?;
         self.frame(&head, body).await
@@ -129,7 +129,7 @@ impl FrameReader {
         }
     }
 
-    /// Reads a request's head; the body follows with [`FrameReader::body`].
+    /// Reads a request's header; the body follows with [`FrameReader::body`].
     pub(crate) async fn request(&mut self) -> Result<RequestHead, CallError> {
         let head = self.head::<REQUEST_HEAD>().await?.ok_or_else(|| cut_short(0))?;
         Ok(RequestHead::decode(head)?)
@@ -144,7 +144,7 @@ impl FrameReader {
 
     /// Reads one message of a stream; `None` at the stream's end. Cancel-safe.
     pub(crate) async fn message(&mut self) -> Result<Option<Bytes>, CallError> {
-        // The head stays buffered until the whole message has arrived, so that a dropped future loses nothing.
+        // The header stays buffered until the whole message has arrived, so that a dropped future loses nothing.
         if self.due.is_none() {
             self.share = None;
         }

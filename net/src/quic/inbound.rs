@@ -1,6 +1,7 @@
 //! Incoming connections by node. The list is used to disconnect nodes, and limits their connections and messages.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quinn::Connection;
@@ -50,15 +51,22 @@ impl Inbound {
         }
     }
 
+    /// The addresses from which the node's connections come.
+    pub(crate) fn sources(&self, node: NodeId) -> BTreeSet<SocketAddr> {
+        let by_node = self.lock();
+        let connections = by_node.get(&node).into_iter().flat_map(|guest| &guest.connections);
+        connections.map(Connection::remote_address).collect()
+    }
+
     /// Every connection.
     pub(crate) fn all(&self) -> Vec<Connection> {
         self.lock().values().flat_map(|guest| guest.connections.iter().cloned()).collect()
     }
 
     /// Closes all connections; their peers dial again.
-    pub(crate) fn begin_anew(&self) {
+    pub(crate) fn reconnect(&self) {
         for connection in self.all() {
-            connection.close(codes::DONE, codes::STOOD_STILL);
+            connection.close(codes::DONE, codes::SUSPENDED);
         }
     }
 

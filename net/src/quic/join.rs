@@ -3,46 +3,41 @@
 //!
 //! Nothing is sent before the peer has presented a certificate of that CA for a manager.
 
-use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::stream::{FuturesUnordered, StreamExt};
 use quinn::{Connection, Endpoint};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{CryptoProvider, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
 use swarm_model::clock::Clock;
-use swarm_model::node::Role;
+use swarm_model::id::NodeId;
 use tokio::time::{Instant, timeout_at};
 
 use super::client::{Fault, attempt};
 use super::hello::Hello;
+use super::manager_check::{ManagerCheck, Trusted};
+use super::shared::Shared;
 use super::tls::{self, WallClock};
-use super::{codes, limits, trust};
+use super::{codes, limits};
 use crate::Error;
-use crate::ca::certificate::NodeCertificate;
-use crate::ca::digest;
+use crate::address_book::NodeAddresses;
 use crate::frame;
-use crate::rpc::admission::{self, Standing};
 use crate::rpc::{Lane, Method, Refusal};
-use crate::transport::{CallError, Members};
+use crate::transport::CallError;
 
 /// The expected server name: a joining node does not know its peer's id yet.
 const NAME: &str = "join.swarm";
-const PEER: &str = "peer's certificate";
 
 /// Sends `body` to the first of `addrs` that answers as a manager of the cluster whose CA has the SHA-256
 /// `ca_digest`, and returns its answer.
 ///
 /// # Errors
 /// The problem with the addresses, the cluster or the clocks, or the cluster's refusal. A temporary refusal (not
-/// the leader, not now) is returned only if no other address did better. Only [`Error::NoAnswer`] leaves open
-/// whether the request was executed.
+/// the leader, not now) is returned only if no other address gave a better result. Only [`Error::NoAnswer`] leaves
+/// open whether the request was executed.
 pub async fn join_call(
     addrs: &[SocketAddr],
     ca_digest: [u8; 32],
@@ -53,17 +48,54 @@ pub async fn join_call(
     ask_each(addrs, &Trusted::Token(ca_digest), Method::Join, body, deadline, clock).await
 }
 
-/// The managers that a node without a valid certificate trusts.
-#[derive(Clone)]
-pub(super) enum Trusted {
-    /// A joining node only knows the SHA-256 of the CA, from its token.
-    Token([u8; 32]),
-    /// A member knows the CAs and the other members. Somebody else may have the key of a CA.
-    Members { roots: Arc<RootCertStore>, members: Arc<dyn Members> },
+/// Sends `body` like [`join_call`] to managers of a cluster that had one of the CAs `known` (DER), whatever CA it
+/// has now. Somebody else may have the key of a CA that was replaced, so `body` must not contain a secret.
+///
+/// # Errors
+/// The same as for [`join_call`].
+pub async fn probe_call(
+    addrs: &[SocketAddr],
+    known: &[Vec<u8>],
+    body: Bytes,
+    deadline: Duration,
+    clock: Arc<dyn Clock>,
+) -> Result<Bytes, Error> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(known.iter().map(|ca| CertificateDer::from(&ca[..])));
+    let trusted = Trusted::Successors(Arc::new(roots));
+    ask_each(addrs, &trusted, Method::Join, body, deadline, clock).await
+}
+
+/// Calls the manager `to`, and no other node, at each of its known addresses.
+pub(super) async fn ask_member(
+    shared: Arc<Shared>,
+    to: NodeId,
+    method: Method,
+    body: Bytes,
+    deadline: Duration,
+) -> Result<Bytes, Error> {
+    let unknown = || Error::Unreachable { tried: format!("no address of {to} is known") };
+    let NodeAddresses { first, other } = shared.addresses.of(to).ok_or_else(unknown)?;
+    let roots = shared.roots();
+    let trusted = Trusted::Member { node: to, roots, members: shared.members.clone() };
+    let ask = |addr| {
+        let (trusted, body, clock) = (&trusted, body.clone(), shared.clock.0.clone());
+        async move { ask_each(&[addr], trusted, method, body, deadline, clock).await }
+    };
+    let mut calls: FuturesUnordered<_> =
+        [Some(first), other].into_iter().flatten().map(ask).collect();
+    let mut last = unknown();
+    while let Some(answer) = calls.next().await {
+        match answer {
+            Ok(_) | Err(Error::Refused(_)) => return answer,
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
 }
 
 /// The same as [`join_call`], for any method of the join lane.
-pub(super) async fn ask_each(
+async fn ask_each(
     addrs: &[SocketAddr],
     trusted: &Trusted,
     method: Method,
@@ -141,11 +173,11 @@ async fn connect(
     until: Instant,
     clock: &Arc<dyn Clock>,
 ) -> Result<Connection, Attempt> {
-    let pin = Arc::new(PinnedCa::new(trusted, addr));
+    let check = Arc::new(ManagerCheck::new(trusted, addr));
     let config = tls::client(
         Lane::Join,
         |config| {
-            let pinned = config.dangerous().with_custom_certificate_verifier(pin.clone());
+            let pinned = config.dangerous().with_custom_certificate_verifier(check.clone());
             Ok(pinned.with_no_client_auth())
         },
         &WallClock(clock.clone()),
@@ -162,8 +194,8 @@ async fn connect(
         .map_err(|error| Attempt::Next(error.to_string()))?;
     let dialing = async {
         let connection = connecting.await.map_err(|error| error.to_string())?;
-        let mut greeting = connection.accept_uni().await.map_err(|error| error.to_string())?;
-        let hello = greeting.read_to_end(limits::HELLO_SIZE).await;
+        let mut first_stream = connection.accept_uni().await.map_err(|error| error.to_string())?;
+        let hello = first_stream.read_to_end(limits::HELLO_SIZE).await;
         let hello = hello.map_err(|error| error.to_string())?;
         frame::decode::<Hello>(&hello).map_err(|error| error.to_string())?;
         Ok(connection)
@@ -174,141 +206,5 @@ async fn connect(
             Ok(Err(reason)) => reason,
             Err(_elapsed) => "no answer".to_owned(),
         };
-    Err(pin.verdict().map_or(Attempt::Next(reason), Attempt::Final))
-}
-
-/// Trusts only the CA with the known digest, and of its certificates only those of managers.
-struct PinnedCa {
-    trusted: Trusted,
-    addr: SocketAddr,
-    provider: Arc<CryptoProvider>,
-    /// Why the peer was not trusted: the handshake's own error has less detail.
-    verdict: Mutex<Option<Error>>,
-}
-
-impl PinnedCa {
-    fn new(trusted: &Trusted, addr: SocketAddr) -> Self {
-        let trusted = trusted.clone();
-        Self { trusted, addr, provider: tls::provider(), verdict: Mutex::new(None) }
-    }
-
-    fn verdict(&self) -> Option<Error> {
-        self.verdict.lock().unwrap_or_else(PoisonError::into_inner).take()
-    }
-
-    /// Checks that one of `roots` has signed `leaf`, directly or through `intermediates`.
-    fn verify(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        roots: &RootCertStore,
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        let addr = self.addr;
-        let parsed =
-            ParsedCertificate::try_from(leaf).map_err(|error| Error::certificate(PEER, error))?;
-        let algorithms = self.provider.signature_verification_algorithms.all;
-        let now = trust::judged_at(leaf, now);
-        verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)
-            .map_err(|error| match &error {
-                rustls::Error::InvalidCertificate(
-                    CertificateError::Expired
-                    | CertificateError::ExpiredContext { .. }
-                    | CertificateError::NotValidYet
-                    | CertificateError::NotValidYetContext { .. },
-                ) => Error::ClockSkew { addr, reason: error.to_string() },
-                rustls::Error::InvalidCertificate(
-                    CertificateError::UnknownIssuer | CertificateError::BadSignature,
-                ) => Error::WrongCluster { addr },
-                _ => Error::certificate(PEER, error),
-            })
-    }
-
-    fn judge(
-        &self,
-        leaf: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        let addr = self.addr;
-        match &self.trusted {
-            Trusted::Token(of_token) => {
-                let ca = chain.iter().find(|certificate| digest(certificate) == *of_token);
-                let ca = ca.ok_or(Error::WrongCluster { addr })?;
-                let mut roots = RootCertStore::empty();
-                let added = roots.add(ca.clone().into_owned());
-                added.map_err(|error| Error::certificate(PEER, error))?;
-                if self.verify(leaf, &[], &roots, now).is_err() {
-                    // Whoever has the key of a CA that was replaced could also prove this, so the token stays
-                    // here.
-                    self.verify(leaf, chain, &roots, now)?;
-                    return Err(Error::CaReplaced { addr });
-                }
-            }
-            Trusted::Members { roots, .. } => self.verify(leaf, chain, roots, now)?,
-        }
-        let NodeCertificate { node_id, role, public_key, .. } = NodeCertificate::read(leaf)?;
-        let admit = |members: &Arc<dyn Members>| {
-            admission::admit(&**members, node_id, role, Some(public_key)).ok()
-        };
-        let standing = match &self.trusted {
-            Trusted::Token(_) => Some(Standing::Member(role)),
-            Trusted::Members { members, .. } => admit(members),
-        };
-        match standing {
-            Some(Standing::Member(role) | Standing::Certified(role)) => match role {
-                Role::Manager => Ok(()),
-                Role::Worker => Err(Error::NotManager { addr }),
-            },
-            Some(Standing::Unlisted | Standing::Unconfirmed | Standing::Anonymous) | None => {
-                Err(Error::Impostor { addr })
-            }
-        }
-    }
-}
-
-impl fmt::Debug for PinnedCa {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PinnedCa").field("addr", &self.addr).finish_non_exhaustive()
-    }
-}
-
-impl ServerCertVerifier for PinnedCa {
-    fn verify_server_cert(
-        &self,
-        leaf: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        self.judge(leaf, chain, now).map(|()| ServerCertVerified::assertion()).map_err(|error| {
-            *self.verdict.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
-            rustls::Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)
-        })
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _certificate: &CertificateDer<'_>,
-        _signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        // QUIC uses TLS 1.3 only.
-        Err(rustls::Error::General("tls 1.2 is not spoken".to_owned()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
+    Err(check.verdict().map_or(Attempt::Next(reason), Attempt::Final))
 }

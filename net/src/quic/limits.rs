@@ -17,13 +17,13 @@ const SEND_WINDOW: u64 = 4 << 20;
 pub(crate) const STRANGER_STREAMS: u32 = 4;
 /// Concurrent streams of a member on the raft and gossip lanes.
 const MEMBER_STREAMS: u32 = 32;
-/// On the rpc lane each waiting API client of a whole node uses one stream.
+/// Concurrent streams of a member on the rpc lane, where each waiting API client of the node uses one.
 const RPC_STREAMS: u32 = 1024;
 /// Bytes of requests and messages of one member on one lane that are being read or processed.
 pub(crate) const MEMBER_BYTES: usize = 8 << 20;
 /// The same for one connection without a certificate.
 pub(crate) const STRANGER_BYTES: usize = 256 << 10;
-/// Requests and messages up to this size are free: the number of streams is small enough.
+/// Requests and messages up to this size are not counted: the number of streams limits them.
 pub(crate) const FREE_BYTES: usize = 8 << 10;
 /// Bytes of unread datagrams on one connection; the oldest are dropped.
 const DATAGRAM_BUFFER: usize = 128 << 10;
@@ -51,6 +51,8 @@ pub(crate) const CONNECTIONS_PER_MEMBER: usize = 16;
 
 /// Time limit for dialing; the next call dials again.
 pub(crate) const DIAL_DEADLINE: Duration = Duration::from_secs(3);
+/// Delay of the dials to other addresses than the announced one.
+pub(crate) const HEAD_START: Duration = Duration::from_millis(100);
 /// If a peer calls this node while the node's dial to the peer is older than this, the dial starts over.
 pub(crate) const STALE_DIAL: Duration = Duration::from_millis(250);
 /// First and longest wait between dials that failed; it doubles.
@@ -62,7 +64,7 @@ pub(crate) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
 pub(crate) const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
 /// Time limit for receiving a message of a stream, from its first byte; [`SLOWEST`] adds time for long ones.
 pub(crate) const MESSAGE_DEADLINE: Duration = Duration::from_secs(20);
-/// The lowest rate for a long message in bytes per second: half of what a bad link still carries.
+/// The lowest rate for a long message in bytes per second: half the rate of a bad link.
 pub(crate) const SLOWEST: u32 = 32 << 10;
 /// Interval at which the certificates of live connections are checked.
 pub(crate) const EXPIRY_CHECK: Duration = Duration::from_secs(10);

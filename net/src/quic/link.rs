@@ -125,7 +125,7 @@ impl Link {
 
     /// Closes the connection, with `why` for the peer's log, so that pending calls need not wait for their
     /// deadlines. The next call dials again.
-    pub(crate) fn begin_anew(&self, why: &[u8]) {
+    pub(crate) fn reconnect(&self, why: &[u8]) {
         self.end(codes::DONE, why);
         self.hurry(Duration::ZERO);
     }

@@ -18,6 +18,7 @@ mod inbound;
 mod join;
 mod limits;
 mod link;
+mod manager_check;
 mod pool;
 mod serve;
 mod server;
@@ -41,20 +42,19 @@ use swarm_model::id::NodeId;
 use self::beacon::Beacon;
 use self::client::Call;
 use self::inbound::Inbound;
-use self::join::Trusted;
 use self::pool::Pool;
 use self::shared::Shared;
 use self::tls::{Credentials, WallClock};
 use crate::Error;
+use crate::address_book::AddressBook;
 use crate::ca::Identity;
-use crate::places::Places;
 use crate::rpc::{Lane, Method};
 use crate::task::TaskGroup;
 use crate::transport::{CallError, Handler, Members, Membership, MessageStream, Transport};
 
 pub(crate) use framed::{FrameReader, FrameWriter};
 pub(crate) use hello::{Hello, read_closing_message};
-pub use join::join_call;
+pub use join::{join_call, probe_call};
 
 /// Configuration of a mesh.
 pub struct MeshConfig {
@@ -100,7 +100,7 @@ impl Mesh {
             closing: tasks.token().child_token(),
             tasks,
             credentials: RwLock::new(credentials),
-            places: Places::default(),
+            addresses: AddressBook::default(),
             pool: Pool::default(),
             inbound: Inbound::default(),
         });
@@ -126,7 +126,7 @@ impl Mesh {
     /// When the certificate is invalid or belongs to another node; the old one stays in use.
     pub fn set_identity(&self, identity: &Identity) -> Result<(), Error> {
         if identity.node_id() != self.shared.me || identity.cluster_id() != self.shared.cluster_id {
-            return Err(Error::certificate("node identity", "it is of another node"));
+            return Err(Error::certificate("node identity", "it belongs to another node"));
         }
         let fresh = Credentials::new(identity, &self.shared.clock, &self.shared.members)?;
         self.shared.endpoint.set_server_config(Some(fresh.accept.clone()));
@@ -139,7 +139,7 @@ impl Mesh {
             self.shared.pool.renew();
         }
         if before.roots.roots != roots.roots {
-            expiry::sweep_replaced(&self.shared, &roots);
+            expiry::sweep(&self.shared);
         }
         Ok(())
     }
@@ -155,8 +155,8 @@ impl Mesh {
         let releasing = endpoint::release(&self.shared.endpoint, &self.shared.port);
         match tokio::time::timeout(limits::CLOSE_DEADLINE, releasing).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "the port is not given back at once"),
-            Err(_elapsed) => tracing::warn!("the port is not given back at once"),
+            Ok(Err(error)) => tracing::warn!(%error, "the port is not released yet"),
+            Err(_elapsed) => tracing::warn!("the port is not released yet"),
         }
     }
 }
@@ -199,32 +199,32 @@ impl Transport for Mesh {
     }
 
     fn set_address(&self, node: NodeId, addr: SocketAddr) {
-        if self.shared.places.announced(node, addr) {
+        if self.shared.addresses.announced(node, addr) {
             self.shared.pool.moved(node);
         }
     }
 
     fn address(&self, node: NodeId) -> Option<SocketAddr> {
-        self.shared.places.of(node).map(|place| place.first)
+        self.shared.addresses.of(node).map(|known| known.first)
     }
 
     fn disconnect(&self, node: NodeId) {
         let words = epochs::removal(&self.shared);
         self.shared.pool.cut(node, &words);
         self.shared.inbound.cut(node, &words);
-        self.shared.places.forget(node);
+        self.shared.addresses.forget(node);
     }
 
-    fn begin_anew(&self) {
-        self.shared.pool.begin_anew();
-        self.shared.inbound.begin_anew();
+    fn reconnect(&self) {
+        self.shared.pool.reconnect();
+        self.shared.inbound.reconnect();
     }
 
     fn tell_epoch(&self, node: NodeId, addr: SocketAddr) {
         let shared = self.shared.clone();
         self.shared
             .tasks
-            .spawn("knock", async move { epochs::tell_epoch(&shared, node, addr).await });
+            .spawn("cluster epoch", async move { epochs::tell_epoch(&shared, node, addr).await });
     }
 
     fn beacon(&self, targets: &[SocketAddr]) {
@@ -237,16 +237,12 @@ impl Transport for Mesh {
 
     fn call_uncertified(
         &self,
-        addr: SocketAddr,
+        to: NodeId,
         method: Method,
         body: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, Error>> {
-        let credentials = self.shared.credentials.read().unwrap_or_else(PoisonError::into_inner);
-        let (roots, members) = (credentials.roots.clone(), self.shared.members.clone());
-        let (trusted, clock) = (Trusted::Members { roots, members }, self.shared.clock.0.clone());
-        async move { join::ask_each(&[addr], &trusted, method, body, deadline, clock).await }
-            .boxed()
+        join::ask_member(self.shared.clone(), to, method, body, deadline).boxed()
     }
 
     fn round_trip(&self, node: NodeId) -> Option<Duration> {

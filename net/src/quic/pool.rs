@@ -41,13 +41,13 @@ impl Pool {
 
     /// The node has another address: the old one no longer answers.
     pub(crate) fn moved(&self, node: NodeId) {
-        self.of(node).for_each(|link| link.begin_anew(b"moved"));
+        self.of(node).for_each(|link| link.reconnect(b"moved"));
     }
 
     /// Closes all connections, so that every node is dialed again.
-    pub(crate) fn begin_anew(&self) {
+    pub(crate) fn reconnect(&self) {
         let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
-        links.values().for_each(|link| link.begin_anew(codes::STOOD_STILL));
+        links.values().for_each(|link| link.reconnect(codes::SUSPENDED));
     }
 
     /// Every live connection.

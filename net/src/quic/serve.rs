@@ -37,8 +37,8 @@ pub(crate) fn current_peer(
     }
     match admission::admit(&*shared.members, node_id, role, Some(key)) {
         Ok(standing) => {
-            let (role, addr) = (standing.role(), connection.remote_address());
-            Ok((standing, Some(Peer { node_id, role, addr, key: Some(key) })))
+            let (certified, role, addr) = (role, standing.role(), connection.remote_address());
+            Ok((standing, Some(Peer { node_id, role, certified, addr, key: Some(key) })))
         }
         Err(refusal) => {
             dismissal(shared, &refusal).close(connection);
@@ -160,6 +160,6 @@ async fn answer(writer: &mut FrameWriter, result: Result<Bytes, Refusal>) {
     match timeout(limits::ANSWER_DEADLINE, writer.answer(status, body)).await {
         Ok(Ok(())) => writer.finish(),
         Ok(Err(error)) => tracing::trace!(%error, "the caller did not wait for its answer"),
-        Err(_elapsed) => tracing::debug!("the caller does not take its answer"),
+        Err(_elapsed) => tracing::debug!("the caller does not read its answer"),
     }
 }

@@ -32,7 +32,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let pending = Pending::new(handshakes.clone());
         let (shared_too, strangers) = (shared.clone(), strangers.clone());
         shared.tasks.spawn("connection", async move {
-            greet(shared_too, strangers, incoming, pending).await;
+            accept(shared_too, strangers, incoming, pending).await;
         });
     }
 }
@@ -68,7 +68,7 @@ impl Drop for Pending {
     }
 }
 
-async fn greet(
+async fn accept(
     shared: Arc<Shared>,
     strangers: Arc<Semaphore>,
     incoming: Incoming,
@@ -99,13 +99,13 @@ async fn greet(
                 connection.close(codes::DONE, b"");
             }
         }
-        Guest::Node { id: node, role, .. } => {
+        Guest::Node { id: node, .. } => {
             let budget = shared.inbound.add(node, lane, connection.clone());
             shared.seen(node, connection.remote_address());
             serve(&shared, &connection, lane, guest, budget).await;
             shared.inbound.remove(node, &connection);
             if let Some(error) = connection.close_reason() {
-                epochs::heed(&shared, node, role, &error);
+                epochs::heed(&shared, node, &connection, &error);
             }
         }
     }
@@ -125,11 +125,11 @@ async fn serve(
     }
     let epoch = shared.members.epoch();
     let hello = frame::encode(&Hello { observed: connection.remote_address(), epoch });
-    let Ok(mut greeting) = connection.open_uni().await else { return };
-    if greeting.write_chunk(hello).await.is_err() {
+    let Ok(mut first_stream) = connection.open_uni().await else { return };
+    if first_stream.write_chunk(hello).await.is_err() {
         return;
     }
-    drop(greeting);
+    drop(first_stream);
     loop {
         tokio::select! {
             () = shared.closing.cancelled() => return,

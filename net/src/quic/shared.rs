@@ -6,6 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use quinn::{ConnectionError, Endpoint};
+use rustls::RootCertStore;
 use swarm_model::id::{ClusterId, NodeId};
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +15,7 @@ use super::inbound::Inbound;
 use super::pool::Pool;
 use super::tls::{Credentials, WallClock};
 use super::{codes, limits};
-use crate::places::Places;
+use crate::address_book::AddressBook;
 use crate::rpc::Lane;
 use crate::task::TaskGroup;
 use crate::transport::{Handler, Members};
@@ -31,7 +32,7 @@ pub(crate) struct Shared {
     /// Cancelled when the mesh closes or the owner of its tasks shuts down.
     pub(crate) closing: CancellationToken,
     pub(crate) credentials: RwLock<Credentials>,
-    pub(crate) places: Places,
+    pub(crate) addresses: AddressBook,
     /// Connections that this node opened.
     pub(crate) pool: Pool,
     /// Connections that other nodes opened.
@@ -41,6 +42,11 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn dial_config(&self, lane: Lane) -> quinn::ClientConfig {
         self.credentials.read().unwrap_or_else(PoisonError::into_inner).dial(lane)
+    }
+
+    /// The CAs whose certificates this node accepts.
+    pub(crate) fn roots(&self) -> Arc<RootCertStore> {
+        self.credentials.read().unwrap_or_else(PoisonError::into_inner).roots.clone()
     }
 
     /// Tells the member list if `node` ended a connection because this node's certificate has expired, or because
@@ -56,7 +62,7 @@ impl Shared {
 
     /// Packets of a member came from `addr`: it is alive, even if dials to it fail.
     pub(crate) fn seen(&self, node: NodeId, addr: SocketAddr) {
-        let is_new = self.places.met(node, addr);
+        let is_new = self.addresses.met(node, addr);
         self.pool.seen(node, if is_new { Duration::ZERO } else { limits::STALE_DIAL });
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn judged_at(leaf: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
     NodeCertificate::read(leaf).map_or(now, |read| now.max(unix(read.issued_at)))
 }
 
-fn unix(at: Timestamp) -> UnixTime {
+pub(super) fn unix(at: Timestamp) -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_millis(at.as_millis()))
 }
 
@@ -82,8 +82,9 @@ impl<V: ?Sized> Trust<V> {
         if result.is_err() && now > end && verify(&self.verifier, end).is_ok() {
             self.members.expired(read.node_id, read.expires_at);
         }
-        // A member was away while the CA was replaced. It renews such a certificate like an expired one, and
-        // learns then if it was removed. Anybody can show the key of a member here, and nobody else can use it.
+        // The certificate may belong to a member that was away while the CA was replaced. The error for an expired
+        // certificate makes the member renew it, and learn whether it was removed. Anybody can show the public key
+        // of a member here, but only the member can renew the certificate.
         if is_of_another_ca(&result) && self.was_member(&read) {
             return Err(TlsError::InvalidCertificate(CertificateError::Expired));
         }

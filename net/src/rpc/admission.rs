@@ -88,7 +88,7 @@ pub(crate) fn authorise(
     if rule.lane != lane || rule.kind != kind {
         return Err(Refusal::new(
             RefusalCode::UnknownMethod,
-            format!("{method:?} is no {kind:?} call of the {lane:?} lane"),
+            format!("{method:?} is not a {kind:?} call of the {lane:?} lane"),
         ));
     }
     let allowed = match rule.callers {

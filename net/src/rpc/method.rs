@@ -152,8 +152,8 @@ methods! {
     /// For a caller that lost its replica: removes it from the consensus group, so that it can start again as
     /// a learner.
     Readmit = 28, Rpc Unary Member;
-    /// The caller has just started, and asks what the callee knows of its earlier processes.
-    Greet = 29, Rpc Unary Certified;
+    /// The caller tells its incarnation, and asks for the newest other one that the callee knows of this node.
+    Incarnation = 29, Rpc Unary Certified;
     /// The time on the callee.
     Clock = 30, Rpc Unary Member;
     /// The caller runs an additional program in a task of the callee.
@@ -178,6 +178,8 @@ methods! {
     HoldCa = 45, Rpc Unary Manager;
     /// The login for a registry that tasks of the caller need.
     RegistryLogin = 42, Rpc Unary Member;
+    /// The caller and the callee agree on keys for the packets of their containers.
+    NetworkKeys = 46, Rpc Unary Member;
     /// The caller copies all files of a volume from or to the callee.
     Volume = 43, Bulk Stream Manager;
     /// The caller sends a program that replaces the callee's daemon, or asks about the progress.
@@ -235,7 +237,7 @@ mod tests {
             let rule = method.rule();
             let is_certified = rule.callers == Callers::Certified;
             let serves_catching_up =
-                matches!(rule.lane, Lane::Raft | Lane::Gossip) || *method == Method::Greet;
+                matches!(rule.lane, Lane::Raft | Lane::Gossip) || *method == Method::Incarnation;
             // This method sends the cluster's records, which only members may see.
             let expected = serves_catching_up && *method != Method::RaftTail;
             assert_eq!(is_certified, expected, "{method:?}");

@@ -9,7 +9,7 @@ use swarm_model::epoch::Epoch;
 pub enum RefusalCode {
     /// The caller's role may not make this call.
     NotAllowed,
-    /// The callee says that the caller was removed from the cluster; the detail has the epoch in which it was.
+    /// The caller was removed from the cluster, according to the callee. The detail has the epoch of the removal.
     Removed,
     /// The callee does not know the method, or does not offer it on this lane or in this shape.
     UnknownMethod,

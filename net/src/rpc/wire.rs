@@ -1,4 +1,4 @@
-//! The binary headers of calls and answers. Pure; the lengths are checked here.
+//! The binary headers of requests, answers and messages. This module also checks the lengths.
 //!
 //! Request: version, method, the caller's deadline in milliseconds (u32), body length (u32), body. Answer: status,
 //! body length (u32), body. Message of a stream: length (u32), body. Big endian.
@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use crate::frame::{FrameError, MAX_FRAME};
 
-/// The version of the heads; bodies have their own version.
+/// The version of the headers; bodies have their own version.
 const VERSION: u8 = 1;
 
-/// Bytes of a request's head.
+/// Bytes of a request's header.
 pub(crate) const REQUEST_HEAD: usize = 10;
-/// Bytes of an answer's head.
+/// Bytes of an answer's header.
 pub(crate) const ANSWER_HEAD: usize = 5;
-/// Bytes of a message's head.
+/// Bytes of a message's header.
 pub(crate) const MESSAGE_HEAD: usize = 4;
 
-/// The head of a request. The method is still a number, since this build may not know it.
+/// The header of a request. The method is still a number, since this build may not know it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RequestHead {
     pub(crate) method: u8,
@@ -120,7 +120,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn the_heads_are_pinned() {
+    fn the_headers_are_pinned() {
         let head =
             RequestHead { method: 20, deadline: Duration::from_millis(1500), length: 0x01_02_03 };
         assert_eq!(head.encode(), Ok([1, 20, 0, 0, 5, 220, 0, 1, 2, 3]));

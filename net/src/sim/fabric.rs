@@ -1,4 +1,5 @@
-//! What all parts of a simulated network share: its state, the news of changes, and the owner of its tasks.
+//! The data that all parts of a simulated network share: its state, notifications of changes, and the owner of its
+//! tasks.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -14,7 +14,7 @@ use super::fabric::Fabric;
 use super::link::Link;
 use super::port::Port;
 use super::state::{Certificate, IDLE_TIMEOUT, Slot};
-use crate::places::Places;
+use crate::address_book::AddressBook;
 use crate::rpc::admission::Standing;
 use crate::rpc::{Kind, Lane, Method, Refusal};
 use crate::transport::{CallError, Caller, Handler, Members, Transport};
@@ -41,7 +41,7 @@ impl Network {
         members: Arc<dyn Members>,
         handler: Arc<dyn Handler>,
     ) -> Arc<dyn Transport> {
-        let (life, places) = (CancellationToken::new(), Arc::new(Places::default()));
+        let (life, addresses) = (CancellationToken::new(), Arc::new(AddressBook::default()));
         {
             let mut state = self.0.state();
             let addr = match state.slots.get(&id) {
@@ -52,11 +52,11 @@ impl Network {
                 None => state.fresh_address(),
             };
             state.close_reachable(id);
-            let (life, places) = (life.clone(), places.clone());
-            state.slots.insert(id, Slot { role, addr, places, members, handler, life });
+            let (life, addresses) = (life.clone(), addresses.clone());
+            state.slots.insert(id, Slot { role, addr, addresses, members, handler, life });
         }
         self.0.changed();
-        Arc::new(Port::new(self.0.clone(), id, places, life))
+        Arc::new(Port::new(self.0.clone(), id, addresses, life))
     }
 
     /// Kills node `id` without notice: its peers learn it from time-outs, or when the node restarts.
@@ -95,7 +95,11 @@ impl Network {
     /// Gives node `id` a certificate, and the clock by which it checks those of others. Nodes without a
     /// certificate neither present nor check one.
     pub fn certify(&self, id: NodeId, certificate: Certificate, clock: Arc<dyn Clock>) {
-        self.0.state().certificates.insert(id, (certificate, clock));
+        let mut state = self.0.state();
+        if let Some(slot) = state.slots.get_mut(&id) {
+            slot.role = certificate.role;
+        }
+        state.certificates.insert(id, (certificate, clock));
     }
 
     /// Sets whether node `id` knows `method`. An older program may not.

@@ -19,7 +19,7 @@ use super::fabric::Fabric;
 use super::pump::{WINDOW, pump};
 use super::state::{Slot, State};
 use crate::Error;
-use crate::places::{Place, Places};
+use crate::address_book::{AddressBook, NodeAddresses};
 use crate::rpc::admission::{Standing, admit, authorise};
 use crate::rpc::{Kind, Lane, Method, Refusal, RefusalCode};
 use crate::transport::{
@@ -31,7 +31,7 @@ use crate::transport::{
 pub(crate) const MAX_DATAGRAM: usize = 1162;
 
 /// Time limit for telling another node this node's epoch.
-const KNOCK_DEADLINE: Duration = Duration::from_secs(3);
+const DIAL_DEADLINE: Duration = Duration::from_secs(3);
 
 /// One node's transport.
 #[derive(Clone)]
@@ -43,7 +43,7 @@ struct Inner {
     fabric: Fabric,
     me: NodeId,
     life: CancellationToken,
-    places: Arc<Places>,
+    addresses: Arc<AddressBook>,
 }
 
 /// A request to a peer.
@@ -66,22 +66,22 @@ impl Port {
     pub(super) fn new(
         fabric: Fabric,
         me: NodeId,
-        places: Arc<Places>,
+        addresses: Arc<AddressBook>,
         life: CancellationToken,
     ) -> Self {
-        Self { inner: Arc::new(Inner { fabric, me, life, places }) }
+        Self { inner: Arc::new(Inner { fabric, me, life, addresses }) }
     }
 }
 
 impl Inner {
     fn address(&self, node: NodeId) -> Option<SocketAddr> {
-        self.places.of(node).map(|place| place.first)
+        self.addresses.of(node).map(|known| known.first)
     }
 
     /// The peer, if it runs at a known address, and this node as the peer sees it. Does not wait.
     fn find(&self, to: NodeId) -> Result<(Slot, Peer, Standing), CallError> {
-        let Place { first, other } =
-            self.places.of(to).ok_or(CallError::UnknownAddress { node: to })?;
+        let NodeAddresses { first, other } =
+            self.addresses.of(to).ok_or(CallError::UnknownAddress { node: to })?;
         let unreachable = |reason: String| CallError::Unreachable { node: to, reason };
         let state = self.fabric.state();
         let me = state.slots.get(&self.me).expect("a port's node stays registered");
@@ -95,7 +95,7 @@ impl Inner {
         if let Some((node, at)) = self.expired(&state, me, to, slot) {
             return Err(unreachable(format!("the certificate of node {node} expired {at}")));
         }
-        self.compare_epochs(me, to, slot).map_err(unreachable)?;
+        self.compare_epochs(&state, me, to, slot).map_err(unreachable)?;
         admit(&*me.members, to, slot.role, state.key(to)).map_err(|refusal| {
             match refusal.code {
                 RefusalCode::Removed => CallError::PeerRemoved { node: to },
@@ -104,15 +104,16 @@ impl Inner {
         })?;
         let key = state.key(self.me);
         let standing = admit(&*slot.members, self.me, me.role, key)?;
-        self.places.answered(to, addr);
-        slot.places.met(self.me, me.addr);
+        self.addresses.answered(to, addr);
+        slot.addresses.met(self.me, me.addr);
         me.members.accepted_by(to);
-        let peer = Peer { node_id: self.me, role: standing.role(), addr: me.addr, key };
+        let (role, certified, addr) = (standing.role(), me.role, me.addr);
+        let peer = Peer { node_id: self.me, role, certified, addr, key };
         Ok((slot.clone(), peer, standing))
     }
 
     /// The end with an expired certificate according to the other end's clock, and the time of the expiry. The
-    /// refusing end tells its member list, and a refused caller is told as well.
+    /// refusing end reports this to its member list, and so does a refused caller.
     fn expired(
         &self,
         state: &State,
@@ -130,25 +131,37 @@ impl Inner {
         Some((self.me, at))
     }
 
-    /// Nodes of different epochs do not communicate: the node in the older epoch is told.
-    fn compare_epochs(&self, me: &Slot, to: NodeId, slot: &Slot) -> Result<(), String> {
+    /// Refuses calls between nodes of different epochs. The node in the older epoch learns the newer one.
+    fn compare_epochs(
+        &self,
+        state: &State,
+        me: &Slot,
+        to: NodeId,
+        slot: &Slot,
+    ) -> Result<(), String> {
         let Some(theirs) = slot.members.epoch() else { return Ok(()) };
         let removed = |by: &Slot, node| by.members.membership(node) == Membership::Removed;
         let (here, there) = (self.me, to);
+        let foreign = |node, role, epoch, left_out| Foreign {
+            node,
+            role,
+            certificate: state.shown(node),
+            epoch,
+            left_out,
+        };
         let Some(ours) = me.members.epoch().filter(|ours| *ours != theirs) else {
             if removed(slot, here) {
-                let role = slot.role;
-                me.members.met(Foreign { node: there, role, epoch: theirs, left_out: true });
+                me.members.met(foreign(there, slot.role, theirs, true));
             }
             return Ok(());
         };
         let left_out = removed(me, there);
         if theirs.meet(ours) != Encounter::Older || left_out {
-            slot.members.met(Foreign { node: here, role: me.role, epoch: ours, left_out });
+            slot.members.met(foreign(here, me.role, ours, left_out));
         }
         let left_out = removed(slot, here);
         if ours.meet(theirs) != Encounter::Older || left_out {
-            me.members.met(Foreign { node: there, role: slot.role, epoch: theirs, left_out });
+            me.members.met(foreign(there, slot.role, theirs, left_out));
         }
         Err(other_epoch(ours, theirs))
     }
@@ -219,20 +232,24 @@ impl Inner {
         Ok(answer?)
     }
 
-    /// Calls the node that listens at `addr`, as a node without a valid certificate may do.
+    /// Makes a call on the join lane, as a node without a valid certificate does.
     async fn call_uncertified(
         &self,
-        addr: SocketAddr,
+        to: NodeId,
         method: Method,
         body: Bytes,
     ) -> Result<Bytes, CallError> {
         authorise(method, Kind::Unary, Lane::Join, Standing::Anonymous)?;
+        let NodeAddresses { first, other } =
+            self.addresses.of(to).ok_or(CallError::UnknownAddress { node: to })?;
         let (found, own) = {
             let state = self.fabric.state();
-            let found = state.at(addr).map(|(id, slot)| (id, slot.clone()));
-            (found, state.slots.get(&self.me).map_or(addr, |slot| slot.addr))
+            let mut found =
+                [Some(first), other].into_iter().flatten().filter_map(|at| state.at(at));
+            let found = found.find(|(id, _)| *id == to).map(|(_, slot)| slot.clone());
+            (found, state.slots.get(&self.me).map_or(first, |slot| slot.addr))
         };
-        let Some((to, slot)) = found else { return std::future::pending().await };
+        let Some(slot) = found else { return std::future::pending().await };
         let (fabric, from) = (self.fabric.clone(), self.me);
         let path = Path { fabric, from, to, lane: Lane::Join, closed: CancellationToken::new() };
         path.carry().await?;
@@ -275,6 +292,10 @@ impl Inner {
     }
 
     fn datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError> {
+        if !self.fabric.state().is_open((self.me, to, Lane::Gossip)) {
+            // Nobody gets the datagram, so nobody refuses it either.
+            return self.address(to).map(drop).ok_or(CallError::UnknownAddress { node: to });
+        }
         let (slot, from) = match self.find(to) {
             Ok((_, _, Standing::Unconfirmed)) => return Ok(()),
             Ok((slot, from, _standing)) => (slot, from),
@@ -351,8 +372,8 @@ impl Transport for Port {
     }
 
     fn set_address(&self, node: NodeId, addr: SocketAddr) {
-        let is_known = self.inner.places.of(node).is_some();
-        if self.inner.places.announced(node, addr) && is_known {
+        let is_known = self.inner.addresses.of(node).is_some();
+        if self.inner.addresses.announced(node, addr) && is_known {
             self.inner.fabric.state().close_between(self.inner.me, node);
         }
     }
@@ -362,47 +383,47 @@ impl Transport for Port {
     }
 
     fn disconnect(&self, node: NodeId) {
-        self.inner.places.forget(node);
+        self.inner.addresses.forget(node);
         self.inner.fabric.state().close_between(self.inner.me, node);
     }
 
     fn tell_epoch(&self, node: NodeId, addr: SocketAddr) {
         let inner = self.inner.clone();
-        self.inner.fabric.tasks().spawn("sim knock", async move {
+        self.inner.fabric.tasks().spawn("sim cluster epoch", async move {
             let (fabric, from) = (inner.fabric.clone(), inner.me);
             let closed = CancellationToken::new();
             let path = Path { fabric, from, to: node, lane: Lane::Rpc, closed };
             let reached = async { path.carry().await.and(path.back().carry().await) };
-            let knocking = timeout(KNOCK_DEADLINE, reached);
-            if !matches!(inner.life.run_until_cancelled(knocking).await, Some(Ok(Ok(_)))) {
+            let reached = timeout(DIAL_DEADLINE, reached);
+            if !matches!(inner.life.run_until_cancelled(reached).await, Some(Ok(Ok(_)))) {
                 return;
             }
             let state = inner.fabric.state();
             let (me, found) = (state.slots.get(&inner.me), state.at(addr));
             if let (Some(me), Some((found, slot))) = (me, found)
                 && found == node
-                && let Err(reason) = inner.compare_epochs(me, node, slot)
+                && let Err(reason) = inner.compare_epochs(&state, me, node, slot)
             {
-                tracing::debug!(peer = %node, reason, "told");
+                tracing::debug!(peer = %node, reason, "epochs compared");
             }
         });
     }
 
     fn call_uncertified(
         &self,
-        addr: SocketAddr,
+        to: NodeId,
         method: Method,
         body: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, Error>> {
         let inner = self.inner.clone();
         async move {
-            let called = timeout(deadline, inner.call_uncertified(addr, method, body));
+            let called = timeout(deadline, inner.call_uncertified(to, method, body));
             match inner.life.run_until_cancelled(called).await {
                 Some(Ok(Ok(answer))) => Ok(answer),
                 Some(Ok(Err(CallError::Refused(refusal)))) => Err(Error::Refused(refusal)),
                 Some(Ok(Err(_)) | Err(_)) | None => {
-                    Err(Error::Unreachable { tried: addr.to_string() })
+                    Err(Error::Unreachable { tried: to.to_string() })
                 }
             }
         }

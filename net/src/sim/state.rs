@@ -16,9 +16,9 @@ use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::link::Link;
+use crate::address_book::AddressBook;
 use crate::ca::Identity;
 use crate::ca::certificate::is_signed_by;
-use crate::places::Places;
 use crate::rpc::{Lane, Method};
 use crate::transport::{Handler, Members};
 
@@ -32,7 +32,7 @@ pub(crate) struct Slot {
     pub(crate) role: Role,
     pub(crate) addr: SocketAddr,
     /// Where it dials other nodes.
-    pub(crate) places: Arc<Places>,
+    pub(crate) addresses: Arc<AddressBook>,
     pub(crate) members: Arc<dyn Members>,
     pub(crate) handler: Arc<dyn Handler>,
     /// Cancelled when this process of the node ends.
@@ -42,8 +42,12 @@ pub(crate) struct Slot {
 /// A node's certificate, and the CAs that the node accepts.
 #[derive(Debug, Clone)]
 pub struct Certificate {
+    /// Its bytes (DER).
+    pub der: Vec<u8>,
     /// The end of its validity.
     pub expires_at: Timestamp,
+    /// Its role.
+    pub role: Role,
     /// Its key.
     pub key: PublicKey,
     /// The CA that has signed it.
@@ -61,7 +65,9 @@ impl Certificate {
         let authorities = identity.authorities();
         let is_present = authorities.trusted.first().is_some_and(|ca| *ca == identity.ca_der());
         Self {
+            der: identity.cert_der().to_vec(),
             expires_at: identity.expires_at(),
+            role: identity.role(),
             key: identity.public_key(),
             ca: identity.ca_der().to_vec(),
             bridges: if is_present { authorities.bridges.clone() } else { Vec::new() },
@@ -116,13 +122,21 @@ impl State {
         SocketAddr::from(([10, b, c, d], PORT))
     }
 
-    /// When the certificate of `shown` ends, if it has expired according to the clock of `judge`, or is of a CA
-    /// that does not count there.
+    /// The end of the certificate of `shown`, if `judge` refuses it: the certificate has expired by the clock of
+    /// `judge`, or `judge` does not trust its CA.
     pub(crate) fn expired(&self, shown: NodeId, judge: NodeId) -> Option<Timestamp> {
         let (shown, _) = self.certificates.get(&shown)?;
         let (judge, clock) = self.certificates.get(&judge)?;
         let is_valid = clock.now() <= shown.expires_at && judge.accepts(shown);
         (!is_valid).then_some(shown.expires_at)
+    }
+
+    /// The certificate of a node (DER), or nothing if it has none.
+    pub(crate) fn shown(&self, id: NodeId) -> Vec<u8> {
+        self.certificates
+            .get(&id)
+            .map(|(certificate, _)| certificate.der.clone())
+            .unwrap_or_default()
     }
 
     /// The key in a node's certificate, if it has one.

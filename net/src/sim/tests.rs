@@ -177,16 +177,19 @@ async fn a_certificate_expires_by_the_clock_of_the_node_that_checks_it() {
         let clock = Arc::new(Stopped(Timestamp::from_millis(now)));
         let (expires_at, key) = (Timestamp::from_millis(end), PublicKey::from_bytes([7; 32]));
         let (ca, accepts) = (vec![1], vec![vec![1]]);
-        let certificate = Certificate { expires_at, key, ca, bridges: Vec::new(), accepts };
+        let (role, bridges) = (Role::Worker, Vec::new());
+        let der = Vec::new();
+        let certificate = Certificate { der, expires_at, role, key, ca, bridges, accepts };
         network.certify(id, certificate, clock);
     };
     certify(A, 10, 5);
     certify(B, 20, 11);
-    assert!(matches!(call(&a, B).await, Err(CallError::Unreachable { .. })), "for B it is 11");
+    assert!(
+        matches!(call(&a, B).await, Err(CallError::Unreachable { .. })),
+        "the certificate has expired by B's clock"
+    );
     assert!(matches!(call(&b, A).await, Err(CallError::Unreachable { .. })));
-    let renewing =
-        a.call_uncertified(network.address(B).expect("it was added"), RENEW, body(), SECOND);
-    assert_eq!(renewing.await.ok(), Some(body()));
+    assert_eq!(a.call_uncertified(B, RENEW, body(), SECOND).await.ok(), Some(body()));
     certify(A, 20, 5);
     assert_eq!(call(&a, B).await, Ok(body()));
     network.set_known(B, Method::NodeStatus, false);
@@ -250,13 +253,13 @@ async fn a_killed_node_is_silent_until_its_restart_resets_its_connections() {
     let mut stream = a.open(B, Method::Session, body(), SECOND).await.expect("open");
     assert_eq!(stream.recv().await, Ok(Some(body())));
     network.stop(B);
-    assert!(timeout(SECOND, stream.recv()).await.is_err(), "nobody says goodbye");
+    assert!(timeout(SECOND, stream.recv()).await.is_err(), "the peer is not notified");
     assert_eq!(a.call(B, Method::Session, body(), SECOND).await, Err(CallError::DeadlineExceeded));
     let restarted = network.node(B, Role::Manager, list, echo);
     assert_eq!(stream.recv().await, Err(CallError::Closed));
     assert!(matches!(call(&restarted, A).await, Err(CallError::UnknownAddress { .. })));
     assert_eq!(call(&a, B).await, Ok(body()));
-    assert_eq!(call(&restarted, A).await, Ok(body()), "it is known where it calls from");
+    assert_eq!(call(&restarted, A).await, Ok(body()), "its address is known from its call");
 }
 
 #[tokio::test(start_paused = true)]
@@ -291,7 +294,7 @@ async fn a_node_that_moved_is_found_at_its_new_address_only() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_moved_is_found_where_it_calls_from() {
+async fn node_that_moved_is_found_at_the_address_of_its_calls() {
     let Two { network, a, b, .. } = two(1);
     network.readdress(B).expect("it was added");
     assert!(matches!(call(&a, B).await, Err(CallError::Unreachable { .. })));

@@ -140,25 +140,25 @@ pub fn single(nodes: u32, runs: u32, stopwatch: Stopwatch<'_>) -> Result<Single,
         failed.status.state = ObservedState::Failed;
         world.view.put_task(failed.clone());
         let (plan, elapsed) = world.time(&scope, stopwatch);
-        assert_eq!(placed(&plan), 1, "it is replaced where it was: there is no other room");
+        assert_eq!(placed(&plan), 1, "the replacement only fits on the same node");
         single.fails.push(elapsed);
         // Only the new service may take its place.
         failed.desired = DesiredState::Shutdown;
         world.view.put_task(failed);
         for (kind, times) in [(Kind::Plain, &mut single.fits), (Kind::Choosy, &mut single.choosy)] {
             let (plan, elapsed) = world.time_new_service(kind, number, stopwatch)?;
-            assert_eq!(placed(&plan), 1, "there is room for one");
+            assert_eq!(placed(&plan), 1, "there is room for one task");
             times.push(elapsed);
         }
         world.view.put_task(Task::clone(task));
         let (plan, elapsed) = world.time_new_service(Kind::Plain, number, stopwatch)?;
-        assert_eq!((placed(&plan), plan.changes.len()), (0, 1), "it waits");
+        assert_eq!((placed(&plan), plan.changes.len()), (0, 1), "the task waits");
         single.waits.push(elapsed);
     }
     Ok(single)
 }
 
-/// Number of tasks that got a node at once.
+/// Number of tasks to which `plan` gives a node.
 fn placed(plan: &Plan) -> usize {
     let has_node =
         |change: &&Change| matches!(change, Change::CreateTask(new) if new.node.is_some());

@@ -52,10 +52,10 @@ pub(crate) fn served(
     serving.map(|task| task.slot).collect()
 }
 
-/// The nodes of a global service, of which `--min-available` is a share. They are the open nodes, including nodes
-/// that an open update excludes while a task still runs there. While a drained node still has to stop its task,
-/// all drained nodes that had one count, too: otherwise the share would shrink with each stopped task. When all
-/// drains are complete, the remaining nodes count, so that updates can continue.
+/// The number of nodes from which the minimum of a global service is computed, if it is a percentage. Nodes that
+/// accept tasks count. During an update, a node that the update excludes counts while it still has a task of the
+/// service. Drained nodes count until the last of them has stopped its task: otherwise the minimum would shrink
+/// with each stopped task. After that, only the remaining nodes count, so that updates can continue.
 fn nodes_of(facts: Facts<'_>, service: &Service) -> usize {
     let (mut open, mut drained, mut drains) = (0, 0, false);
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
@@ -100,8 +100,8 @@ pub(crate) fn costs_nothing(
         || others.any(|other| other.id != task.id && serves(facts, other) && !ends(other))
 }
 
-/// The budgets of services during a search for tasks to stop. Each budget is computed once, however many tasks are
-/// considered.
+/// The budgets of services during a search for tasks to stop. Each budget is computed once for all considered
+/// tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Budgets(BTreeMap<ServiceId, Option<Budget>>);
 

@@ -1,4 +1,4 @@
-//! The number of a service's tasks by state. A slot counts once, however many tasks it has at the moment.
+//! The number of a service's tasks by state. A slot counts once, even if it has several tasks at the moment.
 
 use std::collections::BTreeSet;
 
@@ -69,7 +69,7 @@ fn eligible(view: &View, service: &Service, tasks: &[&Task]) -> u32 {
             Availability::Drain => false,
         };
         let constraints = &service.template.placement.constraints;
-        // An update removes tasks from nodes that it excludes only at its end.
+        // Until an update is complete, tasks stay on nodes that it excludes.
         let wanted = updated && placed.contains(&node.id)
             || constraints.iter().all(|constraint| constraint.allows(node));
         open && node.status.reachability != Reachability::Down && wanted

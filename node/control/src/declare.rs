@@ -9,8 +9,11 @@ use std::sync::Arc;
 
 use swarm_model::edit::Edit;
 use swarm_model::id::{IdSource, ObjectId, ServiceId};
+use swarm_model::ingress::{INGRESS, INGRESS_ID};
 use swarm_model::kind::Kind;
+use swarm_model::labels::STACK_LABEL;
 use swarm_model::meta::Version;
+use swarm_model::mount::MountSource;
 use swarm_model::name::Name;
 use swarm_model::object::{NEWEST, Object, ObjectSpec, Use};
 use swarm_model::outcome::Rejection;
@@ -21,20 +24,40 @@ use swarm_model::spec_error::SpecError;
 use swarm_model::task_template::{OnChange, TaskTemplate};
 use swarm_model::view::View;
 
-/// The label with the name of the set that created an object.
-pub const SET_LABEL: &str = "swarm.set";
+/// The labels with the name of the set that created an object: that of `swarm apply --set`, and that of stacks.
+const SET_LABELS: [&str; 2] = ["swarm.set", STACK_LABEL];
+
+/// Objects that users declare together.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Set {
+    /// A set of any files.
+    Named(Name),
+    /// A stack, which is declared by Compose files.
+    Stack(Name),
+}
+
+impl Set {
+    /// The label of its objects, and the value of the label.
+    fn label(&self) -> (&'static str, &str) {
+        let [named, stack] = SET_LABELS;
+        match self {
+            Self::Named(name) => (named, name.as_str()),
+            Self::Stack(name) => (stack, name.as_str()),
+        }
+    }
+}
 
 /// The declared objects.
 #[derive(Debug, Clone, Default)]
 pub struct Declared {
     /// Configs, secrets and volumes. Names are unique within a kind.
     pub objects: Vec<ObjectSpec>,
-    /// The ids of new secrets, for which their contents were encrypted.
+    /// The ids of new secrets. The content of a secret is encrypted for its id.
     pub sealed: BTreeMap<Name, ObjectId>,
     /// Services with unique names.
     pub services: Vec<ServiceSpec>,
     /// The set that new objects belong to.
-    pub set: Option<Name>,
+    pub set: Option<Set>,
     /// Whether objects of the set that are not declared are removed. Volumes stay.
     pub prune: bool,
 }
@@ -48,8 +71,10 @@ pub struct Step {
     pub name: Name,
     /// Its id.
     pub id: String,
-    /// The change; `None` if the object is as declared.
+    /// The change; `None` if the object is as declared, or cannot be removed yet.
     pub edit: Option<Edit>,
+    /// Whether the object is no longer declared, but used by tasks that have not ended yet.
+    pub is_ending: bool,
 }
 
 /// All steps, in an order in which they can be applied.
@@ -96,7 +121,7 @@ pub fn declare(
 
 struct Work<'a> {
     view: &'a View,
-    set: Option<&'a Name>,
+    set: Option<&'a Set>,
     ids: &'a mut dyn IdSource,
     /// The ids of new secrets.
     sealed: &'a BTreeMap<Name, ObjectId>,
@@ -111,7 +136,7 @@ struct Work<'a> {
 
 impl Work<'_> {
     fn step(&mut self, kind: Kind, name: &Name, id: String, edit: Option<Edit>) {
-        self.done.steps.push(Step { kind, name: name.clone(), id, edit });
+        self.done.steps.push(Step { kind, name: name.clone(), id, edit, is_ending: false });
     }
 
     fn object(&mut self, mut spec: ObjectSpec) -> Result<(), Rejection> {
@@ -146,12 +171,38 @@ impl Work<'_> {
         let refuse = |field: &str, reason| invalid(Kind::Service, &name, field, reason);
         let before = there.map(|service| &service.spec.labels);
         keep_set(&mut spec.labels, before, self.set).map_err(|reason| refuse("Labels", reason))?;
+        if let (Some(_), Some(set @ Set::Stack(stack))) = (there, self.set)
+            && !has(&spec.labels, set)
+        {
+            let reason =
+                format!("it exists already, outside of the stack {stack}: remove it first");
+            return Err(refuse("Name", reason));
+        }
         let old = there.map(|service| service.spec.task_template.runtime.program());
         let old: BTreeMap<_, _> =
             old.into_iter().flat_map(Program::uses).map(|it| (it.id, it.version)).collect();
         for reference in spec.task_template.runtime.program_mut().references_mut() {
             let list = list_of(reference.kind);
             self.resolve(reference, &old).map_err(|reason| refuse(list, reason))?;
+        }
+        for network in &mut spec.task_template.runtime.program_mut().networks {
+            let found = self.named(Kind::Network, &network.name);
+            let known = self.view.objects.get(&network.network).map(|object| object.id);
+            // The cluster creates the network for ingress ports.
+            let created = (network.name == INGRESS).then_some(INGRESS_ID);
+            network.network = found.or(known).or(created).ok_or_else(|| {
+                let reason = format!("network {} neither exists nor is declared", network.name);
+                refuse("Networks", reason)
+            })?;
+        }
+        for mount in &mut spec.task_template.runtime.program_mut().mounts {
+            if let MountSource::Volume(volume) = &mut mount.source
+                && let Ok(name) = volume.name.parse()
+            {
+                // The id of a new volume is added when the service is created.
+                let there = self.view.object_named(Kind::Volume, &name);
+                volume.volume = there.map(|object| object.id);
+            }
         }
         if spec.task_template.on_change == OnChange::Signal {
             // The service always uses the newest versions.
@@ -184,11 +235,7 @@ impl Work<'_> {
         old: &BTreeMap<ObjectId, Option<Version>>,
     ) -> Result<(), String> {
         let kind = reference.kind;
-        let name: Option<Name> = reference.name.parse().ok();
-        let named = name.and_then(|name| {
-            let there = self.view.object_named(kind, &name).map(|object| object.id);
-            there.or_else(|| self.created.get(&(kind, name)).copied())
-        });
+        let named = self.named(kind, reference.name);
         let known = self.view.objects.get(reference.id).filter(|object| object.spec.kind() == kind);
         let id = named.or(known.map(|object| object.id)).ok_or_else(|| {
             let (name, list) = (reference.name, list_of(kind));
@@ -206,6 +253,13 @@ impl Work<'_> {
         Ok(())
     }
 
+    /// The object of that name, which may be new.
+    fn named(&self, kind: Kind, name: &str) -> Option<ObjectId> {
+        let name: Name = name.parse().ok()?;
+        let there = self.view.object_named(kind, &name).map(|object| object.id);
+        there.or_else(|| self.created.get(&(kind, name)).copied())
+    }
+
     /// Whether `version` of an object has the object's current content; `None` is the newest version.
     fn shows(&self, object: &Object, version: Option<Version>) -> bool {
         let (kind, name) = (object.spec.kind(), object.spec.name().as_str());
@@ -213,13 +267,10 @@ impl Work<'_> {
         used.is_some_and(|(_, spec)| is_same_content(spec, &object.spec))
     }
 
-    fn prune(&mut self, set: &Name, declared: &Declared) {
-        let is_of_set = |labels: &BTreeMap<String, String>| {
-            labels.get(SET_LABEL).is_some_and(|owner| owner == set.as_str())
-        };
+    fn prune(&mut self, set: &Set, declared: &Declared) {
         let is_left = |service: &&Arc<Service>| {
             !service.removing
-                && is_of_set(&service.spec.labels)
+                && has(&service.spec.labels, set)
                 && declared.services.iter().all(|spec| spec.name != service.spec.name)
         };
         let ended: Vec<_> = self.view.services.values().filter(is_left).cloned().collect();
@@ -232,7 +283,7 @@ impl Work<'_> {
             let (kind, name) = (object.spec.kind(), object.spec.name().clone());
             let is_declared =
                 declared.objects.iter().any(|spec| spec.kind() == kind && *spec.name() == name);
-            if kind == Kind::Volume || is_declared || !is_of_set(object.spec.labels()) {
+            if kind == Kind::Volume || is_declared || !has(object.spec.labels(), set) {
                 continue;
             }
             if let Some(user) = self.user(object.id, &ended) {
@@ -240,10 +291,21 @@ impl Work<'_> {
                 self.done.notes.push(note);
                 continue;
             }
+            if kind == Kind::Network && self.is_joined(object.id) {
+                let (id, edit) = (object.id.to_string(), None);
+                self.done.steps.push(Step { kind, name, id, edit, is_ending: true });
+                continue;
+            }
             let (id, version) = (object.id, object.meta.version);
             let edit = Some(Edit::RemoveObject { kind, id, version });
             self.step(kind, &name, id.to_string(), edit);
         }
+    }
+
+    /// Whether tasks that have not ended are in the network.
+    fn is_joined(&self, network: ObjectId) -> bool {
+        let mut tasks = self.view.tasks.values().filter(|task| task.holds_node());
+        tasks.any(|task| task.template.runtime.program().uses().any(|it| it.id == network))
     }
 
     /// A service that uses the object after the changes.
@@ -261,7 +323,7 @@ impl Work<'_> {
     }
 }
 
-/// The list of a file in which objects of this kind are declared.
+/// The name of the list that declares objects of this kind in a file.
 fn list_of(kind: Kind) -> &'static str {
     if kind == Kind::Secret { "Secrets" } else { "Configs" }
 }
@@ -270,30 +332,40 @@ fn invalid(kind: Kind, name: &Name, field: &str, reason: String) -> Rejection {
     Rejection::Invalid { kind, error: SpecError::new(&format!("{name}: {field}"), reason) }
 }
 
+/// Whether an object with these labels belongs to `set`.
+fn has(labels: &BTreeMap<String, String>, set: &Set) -> bool {
+    let (label, name) = set.label();
+    labels.get(label).is_some_and(|owner| owner == name)
+}
+
 /// Sets the label for the set of an object. An existing object stays in the set that created it, or in none,
-/// whatever the declaration says.
+/// regardless of the declaration.
 ///
 /// # Errors
 /// When it belongs to another set.
 fn keep_set(
     labels: &mut BTreeMap<String, String>,
     before: Option<&BTreeMap<String, String>>,
-    set: Option<&Name>,
+    set: Option<&Set>,
 ) -> Result<(), String> {
+    let given = set.map(|set| set.label()).map(|(label, name)| (label, name.to_owned()));
     let owner = match before {
-        Some(before) => before.get(SET_LABEL).cloned(),
-        None => set.map(Name::to_string),
-    };
-    match (&owner, set) {
-        (Some(owner), Some(set)) if owner != set.as_str() => {
-            return Err(format!(
-                "it belongs to the set {owner}: declare it there, or change its label {SET_LABEL}"
-            ));
+        Some(before) => {
+            let labels = SET_LABELS.into_iter();
+            labels.filter_map(|label| Some((label, before.get(label)?.clone()))).next()
         }
-        _ => {}
+        None => given.clone(),
+    };
+    if let (Some((label, name)), Some(given)) = (&owner, &given)
+        && (*label, name) != (given.0, &given.1)
+    {
+        let kind = if *label == SET_LABELS[0] { "set" } else { "stack" };
+        return Err(format!(
+            "it belongs to the {kind} {name}: declare it there, or change its label {label}"
+        ));
     }
-    labels.remove(SET_LABEL);
-    labels.extend(owner.map(|owner| (SET_LABEL.to_owned(), owner)));
+    SET_LABELS.into_iter().for_each(|label| drop(labels.remove(label)));
+    labels.extend(owner.map(|(label, name)| (label.to_owned(), name)));
     Ok(())
 }
 
@@ -310,15 +382,15 @@ fn keep_progress(service: &Service, spec: &mut ServiceSpec) {
     }
 }
 
-/// Whether two declarations of one object differ in their labels at most.
+/// Whether two declarations of an object are equal except for their labels.
 fn is_same_content(one: &ObjectSpec, other: &ObjectSpec) -> bool {
     let mut one = one.clone();
     one.labels_mut().clone_from(other.labels());
     one == *other
 }
 
-/// Sorts the services, so that each one comes after its direct and indirect dependencies. A change that reverses
-/// dependencies then never creates a cycle on the way.
+/// Sorts the services, so that each one comes after its direct and indirect dependencies. Then no intermediate
+/// state has a cycle, even if a change reverses dependencies.
 fn in_order<'a>(view: &'a View, services: &'a [ServiceSpec]) -> Vec<&'a ServiceSpec> {
     let by_name: BTreeMap<&Name, &ServiceSpec> =
         services.iter().map(|spec| (&spec.name, spec)).collect();

@@ -128,7 +128,7 @@ impl Draft {
         }
     }
 
-    /// Handles due times of `service`.
+    /// Starts or skips the scheduled runs of `service` that are due.
     pub(crate) fn fire(
         &mut self,
         service: &Service,
@@ -198,8 +198,8 @@ impl Draft {
         }
     }
 
-    /// Stops `task`, gracefully, if the budget of `service` allows it in addition to `others`, which are to be
-    /// stopped as well. Returns whether it does.
+    /// Stops `task`, gracefully, if the budget of `service` allows it in addition to stopping `others`. Returns
+    /// whether the task is stopped.
     pub(crate) fn give_way_within(
         &mut self,
         facts: Facts<'_>,
@@ -217,7 +217,7 @@ impl Draft {
     }
 
     /// The same for `tasks` that are each the only one in their slot; the budget is computed once.
-    pub(crate) fn give_way_as_far_as_may_be(
+    pub(crate) fn give_way_within_budget(
         &mut self,
         facts: Facts<'_>,
         service: &Service,
@@ -255,7 +255,7 @@ impl Draft {
         }
     }
 
-    /// Adds a change of `task`. Returns whether it is part of the plan.
+    /// Adds a change of `task`. Returns false if the plan is full, or already changes the task.
     fn change_task(&mut self, task: &Task, change: Change) -> bool {
         if self.has_touched(task) {
             return false;

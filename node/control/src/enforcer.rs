@@ -20,9 +20,8 @@ use crate::homes::is_at_home;
 pub(crate) enum Stance {
     /// The task is as it should be.
     Good,
-    /// The task has an older template. If only the constraints of the new template exclude its node, the task is
-    /// also just outdated and keeps running: the new constraints must first prove themselves like the rest of the
-    /// new version.
+    /// The task has an older template. This includes tasks whose node is excluded only by the constraints of the
+    /// new template: they keep running until the new version has proven itself.
     Outdated,
     /// The node is being drained. The task runs until its replacement does, but not longer than the deadline.
     Drained {
@@ -71,8 +70,8 @@ pub(crate) fn stance(facts: Facts<'_>, service: &Service, task: &Task) -> Stance
     }
 }
 
-/// The node to which `task` should move, if it runs and the request is still valid. In an update, the update moves
-/// its tasks; a request that could not be met for long expires.
+/// The node to which `task` should move at a user's request, if the task runs and the request is still valid.
+/// During an update, the update places the tasks. A request that cannot be met expires after a while.
 fn evicted(facts: Facts<'_>, service: &Service, task: &Task) -> Option<NodeId> {
     let (at, to) = match task.eviction? {
         Eviction::Rebalanced { at, to } => (at, to),

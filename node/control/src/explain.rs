@@ -2,11 +2,10 @@
 //!
 //! Combines the scheduler's results for nodes with the state of tasks; decides nothing.
 
-use serde::Serialize;
+use swarm_model::explanation::{Explanation, Waiting};
 use swarm_model::id::ServiceId;
 use swarm_model::probe::HealthState;
 use swarm_model::service::Service;
-use swarm_model::slot::Slot;
 use swarm_model::task::{Eviction, Task};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -16,52 +15,24 @@ use crate::gate;
 use crate::homes;
 use crate::outlook::{Outlook, outlook};
 use crate::places::Places;
-use crate::scheduler::explain::{NodeVerdict, OneMore, one_more};
-
-/// The explanation for one service.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Explanation {
-    /// The service.
-    #[serde(rename = "ServiceID")]
-    pub service: ServiceId,
-    /// Its name.
-    pub service_name: String,
-    /// Why no node is suitable for one more task, in one line; empty if there is one.
-    pub refusal: String,
-    /// The services for which one more task would wait, regardless of free resources; may be empty.
-    pub waits_for: String,
-    /// Tasks that do not run, with the reason: those that wait, and those that are not restarted.
-    pub waiting: Vec<Waiting>,
-    /// Tasks that can run on one node only, because the data of their volumes are there.
-    pub bound: Vec<Waiting>,
-    /// Tasks on nodes whose probes fail, with the output of the probes.
-    pub unready: Vec<Waiting>,
-    /// The tasks of lower priority that would be stopped for one more task; may be empty.
-    pub preemption: String,
-    /// The result for one more task on each node, the best node first.
-    pub nodes: Vec<NodeVerdict>,
-}
-
-/// A task that does not run and has a reason for it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Waiting {
-    /// Its slot.
-    pub slot: Slot,
-    /// Since when it waits.
-    pub since: Timestamp,
-    /// The reason.
-    pub reason: String,
-    /// The time of its start, if it waits for a time.
-    pub until: Option<Timestamp>,
-}
+use crate::platforms::Platforms;
+use crate::scheduler::explain::{OneMore, one_more};
 
 /// Explains the tasks of `service`; `None` if it does not exist.
 pub fn explain(view: &View, service: ServiceId, now: Timestamp) -> Option<Explanation> {
+    explain_with(view, service, now, &Platforms::default())
+}
+
+/// The same, with the platforms of the service's images.
+pub fn explain_with(
+    view: &View,
+    service: ServiceId,
+    now: Timestamp,
+    platforms: &Platforms,
+) -> Option<Explanation> {
     let service = view.services.get(&service)?;
     let nothing = Default::default();
-    let facts = Facts::at_a_look(view, now, &nothing);
+    let facts = Facts { platforms, ..Facts::for_reading(view, now, &nothing) };
     let waits_for = gate::why_shut(view, service).as_deref().unwrap_or_default().to_owned();
     let OneMore { refusal, preemption, nodes } = one_more(facts, service, waits_for.is_empty());
     let places = Places::of(view);
@@ -94,7 +65,7 @@ fn usurper(facts: Facts<'_>, task: &Task) -> Option<String> {
     Some(format!("{}.{}", service.spec.name, by.slot))
 }
 
-/// Why a task must stay on its node whatever happens to the node.
+/// Why a task can run on its current node only.
 fn bound(view: &View, service: &Service, task: &Task) -> Option<Waiting> {
     if !task.is_active() || !homes::is_at_home(view, service, task) {
         return None;

@@ -15,12 +15,14 @@ use swarm_model::task_state::DesiredState;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
+use crate::platforms::Platforms;
+
 /// Whether new tasks of a service may start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Gate {
     /// All services on which it depends are up.
     Open {
-        /// Since when. It is exact for a service in an update, where the time counts.
+        /// Since when they are up. The time is exact only for services in an update, which need it.
         since: Timestamp,
     },
     /// The tasks must wait.
@@ -33,7 +35,7 @@ pub(crate) enum Gate {
 /// The gates of services that depend on others.
 pub(crate) type Gates = BTreeMap<ServiceId, Gate>;
 
-/// Service versions.
+/// Service versions that a node rejected while another suitable node has not been tried.
 pub(crate) type Untried = BTreeSet<(ServiceId, Version)>;
 
 /// The arguments of a round; cheap to copy.
@@ -47,10 +49,12 @@ pub(crate) struct Facts<'a> {
     pub(crate) still: bool,
     /// Services in an update, with the template for slots that it has not reached yet.
     pub(crate) former: &'a BTreeMap<ServiceId, Service>,
-    /// Versions of services that a node rejected while another suitable node has not been tried.
+    /// The versions that can still be tried on another node.
     pub(crate) untried: &'a Untried,
     /// The gates of services that depend on others.
     pub(crate) gates: &'a Gates,
+    /// The machines on which images cannot run, as far as that is known.
+    pub(crate) platforms: &'a Platforms,
 }
 
 /// Empty data for reading a view without a round.
@@ -59,6 +63,7 @@ pub(crate) struct Nothing {
     former: BTreeMap<ServiceId, Service>,
     untried: Untried,
     gates: Gates,
+    platforms: Platforms,
 }
 
 /// The services of `view` for [`Facts::former`].
@@ -94,9 +99,10 @@ impl<'a> Host<'a> {
 
 impl<'a> Facts<'a> {
     /// Facts for reading `view` without a round.
-    pub(crate) fn at_a_look(view: &'a View, now: Timestamp, nothing: &'a Nothing) -> Self {
-        let Nothing { former, untried, gates } = nothing;
-        Self { view, now, led_since: Timestamp::default(), still: false, former, untried, gates }
+    pub(crate) fn for_reading(view: &'a View, now: Timestamp, nothing: &'a Nothing) -> Self {
+        let Nothing { former, untried, gates, platforms } = nothing;
+        let (led_since, still) = (Timestamp::default(), false);
+        Self { view, now, led_since, still, former, untried, gates, platforms }
     }
 
     /// The services for which new tasks of `service` wait, regardless of free resources.

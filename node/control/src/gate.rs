@@ -53,7 +53,7 @@ pub(crate) fn why_shut(view: &View, service: &Service) -> Option<Rc<str>> {
     }
 }
 
-/// Whether the service of that name is up. With `exact`, the time since when is computed, too.
+/// Since when the service of that name is up, or why it is not. The time is exact only if `exact` is set.
 fn state(view: &View, name: &Name, exact: bool) -> State {
     let Some(service) = view.service_named(name) else {
         return Err(format!("{name} does not exist"));
@@ -77,7 +77,7 @@ fn state(view: &View, name: &Name, exact: bool) -> State {
 fn last_run(view: &View, job: &Service) -> State {
     let took_place = |phase: &RunPhase| !matches!(phase, RunPhase::Skipped { .. });
     let Some(run) = view.runs_of(job.id).rev().find(|run| took_place(&run.phase)) else {
-        return Err("it did not run yet".to_owned());
+        return Err("it has not run yet".to_owned());
     };
     match &run.phase {
         RunPhase::Complete => Ok(run.ended_at.unwrap_or_default()),

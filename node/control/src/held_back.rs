@@ -24,7 +24,7 @@ use crate::restart::{Verdict, after_end};
 use crate::scheduler::{Fate, Scheduler};
 
 /// Explains why tasks of one view that should be replaced still run. Results that are the same for all tasks of a
-/// service are computed once, because they need a look at each task.
+/// service are computed once, because each of them requires examining all these tasks.
 #[derive(Debug)]
 pub(crate) struct HeldBack<'v> {
     view: &'v View,
@@ -52,9 +52,9 @@ impl<'v> HeldBack<'v> {
     }
 
     /// Why `task`, which should be replaced, is still running: its replacement waits for other services or has
-    /// just failed, or the service's minimum does not allow it. The minimum is not reported if the update order is
-    /// automatic, because only a look at all nodes could tell whether the task has to stop first; then the waiting
-    /// new task names the missing resources.
+    /// just failed, or the service's minimum does not allow it. If the update order is automatic, the minimum is
+    /// not reported: it is unknown whether the task must stop first. In this case, the waiting new task names the
+    /// missing resources.
     pub(crate) fn why(&mut self, task: &Task) -> Option<String> {
         let known = self.services.entry(task.service).or_default();
         why_held_back(self.view, task, self.now, known)
@@ -64,7 +64,7 @@ impl<'v> HeldBack<'v> {
     pub(crate) fn rejected(&mut self, task: &Task) -> Option<String> {
         let service = self.view.services.get(&task.service)?;
         let nothing = Default::default();
-        let facts = Facts::at_a_look(self.view, self.now, &nothing);
+        let facts = Facts::for_reading(self.view, self.now, &nothing);
         let known = self.services.entry(task.service).or_default();
         rejected::everywhere(facts, service, task, &known.untried)
     }
@@ -79,7 +79,7 @@ pub(crate) fn held_back(view: &View, task: &Task, now: Timestamp) -> Option<Stri
 fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Option<String> {
     let service = view.services.get(&task.service).filter(|service| !service.removing)?;
     let nothing = Default::default();
-    let facts = Facts::at_a_look(view, now, &nothing);
+    let facts = Facts::for_reading(view, now, &nothing);
     if matches!(facts.host(task.node), Host::Down(_))
         && task.is_active()
         && homes::is_at_home(view, service, task)
@@ -98,7 +98,7 @@ fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Opt
         return Some(format!("its update {why}"));
     }
     if stance == Stance::Outdated && has_failed_beside(view, service, task, now) {
-        return Some("the new version failed in its place, and is tried again in its turn".into());
+        return Some("the new version failed in this slot and will be tried again".into());
     }
     let share = service.spec.min_available?;
     let goes = match stance {
@@ -121,7 +121,7 @@ fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Opt
     }
     let budget = known.budget.get_or_init(|| budget::of(facts, service, &|_| false));
     let Budget { least, available } = budget.filter(|budget| budget.available <= budget.least)?;
-    Some(format!("held back by --min-available {share}: {available} run, {least} have to"))
+    Some(format!("held back by --min-available {share}: {available} run, at least {least} must"))
 }
 
 /// Whether a new task ended in the slot in which `task` still runs, and another attempt will follow.
@@ -181,7 +181,7 @@ mod tests {
             let tasks = cluster.running(service).into_iter();
             tasks.filter_map(|task| all.why(task)).collect::<Vec<_>>()
         });
-        let held = "held back by --min-available 3: 3 run, 3 have to";
+        let held = "held back by --min-available 3: 3 run, at least 3 must";
         assert_eq!(said, [vec![], vec![held.to_owned(); 3], vec![]]);
     }
 }

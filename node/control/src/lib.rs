@@ -23,6 +23,7 @@ mod orchestrator;
 mod outlook;
 pub mod places;
 mod placing;
+mod platforms;
 pub mod progress;
 mod reaper;
 mod reasons;
@@ -42,15 +43,15 @@ mod tests;
 
 pub use counts::{Counts, counts};
 pub use draft::CHANGES_MAX;
-pub use explain::{Explanation, Waiting, explain};
+pub use explain::{explain, explain_with};
 #[cfg(test)]
 use held_back::held_back;
 pub use homes::bound_to;
 pub use lifecycle::ORPHAN_AFTER;
 pub use orchestrator::job::waits_for;
 pub use outlook::{Outlook, outlook};
-pub use rebalance::{Move, rebalance};
+pub use platforms::{Lacks, Platforms};
+pub use rebalance::rebalance;
 pub use reconcile::reconcile;
-pub use scheduler::explain::{NodeVerdict, PreferenceScore, Score};
 pub use scope::Scope;
 pub use summary::{Summaries, TaskSummary, task_name};

@@ -51,7 +51,7 @@ pub fn outlook(view: &View, task: &Task, now: Timestamp) -> Outlook {
     let Some(service) = service else { return Outlook::Open };
     // While an update waits for a user's decision, slots that were not updated keep the previous version.
     // Otherwise they are updated next.
-    let stands = service.update.as_ref().is_some_and(UpdateState::stands);
+    let stands = service.update.as_ref().is_some_and(UpdateState::awaits_user);
     let former = view.former(service).filter(|_| stands);
     let mut made_from = [Some(&**service), former.as_ref()].into_iter().flatten();
     let Some(service) = made_from.find(|service| is_current(task, service)) else {
@@ -77,7 +77,7 @@ pub fn outlook(view: &View, task: &Task, now: Timestamp) -> Outlook {
 fn moves_on(view: &View, service: &Service, task: &Task, now: Timestamp) -> bool {
     let nothing = Default::default();
     !is_bound(view, service, task.slot)
-        && is_untried(Facts::at_a_look(view, now, &nothing), service)
+        && is_untried(Facts::for_reading(view, now, &nothing), service)
 }
 
 /// Why a task that ended is not replaced.

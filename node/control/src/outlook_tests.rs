@@ -29,7 +29,7 @@ fn program_that_ends_repeatedly_waits_and_the_last_end_is_the_reason() {
     let all = outlooks("once", RestartPolicy::default(), true);
     let waits = |outlook: &&Outlook| matches!(outlook, Outlook::Waits { .. });
     let Some(Outlook::Waits { reason, .. }) = all.iter().find(waits) else {
-        panic!("nobody waits: {all:?}")
+        panic!("no task waits: {all:?}")
     };
     assert!(reason.starts_with("the last task ended"), "{reason}");
     assert_eq!(all.iter().filter(|outlook| **outlook == Outlook::Open).count(), all.len() - 1);
@@ -72,7 +72,9 @@ fn task_that_is_not_restarted_is_given_up_while_its_update_waits_for_a_user() {
             (spec.task_template.force_update, spec.update.canary) = (1, canary);
         });
         if canary.is_none() {
-            cluster.apply(Op::PauseUpdate { id: web, paused: true }).expect("it is updated");
+            cluster
+                .apply(Op::PauseUpdate { id: web, paused: true })
+                .expect("the service is being updated");
         }
         cluster.settle();
         let last = cluster.running(web)[1].id;
@@ -86,7 +88,7 @@ fn task_that_is_not_restarted_is_given_up_while_its_update_waits_for_a_user() {
             None => Op::PauseUpdate { id: web, paused: false },
             Some(_) => Op::PromoteUpdate { id: web },
         };
-        cluster.apply(go_on).expect("it waits");
-        assert_eq!(said(&cluster), Outlook::Open, "its turn comes");
+        cluster.apply(go_on).expect("the canary waits");
+        assert_eq!(said(&cluster), Outlook::Open, "the update will replace it");
     }
 }

@@ -33,9 +33,9 @@ pub(crate) fn place<'a>(
     draft: Draft,
     ids: &mut dyn IdSource,
 ) -> Draft {
-    let seats = std::mem::take(&mut needs.seats);
+    let permits = std::mem::take(&mut needs.permits);
     let (started, leaving) = Default::default();
-    let mut round = Placing { scheduler, draft, started, seats, leaving };
+    let mut round = Placing { scheduler, draft, started, permits, leaving };
     round.place(needs, ids);
     round.draft
 }
@@ -44,10 +44,10 @@ pub(crate) fn place<'a>(
 struct Placing<'a> {
     scheduler: Scheduler<'a>,
     draft: Draft,
-    /// Services of which a task was placed in this round.
+    /// Services with a task that was placed in this round.
     started: BTreeSet<ServiceId>,
     /// For services in an update: how many more tasks may be retried beside the old ones.
-    seats: BTreeMap<ServiceId, usize>,
+    permits: BTreeMap<ServiceId, usize>,
     /// For services with ports: tasks that are being stopped and whose replacements run on other nodes.
     leaving: BTreeMap<ServiceId, Vec<&'a Task>>,
 }
@@ -67,10 +67,10 @@ fn importance(service: &Service) -> impl Ord + use<> {
 }
 
 impl<'a> Placing<'a> {
-    /// Places new tasks by priority. Among equals: first tasks whose slot just lost its place, so that no other
-    /// waiting task takes it; then the oldest waiting task; then preempted tasks, which would otherwise take the
-    /// room that is made for others; then new tasks. Reasons for waiting are recorded last. The successor of a
-    /// task for which room is being made comes before preempted tasks.
+    /// Places tasks by priority. Among tasks of equal priority, the order is: tasks whose slot just lost its
+    /// place, which no waiting task may take; waiting tasks, the oldest first; successors of tasks for which room
+    /// is being made; preempted tasks, which would otherwise take the room that is made for others; all other new
+    /// tasks. Reasons for waiting are recorded last.
     fn place(&mut self, needs: Needs<'a>, ids: &mut dyn IdSource) {
         let Needs { mut waiting, new, .. } = needs;
         waiting.sort_by_cached_key(|(task, need)| {
@@ -126,7 +126,7 @@ impl<'a> Placing<'a> {
         !displaced && need.old.is_none() && tasks.any(|task| task.node.is_some())
     }
 
-    /// Why a task is not placed, regardless of free resources. It waits for other services, for a seat of the
+    /// Why a task is not placed, regardless of free resources. It waits for other services, for a permit of the
     /// update, or for the end of its `delay` if the services on which it depends may be down again by then.
     fn held_up(&self, need: &Need<'_>, delay: Option<Timestamp>) -> Option<Rc<str>> {
         let Need { service, trial, .. } = need;
@@ -139,20 +139,20 @@ impl<'a> Placing<'a> {
         if let Some(why) = homes::in_use(self.scheduler.facts().view, service, need.slot) {
             return Some(why);
         }
-        let full = trial.is_late() && self.seats.get(&service.id).is_none_or(|left| *left == 0);
+        let full = trial.is_late() && self.permits.get(&service.id).is_none_or(|left| *left == 0);
         full.then(|| "waits for its turn: other tasks of the new version are being tried".into())
     }
 
     /// Records that the task of `need` was placed.
     fn start(&mut self, need: &Need<'_>) {
         self.started.insert(need.service.id);
-        self.take_seat(need);
+        self.take_permit(need);
     }
 
-    /// Takes a seat for `need` if it is a retry.
-    fn take_seat(&mut self, need: &Need<'_>) {
+    /// Takes a permit for `need` if it is a retry.
+    fn take_permit(&mut self, need: &Need<'_>) {
         if need.trial.is_late()
-            && let Some(left) = self.seats.get_mut(&need.service.id)
+            && let Some(left) = self.permits.get_mut(&need.service.id)
         {
             *left = left.saturating_sub(1);
         }
@@ -245,8 +245,9 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// Stops the task that is to be replaced although its replacement has no node yet, if that makes room or is
-    /// mandatory. Returns whether it does, or whether another task that is already being stopped will make room.
+    /// Stops the old task before its replacement has a node, if this makes room for the replacement or if the old
+    /// task must not stay on its node. Returns true if the task is stopped, or if another task that is already
+    /// being stopped makes room.
     fn yield_place(&mut self, need: &Need<'a>, wait: Wait) -> bool {
         let helps = |old: &Old<'_>| match wait {
             Wait::NoRoom if need.trial == Trial::Retry => false,
@@ -261,7 +262,7 @@ impl<'a> Placing<'a> {
                 let facts = self.scheduler.facts();
                 let ends = self.draft.give_way_within(facts, need.service, old.task, &[]);
                 if ends {
-                    self.take_seat(need);
+                    self.take_permit(need);
                 }
                 return ends;
             }
@@ -279,7 +280,7 @@ impl<'a> Placing<'a> {
     /// has to be stopped.
     fn has_port_coming(&mut self, need: &Need<'a>) -> bool {
         let service = need.service;
-        if service.template.ports.iter().all(Port::is_free) || need.wish.only.is_some() {
+        if !service.template.ports.iter().any(Port::is_counted) || need.wish.only.is_some() {
             return false;
         }
         let (view, draft) = (self.scheduler.facts().view, &self.draft);
@@ -296,8 +297,8 @@ impl<'a> Placing<'a> {
         leaving.iter().any(|task| self.scheduler.fits_in_place(service, task))
     }
 
-    /// If no other node has the ports of `task` free, stops the running task on a drained node that `task` is to
-    /// replace, as far as the budget allows. Otherwise that task would stay there for ever.
+    /// `task` waits to replace a running task on a drained node. If its ports are in use on all other nodes, stops
+    /// the running task, as far as the budget allows: otherwise that task would never leave its node.
     fn vacate(&mut self, task: &Task, need: &Need<'a>) {
         let Some(Old { task: old, stance: Stance::Drained { .. } }) = need.old else { return };
         let (facts, service) = (self.scheduler.facts(), need.service);

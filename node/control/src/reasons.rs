@@ -1,8 +1,8 @@
 //! The reasons why tasks wait, as shown in their status, and how often they are updated.
 //!
 //! The texts contain figures that change constantly, and each update is a replicated write. So the first waiting
-//! tasks of each service are updated within seconds, and the others less often the more there are. `explain`
-//! always shows the current reason.
+//! tasks of each service are updated within seconds, and those of the others at intervals that grow with their
+//! number. `explain` always shows the current reason.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use crate::draft::Draft;
 
 /// How often the reason of the first waiting task is updated.
 const EVERY: Duration = Duration::from_secs(5);
-/// A task behind this many others is updated one interval later, and so on.
+/// The interval of a task grows by [`EVERY`] for each group of this many tasks before it.
 const STEP: usize = 10;
-/// The interval grows by one for every this many waiting tasks.
+/// The interval grows at most by [`EVERY`] for each group of this many waiting tasks in total.
 const ALL: usize = 50;
 
-/// The order in which tasks without a node are updated: the first slot of each service before the second one of
-/// any.
+/// The order in which the reasons of tasks without a node are updated: first the first slot of each service, then
+/// the second one of each service, and so on.
 pub(crate) fn in_turn<'a, T>(mut unplaced: Vec<(&'a Task, T)>) -> Vec<(&'a Task, T)> {
     unplaced.sort_by_key(|(task, _)| task.slot);
     let mut told: BTreeMap<ServiceId, usize> = BTreeMap::new();
@@ -36,7 +36,7 @@ pub(crate) fn in_turn<'a, T>(mut unplaced: Vec<(&'a Task, T)>) -> Vec<(&'a Task,
 }
 
 /// How long the text of the task at position `turn` of `count` waiting tasks stays unchanged. In total, about
-/// twenty texts per second are written, however many tasks wait.
+/// twenty texts per second are written, regardless of the number of waiting tasks.
 fn interval(turn: usize, count: usize) -> Duration {
     let times = 1 + (turn / STEP).min(count / ALL);
     EVERY.saturating_mul(u32::try_from(times).unwrap_or(u32::MAX))

@@ -6,9 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
-use serde::{Deserialize, Serialize};
+use swarm_model::forecast::Move;
 use swarm_model::id::{ServiceId, TaskId};
-use swarm_model::meta::Version;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
@@ -18,29 +17,8 @@ use swarm_model::view::View;
 use crate::enforcer::{Stance, stance};
 use crate::facts::Facts;
 use crate::gate;
-use crate::places::{Place, Places};
+use crate::places::Places;
 use crate::scheduler::{Balance, Gain, Pair};
-
-/// A proposed move of one task.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Move {
-    /// The task.
-    #[serde(rename = "TaskID")]
-    pub task: TaskId,
-    /// Its version.
-    pub version: Version,
-    /// Service and slot.
-    pub name: String,
-    /// Its current node.
-    pub from: Place,
-    /// The node for its replacement.
-    pub to: Place,
-    /// The difference that the move reduces.
-    pub gain: u64,
-    /// A description of that difference.
-    pub reason: String,
-}
 
 /// The best moves, at most `most`. Global services, jobs, and services that are in an update or use `binpack` are
 /// skipped.
@@ -49,7 +27,7 @@ pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
     let nothing = Default::default();
     let services = || view.services.values().map(AsRef::as_ref);
     let gates = gate::gates(view, services());
-    let facts = Facts { gates: &gates, ..Facts::at_a_look(view, now, &nothing) };
+    let facts = Facts { gates: &gates, ..Facts::for_reading(view, now, &nothing) };
     let services: BTreeMap<ServiceId, &Service> = services()
         .filter(|it| is_at_rest(facts, it))
         .map(|service| (service.id, service))
@@ -104,7 +82,7 @@ impl<'a> Round<'a> {
             && let Some((known, id)) = heap.pop()
         {
             let service = services[&id];
-            // Other moves may have changed the best one.
+            // Moves of other services may have changed the best move of this one.
             let Some(pair) = self.balance.best(service) else { continue };
             if pair.gain < known && heap.peek().is_some_and(|(next, _)| *next > pair.gain) {
                 heap.push((pair.gain, id));

@@ -30,9 +30,10 @@ pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSou
     let mut draft = Draft::default();
     let survey = Survey::new(view, scope);
     let former = facts::former(view, survey.services.iter().copied());
-    let Scope { led_since, still, .. } = *scope;
+    let Scope { led_since, still, ref platforms, .. } = *scope;
     let (gates, none) = (&survey.gates, Untried::default());
-    let facts = Facts { view, now, led_since, still, former: &former, untried: &none, gates };
+    let facts =
+        Facts { view, now, led_since, still, former: &former, untried: &none, gates, platforms };
     let untried = untried(facts, &survey.services);
     let facts = Facts { untried: &untried, ..facts };
     for task in &survey.strays {
@@ -56,8 +57,8 @@ pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSou
     for need in waiting.chain(needs.new.iter().map(|(_, need)| need)) {
         *demand.entry(need.service.id).or_default() += 1;
     }
-    // Room that is being made for these tasks is available to others: the tasks are removed, or wait for other
-    // services.
+    // Some tasks for which room is being made are removed by this plan, or wait for other services. Their room is
+    // available to others.
     let waits = |by: TaskId| {
         let service = view.tasks.get(&by).and_then(|task| view.services.get(&task.service));
         service.is_some_and(|service| facts.shut(service).is_some())

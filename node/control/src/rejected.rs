@@ -12,8 +12,9 @@ use crate::facts::{Facts, recency};
 use crate::homes::is_bound;
 use crate::scheduler::{is_rejection, is_untried};
 
-/// The last rejection of `task` of `service`, if no other node is left to try. `known` caches what is the same for
-/// all tasks of the service.
+/// The first rejection of `task` of `service`, if no other node is left to try. It is the most helpful one,
+/// because nodes for whose platform an image does not exist are tried last. `known` caches the result that is the
+/// same for all tasks of the service.
 pub(crate) fn everywhere(
     facts: Facts<'_>,
     service: &Service,
@@ -23,12 +24,18 @@ pub(crate) fn everywhere(
     if task.desired > DesiredState::Running || task.status.runs() {
         return None;
     }
-    let tasks = facts.view.tasks_in(task.service, task.slot);
-    let ended = tasks.filter(|task| task.status.state.is_terminal());
-    let last = ended.max_by_key(|task| recency(task))?;
+    let ended = || {
+        let tasks = facts.view.tasks_in(task.service, task.slot);
+        tasks.filter(|task| task.status.state.is_terminal())
+    };
+    let last = ended().max_by_key(|task| recency(task))?;
     let is_left = || {
         !is_bound(facts.view, service, task.slot)
             && *known.get_or_init(|| is_untried(facts, service))
     };
-    (is_rejection(last, service) && !is_left()).then(|| last.status.error.clone())
+    if !is_rejection(last, service) || is_left() {
+        return None;
+    }
+    let rejections = ended().filter(|task| is_rejection(task, service));
+    rejections.min_by_key(|task| recency(task)).map(|task| task.status.error.clone())
 }

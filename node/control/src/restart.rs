@@ -63,7 +63,7 @@ pub(crate) fn after_end(task: &Task, policy: &RestartPolicy, now: Timestamp) -> 
 fn current_record(task: &Task, policy: &RestartPolicy, ended_at: Timestamp) -> RestartRecord {
     let mut record = task.restart;
     let made_at = task.not_before.map_or(task.meta.created_at, |at| at.max(task.meta.created_at));
-    // With a health probe, a task whose probe never succeeded was never healthy, however long it ran.
+    // With a health probe, a task was never healthy if its probe never succeeded.
     let healthy_since = match task.template.health {
         Some(_) => task.ran_at,
         None => Some(made_at),

@@ -53,7 +53,7 @@ fn first_restart_is_immediate_and_later_delays_double_up_to_thirty_seconds() {
     let waits = |streak| {
         let record = RestartRecord { streak, ..RestartRecord::default() };
         wait(&ended(ObservedState::Failed, record, SHORT), &RestartPolicy::default())
-            .expect("it restarts")
+            .expect("the task is restarted")
             .as_millis()
     };
     assert_eq!(waits(0), 0);
@@ -80,9 +80,10 @@ fn with_a_health_probe_only_the_time_since_its_first_success_counts() {
     Arc::make_mut(&mut task.template).health = Some(probe);
     let waits = |ran_after: Option<Duration>| {
         let ran_at = ran_after.map(|after| Timestamp::from_millis(START).after(after));
-        wait(&Task { ran_at, ..task.clone() }, &RestartPolicy::default()).expect("it restarts")
+        wait(&Task { ran_at, ..task.clone() }, &RestartPolicy::default())
+            .expect("the task is restarted")
     };
-    assert!(waits(None) > Duration::from_secs(20), "it never was healthy");
+    assert!(waits(None) > Duration::from_secs(20), "the task never was healthy");
     assert!(waits(Some(HEALTHY_AFTER + SHORT)) > Duration::from_secs(20), "not for long enough");
     assert_eq!(waits(Some(HEALTHY_AFTER)), Duration::ZERO);
 }

@@ -101,7 +101,7 @@ impl<'a> Schedule<'a> {
         let (shown, now) = (before.to_datetime(from), offset.to_datetime(from));
         let end = until.map(|until| offset.to_datetime(until));
         let mut start = now;
-        if !cron.follows_clock() {
+        if !cron.matches_every_hour() {
             if shown < now && next_civil(cron, shown, Some(now)).is_some() {
                 // The clock skips the due time.
                 return Some(from);
@@ -113,8 +113,8 @@ impl<'a> Schedule<'a> {
         offset.to_timestamp(found).ok()
     }
 
-    /// The local time that the clock would have shown at its last change up to `at`: earlier local times occur a
-    /// second time.
+    /// The local time at which the clock was last changed before `at`, as shown before that change. If the clock
+    /// was set back, earlier local times occur a second time.
     fn shown_until(&self, at: Moment) -> DateTime {
         let next = at + SignedDuration::from_secs(1);
         let Some(change) = self.zone.preceding(next).next() else { return DateTime::MIN };
@@ -128,7 +128,7 @@ impl<'a> Schedule<'a> {
         if cursor.since(now) > AHEAD_MAX {
             return Due { cursor: Some(now), ..Due::default() };
         }
-        // Usually nothing is due, which the first due time shows.
+        // Usually nothing is due. The first due time is enough to find out.
         let first = self.next(cursor);
         if first.is_none_or(|due| due > now) {
             return Due { next: first, ..Due::default() };
@@ -142,8 +142,7 @@ impl<'a> Schedule<'a> {
             CatchUp::All => self.in_turn(&mut fire, missed, busy),
         }
         if self.spec.overlap == Overlap::Skip && busy.is_none() {
-            // Only one of them can run. None of them overlapped with a run, and the newest run replaces the
-            // others.
+            // Only one of the due times can start a run now: the newest one.
             drop(fire.drain(..fire.len().saturating_sub(1)));
         }
         // The cursor is not advanced to `now`: if this clock is ahead, due times before the correct time would be
@@ -165,7 +164,7 @@ impl<'a> Schedule<'a> {
             // A run that is due now replaces all earlier ones, whether they have started or not.
             Overlap::Replace if waiting < fire.len() => {}
             Overlap::Skip if waiting == 0 => {}
-            // Missed runs must not be skipped now, and later ones follow after them.
+            // Missed runs wait for the end of the active run. Later runs follow them.
             Overlap::Skip | Overlap::Replace => fire.clear(),
         }
     }

@@ -93,7 +93,7 @@ fn leap_days_seconds_and_ends_of_months_are_found() {
 fn unknown_time_zone_is_refused_with_the_nearest_names() {
     let nearest = |zone: &str| match Schedule::new(&spec("@daily", zone)) {
         Err(unknown) => unknown.nearest[0].clone(),
-        Ok(_) => panic!("{zone} is one"),
+        Ok(_) => panic!("{zone} is a time zone"),
     };
     assert_eq!(nearest("Europe/Berln"), "Europe/Berlin");
     assert_eq!(nearest("Berlin"), "Europe/Berlin");
@@ -101,7 +101,7 @@ fn unknown_time_zone_is_refused_with_the_nearest_names() {
     assert!(Schedule::new(&spec("@daily", "europe/berlin")).is_ok());
 }
 
-/// The decision; with `busy`, a run is active that began when the schedule's cursor was at `cursor`.
+/// The due times that start a run. With `busy`, a run is active that began at `cursor`.
 fn due(spec: &ScheduleSpec, cursor: &str, now: &str, busy: bool) -> Vec<String> {
     let state = ScheduleState { cursor: at(cursor) };
     let busy = busy.then_some(state.cursor);
@@ -116,7 +116,11 @@ fn missed_times_are_caught_up_by_the_rule() {
     let mut spec = spec("0 * * * *", "UTC");
     let (cursor, now) = ("2026-01-01T00:00:00Z", "2026-01-02T00:00:30Z");
     assert_eq!(due(&spec, cursor, now, false), ["00:00"]);
-    assert_eq!(due(&spec, cursor, "2026-01-01T20:10:00Z", false), ["20:00"], "however late");
+    assert_eq!(
+        due(&spec, cursor, "2026-01-01T20:10:00Z", false),
+        ["20:00"],
+        "any delay is accepted"
+    );
     spec.catch_up = CatchUp::None;
     assert_eq!(due(&spec, cursor, now, false), ["00:00"], "half a minute is not late");
     assert_eq!(due(&spec, cursor, "2026-01-01T20:10:00Z", false), [] as [&str; 0]);
@@ -131,11 +135,7 @@ fn missed_times_are_caught_up_by_the_rule() {
     let past = "2026-01-02T00:10:00Z";
     assert_eq!(due(&spec, cursor, past, false), ["01:00"], "also if runs replace each other");
     assert_eq!(due(&spec, cursor, past, true), [] as [&str; 0]);
-    assert_eq!(
-        due(&spec, cursor, now, true).len(),
-        24,
-        "the one that is due now replaces the active run"
-    );
+    assert_eq!(due(&spec, cursor, now, true).len(), 24, "each run replaces the one before");
     spec.overlap = Overlap::Allow;
     assert_eq!(due(&spec, cursor, now, true).len(), 24);
     let long = due(&spec, "2020-01-01T00:00:00Z", now, true);
@@ -146,9 +146,13 @@ fn missed_times_are_caught_up_by_the_rule() {
 fn missed_seconds_of_years_are_handled_at_once() {
     let mut spec = spec("* * * * * *", "Europe/Berlin");
     let (cursor, now) = ("2000-01-01T00:00:00Z", "2026-01-02T00:00:30Z");
-    assert_eq!(due(&spec, cursor, now, true).len(), 61, "those of the last minute are not missed");
+    assert_eq!(
+        due(&spec, cursor, now, true).len(),
+        61,
+        "due times of the last minute do not count as missed"
+    );
     let moment = "2026-01-02T00:00:27Z";
-    assert_eq!(due(&spec, moment, now, true).len(), 3, "as when the leader changes");
+    assert_eq!(due(&spec, moment, now, true).len(), 3, "as after a change of leaders");
     assert_eq!(due(&spec, moment, now, false).len(), 1, "one of them can run");
     spec.catch_up = CatchUp::All;
     spec.overlap = Overlap::Allow;
@@ -170,7 +174,7 @@ fn schedule_that_a_wrong_clock_advanced_continues_from_now() {
 fn naive(cron: &Cron, zone: &TimeZone, from: i64, to: i64) -> Vec<i64> {
     // The model's own definition of "all hours": each hour has some matching time.
     let has_hour = |hour| (0..60).any(|minute| cron.has_time(hour, minute, 0));
-    let follows_clock = (0..24).all(has_hour);
+    let matches_every_hour = (0..24).all(has_hour);
     let shows = |minute: i64| {
         let instant = Moment::from_second(minute * 60).expect("in range");
         zone.to_datetime(instant)
@@ -185,12 +189,12 @@ fn naive(cron: &Cron, zone: &TimeZone, from: i64, to: i64) -> Vec<i64> {
         let now = shows(minute);
         let mut skipped = before + SignedDuration::from_mins(1);
         let mut hit = false;
-        while skipped < now && !follows_clock {
+        while skipped < now && !matches_every_hour {
             hit |= means(skipped);
             skipped += SignedDuration::from_mins(1);
         }
         let first = seen.insert(now);
-        hit |= means(now) && (first || follows_clock);
+        hit |= means(now) && (first || matches_every_hour);
         if hit && minute > from {
             due.push(minute);
         }

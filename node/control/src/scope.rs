@@ -1,14 +1,17 @@
 //! The part of the view that a round considers.
 //!
-//! A scope is an optimization. Every round considers tasks that wait for a node, however small its scope. Tasks
-//! that wait for other services are considered when those change. Delays and deadlines are found by a round that
-//! considers their service; it then requests another round for that service at their end.
+//! A scope is an optimization. Every round considers tasks that wait for a node, even with an empty scope. Tasks
+//! that wait for other services are considered when those change. A round that considers a service finds the
+//! delays and deadlines of its tasks, and requests another round for that service when they end.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use swarm_model::event::{Event, Subject};
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::units::Timestamp;
+
+use crate::platforms::Platforms;
 
 /// The part of the view that a round considers. With an empty scope, a round still considers tasks that wait for a
 /// node.
@@ -20,10 +23,12 @@ pub struct Scope {
     pub nodes: BTreeSet<NodeId>,
     /// Everything: for a new leader, and after missed events.
     pub all: bool,
-    /// When this leader was elected. It learns only later what happened shortly before its election.
+    /// When this leader was elected. It does not know yet which reports agents sent shortly before.
     pub led_since: Timestamp,
     /// Whether schedules and deadlines of jobs are ignored. For forecasts, which otherwise would never finish.
     pub still: bool,
+    /// The machines on which images cannot run, as far as the leader knows.
+    pub platforms: Arc<Platforms>,
 }
 
 impl Scope {

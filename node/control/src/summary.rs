@@ -2,6 +2,7 @@
 //!
 //! It uses the rules of `reconcile`, but decides nothing.
 
+use swarm_model::place::Place;
 use swarm_model::task::{Eviction, Task};
 use swarm_model::task_state::DesiredState;
 use swarm_model::units::Timestamp;
@@ -9,7 +10,7 @@ use swarm_model::view::View;
 
 use crate::held_back::HeldBack;
 use crate::outlook::{Outlook, outlook};
-use crate::places::{Place, Places};
+use crate::places::Places;
 
 /// The name of a task: `web.1`, or `agent.NODE` for a global service.
 pub fn task_name(view: &View, task: &Task) -> String {
@@ -30,7 +31,7 @@ pub struct TaskSummary {
     pub service_name: String,
     /// Its node.
     pub place: Option<Place>,
-    /// What follows.
+    /// The further course of the task.
     pub outlook: Outlook,
     /// An explanation: how the previous task ended, why there is no restart, or which task preempted it. May be
     /// empty.
@@ -41,7 +42,7 @@ pub struct TaskSummary {
     pub rejected_everywhere: bool,
 }
 
-/// Summarizes the tasks of one view. What is the same for many tasks is computed once.
+/// Summarizes the tasks of one view. Results that are the same for many tasks are computed once.
 #[derive(Debug)]
 pub struct Summaries<'v> {
     view: &'v View,
@@ -64,7 +65,7 @@ impl<'v> Summaries<'v> {
         let given_up = matches!(outlook, Outlook::GivenUp { .. });
         let note = match (&outlook, &rejected) {
             (_, Some(error)) if !given_up => {
-                format!("no node that may run it starts it: {error}")
+                format!("every suitable node has rejected it: {error}")
             }
             (Outlook::Waits { reason, .. } | Outlook::GivenUp { reason }, _) => reason.clone(),
             (Outlook::Open | Outlook::Done, _) => {
@@ -99,6 +100,6 @@ impl<'v> Summaries<'v> {
         };
         let other = self.view.tasks.get(&by);
         let by = other.map_or_else(|| by.to_string(), |other| task_name(self.view, other));
-        Some(format!("made room for {by}, which is more important"))
+        Some(format!("made room for {by}, which has a higher priority"))
     }
 }

@@ -204,6 +204,11 @@ impl Cluster {
     }
 
     pub(crate) fn add_node(&mut self) -> NodeId {
+        self.add_machine("")
+    }
+
+    /// Adds a node with this architecture.
+    pub(crate) fn add_machine(&mut self, arch: &str) -> NodeId {
         let id = NodeId::draw(&mut self.ids);
         let number = self.nodes.len();
         let labels = BTreeMap::from([("zone".to_owned(), format!("z{}", number % 2))]);
@@ -211,6 +216,7 @@ impl Cluster {
         let description = NodeDescription {
             hostname: format!("n{number}"),
             resources: offer(),
+            arch: arch.to_owned(),
             ..NodeDescription::default()
         };
         let node = NewNode {
@@ -231,7 +237,8 @@ impl Cluster {
         self.apply(op).expect("a new node joins");
         let addr = format!("127.0.0.{number}:2377");
         let incarnation = Incarnation::default();
-        self.apply(Op::DescribeNode { id, incarnation, description, addr }).expect("it is known");
+        self.apply(Op::DescribeNode { id, incarnation, description, addr })
+            .expect("the node is known");
         self.nodes.push(id);
         id
     }
@@ -256,7 +263,7 @@ impl Cluster {
         let mut spec = node.spec.clone();
         change(&mut spec);
         self.apply(Op::UpdateNode { id, version: None, spec, drain_deadline })
-            .expect("it is known");
+            .expect("the node is known");
     }
 
     pub(crate) fn drain(&mut self, id: NodeId) {

@@ -1,18 +1,21 @@
 //! Removes images that are not needed, and frees space before the disk is full.
 //!
-//! An image is needed if it has a tag, if a service may start it or return to it ([`Images::pin`]), if a task runs
-//! on it ([`Tasks`](crate::Tasks)), or if it is being started or pulled (leases). Low disk space never changes
-//! that: it only removes younger images as well, and blobs that a registry can send again.
+//! An image is needed if it has a tag, if a service may start it or return to it ([`Images::pin`]), if a task
+//! runs on it ([`Tasks`](crate::Tasks)), or if it is being started or pulled (leases). Needed images stay even
+//! if disk space is low. Unneeded ones are then removed earlier, and so are blobs that a registry can send
+//! again.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use rustix::fs::statvfs;
+use rustix::fs::{StatVfs, statvfs};
 use serde::{Deserialize, Serialize};
+use swarm_file::FILES_SHARE;
 
 use crate::contents::stacked;
+use crate::error::Lack;
 use crate::manifest::Descriptor;
 use crate::{Digest, Error, Images, InUse};
 
@@ -75,8 +78,8 @@ impl Images {
         self.names().pin(images)
     }
 
-    /// Removes data that was not needed for an hour, and more if less than twice the reserve is free. Call it
-    /// every few minutes. Blocks on the disk, also to make new layers durable.
+    /// Removes data that was not needed for an hour, and more if less than twice the reserve is free. Also makes
+    /// new layers durable. Call it every few minutes. Blocks on the disk.
     ///
     /// # Errors
     /// Errors of the disk, and an unreadable record of a task: then nothing is removed.
@@ -88,7 +91,7 @@ impl Images {
         Ok(Freed { count: freed.count + more.count, bytes: freed.bytes + more.bytes })
     }
 
-    /// Makes new layers durable. Before that, they are unpacked again after a power cut. Blocks on the disk.
+    /// Makes new layers durable. Until then, they are unpacked again after a power cut. Blocks on the disk.
     ///
     /// # Errors
     /// Errors of the disk.
@@ -122,18 +125,50 @@ impl Images {
     pub(crate) fn room_for(&self, layers: &[Descriptor]) -> Result<(), Error> {
         let packed = layers.iter().map(|layer| layer.size).fold(0, u64::saturating_add);
         let reserve = self.settings().reserve_bytes;
-        let (least, usual) = (packed.saturating_add(reserve), packed.saturating_mul(1 + INFLATED));
-        let disk = statvfs(self.dir()).map_err(Error::errno("look at the disk of", self.dir()))?;
-        let full = || Error::DiskFull { path: self.dir().to_owned() };
+        let usual = packed.saturating_mul(1 + INFLATED).saturating_add(reserve);
+        let least = packed.saturating_add(reserve);
+        let disk = self.disk()?;
+        let full = |free| {
+            let lacks = Lack::Bytes { needs: usual, free };
+            Err(Error::DiskFull { path: self.dir().to_owned(), lacks })
+        };
         if packed == 0 {
             return Ok(());
         }
         // Nothing is removed for an image that is larger than the disk.
         if least > disk.f_blocks.saturating_mul(disk.f_frsize) {
-            return Err(full());
+            return full(free(&disk));
         }
-        self.make_room(usual.saturating_add(reserve))?;
-        if self.free()? < least { Err(full()) } else { Ok(()) }
+        self.make_room(usual)?;
+        let free = self.free()?;
+        if free < least { full(free) } else { Ok(()) }
+    }
+
+    /// Completes an error about a full disk: adds the space that the image `digest` needs, and the space that is
+    /// free.
+    pub(crate) fn measured(&self, digest: Digest, error: Error) -> Error {
+        let Error::DiskFull { path, lacks: Lack::Unknown } = error else { return error };
+        let lacks = match (self.disk(), self.still_needs(digest)) {
+            (Ok(disk), _) if disk.f_favail < disk.f_files / FILES_SHARE => Lack::Files,
+            (Ok(disk), Ok(needs)) => Lack::Bytes { needs, free: free(&disk) },
+            _unknown => Lack::Unknown,
+        };
+        Error::DiskFull { path, lacks }
+    }
+
+    /// Approximate number of bytes that must be free for the parts of an image that are not unpacked yet.
+    fn still_needs(&self, digest: Digest) -> Result<u64, Error> {
+        let (_digest, manifest) = self.own_manifest(digest)?;
+        let config = self.any_config(&manifest)?;
+        let mut needs = self.settings().reserve_bytes;
+        for (blob, (diff_id, on)) in manifest.layers.iter().zip(stacked(&config.rootfs.diff_ids)) {
+            if self.layers().find(diff_id, on)?.is_none() {
+                let missing = blob.size.saturating_sub(self.blobs().arrived(blob.digest));
+                let unpacked = blob.size.saturating_mul(INFLATED);
+                needs = needs.saturating_add(missing).saturating_add(unpacked);
+            }
+        }
+        Ok(needs)
     }
 
     /// Describes for users what needs the image `digest`, and what frees it. `in_use` are the images of tasks.
@@ -164,10 +199,12 @@ impl Images {
         self.sweep(Reach::All)
     }
 
+    fn disk(&self) -> Result<StatVfs, Error> {
+        statvfs(self.dir()).map_err(Error::errno("look at the disk of", self.dir()))
+    }
+
     fn free(&self) -> Result<u64, Error> {
-        let dir = self.dir();
-        let disk = statvfs(dir).map_err(Error::errno("look at the disk of", dir))?;
-        Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+        self.disk().map(|disk| free(&disk))
     }
 
     /// All data that must stay. `leased` has the current leases.
@@ -241,11 +278,16 @@ impl Images {
     }
 }
 
+/// Number of free bytes.
+fn free(disk: &StatVfs) -> u64 {
+    disk.f_bavail.saturating_mul(disk.f_frsize)
+}
+
 /// Removes files that have lost their name. Remaining ones are removed by the next collection.
 fn clear(path: &Path) {
     let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     match removed {
-        // A layer of an earlier process is listed twice.
+        // A layer of an earlier process is listed twice, and is gone the second time.
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             tracing::warn!(path = %path.display(), %error, "files of an image not removed yet");
         }

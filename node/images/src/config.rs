@@ -69,7 +69,7 @@ pub struct Healthcheck {
     /// Time between two checks during that period.
     #[serde(with = "nanoseconds", skip_serializing_if = "Duration::is_zero")]
     pub start_interval: Duration,
-    /// Number of consecutive failures that make it unhealthy.
+    /// Number of consecutive failures after which the container is unhealthy.
     pub retries: u32,
 }
 

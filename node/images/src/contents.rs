@@ -140,7 +140,7 @@ impl Images {
         configs.flat_map(|config| config.rootfs.diff_ids).collect()
     }
 
-    /// The missing part of an image that is complete for no platform.
+    /// A missing part of an image. `None` if the image is complete for at least one platform.
     pub(crate) fn missing(&self, digest: Digest) -> Option<(&'static str, Digest)> {
         match self.document(digest) {
             Ok(Document::Manifest(manifest)) => self.missing_of(&manifest),
@@ -163,7 +163,7 @@ impl Images {
                 Ok(Document::Manifest(manifest)) => self.missing_of(&manifest),
                 Ok(Document::Index(_)) | Err(_) => Some(("manifest", entry.digest)),
             };
-            // A missing part of a stored manifest is the most useful message.
+            // Prefer a missing part of a stored manifest: it makes the most useful message.
             match (found, missing) {
                 (None, _) => return None,
                 (Some(part), None | Some(("manifest", _))) => missing = Some(part),

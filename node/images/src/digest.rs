@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_digest_reads_back_and_nothing_else_is_one() {
+    fn a_digest_is_parsed_as_written_and_other_texts_are_refused() {
         let digest = Digest::of(b"abc");
         let hex = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         assert_eq!(digest.to_string(), format!("sha256:{hex}"));

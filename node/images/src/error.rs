@@ -1,5 +1,6 @@
 //! Errors of images, with variants by what the caller can do. The messages are for people.
 
+use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -56,7 +57,7 @@ pub enum Error {
     },
     /// The content does not match its digest.
     #[error(
-        "{what} {expected} has other content than its digest says (it is {found}); nothing of it was kept"
+        "the content of {what} {expected} does not match its digest (it is {found}); it was discarded"
     )]
     Mismatch {
         /// The part of an image.
@@ -113,12 +114,14 @@ pub enum Error {
     },
     /// The disk is full, or nearly full. The operation may be retried when there is more space.
     #[error(
-        "the disk is full at {}: free some space, for example with `swarm image prune`, and try again",
+        "the disk is full at {}{lacks}: free some space, for example with `swarm image prune`, and try again",
         path.display()
     )]
     DiskFull {
         /// The path that could not be written.
         path: PathBuf,
+        /// What the disk lacks.
+        lacks: Lack,
     },
     /// The disk cannot be written. Nothing was changed.
     #[error("cannot {what} now: {why}")]
@@ -162,10 +165,10 @@ pub enum Error {
         /// The system's error.
         why: String,
     },
-    /// The registry requires a login. Docker Hub also says so for images that do not exist.
+    /// The registry requires a login. Docker Hub also reports this for images that do not exist.
     #[error(
         "registry {registry} {} {image}: {} `swarm registry login {registry}`",
-        if *has_login { "does not take the login for" } else { "demands a login for" },
+        if *has_login { "does not accept the login for" } else { "demands a login for" },
         if *has_login { "check user and password of" } else { "check the image's name, or use" }
     )]
     Login {
@@ -178,8 +181,8 @@ pub enum Error {
     },
     /// The login has no permission.
     #[error(
-        "registry {registry} does not allow this for {image}{why}: check the image's name, ask its owner for \
-         the right, or use another login"
+        "registry {registry} does not allow this for {image}{why}: check the image's name, ask its \
+         owner for permission, or use another login"
     )]
     Forbidden {
         /// Its host.
@@ -199,7 +202,7 @@ pub enum Error {
     },
     /// The registry limits the number of requests. May be retried later.
     #[error(
-        "registry {registry} takes no more requests for now: try again later; many permit more with a login"
+        "registry {registry} accepts no more requests for now: try again later; a login may raise the limit"
     )]
     Busy {
         /// Its host.
@@ -207,9 +210,9 @@ pub enum Error {
     },
     /// The registry sent content that does not match its digest.
     #[error(
-        "registry {registry} sent a {what} that is not {expected} (it is {found}); nothing of it was kept"
+        "registry {registry} sent a {what} that is not {expected} (it is {found}); it was discarded"
     )]
-    Lies {
+    WrongContent {
         /// Its host.
         registry: String,
         /// The part of an image.
@@ -219,7 +222,7 @@ pub enum Error {
         /// The digest of the content.
         found: Digest,
     },
-    /// A download ended early, and so did the attempts to continue it. The next pull continues it, too.
+    /// A download ended early, and the attempts to continue it failed. The next pull continues it.
     #[error(
         "only {done} of {size} bytes of layer {digest} came from {registry}: {why}; the next pull continues \
          from there"
@@ -247,6 +250,40 @@ pub enum Error {
     /// The table of names failed.
     #[error(transparent)]
     Names(#[from] swarm_state::store::Error),
+}
+
+/// What is missing on a full disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lack {
+    /// It is not known.
+    Unknown,
+    /// Space. Both numbers include the reserve that images leave free.
+    Bytes {
+        /// Approximate number of bytes that must be free.
+        needs: u64,
+        /// The number of bytes that are free.
+        free: u64,
+    },
+    /// The file system has its maximum number of files.
+    Files,
+}
+
+impl fmt::Display for Lack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mib = |bytes: u64| bytes >> 20;
+        match *self {
+            Self::Unknown => Ok(()),
+            // Some images are larger than their compressed size suggests.
+            Self::Bytes { needs, free } if needs <= free => {
+                write!(f, " (more than {} MiB must be free)", mib(free))
+            }
+            Self::Bytes { needs, free } => {
+                let needs = needs.div_ceil(1 << 20);
+                write!(f, " (about {needs} MiB must be free, and {} MiB are)", mib(free))
+            }
+            Self::Files => f.write_str(" (its file system has too many files)"),
+        }
+    }
 }
 
 fn list(platforms: &[Platform]) -> String {
@@ -291,7 +328,9 @@ impl Error {
     pub(crate) fn io(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |why| match why.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::DiskFull { path },
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                Self::DiskFull { path, lacks: Lack::Unknown }
+            }
             _other => Self::Io { what, path, why },
         }
     }
@@ -300,5 +339,25 @@ impl Error {
     pub(crate) fn errno(what: &'static str, path: &Path) -> impl FnOnce(Errno) -> Self {
         let wrap = Self::io(what, path);
         move |error| wrap(error.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_is_described_with_the_space_that_it_lacks() {
+        let check = |lacks: Lack, expect: &str| {
+            let told = Error::DiskFull { path: PathBuf::from("/images"), lacks }.to_string();
+            let told = told.split(": free some space").next().map(str::to_owned);
+            assert_eq!(told.as_deref(), Some(expect));
+        };
+        let bytes = |needs: u64, free: u64| Lack::Bytes { needs: needs << 20, free: free << 20 };
+        check(Lack::Unknown, "the disk is full at /images");
+        let short = "the disk is full at /images (about 900 MiB must be free, and 300 MiB are)";
+        check(bytes(900, 300), short);
+        check(bytes(300, 700), "the disk is full at /images (more than 700 MiB must be free)");
+        check(Lack::Files, "the disk is full at /images (its file system has too many files)");
     }
 }

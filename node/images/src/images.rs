@@ -13,7 +13,7 @@ use crate::registry::{Credentials, Registries, RegistrySettings};
 use crate::store::{Blobs, Layer, Layers, Lease, Leases, Names};
 use crate::{Digest, Error, ImageConfig, Platform, Reference, Tasks};
 
-/// Settings of a node's owner.
+/// Settings of a node's images.
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// The platform for which images are used here.
@@ -137,7 +137,7 @@ impl Images {
         &self.0.registries
     }
 
-    /// Whether `registry`, as image names begin with it, accepts a login. Registries that need none accept any.
+    /// Whether `registry`, written as in image names, accepts a login. Registries that need no login accept any.
     ///
     /// # Errors
     /// [`Error::Login`] or [`Error::Forbidden`] if it does not, or why it did not answer.
@@ -205,7 +205,8 @@ impl Images {
     /// # Errors
     /// Why no container can start from it. Its complete parts are kept for the next attempt.
     pub fn image(&self, digest: Digest) -> Result<Unpacked, Error> {
-        self.unpacked(digest, |blob| self.blobs().reader("layer", blob.digest))
+        let unpacked = self.unpacked(digest, |blob| self.blobs().reader("layer", blob.digest));
+        unpacked.map_err(|error| self.measured(digest, error))
     }
 
     /// The reason why the layer `blob` could not be unpacked. A blob that is damaged on the disk is removed, so
@@ -219,7 +220,7 @@ impl Images {
         }
     }
 
-    /// The same, with layers that `open` returns.
+    /// Like [`Images::image`], with layers that `open` returns.
     pub(crate) fn unpacked<R: Read + Send>(
         &self,
         digest: Digest,
@@ -234,7 +235,8 @@ impl Images {
             let layer = loop {
                 let unpacked = self.layers().unpack(diff_id, on, &stack, || open(blob));
                 let layer = unpacked.map_err(|error| self.examined(blob.digest, error))?;
-                // A damaged layer may be replaced before the container starts, and is no part of the image then.
+                // A damaged layer may be replaced before the container starts. This lease then keeps the damaged
+                // one.
                 lease.add(layer.when_retired());
                 if self.layers().read(layer.number).is_some() {
                     break layer;

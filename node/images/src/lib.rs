@@ -1,6 +1,6 @@
 //! The container images of one node: their store, their layers as directories, and importing and exporting them.
 //!
-//! It knows nothing of the cluster and runs no programs. Calls block on the disk unless they are `async`.
+//! The crate knows nothing of the cluster and runs no programs. Calls block on the disk unless they are `async`.
 //! docs/design/images.md has the folder's layout and the reasons.
 //!
 //! In the order of a service's life: [`Images::resolve`] pins a name to a digest, and [`Images::pull`] brings that
@@ -39,14 +39,14 @@ pub use archive::Loaded;
 pub use collect::Freed;
 pub use config::{Healthcheck, ImageConfig};
 pub use digest::{Digest, NoDigest};
-pub use error::Error;
+pub use error::{Error, Lack};
 pub use images::{Images, Root, Settings, Unpacked};
 pub use manage::{Details, Removed, Summary};
-pub use platform::Platform;
+pub use platform::{Platform, machines_without};
 pub use pull::{Chunks, Held, Progress, Pull, Pulled, Resolved, Source};
 pub use push::Report;
 pub use reference::Reference;
-pub use registry::{Credentials, Login, Proxies, RegistrySettings};
+pub use registry::{Credentials, Login, Mirrors, Proxies, RegistrySettings};
 pub use scrub::{Damage, Scrub, Scrubbed};
 pub use store::Lease;
 pub use tasks::{InUse, Tasks};

@@ -92,7 +92,8 @@ impl Images {
         Summary { digest, tags, source, platforms, created, size }
     }
 
-    /// Resolves `name` on this node, without asking a registry: for images that were only loaded.
+    /// Resolves `name` on this node, without asking a registry. For images that were loaded and may be in no
+    /// registry.
     ///
     /// # Errors
     /// [`Error::Unknown`].

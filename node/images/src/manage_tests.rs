@@ -196,7 +196,7 @@ fn images_of_services_and_tasks_are_never_collected() {
     }
     tasks.set(None);
     images.pin(&BTreeSet::new()).unwrap();
-    assert!(images.collect(later(dir.path())).is_err(), "nobody knows what it needs");
+    assert!(images.collect(later(dir.path())).is_err(), "the record of the task cannot be read");
     assert!(layers.iter().all(|layer| layer.is_dir()));
     tasks.set(Some(InUse::default()));
     images.collect(later(dir.path()) - 2 * HOUR).unwrap();
@@ -223,7 +223,7 @@ async fn only_blobs_that_a_registry_has_are_removed_to_make_room() {
     let freed = images.make_room(u64::MAX).unwrap();
     assert!(freed.bytes > 100_000, "{freed:?}");
     assert!(matches!(images.image(two), Err(Error::Incomplete { .. })));
-    // Both can start. The loaded image exists only here, so its blobs stay.
+    // Containers can start from both images. The loaded image exists only here, so its blobs stay.
     assert_eq!(images.image(pulled).unwrap().layers.len(), 1);
     assert_eq!(images.missing(one), None);
     assert!(images.missing(pulled).is_some());
@@ -266,7 +266,7 @@ async fn containers_start_from_a_read_only_disk() {
             fs::write(journal.path(), "damaged".repeat(99)).unwrap();
         }
         let before = written(dir.path());
-        let why = "it is full".to_owned();
+        let why = "the disk is full".to_owned();
         let images = Images::open_read_only(dir.path(), settings(), why).unwrap();
         assert_eq!(images.image(one).unwrap().layers, layers);
         assert_eq!(images.list().len(), 2);
@@ -282,15 +282,18 @@ async fn containers_start_from_a_read_only_disk() {
         ];
         for error in refusals {
             let told = error.to_string();
-            assert!(told.starts_with("cannot ") && told.ends_with("now: it is full"), "{told}");
+            assert!(
+                told.starts_with("cannot ") && told.ends_with("now: the disk is full"),
+                "{told}"
+            );
             assert!(error.is_unwritable());
         }
-        assert!(Images::open(dir.path(), settings()).is_err(), "it is in use");
+        assert!(Images::open(dir.path(), settings()).is_err(), "the directory is in use");
         drop(images);
         assert_eq!(written(dir.path()), before);
     }
     let images = Images::open(dir.path(), settings()).unwrap();
-    assert_eq!(images.image(two).unwrap().layers.len(), 2, "it goes on by itself");
+    assert_eq!(images.image(two).unwrap().layers.len(), 2, "the image can be used again");
 }
 
 #[test]
@@ -316,8 +319,9 @@ fn layers_that_a_power_cut_may_have_damaged_are_not_used() {
             torn += 1;
         }
     }
-    assert_eq!(torn, 1, "the others were settled");
-    let images = Images::open_read_only(dir.path(), settings(), "it is full".to_owned()).unwrap();
+    assert_eq!(torn, 1, "the other layers were synced");
+    let images =
+        Images::open_read_only(dir.path(), settings(), "the disk is full".to_owned()).unwrap();
     assert_eq!(images.image(one).unwrap().layers.len(), 2);
     assert!(images.image(two).is_err_and(|error| error.is_unwritable()));
     drop(images);
@@ -331,7 +335,7 @@ const KILLED: &str = "SWARM_IMAGES_KILLED";
 /// The variable with the image to pull. Without it, the process loads an archive.
 const PULLED: &str = "SWARM_IMAGES_PULLED";
 
-/// Not a test by itself: the next test runs it in a process and kills that.
+/// Not a test by itself: the next test runs it in a process, and kills that process.
 #[tokio::test(flavor = "multi_thread")]
 async fn loads_or_pulls_for_the_test_of_kills() {
     let Some(dir) = std::env::var_os(KILLED) else { return };
@@ -348,7 +352,7 @@ async fn loads_or_pulls_for_the_test_of_kills() {
 }
 
 #[test]
-fn a_kill_leaves_an_image_or_none() {
+fn a_killed_process_leaves_a_complete_image_or_none() {
     if !is_root() {
         return;
     }
@@ -401,5 +405,5 @@ fn survive_kills(dir: &Path, pulled: Option<Reference>, digest: Digest) {
     assert!(work("100").success());
     let images = open_after_kill(dir);
     images.collect(later(dir)).unwrap();
-    assert_eq!(count(dir), (5, 3), "nothing is left of what was killed");
+    assert_eq!(count(dir), (5, 3), "files of the killed process are left");
 }

@@ -117,7 +117,7 @@ impl Index {
             |it: &Descriptor| it.platform.as_ref().map_or(Some(0), |its| platform.suits(its));
         let mut suiting: Vec<_> =
             self.manifests.iter().filter_map(|it| rank(it).map(|rank| (rank, it))).collect();
-        // The sort is stable: of two equal ones the first counts.
+        // The sort is stable: equally suitable manifests keep their order.
         suiting.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
         suiting.into_iter().map(|(_, it)| it).collect()
     }

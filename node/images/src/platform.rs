@@ -1,5 +1,6 @@
 //! The platforms of images and machines.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
@@ -19,6 +20,34 @@ pub struct Platform {
     /// The variant of the architecture, such as `v7`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub variant: Option<String>,
+}
+
+/// The architectures of kernels, each with the platforms of the nodes that may run there, the usual one first. A
+/// 64-bit kernel may run a 32-bit node.
+const MACHINES: [(&str, &[&str]); 9] = [
+    ("x86_64", &["linux/amd64", "linux/386"]),
+    ("i686", &["linux/386"]),
+    ("aarch64", &["linux/arm64", "linux/arm/v7"]),
+    ("armv8l", &["linux/arm/v7"]),
+    ("armv7l", &["linux/arm/v7"]),
+    ("armv6l", &["linux/arm/v6"]),
+    ("riscv64", &["linux/riscv64"]),
+    ("ppc64le", &["linux/ppc64le"]),
+    ("s390x", &["linux/s390x"]),
+];
+
+/// The architectures of kernels that cannot run an image for the platforms `offered`. Each one is mapped to the
+/// platform that it needs.
+pub fn machines_without(offered: &[Platform]) -> BTreeMap<String, String> {
+    let can_run = |platform: &&str| {
+        let platform: Result<Platform, _> = platform.parse();
+        // The platform of an image may be missing.
+        let fits =
+            |here: Platform| offered.iter().any(|it| it.os.is_empty() || here.suits(it).is_some());
+        platform.is_ok_and(fits)
+    };
+    let without = MACHINES.into_iter().filter(|(_, platforms)| !platforms.iter().any(can_run));
+    without.map(|(machine, platforms)| (machine.to_owned(), platforms[0].to_owned())).collect()
 }
 
 impl Platform {
@@ -85,6 +114,30 @@ impl FromStr for Platform {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn machines_that_may_run_an_image_are_not_excluded() {
+        let without = |offered: &[&str]| {
+            let offered: Vec<_> = offered.iter().map(|text| text.parse().unwrap()).collect();
+            machines_without(&offered).into_keys().collect::<Vec<_>>().join(" ")
+        };
+        let others = "ppc64le riscv64 s390x";
+        assert_eq!(
+            without(&["linux/amd64"]),
+            format!("aarch64 armv6l armv7l armv8l i686 {others}")
+        );
+        assert_eq!(
+            without(&["linux/amd64", "linux/arm64"]),
+            format!("armv6l armv7l armv8l i686 {others}")
+        );
+        assert_eq!(without(&["linux/arm/v7"]), format!("armv6l i686 {others} x86_64"));
+        assert_eq!(
+            machines_without(&[Platform::default()]),
+            BTreeMap::new(),
+            "the platform is unknown"
+        );
+        assert_eq!(machines_without(&["linux/386".parse().unwrap()])["armv7l"], "linux/arm/v7");
+    }
 
     #[test]
     fn the_best_platform_for_a_machine_is_chosen() {

@@ -20,7 +20,7 @@ const TAG_MAX: usize = 128;
 
 /// A complete image name: registry, repository, and a tag or a digest or both.
 ///
-/// It is also printed completely: `nginx` is `docker.io/library/nginx:latest`. [`Reference::familiar`] is the
+/// Its text is always complete: `docker.io/library/nginx:latest` for `nginx`. [`Reference::familiar`] is the
 /// short form.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]

@@ -1,8 +1,8 @@
 //! Scrubbing: compares the files of unpacked layers with the checksums that were stored with them, a part at a
 //! time.
 //!
-//! It reads past the page cache. So it notices damage on the disk, and leaves the cache to the containers. It only
-//! finds damage; [`Images::renew`] replaces the layer.
+//! Its reads bypass the page cache, so they notice damage on the disk and leave the cache to the containers. It
+//! only finds damage; [`Images::renew`] replaces the layer.
 //!
 //! Files without a checksum get one, and their content is assumed to be correct.
 
@@ -20,9 +20,9 @@ use crate::manifest::Descriptor;
 use crate::store::Layer;
 use crate::{Error, Images, Reference};
 
-/// Bytes per read. Reads past the page cache need whole blocks.
+/// Bytes per read. Reads that bypass the page cache need whole blocks.
 const READ: usize = 256 << 10;
-/// Alignment of the buffer for them.
+/// Alignment of the buffer for these reads.
 const ALIGNED: usize = 4096;
 /// The cost of opening a file, as the number of bytes that a disk reads in the same time.
 const OPENING: u64 = 16 << 10;
@@ -149,8 +149,8 @@ impl Walk {
             });
             match opened {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(Stop::Gone),
-                // Paths in a layer may have the greatest length, and this one begins at the root of the node. Such
-                // files are not verified: a new copy of the layer would have the same path.
+                // A path that is short enough within the layer can be too long here, because this one begins at
+                // the root of the node. Such files are not verified: replacing the layer would not help.
                 Err(error) if Errno::from_io_error(&error) == Some(Errno::NAMETOOLONG) => {}
                 Err(error) => return Err(Stop::Damaged(dir, error.to_string())),
                 Ok(()) => {}
@@ -183,7 +183,7 @@ impl Scrub {
     /// Reads about `bytes` bytes with a low priority. Blocks on the disk.
     pub fn step(&mut self, images: &Images, bytes: u64) -> Scrubbed {
         std::thread::scope(|scope| {
-            // Only a thread of its own can have another priority, for the processor as well as for the disk.
+            // Only a separate thread can have its own priority, both for the processor and for the disk.
             let work = scope.spawn(|| {
                 if let Err(error) = rustix::process::setpriority_process(None, 19) {
                     tracing::debug!(%error, "a scrub runs with the usual priority");
@@ -220,7 +220,7 @@ impl Scrub {
 }
 
 impl Images {
-    /// An image with the layer, and the blob of the layer. Prefers one that is stored here.
+    /// An image with the layer, and the blob of the layer. Prefers an image whose blob is stored here.
     fn user_of_layer(&self, layer: &Layer) -> Option<(Reference, Descriptor)> {
         let mut found = None;
         for (digest, known) in self.names().images() {

@@ -10,7 +10,7 @@ use crate::testing::registry::Registry;
 use crate::testing::{Layout, Tar, images, is_root};
 use crate::{Damage, Digest, Error, Images, Pull, Scrub, Scrubbed};
 
-/// Files around the sizes of a block and of a read.
+/// File sizes near the sizes of a block and of a read.
 const SIZES: [usize; 8] = [1, 511, 4096, 4097, 262_143, 262_144, 262_145, 700_001];
 const FLIPS: usize = 45;
 
@@ -59,7 +59,7 @@ fn files(images: &Images, digest: Digest) -> Vec<PathBuf> {
 }
 
 #[tokio::test]
-async fn a_flipped_bit_in_any_file_of_a_layer_is_found_and_mended() {
+async fn a_flipped_bit_in_any_file_of_a_layer_is_found_and_repaired() {
     if !is_root() {
         return;
     }
@@ -67,13 +67,13 @@ async fn a_flipped_bit_in_any_file_of_a_layer_is_found_and_mended() {
     let (layout, digest) = layout();
     images.load(layout.tar().as_slice()).unwrap();
     assert!(files(&images, digest).len() > SIZES.len());
-    assert!(scrub(&images).is_none(), "nothing is damaged");
+    assert!(scrub(&images).is_none(), "no file is damaged");
     for at in 0..FLIPS {
         let before = files(&images, digest);
         let path = &before[at % before.len()];
         let whole = fs::read(path).unwrap();
         flip(path, at * 7919);
-        let damage = scrub(&images).expect("it is found");
+        let damage = scrub(&images).expect("the damage is found");
         assert_eq!(damage.path, *path);
         images.renew(&damage, &Pull::default()).await.unwrap();
         let again = &files(&images, digest)[at % before.len()];
@@ -81,7 +81,7 @@ async fn a_flipped_bit_in_any_file_of_a_layer_is_found_and_mended() {
         assert!(path.exists(), "tasks may run on it");
     }
     assert!(scrub(&images).is_none(), "replaced layers are not read again");
-    // Nothing runs on them.
+    // No task runs on the damaged layers.
     assert_eq!(images.free_all().unwrap().count, FLIPS as u64);
     assert!(files(&images, digest).iter().all(|path| path.exists()));
 }
@@ -112,7 +112,7 @@ fn files_without_a_checksum_get_one() {
     let (_dir, images) = images();
     let (layout, digest) = layout();
     images.load(layout.tar().as_slice()).unwrap();
-    // As layers of older versions are.
+    // Layers of older versions have no checksums.
     let paths = files(&images, digest);
     for path in &paths {
         rustix::fs::removexattr(path, "trusted.overlay.swarm").unwrap();
@@ -120,7 +120,7 @@ fn files_without_a_checksum_get_one() {
     assert!(scrub(&images).is_none());
     for path in &paths {
         flip(path, 77);
-        assert_eq!(scrub(&images).expect("it is found").path, *path);
+        assert_eq!(scrub(&images).expect("the damage is found").path, *path);
         flip(path, 77);
     }
 }
@@ -131,7 +131,7 @@ fn a_file_whose_path_is_too_long_on_the_node_is_not_damaged() {
         return;
     }
     let (_dir, images) = images();
-    // It is short enough within the layer.
+    // This path is short enough within the layer.
     let path = format!("{}/", "d".repeat(250)).repeat(16) + &"f".repeat(60);
     let layer = Tar::new().pax(&[("path", path.as_bytes())]).file("file", "text");
     let mut layout = Layout::default();
@@ -156,7 +156,7 @@ async fn a_damaged_layer_comes_from_its_registry_and_stays_in_use_without_it() {
     let (path, asked) = (files(&images, digest)[3].clone(), blobs());
     flip(&path, 77);
 
-    // The blob is damaged, too, so it comes again.
+    // The blob is damaged, too, so it is downloaded again.
     let damage = scrub(&images).unwrap();
     let blob = images.blobs().path(damage.blob.as_ref().unwrap().digest);
     flip(&blob, 9999);
@@ -173,7 +173,7 @@ async fn a_damaged_layer_comes_from_its_registry_and_stays_in_use_without_it() {
     let error = images.renew(&gone, &Pull::default()).await.unwrap_err();
     assert!(matches!(error, Error::Unreachable { .. }), "{error}");
     assert_eq!(files(&images, digest)[3], path);
-    assert_eq!(scrub(&images).unwrap().path, path, "it is reported again");
+    assert_eq!(scrub(&images).unwrap().path, path, "the damage is reported again");
 }
 
 #[test]

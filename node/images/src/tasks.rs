@@ -13,7 +13,7 @@ pub trait Tasks: Debug + Send + Sync {
     /// The images of all tasks that have a run directory. Blocks on the disk.
     ///
     /// # Errors
-    /// When the record of a task cannot be read, with its path. Then nothing is removed.
+    /// When the record of a task cannot be read. The error names the record, and nothing is removed then.
     fn in_use(&self) -> io::Result<Vec<InUse>>;
 }
 

@@ -8,7 +8,7 @@ use serde_json::json;
 use tar::EntryType;
 
 use crate::testing::{Layout, Tar, gzip, has_busybox, images, is_root, settings};
-use crate::{Digest, Error, Images, Reference, Root};
+use crate::{Digest, Error, Images, Lack, Reference, Root, Settings};
 
 fn name(text: &str) -> Reference {
     text.parse().unwrap()
@@ -71,7 +71,29 @@ fn a_container_can_start_from_a_loaded_image() {
 }
 
 #[test]
-fn an_archive_of_an_old_docker_is_loaded() {
+fn a_disk_that_is_full_while_unpacking_is_reported_with_the_space_that_is_needed() {
+    if !is_root() {
+        return;
+    }
+    let (dir, images) = images();
+    let mut layout = Layout::default();
+    let digest = layout.image("app", &[Tar::new().file("a", "a").bytes()], json!({}));
+    images.load(layout.tar().as_slice()).unwrap();
+    drop(images);
+    let reserve_bytes = 1 << 50;
+    let images = Images::open(dir.path(), Settings { reserve_bytes, ..settings() }).unwrap();
+    let full = images.image(digest).unwrap_err();
+    let Error::DiskFull { lacks: Lack::Bytes { needs, free }, .. } = full else {
+        panic!("{full}");
+    };
+    assert!(needs > reserve_bytes && free < reserve_bytes, "{full}");
+    assert!(full.is_unwritable());
+    drop(images);
+    Images::open(dir.path(), settings()).unwrap().image(digest).expect("the disk has space again");
+}
+
+#[test]
+fn an_archive_of_an_older_docker_version_is_loaded() {
     if !is_root() {
         return;
     }
@@ -117,7 +139,7 @@ fn an_incomplete_archive_leaves_no_image() {
     for (archive, word) in [
         (without(packed), format!("layer {packed} of app:latest is not in it")),
         (without(&digest), format!("manifest {digest} of app:latest is not in it")),
-        (lying.tar(), "other content than its digest says".to_owned()),
+        (lying.tar(), "does not match its digest".to_owned()),
         (whole[..whole.len() / 2].to_vec(), "cannot be read".to_owned()),
         (Layout::default().tar(), "its list is empty".to_owned()),
         (Tar::new().file("etc/passwd", "").bytes(), "`swarm image import`".to_owned()),
@@ -211,7 +233,10 @@ fn images_get_names_again_when_the_names_are_lost() {
     let digest = layout.image("app:1", &[], json!({}));
     images.load(layout.tar().as_slice()).unwrap();
     images.tag(&name("app:1"), &name("app:2")).unwrap();
-    assert!(matches!(Images::open(dir.path(), settings()), Err(Error::Names(_))), "it is in use");
+    assert!(
+        matches!(Images::open(dir.path(), settings()), Err(Error::Names(_))),
+        "the directory is in use"
+    );
     drop(images);
     spoil(&dir.path().join("names"));
     let images = Images::open(dir.path(), settings()).unwrap();
@@ -242,5 +267,5 @@ fn a_flipped_bit_of_a_manifest_is_corrected_and_a_damaged_one_is_missing() {
     fs::write(&path, &damaged).unwrap();
     let error = images.image(digest).unwrap_err();
     assert!(matches!(error, Error::Incomplete { .. }), "{error}");
-    assert!(!path.exists(), "it can be pulled or loaded again");
+    assert!(!path.exists(), "the damaged file was removed");
 }

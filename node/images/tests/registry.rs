@@ -42,7 +42,7 @@ async fn registry(dir: &Path) -> (Registry, String) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), listening).await.expect("it listens");
+    tokio::time::timeout(Duration::from_secs(60), listening).await.expect("the registry listens");
     (registry, address)
 }
 

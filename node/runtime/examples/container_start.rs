@@ -12,7 +12,7 @@ use swarm_model::clock::Clock;
 use swarm_model::id::TaskId;
 use swarm_model::units::Timestamp;
 use swarm_runtime::logs::LogStore;
-use swarm_runtime::process::supervisor;
+use swarm_runtime::process;
 use swarm_runtime::{Container, Launch, ProcessConfig, ProcessRuntime, TaskRuntime};
 
 #[derive(Debug)]
@@ -25,7 +25,7 @@ impl Clock for Fixed {
 }
 
 fn main() -> ExitCode {
-    supervisor::run_if_asked(std::env::args_os()).unwrap_or_else(measure)
+    process::run_if_asked(std::env::args_os()).unwrap_or_else(measure)
 }
 
 /// CPU time of this process and of all its ended descendants.
@@ -60,6 +60,8 @@ fn measure() -> ExitCode {
         walls.push(began.elapsed());
     }
     walls.sort_unstable();
+    // The time of the process that forks supervisors counts when it has ended.
+    drop(runtime);
     let each = (used() - before) / u32::try_from(count).unwrap();
     println!("processor time {each:?} each, wall time {:?} (median)", walls[walls.len() / 2]);
     ExitCode::SUCCESS

@@ -1,7 +1,7 @@
 //! The smallest binary that can supervise tasks: tests use it instead of `swarm`.
 //!
 //! `task_supervisor daemon HOME TASK COMMAND…` acts as the smallest daemon: it starts one task and waits.
-#![expect(clippy::unwrap_used, reason = "it serves tests only, which see it fail")]
+#![expect(clippy::unwrap_used, reason = "only tests run this program, and they notice a panic")]
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use swarm_model::clock::Clock;
 use swarm_model::units::Timestamp;
 use swarm_runtime::logs::LogStore;
-use swarm_runtime::process::supervisor;
+use swarm_runtime::process;
 use swarm_runtime::{Launch, ProcessConfig, ProcessRuntime, TaskRuntime};
 
 #[derive(Debug)]
@@ -22,7 +22,7 @@ impl Clock for Fixed {
 }
 
 fn main() -> ExitCode {
-    supervisor::run_if_asked(std::env::args_os()).unwrap_or_else(daemon)
+    process::run_if_asked(std::env::args_os()).unwrap_or_else(daemon)
 }
 
 fn daemon() -> ExitCode {

@@ -307,7 +307,7 @@ pub(crate) mod fuzz {
     );
 
     fn same(chunk: &Chunk, again: Option<Chunk>) -> bool {
-        assert_eq!(Some(chunk), again.as_ref(), "the form of a chunk is not stable");
+        assert_eq!(Some(chunk), again.as_ref(), "encoding the chunk again changes it");
         true
     }
 
@@ -351,7 +351,7 @@ pub(crate) mod fuzz {
         }
 
         #[test]
-        fn the_form_is_pinned() {
+        fn the_wire_format_never_changes() {
             let mut stream = BytesMut::new();
             Chunk::Resize(Size { rows: 0x102, columns: 3 }).put(&mut stream);
             Chunk::Output(Bytes::from_static(b"a")).put(&mut stream);

@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::archive::Transfer;
 use crate::chunk::{ChunkReader, ChunkWriter, Size};
 
-/// One more action in a running task: it has the task's limits, user, directory and environment.
+/// An additional action in a running task: it has the task's limits, user, directory and environment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecRequest {
     /// The action.
@@ -30,7 +30,7 @@ pub struct ExecRequest {
 pub enum Errand {
     /// Runs a program with arguments.
     Run(Vec<String>),
-    /// Copies files out of or into its working directory.
+    /// Copies files from or to the task's working directory.
     Copy(Transfer),
 }
 
@@ -59,8 +59,8 @@ pub type ExecInput = ChunkWriter<Box<dyn AsyncWrite + Send + Unpin>>;
 /// The receiving side for chunks.
 pub type ExecOutput = ChunkReader<Box<dyn AsyncRead + Send + Unpin>>;
 
-/// A session with a started action. The last chunk is `Ended`, unless the keeper was killed: then the stream just
-/// ends. Dropping the input kills everything that was started, at once.
+/// A session with a started action. The last chunk is `Ended`, unless the keeper (the supervisor of the action)
+/// was killed: then the stream ends without it. Dropping the input kills everything that was started, at once.
 pub struct ExecSession {
     /// Accepts `Input`, `InputEnd` and `Resize`.
     pub input: ExecInput,

@@ -32,9 +32,7 @@ pub enum Failure {
         why: String,
     },
     /// The image has no such program.
-    #[error(
-        "program {program} is not in the image (PATH {path}): correct the command or the image"
-    )]
+    #[error("program {program} is not in the image (PATH {path}): {}", remedy(program))]
     NotInImage {
         /// The name as given.
         program: String,
@@ -64,7 +62,7 @@ pub enum Failure {
     /// The operating system denies permission.
     #[error("permission denied: {what}")]
     PermissionDenied {
-        /// For what, and what would help.
+        /// The operation, and what would help.
         what: String,
     },
     /// This node cannot enforce a limit.
@@ -170,12 +168,21 @@ pub enum Failure {
     },
 }
 
-/// Lists the ports that would be possible.
+/// What to do if an image has no such program. Words after the image's name are the command, also those that were
+/// meant as options of the service.
+fn remedy(program: &str) -> &'static str {
+    match program.starts_with('-') {
+        true => "write options of the service before the image, or correct the command",
+        false => "correct the command or the image",
+    }
+}
+
+/// Lists the ports on which the task listens.
 fn listed(ports: &BTreeSet<u16>) -> String {
     let ports: Vec<_> = ports.iter().map(u16::to_string).collect();
     match ports.is_empty() {
-        true => ", nor on any other that its node can see".to_owned(),
-        false => format!(", it does on {}", ports.join(", ")),
+        true => ", nor on any other port that its node can see".to_owned(),
+        false => format!(", only on {}", ports.join(", ")),
     }
 }
 
@@ -262,6 +269,16 @@ impl Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_option_behind_the_image_is_explained() {
+        let told = |program: &str| {
+            let (program, path) = (program.to_owned(), "/bin".to_owned());
+            Failure::NotInImage { program, path }.to_string()
+        };
+        assert!(told("--publish").contains("before the image"));
+        assert!(!told("httpd").contains("before the image"));
+    }
 
     #[test]
     fn system_errors_become_the_failure_that_fits() {

@@ -60,8 +60,8 @@ impl Fallback {
         *self.in_memory() = tasks.clone();
         for mut adopted in self.0.disk.adopt().await? {
             if !self.0.writable && matches!(adopted.state, AdoptedState::Lost { .. }) {
-                // The leader does not learn of the loss, so it does not replace the task: it runs again, as after
-                // a reboot.
+                // The leader does not learn of the loss, so it does not replace the task. The task runs here
+                // again, as after a reboot.
                 adopted.state = AdoptedState::Lost { rebooted: true };
             }
             if !tasks.contains(&adopted.task) {
@@ -69,7 +69,7 @@ impl Fallback {
             } else if self.0.writable
                 && let Err(error) = self.0.disk.remove(adopted.task).await
             {
-                // It is from a run before the disk failed.
+                // This run directory is from a run before the disk failed.
                 tracing::warn!(task_id = %adopted.task, %error, "an old run directory stays");
             }
         }
@@ -85,7 +85,7 @@ fn in_memory(launch: &Launch) -> Launch {
         tracing::warn!(
             task_id = %launch.task,
             most_mib = ROOT.0 >> 20,
-            "the disk takes no writes: what the container writes is kept in memory and lost with it"
+            "the disk is not writable: files of the container are in memory and lost when it ends"
         );
     }
     launch
@@ -166,7 +166,7 @@ impl TaskRuntime for Fallback {
     fn remove(&self, task: TaskId) -> BoxFuture<'static, Result<(), Failure>> {
         let is_in_memory = self.in_memory().contains(&task);
         if !is_in_memory && !self.0.writable {
-            // The next daemon that can write will find it again.
+            // The directory stays until a daemon can write to the disk.
             return async { Ok(()) }.boxed();
         }
         let (removed, this) = (self.of(task).remove(task), self.clone());
@@ -254,8 +254,8 @@ mod tests {
         let task = TaskId::from_raw(1);
         let launch = Arc::new(Launch::new(task, ["sleep"]));
         let start = async |runtime: &Fallback| {
-            runtime.prepare(launch.clone()).await.expect("there is room");
-            runtime.start(launch.clone()).await.expect("it runs");
+            runtime.prepare(launch.clone()).await.expect("the disk has room");
+            runtime.start(launch.clone()).await.expect("the task starts");
         };
         let writable = life(true);
         start(&writable).await;
@@ -267,16 +267,20 @@ mod tests {
             found[..],
             [Adopted { state: AdoptedState::Lost { rebooted: true }, .. }]
         ));
-        read_only.remove(task).await.expect("it stays on the disk");
+        read_only.remove(task).await.expect("the task is removed");
         start(&read_only).await;
-        assert_eq!(disk.adopt().await.expect("readable").len(), 1, "nothing was written there");
+        assert_eq!(
+            disk.adopt().await.expect("readable").len(),
+            1,
+            "the fallback wrote to the disk"
+        );
 
         let again = life(true);
         let found = again.adopt().await.expect("readable");
         assert!(matches!(found[..], [Adopted { state: AdoptedState::Running { .. }, .. }]));
         assert!(disk.adopt().await.expect("readable").is_empty(), "the old run is cleared away");
-        again.stop(task, Signal::KILL, Duration::ZERO).await.expect("it ends");
-        again.remove(task).await.expect("it has ended");
+        again.stop(task, Signal::KILL, Duration::ZERO).await.expect("the task ends");
+        again.remove(task).await.expect("the task has ended");
         assert!(memory.adopt().await.expect("readable").is_empty());
     }
 }

@@ -1,6 +1,6 @@
 //! Free ports of this machine, for tasks that publish a port without a number.
 //!
-//! Which of them a task gets is decided by the agent.
+//! The agent decides which of them a task gets.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
@@ -15,7 +15,8 @@ const OUTGOING: &str = "/proc/sys/net/ipv4/ip_local_port_range";
 /// Lower ports often belong to well-known services.
 const LOWEST: u16 = 10_000;
 
-/// The ports that tasks get. Outgoing connections do not use them, so they stay free while no task runs.
+/// The ports for tasks. Outgoing connections do not use them, so a port is still free when its task starts
+/// again.
 pub(crate) fn range() -> RangeInclusive<u16> {
     let outgoing = std::fs::read_to_string(OUTGOING).unwrap_or_default();
     let mut ends = outgoing.split_whitespace().map(str::parse);
@@ -25,9 +26,9 @@ pub(crate) fn range() -> RangeInclusive<u16> {
     }
 }
 
-/// The usual range, unless outgoing connections use a part of `first..=last` in it. Then as many ports above or
-/// below theirs. If there are not enough, the usual range has to do, and programs that lose their port get another
-/// one.
+/// Chooses the ports for tasks; `first..=last` is the range of outgoing connections. If the usual range overlaps
+/// with it, returns as many ports directly above or below it. If there are not enough, returns the usual range:
+/// a task that loses its port to a connection gets another one.
 fn beside(first: u16, last: u16) -> RangeInclusive<u16> {
     let (start, end) = USUAL.into_inner();
     let more = end - start;
@@ -66,21 +67,21 @@ mod tests {
         assert_eq!(beside(10_000, 20_000), USUAL);
         assert_eq!(beside(15_000, 61_000), 61_001..=63_768);
         assert_eq!(beside(32_767, 65_535), 29_999..=32_766);
-        assert_eq!(beside(1024, 65_535), USUAL, "there are no others");
+        assert_eq!(beside(1024, 65_535), USUAL, "no other range is large enough");
     }
 
     #[test]
     fn a_port_is_taken_while_a_program_listens_there_at_any_address() {
         let local = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let tcp = TcpListener::bind(local).expect("there is a free port");
-        let number = tcp.local_addr().expect("it is bound").port();
+        let number = tcp.local_addr().expect("the socket is bound").port();
         let port = |protocol| HostPort { number, protocol };
         assert!(!can_listen(port(Protocol::Tcp)));
         drop(tcp);
         assert!(can_listen(port(Protocol::Tcp)));
         let udp = UdpSocket::bind((Ipv6Addr::LOCALHOST, number))
             .or_else(|_no_ipv6| UdpSocket::bind((Ipv4Addr::LOCALHOST, number)));
-        let udp = udp.expect("it is free");
+        let udp = udp.expect("the port is free for UDP");
         assert!(!can_listen(port(Protocol::Udp)));
         drop(udp);
         assert!(can_listen(port(Protocol::Udp)));

@@ -27,6 +27,6 @@ pub fn json<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> bool {
     let Ok(value) = serde_json::from_slice::<T>(bytes) else { return false };
     let written = json_of(&value);
     let again: T = serde_json::from_slice(&written).expect("was just written");
-    assert_eq!(json_of(&again), written, "a JSON form is not stable");
+    assert_eq!(json_of(&again), written, "encoding the value again changes the JSON");
     true
 }

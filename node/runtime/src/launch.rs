@@ -17,7 +17,7 @@ use swarm_model::runtime::{Namespace, Signal};
 
 use crate::container::{CONFIGS, SECRETS};
 use crate::logs::LogLimits;
-use crate::{Access, Container};
+use crate::{Access, Container, Interface};
 
 /// Default grace period of a stop.
 pub(super) const STOP_GRACE: Duration = Duration::from_secs(10);
@@ -47,7 +47,9 @@ pub struct Launch {
     pub namespaces: BTreeSet<Namespace>,
     /// Its resource limits.
     pub limits: Limits,
-    /// The published ports. If the program listens on a target, it gets the published port.
+    /// Its interface in the networks of the cluster. With one, it has a network namespace of its own.
+    pub interface: Option<Interface>,
+    /// The published ports. A program that listens on the target port gets the published port instead.
     pub ports: Vec<Port>,
     /// Files in the directory that `SWARM_CONFIGS_DIR` names.
     pub configs: Vec<ConfigFile>,
@@ -130,6 +132,7 @@ impl Launch {
             hostname: None,
             namespaces: BTreeSet::new(),
             limits: Limits::default(),
+            interface: None,
             ports: Vec::new(),
             configs: Vec::new(),
             secrets: Vec::new(),
@@ -171,7 +174,7 @@ pub struct ConfigFile {
     pub content: Bytes,
     /// Permission bits, usually 0o444.
     pub mode: u32,
-    /// Owner; the task's user when `None`, in a container root.
+    /// Owner. With `None`, the task's user, or root in a container.
     pub uid: Option<u32>,
     /// Group; the task's group when `None`.
     pub gid: Option<u32>,

@@ -12,6 +12,7 @@ mod failure;
 mod fallback;
 mod free_ports;
 pub mod fuzz;
+mod interface;
 mod launch;
 pub mod logs;
 mod mock;
@@ -43,6 +44,7 @@ pub use container::{
 pub use exec::{Errand, ExecInput, ExecOutput, ExecRequest, ExecSession};
 pub use failure::Failure;
 pub use fallback::Fallback;
+pub use interface::Interface;
 pub use launch::{Beside, Companion, ConfigFile, FileDirs, Launch};
 pub use mock::{Behaviour, Condition, MockEvent, MockEventKind, MockRuntime};
 pub use outcome::{Adopted, AdoptedState, Exit, HookEnd, Started};
@@ -51,9 +53,9 @@ pub use process::{ProcessConfig, ProcessRuntime};
 pub use registry::Registry;
 pub use sample::{CpuTimes, ProcessSample, Samples};
 
-/// Runs tasks in one way (a process, a container, …). Calls for one task come one after another, except that
-/// `wait` may overlap with `signal`, `probe` and `stop`, probes with each other, and `stop` with the start of a
-/// task that has a pre hook.
+/// Runs tasks in one way (a process, a container, …). Calls for one task do not overlap, with these exceptions:
+/// `wait` with `signal`, `probe` and `stop`; probes with each other; `stop` with the start of a task that has a
+/// pre hook.
 ///
 /// Order: `prepare`, `start`, `wait` (with `signal` and `stop` during it), `remove`. After a restart of the
 /// daemon: `adopt` first, then continue from the state that it reports.
@@ -103,7 +105,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// ended, or has this [`Launch::files_version`] already.
     ///
     /// # Errors
-    /// What cannot be replaced. Some files may be new in that case; it can be repeated.
+    /// When a file cannot be replaced. Other files may be new in that case. The call can be repeated.
     fn renew(
         &self,
         launch: Arc<Launch>,
@@ -121,8 +123,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// Safe.
     fn wait(&self, task: TaskId) -> BoxFuture<'static, Exit>;
 
-    /// Waits until the task's own program has ended; its post hook may still be running. Otherwise it behaves like
-    /// `wait`, which also reports the rest.
+    /// Waits until the task's own program has ended; its post hook may still be running. Otherwise the same as
+    /// `wait`, which also reports the result of the post hook.
     ///
     /// # Cancel safety
     /// Safe.
@@ -148,9 +150,9 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         within: Duration,
     ) -> BoxFuture<'static, Answer>;
 
-    /// Sends `signal`, waits up to `grace`, then kills everything that the task has started. Only the post hook
-    /// has its own time. A program that waits for its pre hook never starts. Returns when the whole task has
-    /// ended; a task that ended before is no error.
+    /// Sends `signal`, waits up to `grace`, then kills everything that the task has started. The post hook has a
+    /// time limit of its own. A program that waits for its pre hook never starts. Returns when the whole task
+    /// has ended; a task that ended before is no error.
     ///
     /// # Errors
     /// When the task is unknown or cannot be killed.
@@ -228,7 +230,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         true
     }
 
-    /// Does one more thing inside a running task. It ends with the task, or with the session.
+    /// Runs an additional action inside a running task. It ends with the task, or with the session.
     ///
     /// # Errors
     /// Why it was not started; [`Failure::Unsupported`] if the runtime's tasks cannot be entered.

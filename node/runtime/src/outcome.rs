@@ -108,13 +108,13 @@ impl Exit {
         if self.oom_killed {
             return Some(match limits.memory {
                 Some(limit) if !self.oom_machine => format!("out of memory: limit {limit}"),
-                Some(_) | None => "out of memory: the node ran out of it".to_owned(),
+                Some(_) | None => "out of memory: the node has no free memory".to_owned(),
             });
         }
         Some(match (self.code, self.signal) {
             (Some(code), _) => format!("exit code {code}"),
             (None, Some(number)) => ended_by(number),
-            (None, None) => "lost: its supervisor ended without a record of how".to_owned(),
+            (None, None) => "lost: its supervisor ended without recording a result".to_owned(),
         })
     }
 }
@@ -183,7 +183,7 @@ mod tests {
         let killed = Exit { signal: Some(9), oom_killed: true, ..base };
         check(killed, Some("out of memory: limit 64MiB"));
         let by_machine = Exit { oom_machine: true, ..killed };
-        check(by_machine, Some("out of memory: the node ran out of it"));
+        check(by_machine, Some("out of memory: the node has no free memory"));
         assert!(base.is_lost() && !killed.is_lost());
         assert!(base.describe(&limits).is_some_and(|text| text.starts_with("lost")));
     }

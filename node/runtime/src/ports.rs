@@ -1,8 +1,9 @@
 //! Published ports of tasks that share the network of their node: a program that listens on its target port gets
 //! the published one.
 //!
-//! BPF programs of the task's cgroup change the port of each `bind`, so no packet is copied or changed. They end
-//! with the group. A task with its own network does not need them. See docs/design/runtime.md.
+//! BPF programs of the task's cgroup change the port of each `bind`, so no packet is copied or changed. The
+//! kernel removes them with the group. A task with its own network does not need them. See
+//! docs/design/runtime.md.
 
 use std::fmt;
 use std::fs::File;
@@ -17,8 +18,8 @@ use crate::Launch;
 use crate::bpf::{self, Assembler, Hook, Instruction, Label, Memory, Refused, Register};
 use crate::cgroup::Group;
 
-/// The hooks for all protocols. `bind` comes last: the other programs do nothing before the first `bind` to a
-/// target, so a task has all of them or none.
+/// The hooks for all protocols. `bind` comes last, because the other programs have no effect before the first
+/// `bind` to a target. So the translation for a task is either complete or has no effect.
 const ALL: [(Hook, Change, Address); 6] = [
     (Hook::Name4, Change::Show, Address::Any),
     (Hook::Name6, Change::Show, Address::Any),
@@ -35,7 +36,7 @@ const DATAGRAMS: [(Hook, Change, Address); 4] = [
     (Hook::Receive6, Change::Show, Address::Loopback6),
 ];
 
-/// What a program does with the port of a socket address.
+/// How a BPF program changes the port of a socket address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Change {
     /// Replaces the target by the published port, and marks that the task listens there.
@@ -46,7 +47,7 @@ enum Change {
     Show,
 }
 
-/// The addresses whose port a program changes.
+/// The addresses whose port a BPF program changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Address {
     Any,
@@ -135,8 +136,8 @@ pub(crate) fn try_in(group: &Path) -> Result<(), Obstacle> {
     translate(&[port(Protocol::Tcp), port(Protocol::Udp)], Some(group))
 }
 
-/// A program that allows every operation, and changes the port of some addresses. `marks` has a word for each
-/// port.
+/// A BPF program that allows every operation, and changes the port of some addresses. `marks` has a word for
+/// each port.
 fn program(
     change: Change,
     address: Address,

@@ -1,4 +1,4 @@
-//! The mock runtime follows the rules of all runtimes; its additional features.
+//! Checks that the mock runtime follows the rules of all runtimes, and tests its additional features.
 
 mod conformance;
 

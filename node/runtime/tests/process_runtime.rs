@@ -22,6 +22,8 @@ mod shutdown;
 mod sidecars;
 #[path = "process_runtime/usage.rs"]
 mod usage;
+#[path = "process_runtime/zygote.rs"]
+mod zygote;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -118,7 +120,10 @@ impl ProcessBench {
     async fn refusal(&self, launch: Launch) -> Failure {
         let task = launch.task;
         let failure = within(self.runtime.prepare(Arc::new(launch))).await.unwrap_err();
-        assert!(!self.home.path().join("tasks").join(task.to_string()).exists(), "nothing is left");
+        assert!(
+            !self.home.path().join("tasks").join(task.to_string()).exists(),
+            "files of the refused task are left"
+        );
         failure
     }
 }
@@ -136,7 +141,7 @@ impl Drop for ProcessBench {
             let name = task.file_name();
             let Some(id) = name.to_str().and_then(|name| name.parse().ok()) else { continue };
             for group in groups(self.cgroup, id) {
-                // Killed processes need a moment to leave it.
+                // Killed processes need a moment to leave the group.
                 for _try in 0..10_000 {
                     if !group.exists() || fs::remove_dir(&group).is_ok() {
                         break;
@@ -491,7 +496,7 @@ async fn a_killed_daemon_disturbs_neither_task_nor_log_and_the_next_one_adopts_b
     let seen = bench.output(task, LogStream::Stdout).await.len();
     let query = LogQuery { follow: true, ..LogQuery::default() };
     let more = bench.logs.query(task, query).take(seen + 3).collect::<Vec<_>>();
-    assert_eq!(within(more).await.len(), seen + 3, "it goes on and its output is kept");
+    assert_eq!(within(more).await.len(), seen + 3, "the task continues and its output is kept");
     let adopted = within(bench.runtime.adopt()).await.unwrap();
     assert!(matches!(adopted[0].state, AdoptedState::Running { .. }), "{adopted:?}");
     within(bench.runtime.stop(task, Signal::TERM, GRACE)).await.unwrap();
@@ -537,7 +542,11 @@ async fn limits_are_enforced_and_out_of_memory_is_reported() {
     let mut launch = shell("(echo 1000 >/proc/self/oom_score_adj; exec tail /dev/zero); exit 4");
     launch.limits = limits;
     let exit = bench.run(launch).await;
-    assert_eq!(exit.describe(&limits).as_deref(), Some("exit code 4"), "it outlived its child");
+    assert_eq!(
+        exit.describe(&limits).as_deref(),
+        Some("exit code 4"),
+        "the program outlives its child"
+    );
     let mut launch = shell("for i in $(seq 50); do sleep 5 & done; wait");
     launch.limits = Limits { pids: Some(10), ..Limits::default() };
     let exit = bench.run(launch).await;
@@ -561,7 +570,7 @@ async fn a_task_is_in_a_group_that_has_its_share_of_the_processor() {
     let exit = bench.run(launch).await;
     let said = bench.output(task, LogStream::Stdout).await.join(" ");
     let numbers: Vec<u64> = said.split_whitespace().filter_map(|it| it.parse().ok()).collect();
-    let [quota, period] = numbers[..] else { panic!("it says {said:?}: {exit:?}") };
+    let [quota, period] = numbers[..] else { panic!("the program printed {said:?}: {exit:?}") };
     assert_eq!(quota * 2, period, "half a processor");
 }
 

@@ -10,7 +10,7 @@ use swarm_model::task::TaskStatus;
 use swarm_model::task_state::ObservedState;
 use tokio::sync::Notify;
 
-/// Publishes statuses by gossip, for when the leader cannot be reached.
+/// Publishes statuses by gossip, so that they are known even if the leader cannot be reached.
 pub trait PublishStatus: std::fmt::Debug + Send + Sync {
     /// Publishes a task's newest status.
     fn publish(&self, task: TaskId, status: &TaskStatus);
@@ -18,7 +18,7 @@ pub trait PublishStatus: std::fmt::Debug + Send + Sync {
     fn retract(&self, task: TaskId);
 }
 
-/// Statuses of this node's tasks. The newest one counts, and a state never goes back.
+/// The newest status of each task on this node. The state of a task never goes back.
 #[derive(Debug)]
 pub struct Board {
     inner: Mutex<Inner>,
@@ -29,7 +29,7 @@ pub struct Board {
 #[derive(Debug, Default)]
 struct Inner {
     newest: BTreeMap<TaskId, TaskStatus>,
-    untold: BTreeSet<TaskId>,
+    unreported: BTreeSet<TaskId>,
     /// The ports that this node chose for tasks: a part of each status.
     ports: BTreeMap<TaskId, Vec<Port>>,
 }
@@ -37,9 +37,9 @@ struct Inner {
 /// How soon unreported statuses must be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Urgency {
-    /// There are none.
+    /// There are no unreported statuses.
     Idle,
-    /// There are only intermediate states: the next one usually follows at once.
+    /// All unreported states are intermediate: the next ones usually follow at once.
     Soon,
     /// A task is running or has ended: report it at once.
     Now,
@@ -74,7 +74,7 @@ impl Board {
             }
             self.gossip.publish(task, &status);
             inner.newest.insert(task, status);
-            inner.untold.insert(task);
+            inner.unreported.insert(task);
         }
         self.news.notify_one();
     }
@@ -83,7 +83,7 @@ impl Board {
     pub fn forget(&self, task: TaskId) {
         let mut inner = self.lock();
         inner.newest.remove(&task);
-        inner.untold.remove(&task);
+        inner.unreported.remove(&task);
         inner.ports.remove(&task);
         self.gossip.retract(task);
     }
@@ -94,9 +94,9 @@ impl Board {
     }
 
     /// Marks all statuses as unreported, for a new leader.
-    pub fn tell_all(&self) {
+    pub fn report_all(&self) {
         let mut inner = self.lock();
-        inner.untold = inner.newest.keys().copied().collect();
+        inner.unreported = inner.newest.keys().copied().collect();
         drop(inner);
         self.news.notify_one();
     }
@@ -105,11 +105,11 @@ impl Board {
     pub fn urgency(&self) -> Urgency {
         let inner = self.lock();
         let urgent = inner
-            .untold
+            .unreported
             .iter()
             .filter_map(|task| inner.newest.get(task))
             .any(|status| status.state >= ObservedState::Running);
-        match (urgent, inner.untold.is_empty()) {
+        match (urgent, inner.unreported.is_empty()) {
             (true, _) => Urgency::Now,
             (false, false) => Urgency::Soon,
             (false, true) => Urgency::Idle,
@@ -121,7 +121,7 @@ impl Board {
         let mut inner = self.lock();
         let mut taken = Vec::new();
         while taken.len() < most
-            && let Some(task) = inner.untold.pop_first()
+            && let Some(task) = inner.unreported.pop_first()
         {
             if let Some(status) = inner.newest.get(&task) {
                 taken.push(StatusReport { task, status: status.clone() });
@@ -130,7 +130,7 @@ impl Board {
         taken
     }
 
-    /// Waits until a status was recorded.
+    /// Waits until a status is recorded.
     ///
     /// # Cancel safety
     /// Safe.
@@ -168,12 +168,12 @@ mod tests {
         assert_eq!(told.len(), 1);
         assert_eq!(told[0].status.state, ObservedState::Running);
         assert_eq!((board.take(10).len(), board.urgency()), (0, Urgency::Idle));
-        board.tell_all();
+        board.report_all();
         assert_eq!(board.take(10).len(), 1);
     }
 
     #[test]
-    fn an_end_is_final() {
+    fn a_final_state_is_never_replaced() {
         let (board, task) = (Board::new(Arc::new(Nobody)), TaskId::from_raw(1));
         board.post(task, status(ObservedState::Failed));
         board.post(task, status(ObservedState::Orphaned));

@@ -6,11 +6,11 @@ use swarm_model::resources::DEVICE_PREFIX;
 
 use crate::agent::offers::Devices;
 
-/// Chooses the devices for a task that needs `needs`: of each class the first ones of `offered` that exist (are in
-/// `there`) and are not `taken`. Classes that the node only counts have no devices.
+/// Chooses the devices for a task that needs `needs`. For each class these are the first devices of `offered` that
+/// exist (are in `there`) and are not `taken`. Classes that the node only counts have no devices.
 ///
 /// # Errors
-/// When there are too few; the error explains why each of them is not available.
+/// When a class has too few devices. The error gives the state of each device.
 pub(super) fn choose(
     offered: &Devices,
     needs: &BTreeMap<String, u64>,
@@ -47,7 +47,7 @@ pub(super) fn classes<'a>(
 
 fn word(path: &str, taken: &BTreeSet<String>, there: &BTreeSet<String>) -> String {
     let state = match (there.contains(path), taken.contains(path)) {
-        (false, _) => "is not there",
+        (false, _) => "does not exist",
         (true, true) => "is in use",
         (true, false) => "is free",
     };
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_ones_that_are_there_and_free_are_handed_out() {
+    fn a_task_gets_the_first_devices_that_exist_and_are_free() {
         let offered =
             devices(&[("camera", &["/dev/v2", "/dev/v0", "/dev/v1"]), ("gpu", &["/dev/g"])]);
         let there = set(&["/dev/v0", "/dev/v1", "/dev/v2", "/dev/g"]);
@@ -109,7 +109,7 @@ mod tests {
         let two = needs(&[("device/camera", 2)]);
         let refused = choose(&offered, &two, &set(&["/dev/v0"]), &set(&["/dev/v0", "/dev/v1"]));
         let told = "too few devices of class camera: needs 2, has 1: /dev/v0 is in use, /dev/v1 is \
-                    free, /dev/v2 is not there";
+                    free, /dev/v2 does not exist";
         assert_eq!(refused, Err(told.to_owned()));
     }
 

@@ -34,17 +34,17 @@ use crate::agent::offers::Devices;
 /// How long to wait for the configs of an assignment: the replica usually has them within a heartbeat or two.
 const CONFIG_PATIENCE: Duration = Duration::from_secs(3);
 
-/// Waits until the last assignments may be started without the leader.
+/// Waits until the agent may start the last assignments without the leader.
 async fn patience(mut epoch_unclear: watch::Receiver<bool>) {
     tokio::time::sleep(LEADER_PATIENCE).await;
     if epoch_unclear.wait_for(|unclear| !unclear).await.is_err() {
-        // The daemon is ending.
+        // The daemon is shutting down.
         std::future::pending::<()>().await;
     }
 }
 
 impl Agent {
-    /// Runs until cancelled. Tasks keep running without it.
+    /// Runs until cancelled. The tasks keep running after that.
     pub async fn run(mut self, cancel: CancellationToken) {
         let mut generation = Generation::default();
         let patience = patience(self.options.epoch_unclear.clone());
@@ -110,7 +110,7 @@ impl Agent {
         }
     }
 
-    /// Starts the tasks that have been waiting since the restart: all of them, or only `task`.
+    /// Starts all tasks that have been waiting since the restart, or only `task`.
     pub(super) async fn release(&mut self, task: Option<TaskId>) {
         let held: Vec<_> = self
             .entries
@@ -157,7 +157,7 @@ impl Agent {
             });
             let ((devices, ports), ended) = match given {
                 Ok(given) => (given, None),
-                // A task that is already running has its devices and ports.
+                // A running task keeps its devices and ports.
                 Err(_few) if state.is_some() => Default::default(),
                 Err(few) => (Default::default(), Some(refusal(now, ObservedState::Rejected, few))),
             };
@@ -187,14 +187,15 @@ impl Agent {
         }
     }
 
-    /// Reports new tasks as rejected because they cannot be stored here, so that they are placed on other nodes.
+    /// Rejects new tasks because they cannot be stored on this node, so that the leader places them on other
+    /// nodes.
     fn refuse(&mut self, tasks: Vec<TaskId>) {
         for task in tasks {
             if let Some(entry) = self.entries.get_mut(&task) {
-                let error = "the node cannot keep assignments: its disk is full or broken";
+                let error = "the node cannot store assignments: its disk is full or broken";
                 let now = self.options.clock.now();
                 let end = refusal(now, ObservedState::Failed, error.to_owned());
-                // It stays in the list until the leader removes it: a part of it may be on the disk.
+                // The task stays in the list until the leader removes it, because a part of it may be on the disk.
                 entry.life = Life::Ended;
                 entry.record.ended = Some(end.clone());
                 self.options.board.post(task, end);
@@ -202,7 +203,7 @@ impl Agent {
         }
     }
 
-    /// The devices for `assignments` that are plugged in.
+    /// The device paths of `assignments` that exist now.
     async fn devices_there(&self, assignments: &[Assignment]) -> BTreeSet<String> {
         let offered = &self.options.devices;
         let of = |it: &Assignment| {
@@ -218,7 +219,7 @@ impl Agent {
         self.options.work.run(move || paths.into_iter().filter(there).collect()).await
     }
 
-    /// Chooses the devices of a new task among those in `there` that no other task has.
+    /// Chooses devices for a new task from the paths in `there`. No other task has them.
     fn hand_out(
         &self,
         assignment: &Assignment,
@@ -230,16 +231,16 @@ impl Agent {
         devices::choose(&self.options.devices, needs, &taken.cloned().collect(), there)
     }
 
-    /// The records that `uses` selects, of tasks that may still run.
+    /// The records that `uses` selects, without those of ended tasks.
     fn holders(&self, uses: impl Fn(&Record) -> bool) -> impl Iterator<Item = (TaskId, &Record)> {
-        // The leader may know of an end before it is recorded here.
+        // The board may have the end of a task before its record does.
         let over = |task| self.options.board.status(task).is_some_and(|it| it.state.is_terminal());
         let all = self.entries.iter().map(|(task, entry)| (*task, &entry.record));
         all.filter(move |(task, it)| uses(it) && it.ended.is_none() && !over(*task))
     }
 
-    /// Chooses the ports that `assignment` publishes without a number; none if it has no such ports. `runs`: it
-    /// was started by an earlier daemon, whose choice only the cluster knows.
+    /// Chooses the ports that `assignment` publishes without a number. Returns none if it has no such ports.
+    /// `runs` means that an earlier daemon has started the task: then only the cluster knows the chosen ports.
     fn choose_ports(&self, assignment: &Assignment, runs: bool) -> Result<Vec<Port>, String> {
         let wanted = &assignment.template.ports;
         let runtime = self.options.runtime_of(assignment);
@@ -256,7 +257,7 @@ impl Agent {
         ports::choose(wanted, &before, first, &runtime.free_ports(), &is_free)
     }
 
-    /// The ports that the cluster knows of this task, or of the last one in its slot on this node.
+    /// The ports that the cluster has recorded for this task, or for the previous task in its slot on this node.
     fn former_ports(&self, assignment: &Assignment) -> Vec<Port> {
         let view = self.options.views.borrow();
         let slot = view.tasks_in(assignment.service, assignment.slot);
@@ -269,21 +270,21 @@ impl Agent {
         found.map(|task| task.status.ports.clone()).unwrap_or_default()
     }
 
-    /// Chooses again for tasks that have not started, if another program took one of their ports meanwhile.
+    /// Chooses other ports for tasks that have not started, if another program has taken one of their ports.
     async fn renew_ports(&mut self, tasks: &[TaskId]) {
         let mut writes = Vec::new();
         for task in tasks {
             let Some(Entry { record, life, .. }) = self.entries.get(task) else { continue };
-            if !matches!(life, Life::Held(Beginning::Fresh | Beginning::Rebooted)) {
+            let Life::Held(Beginning::Fresh | Beginning::Rebooted | Beginning::Moved) = life else {
                 continue;
-            }
+            };
             let Some(runtime) = self.options.runtime_of(&record.assignment) else { continue };
             if record.chosen_ports().all(|port| runtime.can_listen(port)) {
                 continue;
             }
-            // Without a free port the program fails, and the leader looks for another node.
+            // If no port is free, the program fails, and the leader tries another node.
             let Ok(ports) = self.choose_ports(&record.assignment, false) else { continue };
-            tracing::info!(task_id = %task, "another program took a port of the task: it gets another one");
+            tracing::info!(task_id = %task, "another program took a port of the task: choosing another port");
             self.options.board.publish_ports(*task, ports.clone());
             if let Some(entry) = self.entries.get_mut(task) {
                 entry.record.ports = ports;
@@ -293,8 +294,8 @@ impl Agent {
         self.write(writes).await;
     }
 
-    /// Waits until the replica has all configs in `assignments`. It waits once for all of them, because the agent
-    /// does nothing else in the meantime.
+    /// Waits until the replica has all configs in `assignments`. It waits for all of them together, because the
+    /// agent handles nothing else in the meantime.
     async fn await_configs(&self, assignments: &[Assignment]) {
         let mut views = self.options.views.clone();
         let complete = views.wait_for(|view| assignments.iter().all(|it| has_configs(view, it)));

@@ -10,7 +10,6 @@ use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::lifecycle::{Hook, Sidecar};
 use swarm_model::probe::{Check, Probe};
 use swarm_model::runtime::SecretReference;
-use swarm_model::slot::Slot;
 use swarm_model::template::{self, Context};
 
 use super::container::isolation;
@@ -18,7 +17,7 @@ use super::devices;
 use super::probe::Probes;
 use super::record::Record;
 use swarm_runtime::logs::LogLimits;
-use swarm_runtime::{ConfigFile, FileDirs, Launch, Source, TaskRuntime};
+use swarm_runtime::{ConfigFile, FileDirs, Interface, Launch, Source, TaskRuntime};
 use swarm_state::store::SecretVersion;
 
 /// The contents of an assignment's configs.
@@ -36,7 +35,7 @@ pub(super) struct Here<'a> {
 }
 
 impl<'a> Here<'a> {
-    /// The place of a task that `runtime` runs on `node`.
+    /// The facts for a task that `runtime` runs on `node`.
     pub(super) fn new(
         node: NodeId,
         hostname: &'a str,
@@ -50,23 +49,28 @@ impl<'a> Here<'a> {
 
 /// The values for templates on this node.
 fn context(assignment: &Assignment, Here { node, hostname, dirs }: &Here<'_>) -> Context {
-    let slot = assignment.slot.to_string();
+    let Assignment { service, service_name, task, slot, .. } = assignment;
     Context {
-        service_id: assignment.service.to_string(),
-        service_name: assignment.service_name.clone(),
         service_labels: assignment.service_labels.clone(),
-        task_id: assignment.task.to_string(),
-        task_name: format!("{}.{slot}.{}", assignment.service_name, assignment.task),
-        task_slot: match assignment.slot {
-            Slot::Job { index, .. } => index.to_string(),
-            Slot::JobNode { node, .. } => node.to_string(),
-            Slot::Replica(_) | Slot::Node(_) => slot,
-        },
         node_id: node.to_string(),
         node_hostname: (*hostname).to_owned(),
         node_labels: assignment.node_labels.clone(),
         configs: dirs.configs.clone(),
         secrets: dirs.secrets.clone(),
+        ..Context::of(*service, service_name, *task, *slot)
+    }
+}
+
+/// The host name of a task. A task in a network has one of its own, by which the other tasks find it.
+fn hostname(assignment: &Assignment, context: &Context) -> Result<Option<String>, template::Error> {
+    let program = assignment.template.runtime.program();
+    match &program.hostname {
+        Some(text) => template::expand(text, context).map(Some),
+        None if program.networks.is_empty() => Ok(None),
+        None => {
+            let slot = assignment.slot.to_string();
+            Ok(Some(swarm_network::hostname(&assignment.service_name, &slot)))
+        }
     }
 }
 
@@ -94,8 +98,12 @@ fn environment(
         env.insert("SWARM_TASK_RUN".to_owned(), run.to_string());
     }
     env.extend(devices::variables(devices));
-    let ports = record.ports();
-    // If several have the same target, the first one counts.
+    let mut ports = record.ports().to_vec();
+    if !process.networks.is_empty() {
+        // In a network of its own, the program listens on its target ports.
+        ports.iter_mut().for_each(|port| port.published = port.target);
+    }
+    // If several ports have the same target, the first one is used.
     for port in ports.iter().rev() {
         env.insert(format!("SWARM_PORT_{}", port.target), port.published.to_string());
     }
@@ -108,7 +116,8 @@ fn environment(
 /// The launch for the runtime.
 ///
 /// # Errors
-/// For a template that cannot be expanded. The API refuses those, so this is a bug or an old spec.
+/// When a template cannot be expanded. The API refuses such templates, so this is a bug or an old
+/// spec.
 pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, template::Error> {
     let Record { assignment, configs, .. } = record;
     let process = assignment.template.runtime.program();
@@ -149,10 +158,16 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
         user: process.user.clone(),
         groups: process.groups.clone(),
         workdir: process.workdir.clone(),
-        hostname: process.hostname.as_ref().map(expand).transpose()?,
+        hostname: hostname(assignment, &context)?,
         namespaces: process.namespaces.clone(),
         limits: assignment.template.resources.limits,
-        ports: record.ports().to_vec(),
+        interface: (!process.networks.is_empty())
+            .then(|| Interface { addresses: assignment.addresses.clone(), ..Interface::default() }),
+        ports: match process.networks.is_empty() {
+            true => record.ports().to_vec(),
+            // A task in a network has its own address, so it can listen on its target ports.
+            false => Vec::new(),
+        },
         configs: files.collect(),
         secrets: Vec::new(),
         files_version: files_version(assignment),
@@ -176,7 +191,7 @@ fn files_version(assignment: &Assignment) -> String {
 /// The settings of the task's container, if it has one.
 ///
 /// # Errors
-/// The same as for [`launch`].
+/// When a template cannot be expanded.
 pub(super) fn container(
     assignment: &Assignment,
     here: &Here<'_>,
@@ -219,7 +234,7 @@ pub(super) fn secrets(assignment: &Assignment) -> Vec<SecretFile> {
 /// The probes of the task.
 ///
 /// # Errors
-/// The same as for [`launch`].
+/// When a template cannot be expanded.
 pub(super) fn probes(assignment: &Assignment, here: &Here<'_>) -> Result<Probes, template::Error> {
     let context = context(assignment, here);
     let expand = |probe: &Option<Probe>| {
@@ -244,7 +259,8 @@ mod tests {
 
     use swarm_model::id::{ServiceId, TaskId};
     use swarm_model::port::{ANY, Port, Protocol, PublishMode};
-    use swarm_model::runtime::{ConfigReference, Program};
+    use swarm_model::runtime::{ConfigReference, NetworkReference, Program};
+    use swarm_model::slot::Slot;
     use swarm_model::task_state::DesiredState;
     use swarm_model::task_template::TaskTemplate;
 
@@ -263,6 +279,7 @@ mod tests {
             desired: DesiredState::Running,
             node_labels: BTreeMap::from([("zone".to_owned(), "a".to_owned())]),
             configs: BTreeMap::new(),
+            addresses: BTreeMap::new(),
         }
     }
 
@@ -302,6 +319,21 @@ mod tests {
         assert_eq!(env["SWARM_NODE_ID"], node.to_string());
         assert_eq!(env["SWARM_TASK_ID"], TaskId::from_raw(1).to_string());
         assert_eq!(made.slot, 3);
+    }
+
+    #[test]
+    fn a_task_in_a_network_has_a_host_name_of_its_own() {
+        let name = |program: Program| launch(&record(program), &here()).expect("valid").hostname;
+        let shop = NetworkReference {
+            network: ObjectId::from_raw(1),
+            name: "shop".to_owned(),
+            aliases: Vec::new(),
+        };
+        let joined = Program { networks: vec![shop], ..Program::default() };
+        assert_eq!(name(Program::default()), None);
+        assert_eq!(name(joined.clone()).as_deref(), Some("web-3"));
+        let hostname = Some("{{.Task.Slot}}.web".to_owned());
+        assert_eq!(name(Program { hostname, ..joined }).as_deref(), Some("3.web"));
     }
 
     #[test]
@@ -405,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn configs_become_files_and_unknown_fields_an_error() {
+    fn configs_become_files_and_unknown_template_fields_are_refused() {
         let config = ObjectId::from_raw(5);
         let reference = ConfigReference {
             config,

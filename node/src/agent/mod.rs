@@ -8,6 +8,7 @@ mod devices;
 mod intake;
 mod launch;
 pub mod offers;
+mod port_conflict;
 mod ports;
 mod probe;
 mod record;
@@ -67,15 +68,15 @@ pub struct Options {
     pub hostname: String,
     /// The table for assignments.
     pub table: AgentTable,
-    /// The secrets of its tasks.
+    /// The secrets of the node's tasks.
     pub secrets: Secrets,
-    /// The devices that it assigns to tasks.
+    /// The devices that the agent assigns to tasks.
     pub devices: Devices,
     /// The runtimes for tasks.
     pub runtimes: Registry,
     /// The source of images for containers.
     pub images: Arc<dyn ImageSupply>,
-    /// Where their volumes are.
+    /// The containers' volumes.
     pub volumes: VolumeDisk,
     /// Receives the statuses.
     pub board: Arc<Board>,
@@ -87,8 +88,8 @@ pub struct Options {
     pub tasks: TaskGroup,
     /// Runs the blocking access to the table.
     pub work: Work,
-    /// Whether this node may have been excluded from its cluster: then tasks from before a reboot are not started
-    /// again.
+    /// Whether this node may have been excluded from its cluster. If so, tasks from before a reboot are not
+    /// started again.
     pub epoch_unclear: watch::Receiver<bool>,
 }
 
@@ -99,7 +100,7 @@ pub enum Error {
     #[error("cannot read this node's assignments")]
     Table(#[from] swarm_state::store::Error),
     /// A record cannot be read.
-    #[error("the record of task {task} on this node is damaged")]
+    #[error("this node's record of task {task} is damaged")]
     Record {
         /// The task.
         task: TaskId,
@@ -108,7 +109,7 @@ pub enum Error {
         source: swarm_net::frame::FrameError,
     },
     /// The running tasks cannot be determined.
-    #[error("cannot find out which tasks run already")]
+    #[error("cannot determine which tasks are already running")]
     Adopt(#[source] Failure),
 }
 
@@ -117,18 +118,18 @@ pub enum Error {
 struct Entry {
     record: Record,
     life: Life,
-    /// The leader no longer has it: remove it when it has ended.
+    /// The leader no longer has the task, so it is removed when it has ended.
     forgotten: bool,
 }
 
 /// The state of one task in the agent.
 #[derive(Debug)]
 enum Life {
-    /// It has an actor. The channels carry its desired state, and its record.
+    /// The task has an actor. The channels carry the desired state and the record.
     Live(watch::Sender<DesiredState>, watch::Sender<Arc<Record>>),
-    /// After a restart: it waits for the leader, or for a time limit.
+    /// The task waits for the leader, or for a time limit, after a restart of the daemon.
     Held(Beginning),
-    /// It has ended.
+    /// The task has ended.
     Ended,
 }
 
@@ -153,7 +154,7 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Continues from the last process of the daemon: running tasks are adopted at once.
+    /// Continues the work of the previous daemon process: running tasks are adopted at once.
     ///
     /// # Errors
     /// When the table or the runtimes cannot be read. No task was started or stopped.
@@ -204,7 +205,7 @@ impl Agent {
         scanned.into_iter().map(decode).collect()
     }
 
-    /// Resumes one task from the last process of the daemon.
+    /// Resumes one task of the previous daemon process.
     fn resume(&mut self, task: TaskId, record: Record, state: Option<AdoptedState>) {
         if !record.ports.is_empty() {
             self.options.board.publish_ports(task, record.ports.clone());
@@ -222,7 +223,7 @@ impl Agent {
         }
     }
 
-    /// The first step for a task, given its state in the runtime.
+    /// Where the actor of a task begins, given the task's state in the runtime.
     fn beginning(&self, state: Option<AdoptedState>) -> Beginning {
         match state {
             Some(AdoptedState::Starting) => Beginning::Starting,
@@ -240,18 +241,18 @@ impl Agent {
         }
     }
 
-    /// Stops a task that is not assigned to this node. This may take its grace period and its post hook, so it
-    /// runs in the background.
+    /// Stops a task that is not assigned to this node. This runs in the background, because the grace period and
+    /// the post hook take time.
     fn clear_stray(&self, task: TaskId, runtime: Arc<dyn TaskRuntime>) {
         tracing::warn!(task_id = %task, "ending a task that is not assigned to this node");
         let cancel = self.options.tasks.token();
         let clear = async move {
             let stopped = runtime.end(task).await;
             if let Err(error) = stopped.and(runtime.remove(task).await) {
-                tracing::warn!(task_id = %task, %error, "cannot clear the task away");
+                tracing::warn!(task_id = %task, %error, "cannot remove the task");
             }
         };
-        self.options.tasks.spawn("clearing a stray task", async move {
+        self.options.tasks.spawn("removing an unassigned task", async move {
             cancel.run_until_cancelled(clear).await.unwrap_or_default();
         });
     }
@@ -281,17 +282,17 @@ impl Agent {
                     End::Over(status)
                 }
             };
-            // The agent is only gone when the daemon ends.
+            // The receiver is only closed when the daemon shuts down.
             drop(ended.send((task, end)).await);
         };
-        // The end of the daemon is not the end of the task: the next daemon adopts it.
+        // The task outlives the daemon: the next daemon adopts it.
         self.options.tasks.spawn("task actor", async move {
             cancel.run_until_cancelled(life).await.unwrap_or_default();
         });
     }
 
-    /// Stores how tasks ended, then removes the tasks that are no longer assigned. Tasks that need other ports
-    /// begin again.
+    /// Stores the results of ended tasks, then removes the tasks that are no longer assigned. Restarts tasks that
+    /// need other ports.
     async fn note_ended(&mut self, batch: Vec<(TaskId, End)>) {
         let mut writes = Vec::new();
         let (mut forgotten, mut again) = (Vec::new(), Vec::new());
@@ -301,8 +302,7 @@ impl Agent {
             match end {
                 _ if entry.forgotten => forgotten.push(task),
                 End::PortTaken => {
-                    // What was prepared for it is removed first, as after a reboot.
-                    entry.life = Life::Held(Beginning::Rebooted);
+                    entry.life = Life::Held(Beginning::Moved);
                     again.push(task);
                 }
                 End::Over(status) => {
@@ -318,8 +318,8 @@ impl Agent {
         }
     }
 
-    /// Removes everything of ended tasks except their logs. The agent continues at the same time: a slow disk must
-    /// not delay stopping other tasks.
+    /// Removes everything of ended tasks except their logs. This runs in the background, because a slow disk must
+    /// not delay the stop of other tasks.
     async fn clear(&mut self, tasks: Vec<TaskId>) {
         // The record is removed first: a task that has ended must not start again after a restart.
         self.write(tasks.iter().copied().map(AgentWrite::Remove).collect()).await;
@@ -336,7 +336,7 @@ impl Agent {
                 let clear = async {
                     let _permit = clearing.acquire().await;
                     if let Err(error) = runtime.remove(task).await {
-                        tracing::warn!(task_id = %task, %error, "cannot clear the ended task away");
+                        tracing::warn!(task_id = %task, %error, "cannot remove the ended task");
                     }
                     board.forget(task);
                 };
@@ -361,7 +361,7 @@ impl Agent {
             };
         }
         if let Err(error) = &written {
-            tracing::error!(%error, "cannot keep assignments on disk");
+            tracing::error!(%error, "cannot store assignments on disk");
         }
         written.is_ok()
     }
@@ -375,12 +375,20 @@ impl Agent {
         let writes: Vec<_> = writes.collect();
         let count = writes.len();
         if self.write(writes).await {
-            tracing::info!(count, "assignments are kept on disk again");
+            tracing::info!(count, "assignments are stored on disk again");
         }
     }
 }
 
-/// The task whose record it changes.
+/// How long a task gets no new connections before its stop signal. The other nodes need a moment to learn that a
+/// task in a network ends.
+fn drain_delay(assignment: &Assignment) -> Duration {
+    const TOLD_WITHIN: Duration = Duration::from_millis(500);
+    let wanted = Duration::from_millis(assignment.template.drain_delay_ms);
+    if assignment.addresses.is_empty() { wanted } else { wanted.max(TOLD_WITHIN) }
+}
+
+/// The task whose record `write` changes.
 fn task_of(write: &AgentWrite) -> TaskId {
     match write {
         AgentWrite::Put(task, _) | AgentWrite::Remove(task) => *task,
@@ -403,6 +411,14 @@ impl Options {
         for config in &process.configs {
             if !record.configs.contains_key(&config.config) {
                 return Err(format!("config {} has not reached this node", config.name));
+            }
+        }
+        for network in &process.networks {
+            if !assignment.addresses.contains_key(&network.network) {
+                return Err(format!(
+                    "network {} has no free address: remove tasks, or create a network with a larger --subnet",
+                    network.name
+                ));
             }
         }
         let name = assignment.template.runtime.runtime();
@@ -431,7 +447,7 @@ impl Options {
             renewer,
             probes,
             order,
-            drain_delay: Duration::from_millis(assignment.template.drain_delay_ms),
+            drain_delay: drain_delay(assignment),
             chosen_ports: record.chosen_ports().collect(),
             runtime,
             board: self.board.clone(),

@@ -17,7 +17,7 @@ const PATH_MAX: usize = 255;
 /// Paths of devices, by class.
 pub type Devices = BTreeMap<String, Vec<String>>;
 
-/// These settings, or changes of them. In a change, 0, an empty list of paths or an empty value removes an entry.
+/// The settings, or changes to them. In a change, 0, an empty list of paths or an empty value removes an entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Offers {
@@ -28,13 +28,13 @@ pub struct Offers {
     pub devices: Devices,
     /// Labels for constraints on `engine.labels.KEY`.
     pub labels: BTreeMap<String, String>,
-    /// What the node is called; the machine's host name when unset.
+    /// The name of the node; if unset, the host name of the machine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
 }
 
 impl Offers {
-    /// Applies `changes`. For each class the last setting counts, whether it is a number or paths.
+    /// Applies `changes`. A new number for a device class replaces its paths, and new paths replace its number.
     #[must_use]
     pub fn changed(&self, changes: &Self) -> Self {
         let mut next = self.clone();
@@ -58,7 +58,7 @@ impl Offers {
         next
     }
 
-    /// The amounts for the leader.
+    /// The amounts that the leader counts, including the number of devices of each class.
     pub fn counts(&self) -> BTreeMap<String, u64> {
         let devices = self.devices.iter();
         let devices = devices.map(|(class, paths)| (kind_of(class), paths.len() as u64));
@@ -76,7 +76,7 @@ impl Offers {
         for (class, paths) in &self.devices {
             if self.generic.contains_key(&kind_of(class)) {
                 let kind = kind_of(class);
-                return invalid(format!("{kind} is counted by its paths: give no number of it"));
+                return invalid(format!("{kind} is counted by its paths: do not set a number"));
             }
             if paths.is_empty() || paths.len() > PATHS_MAX {
                 return invalid(format!("class {class} needs 1 to {PATHS_MAX} paths"));
@@ -84,7 +84,7 @@ impl Offers {
             for path in paths {
                 check(path).or_else(&invalid)?;
                 if !seen.insert(path) {
-                    return invalid(format!("{path} is there twice"));
+                    return invalid(format!("{path} is listed twice"));
                 }
             }
         }
@@ -108,7 +108,7 @@ fn check(path: &str) -> Result<(), String> {
     match path.starts_with('/') && plain && path.len() <= PATH_MAX {
         true => Ok(()),
         false => Err(format!(
-            "\"{}\" is not the path of a device: it begins with /, has no comma, and at most \
+            "\"{}\" is not the path of a device: a path begins with /, has no comma, and has at most \
              {PATH_MAX} bytes",
             path.escape_debug()
         )),
@@ -134,14 +134,14 @@ mod tests {
     }
 
     #[test]
-    fn a_name_stays_until_there_is_another() {
+    fn a_node_keeps_its_name_until_a_new_one_is_set() {
         let named = |name: &str| Offers { name: Some(name.to_owned()), ..Offers::default() };
         assert_eq!(named("a").changed(&Offers::default()), named("a"));
         assert_eq!(named("a").changed(&named("b")), named("b"));
     }
 
     #[test]
-    fn a_label_stays_until_it_is_given_no_value() {
+    fn a_label_stays_until_it_is_set_to_an_empty_value() {
         let before = labelled(&[("gpu", "yes"), ("rack", "7")]);
         let changes = labelled(&[("gpu", ""), ("rack", "8"), ("site", "a")]);
         assert_eq!(before.changed(&changes), labelled(&[("rack", "8"), ("site", "a")]));
@@ -180,8 +180,8 @@ mod tests {
             (offers(&[], &[("camera", &["/dev/a,b"])]), "no comma"),
             (offers(&[], &[("camera", &["/dev/a\n"])]), r"/dev/a\n"),
             (offers(&[], &[("camera", &[])]), "class camera needs 1"),
-            (offers(&[], &[("camera", &["/dev/a", "/dev/a"])]), "/dev/a is there twice"),
-            (offers(&[], &[("a", &["/dev/a"]), ("b", &["/dev/a"])]), "/dev/a is there twice"),
+            (offers(&[], &[("camera", &["/dev/a", "/dev/a"])]), "/dev/a is listed twice"),
+            (offers(&[], &[("a", &["/dev/a"]), ("b", &["/dev/a"])]), "/dev/a is listed twice"),
             (offers(&[], &[("a b", &["/dev/a"])]), "\"device/a b\" is not a valid name"),
             (offers(&[("device/a", 1)], &[("a", &["/dev/a"])]), "device/a is counted by its paths"),
             (labelled(&[("a b", "1")]), "\"a b\" is not a valid label key"),

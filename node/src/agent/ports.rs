@@ -1,4 +1,4 @@
-//! Chooses this node's ports for a task that publishes some without a number. Pure.
+//! Chooses this node's ports for a task that publishes ports without a number. Pure.
 //!
 //! The leader does not know which ports other programs use, so it leaves the choice to the node.
 
@@ -8,8 +8,8 @@ use std::ops::RangeInclusive;
 use swarm_model::assignment::Assignment;
 use swarm_model::port::{HostPort, Port};
 
-/// Gives a number to each of `ports` that has none: the one that the task before it had (`before`), otherwise the
-/// next free one from the position `first` of `range` on.
+/// Gives a number to each of `ports` that has none. A port that had a number in the previous task of the slot
+/// (`before`) keeps it. Others get the next free port, starting at position `first` of `range`.
 ///
 /// # Errors
 /// When no port of the range is free.
@@ -38,8 +38,8 @@ pub(super) fn choose(
     Ok(chosen)
 }
 
-/// Where to begin for a task: neighbours in a service get neighbouring ports, and a global service usually gets
-/// the same port on all nodes.
+/// The position in the range where the search begins for a task. Neighbouring slots of a service get neighbouring
+/// ports, and a global service usually gets the same port on all nodes.
 pub(super) fn first(assignment: &Assignment) -> usize {
     let service = assignment.service.raw();
     let spread = (service ^ service >> 64) % 1_000_003;
@@ -56,7 +56,7 @@ mod tests {
         Port { protocol: Protocol::Tcp, target, published, mode: PublishMode::Host }
     }
 
-    /// Chooses from 100 to 104, of which `taken` are not free, beginning with 103.
+    /// Chooses from the ports 100 to 104 without those in `taken`, beginning with 103.
     fn chosen(ports: &[Port], before: &[Port], taken: &[u16]) -> Result<Vec<u16>, String> {
         let is_free = |port: HostPort| !taken.contains(&port.number);
         let chosen = choose(ports, before, 13, &(100..=104), &is_free)?;
@@ -73,16 +73,17 @@ mod tests {
         assert_eq!(chosen(&[web, port(103, 81)], &[], &[]), Ok(vec![104, 103]));
         let udp = Port { protocol: Protocol::Udp, ..web };
         assert_eq!(chosen(&[web, udp], &[], &[]), Ok(vec![103, 103]));
-        let refused = chosen(&[web], &[], &[100, 101, 102, 103, 104]).expect_err("all are taken");
+        let refused =
+            chosen(&[web], &[], &[100, 101, 102, 103, 104]).expect_err("all ports are taken");
         assert_eq!(refused, "no free port for *:free->80/tcp: 100 to 104 are in use");
     }
 
     #[test]
-    fn a_successor_has_the_port_of_the_task_before_it() {
+    fn a_replacement_gets_the_port_of_the_previous_task() {
         let (web, tls) = (port(ANY, 80), port(ANY, 443));
         let before = [port(101, 443), port(7000, 80)];
         assert_eq!(chosen(&[web, tls], &before, &[]), Ok(vec![7000, 101]));
         assert_eq!(chosen(&[web, tls], &before, &[7000]), Ok(vec![103, 101]));
-        assert_eq!(chosen(&[web], &[web], &[]), Ok(vec![103]), "it had none yet");
+        assert_eq!(chosen(&[web], &[web], &[]), Ok(vec![103]), "no previous port");
     }
 }

@@ -1,4 +1,4 @@
-//! The agent's record of one task on disk, with which a restarted node continues without its leader.
+//! The agent's record of one task on disk. A restarted node uses it to continue without the leader.
 
 use serde::{Deserialize, Serialize};
 use swarm_model::assignment::{Assignment, AssignmentMessage};
@@ -19,21 +19,21 @@ use crate::agent::offers::Devices;
 pub(super) struct Record {
     /// The leader's last assignment.
     pub(super) assignment: Assignment,
-    /// The contents of its configs at the time of acceptance.
+    /// The contents of the task's configs when it was accepted.
     pub(super) configs: Configs,
-    /// How it ended. It is stored until the leader removes the task, so that it never runs again.
+    /// The task's final status. It is stored until the leader removes the task, so that the task never runs again.
     pub(super) ended: Option<TaskStatus>,
-    /// The devices that are reserved for it until then.
+    /// The devices that are reserved for the task until it has ended.
     #[serde(default)]
     pub(super) devices: Devices,
-    /// All its published ports, if this node chose a number for one of them; otherwise none.
+    /// All published ports of the task, if this node chose the number of any of them; otherwise none.
     #[serde(default)]
     pub(super) ports: Vec<Port>,
 }
 
 impl Record {
-    /// Takes a changed assignment, with the contents of its configs if they have reached this node. Without them,
-    /// a task that gets new versions while it runs keeps the old ones, and the assignment is returned for later.
+    /// Applies a changed assignment, with the contents of its configs if they have reached this node. If they have
+    /// not, the task keeps the old versions, and the assignment is returned so that it can be applied later.
     pub(super) fn take(
         &mut self,
         mut assignment: Assignment,
@@ -54,12 +54,12 @@ impl Record {
         late
     }
 
-    /// Its published ports with their numbers.
+    /// The published ports with their numbers.
     pub(super) fn ports(&self) -> &[Port] {
         if self.ports.is_empty() { &self.assignment.template.ports } else { &self.ports }
     }
 
-    /// Those whose numbers this node chose.
+    /// The published ports whose numbers this node chose.
     pub(super) fn chosen_ports(&self) -> impl Iterator<Item = HostPort> {
         let pairs = self.ports.iter().zip(&self.assignment.template.ports);
         pairs.filter(|(_port, wanted)| wanted.is_free()).map(|(port, _wanted)| port.host())
@@ -79,7 +79,7 @@ impl Record {
     }
 }
 
-/// The stored form.
+/// The stored form of a record, for fuzzing.
 pub(crate) const RECORD: Target = Target::new("node.agent-record", message::<Record>, || {
     let [_full, delta] = sample::assignments();
     let AssignmentMessage::Delta { changed, .. } = delta else { return Vec::new() };

@@ -1,6 +1,6 @@
 //! New versions of configs and secrets for a running task, with `--on-change signal`.
 //!
-//! The runtime knows which versions the task has. So the same record can be applied again, by the next daemon too.
+//! The runtime knows which versions the task has, so applying the same record again is harmless.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::secrets::Secrets;
 /// Delay before a failed attempt is repeated.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Everything that a task needs for new files.
+/// Everything that is needed to give a task its new files.
 #[derive(Debug, Clone)]
 pub(super) struct Renewer {
     /// The task's record, which changes with each assignment.
@@ -28,7 +28,7 @@ pub(super) struct Renewer {
     pub(super) node: NodeId,
     /// Its host name, for templates.
     pub(super) hostname: String,
-    /// The contents of secrets.
+    /// The secrets of this node's tasks.
     pub(super) secrets: Secrets,
     /// The task's runtime.
     pub(super) runtime: Arc<dyn TaskRuntime>,
@@ -44,10 +44,10 @@ pub(super) struct Newest {
 }
 
 impl Renewer {
-    /// The newest files; `None` if the task keeps those that it was accepted with.
+    /// The newest files; `None` if the task keeps its first versions.
     ///
     /// # Errors
-    /// For a template that cannot be expanded.
+    /// When a template cannot be expanded.
     pub(super) fn newest(&mut self) -> Result<Option<Newest>, String> {
         let record = self.records.borrow_and_update().clone();
         let template = &record.assignment.template;
@@ -67,10 +67,11 @@ impl Renewer {
         self.records.has_changed().unwrap_or(false)
     }
 
-    /// Runs while the task does. `version` identifies the files that it has, if known.
+    /// Applies new versions until the future is dropped. `version` identifies the files that the
+    /// task has, if known.
     ///
     /// # Cancel safety
-    /// Safe: the next run repeats what was interrupted.
+    /// Safe: the next run repeats an interrupted change.
     pub(super) async fn run(mut self, mut version: Option<String>) -> Infallible {
         loop {
             let renewed = self.renew(&mut version).await;
@@ -82,7 +83,7 @@ impl Renewer {
                 changed.await
             };
             if changed.is_err() {
-                // The daemon ends.
+                // The daemon is shutting down.
                 std::future::pending::<()>().await;
             }
         }

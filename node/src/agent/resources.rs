@@ -24,18 +24,6 @@ pub fn describe(offers: &Offers) -> NodeDescription {
     }
 }
 
-/// How processes can be limited: `cgroup v1`, `cgroup v2` or `none`.
-pub fn cgroup_kind() -> &'static str {
-    let v2 = fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").unwrap_or_default();
-    if v2.split_whitespace().any(|controller| controller == "memory") {
-        "cgroup v2"
-    } else if fs::metadata("/sys/fs/cgroup/memory/memory.limit_in_bytes").is_ok() {
-        "cgroup v1"
-    } else {
-        "none"
-    }
-}
-
 fn cpus() -> MilliCpu {
     let count = std::thread::available_parallelism().map_or(1, usize::from);
     MilliCpu(u64::try_from(count).unwrap_or(1) * 1000)
@@ -64,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_has_something_to_offer() {
+    fn this_machine_has_cpus_and_memory() {
         let offers = Offers {
             generic: [("licence".to_owned(), 2)].into(),
             labels: [("gpu".to_owned(), "yes".to_owned())].into(),

@@ -55,7 +55,7 @@ impl Secrets {
         self.0.unwritten.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Stores new secrets from the leader and removes those that no task needs.
+    /// Stores new secrets from the leader and removes the `forgotten` ones.
     pub(super) async fn take(&self, contents: Vec<SecretContent>, forgotten: Vec<SecretVersion>) {
         let mut writes: Vec<_> = forgotten.iter().copied().map(SecretWrite::Remove).collect();
         for SecretContent { secret, version, data } in contents {
@@ -78,14 +78,14 @@ impl Secrets {
         self.write(gone.collect()).await;
     }
 
-    /// If the disk is full or broken, the values stay in memory, so that tasks can start.
+    /// Writes to the table. If the disk is full or broken, the values stay in memory, so that tasks can start.
     async fn write(&self, writes: Vec<SecretWrite>) {
         if writes.is_empty() {
             return;
         }
         let (table, given) = (self.0.table.clone(), writes.clone());
         let Err(error) = self.0.work.run(move || table.apply(given)).await else { return };
-        tracing::error!(%error, "cannot keep secrets on disk");
+        tracing::error!(%error, "cannot store secrets on disk");
         let puts = writes.into_iter().filter_map(|write| match write {
             SecretWrite::Put(of, sealed) => Some((of, sealed)),
             SecretWrite::Remove(_) => None,
@@ -96,7 +96,7 @@ impl Secrets {
     /// Decrypts a secret. Waits if the leader has not sent it yet.
     ///
     /// # Errors
-    /// The reason, for users.
+    /// The reason why the secret is not available, for users.
     pub(super) async fn read(&self, of: SecretVersion) -> Result<Data, String> {
         let mut arrived = self.0.arrived.subscribe();
         let found = async {
@@ -106,7 +106,7 @@ impl Secrets {
                     return found;
                 }
                 if arrived.changed().await.is_err() {
-                    // The daemon ends.
+                    // The daemon is shutting down.
                     std::future::pending::<()>().await;
                 }
             }
@@ -115,7 +115,7 @@ impl Secrets {
         tokio::time::timeout(PATIENCE, found).await.unwrap_or_else(|_late| late())
     }
 
-    /// The files with their contents.
+    /// The files of `secrets` with their contents.
     ///
     /// # Errors
     /// The name of a missing secret, and the reason.
@@ -170,7 +170,7 @@ mod tests {
         Secrets::new(table, key, Work::Inline)
     }
 
-    /// Whether a file below `dir` has the secret in it.
+    /// Whether a file below `dir` contains the secret in plain text.
     fn shows(dir: &Path) -> bool {
         std::fs::read_dir(dir).expect("readable").flatten().any(|entry| match entry.path() {
             path if path.is_dir() => shows(&path),
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn secrets_are_on_the_disk_for_this_node_alone_until_they_are_forgotten() {
+    async fn stored_secrets_are_encrypted_for_this_node_until_they_are_removed() {
         let dir = tempfile::tempdir().expect("temp dir");
         let key = NodeKey::generate().expect("randomness");
         let secrets = open(dir.path(), &key);
@@ -200,12 +200,12 @@ mod tests {
         drop(secrets);
 
         let other = open(dir.path(), &NodeKey::generate().expect("randomness"));
-        let error = other.read(of(2, 7)).await.expect_err("another node's");
+        let error = other.read(of(2, 7)).await.expect_err("the table belongs to another node");
         assert!(error.contains("another key"), "{error}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_task_waits_for_a_secret_that_is_on_its_way() {
+    async fn a_task_waits_for_a_secret_that_has_not_arrived() {
         let dir = tempfile::tempdir().expect("temp dir");
         let secrets = open(dir.path(), &NodeKey::generate().expect("randomness"));
         let late = async {
@@ -213,6 +213,6 @@ mod tests {
             secrets.take(vec![content(of(1, 5))], Vec::new()).await;
         };
         let (read, ()) = tokio::join!(secrets.read(of(1, 5)), late);
-        assert_eq!(read.expect("it came").as_slice(), SECRET);
+        assert_eq!(read.expect("the secret has arrived").as_slice(), SECRET);
     }
 }

@@ -1,4 +1,5 @@
-//! The agent's end of a session: finds the leader, passes on its messages, and reports statuses.
+//! The agent's end of a session with the leader: finds the leader, passes on the leader's messages, and reports
+//! statuses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,12 +19,12 @@ use crate::dispatch::wire::{REPORTS_PER_MESSAGE, StatusBatch};
 
 /// How long intermediate states are delayed, so that several are reported together.
 const LINGER: Duration = Duration::from_millis(50);
-/// Pause before a session is opened again; it doubles up to the maximum while that fails.
+/// Pause before a session is opened again. It doubles after each failure, up to [`RETRY_MAX`].
 const RETRY_MIN: Duration = Duration::from_millis(20);
 /// See [`RETRY_MIN`].
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
-/// A session that lasted this long counts as successful.
+/// A session that lasted this long resets the pause.
 const SETTLED: Duration = Duration::from_secs(1);
 
 /// Opens sessions: over the mesh, or directly with this node's own leader loop.
@@ -37,7 +38,7 @@ pub trait OpenSession: Send + Sync + 'static {
     }
 }
 
-/// Maintains a session with the current leader, until cancelled.
+/// Keeps a session with the current leader open until cancelled.
 pub async fn run(
     opener: Arc<dyn OpenSession>,
     mut status: watch::Receiver<Status>,
@@ -53,7 +54,7 @@ pub async fn run(
             match opener.open(now).await {
                 Ok(stream) => {
                     let opened = Instant::now();
-                    board.tell_all();
+                    board.report_all();
                     let (up, down) = stream.split();
                     tokio::select! {
                         () = tell(&board, up) => {}
@@ -99,14 +100,14 @@ async fn tell(board: &Board, mut up: MessageSender) {
     }
 }
 
-/// Waits a little, or until there is something urgent.
+/// Waits for [`LINGER`], or until an urgent status has to be reported.
 async fn wait_for_more(board: &Board) {
     let urgent = async {
         while board.urgency() != Urgency::Now {
             board.changed().await;
         }
     };
-    // In both cases, the existing statuses are then reported.
+    // After either of them, the statuses are reported.
     drop(tokio::time::timeout(LINGER, urgent).await);
 }
 
@@ -159,7 +160,7 @@ mod tests {
         fn retract(&self, _: TaskId) {}
     }
 
-    /// Returns the leader's ends of opened sessions.
+    /// Returns the leader's ends of the opened sessions to the test.
     struct Leaders(mpsc::Sender<(NodeId, MessageStream)>, Mutex<u32>);
 
     impl OpenSession for Leaders {
@@ -190,7 +191,7 @@ mod tests {
     impl Bench {
         async fn opened(&mut self) -> (NodeId, MessageStream) {
             let opened = tokio::time::timeout(LIMIT, self.opened.recv()).await;
-            opened.expect("a session in time").expect("the session lives")
+            opened.expect("a session within the time limit").expect("the session lives")
         }
     }
 
@@ -235,7 +236,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn each_new_leader_gets_all_statuses_and_is_obeyed() {
+    async fn each_new_leader_gets_all_statuses_and_its_messages_are_passed_on() {
         let (mut bench, running) = bench(3);
         let status = TaskStatus::new(ObservedState::Running, Timestamp::default(), "");
         bench.board.post(TaskId::from_raw(1), status);
@@ -254,7 +255,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_skipped_message_or_nonsense_ends_the_session() {
+    async fn a_skipped_or_invalid_message_ends_the_session() {
         let (mut bench, running) = bench(0);
         let script = async {
             let (_, mut leader) = bench.opened().await;
@@ -264,7 +265,7 @@ mod tests {
             let (_, mut leader) = bench.opened().await;
             leader.send(full(1)).await.expect("sent");
             let only = bench.inputs.recv().await.expect("passed on");
-            assert_eq!(only.generation().sequence, 1, "a skipped one was passed on");
+            assert_eq!(only.generation().sequence, 1, "a message after a gap was passed on");
             bench.cancel.cancel();
         };
         tokio::join!(running, script);

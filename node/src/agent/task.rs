@@ -1,4 +1,4 @@
-//! The life of one task on this node: prepare, start, watch, stop. One actor per task.
+//! Runs one task on this node from its preparation to its end. Each task has its own actor.
 //!
 //! The actor posts the task's status on the board, and receives its desired state through a watch channel. The
 //! leader decides about a replacement, never the actor.
@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use swarm_model::clock::Clock;
 use swarm_model::lifecycle::{POST_FAILED, PRE_RUNS};
-use swarm_model::port::HostPort;
+use swarm_model::port::{HostPort, Port};
 use swarm_model::task::{ExitStatus, TaskStatus};
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::view::View;
@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use super::board::Board;
 use super::container::{FreshVolumes, Order, Progress, Ready};
 use super::launch::SecretFile;
+use super::port_conflict;
 use super::probe::{Origin, Probes, Watcher};
 use super::renewal::{Newest, Renewer};
 use super::secrets::Secrets;
@@ -30,27 +31,29 @@ const STOP_RETRY: Duration = Duration::from_secs(5);
 /// The state from which the actor starts.
 #[derive(Debug)]
 pub(super) enum Beginning {
-    /// It was never started here.
+    /// The task was never started on this node.
     Fresh,
     /// An earlier daemon began to start it, and the result is not known yet.
     Starting,
     /// An earlier daemon started it, and it is still running.
     Running(Started),
-    /// An earlier daemon started it. Its program has ended with this result, and its post hook is still running.
+    /// An earlier daemon started it. The program has ended with this result, and the post hook is still running.
     Outlives(Exit),
     /// An earlier daemon started it, and it has ended in the meantime.
     Ended(Exit),
-    /// The task ended with the machine. It is started again under the same id, because there is no leader to
-    /// replace it.
+    /// The task ended when the machine did. It is started again under the same id, because the leader may not be
+    /// there to replace it.
     Rebooted,
+    /// Another program took a port of the task, so the task starts again with another port.
+    Moved,
 }
 
-/// How an actor ends.
+/// The result of an actor.
 #[derive(Debug)]
 pub(super) enum End {
     /// The task has ended. This status is on the board.
     Over(TaskStatus),
-    /// The task has not started: another program took a port that this node chose for it.
+    /// The task does not run: another program took a port that this node chose for it.
     PortTaken,
 }
 
@@ -63,13 +66,13 @@ pub(super) struct TaskActor {
     pub(super) secrets: Vec<SecretFile>,
     /// The contents of the secrets.
     pub(super) store: Secrets,
-    /// Brings it new versions of its configs and secrets while it runs.
+    /// Gives the task new versions of its configs and secrets while it runs.
     pub(super) renewer: Renewer,
     /// Its probes.
     pub(super) probes: Probes,
     /// The image and the container's settings, if it is a container.
     pub(super) order: Option<Order>,
-    /// How long it gets no new traffic before its stop signal.
+    /// How long the task gets no new traffic before its stop signal.
     pub(super) drain_delay: Duration,
     /// The published ports that this node chose.
     pub(super) chosen_ports: Vec<HostPort>,
@@ -123,13 +126,13 @@ impl TaskActor {
     /// longer desired.
     ///
     /// # Errors
-    /// Why the task cannot run.
+    /// The reason why the task cannot run.
     async fn fill(&mut self) -> Result<(), String> {
         let Some(order) = self.order.take() else { return Ok(()) };
         let progress: Progress = {
-            let (board, clock, task) = (self.board.clone(), self.clock.clone(), self.launch.task);
+            let (board, since, task) = (self.board.clone(), self.clock.now(), self.launch.task);
             Arc::new(move |text: String| {
-                let status = TaskStatus::new(ObservedState::Preparing, clock.now(), &text);
+                let status = TaskStatus::new(ObservedState::Preparing, since, &text);
                 board.post(task, status);
             })
         };
@@ -148,7 +151,8 @@ impl TaskActor {
     /// The name of a missing secret, and the reason.
     async fn unseal(&mut self) -> Result<(), String> {
         loop {
-            // Pulling an image takes time, and the cluster may have forgotten the former versions since.
+            // Pulling an image takes time. Meanwhile, the cluster may have removed older versions of configs and
+            // secrets.
             if let Some(Newest { launch, secrets, .. }) = self.renewer.newest()? {
                 let Launch { configs, files_version, .. } = launch;
                 let launch = Launch::clone(&self.launch);
@@ -176,14 +180,14 @@ impl TaskActor {
         }
     }
 
-    /// The same for a running task, whose image is on this node. If the image is missing, the task continues with
-    /// the settings of its service.
+    /// Completes a running task with the defaults of its image, which is on this node. If the image is missing,
+    /// the task continues with the settings of its service.
     async fn remember(&mut self) {
         let Some(order) = self.order.take() else { return };
         match order.again(&self.launch, &self.probes).await {
             Ok(ready) => self.take(ready),
             Err(error) => {
-                tracing::warn!(task_id = %self.launch.task, error, "the image of a running task is not whole");
+                tracing::warn!(task_id = %self.launch.task, error, "the image of a running task is incomplete");
             }
         }
     }
@@ -196,10 +200,11 @@ impl TaskActor {
     }
 
     async fn live(&mut self, beginning: Beginning) -> End {
-        let is_fresh = matches!(beginning, Beginning::Fresh);
+        // The ports are only chosen again once.
+        let may_move = !matches!(beginning, Beginning::Moved);
         match beginning {
             Beginning::Fresh => {}
-            Beginning::Rebooted => {
+            Beginning::Rebooted | Beginning::Moved => {
                 if let Err(failure) = self.runtime.remove(self.launch.task).await {
                     return End::Over(self.ends_with(ObservedState::Failed, &failure));
                 }
@@ -222,24 +227,31 @@ impl TaskActor {
         if let Some(end) = self.prepare().await {
             return End::Over(end);
         }
-        // Downloading the image and waiting for its turn may have taken long. A second choice is used at once.
-        if is_fresh && self.chosen_ports.iter().any(|port| !self.runtime.can_listen(*port)) {
+        // Another program may have taken a port while the task waited for its image and its start.
+        if may_move && self.chosen_ports.iter().any(|port| !self.runtime.can_listen(*port)) {
             return End::PortTaken;
         }
         let message = if self.launch.pre.is_some() { PRE_RUNS } else { "starting" };
         self.post(ObservedState::Starting, message);
-        End::Over(self.starts(self.runtime.start(self.launch.clone())).await)
+        let start = self.clock.now();
+        let end = self.starts(self.runtime.start(self.launch.clone())).await;
+        let ports = self.launch.ports.iter().map(Port::host);
+        match port_conflict::find(&end, start, ports, |port| self.runtime.can_listen(port)) {
+            None => End::Over(end),
+            Some(port) if may_move && self.chosen_ports.contains(&port) => End::PortTaken,
+            Some(port) => End::Over(port_conflict::rejection(end, port)),
+        }
     }
 
     /// Takes over a task that an earlier daemon has started.
     async fn resume(&mut self) {
         self.remember().await;
         if let Err(failure) = self.runtime.resume(self.launch.clone()).await {
-            tracing::warn!(task_id = %self.launch.task, error = %failure, "cannot keep how to stop the task");
+            tracing::warn!(task_id = %self.launch.task, error = %failure, "cannot store how to stop the task");
         }
     }
 
-    /// Prepares the task and waits for its turn. Returns its end if it is not to start.
+    /// Prepares the task and waits until it may start. Returns the final status if it must not start.
     async fn prepare(&mut self) -> Option<TaskStatus> {
         if self.wanted() >= DesiredState::Shutdown {
             return Some(self.status(ObservedState::Shutdown, "stopped before it started"));
@@ -258,7 +270,7 @@ impl TaskActor {
             return Some(self.status(ObservedState::Shutdown, "stopped before it started"));
         }
         if let Err(failure) = self.runtime.prepare(self.launch.clone()).await {
-            // The state is posted only at the task's turn: otherwise a restart delay would have no effect.
+            // A failure is posted only when the task may start. Otherwise the restart delay would have no effect.
             self.wait_for(DesiredState::Running).await;
             return Some(self.ends_with(ObservedState::Rejected, &failure));
         }
@@ -268,7 +280,7 @@ impl TaskActor {
         is_stopped.then(|| self.status(ObservedState::Shutdown, "stopped before it started"))
     }
 
-    /// From a start in progress to the end.
+    /// Waits for the start in progress, then runs the task to its end.
     async fn starts(
         &mut self,
         mut start: BoxFuture<'static, Result<Started, Failure>>,
@@ -277,7 +289,7 @@ impl TaskActor {
         let started = tokio::select! {
             biased;
             started = &mut start => started,
-            // Other starts complete within moments.
+            // Starts without a hook complete within moments.
             () = self.wait_for(DesiredState::Shutdown), if has_hook => {
                 return self.stop_start(start).await;
             }
@@ -310,7 +322,7 @@ impl TaskActor {
         if started.is_err() {
             return self.status(ObservedState::Shutdown, "stopped before its program started");
         }
-        // The program had just started.
+        // The program started before the stop.
         let stopped = self.stop().await;
         self.ended(self.runtime.wait(self.launch.task).await, Some(stopped))
     }
@@ -327,7 +339,7 @@ impl TaskActor {
         }
     }
 
-    /// From the start to the end.
+    /// Monitors a running task until it has ended.
     async fn supervise(&mut self, started: Started, origin: Origin) -> TaskStatus {
         let (task, runtime) = (self.launch.task, self.runtime.clone());
         let watcher = Watcher::begin(
@@ -344,7 +356,7 @@ impl TaskActor {
         };
         let has_cleanup = self.launch.post.is_some() || !self.launch.sidecars.is_empty();
         let unhealthy = tokio::select! {
-            // An end without a stop counts as such, even if a stop arrives at the same time.
+            // If the task ends by itself while a stop arrives, it counts as ended by itself.
             biased;
             exit = &mut end => return self.ended(exit, None),
             exit = runtime.program_end(task), if has_cleanup => {
@@ -362,7 +374,7 @@ impl TaskActor {
             let asked = self.clock.now();
             let stopped = self.stop().await;
             let exit = end.await;
-            // The program may have ended before, with only the post hook still running.
+            // The program may have ended before the stop, while its post hook was still running.
             let by_itself = self.launch.post.is_some() && exit.at < asked;
             return self.ended(exit, (!by_itself).then_some(stopped));
         };
@@ -378,7 +390,7 @@ impl TaskActor {
     }
 
     /// Waits for the post hook after the program has ended. Until then the task gets no traffic and does not count
-    /// as running. A stop changes nothing: the hook has its own time limit.
+    /// as running. A stop does not shorten this, because the hook has its own time limit.
     async fn outlive(&self, program: Exit, state: ObservedState) -> TaskStatus {
         let message = "its program has ended, and its post hook is running";
         let ended = self.ended(program, None);
@@ -388,7 +400,7 @@ impl TaskActor {
     }
 
     /// Drains a task before its stop: marks it as not ready and waits for the service's drain delay. Returns the
-    /// task's end if that comes first.
+    /// task's result if it ends before the delay is over.
     async fn drain(&self, watcher: &Watcher, end: &mut BoxFuture<'_, Exit>) -> Option<Exit> {
         if self.drain_delay.is_zero() || !watcher.drain() {
             return None;

@@ -36,7 +36,7 @@ impl PublishStatus for Nobody {
     fn retract(&self, _: TaskId) {}
 }
 
-/// A machine with its disk, on which one daemon runs after the other.
+/// A machine with its disk, on which successive daemons run.
 struct Machine {
     disk: MemDisk,
     runtime: MockRuntime,
@@ -151,7 +151,7 @@ impl Daemon {
             .unwrap_or_else(|_| panic!("{state:?} not reached: {:?}", self.board.status(id(task))))
     }
 
-    /// Ends like a daemon: tasks keep running.
+    /// Stops the daemon. Its tasks keep running.
     async fn stop(self) {
         let late = self.tasks.shutdown(Duration::from_secs(5)).await;
         assert!(late.is_empty(), "still running: {late:?}");
@@ -174,6 +174,7 @@ fn assignment(task: u128, program: &str, desired: DesiredState) -> Assignment {
         desired,
         node_labels: BTreeMap::new(),
         configs: BTreeMap::new(),
+        addresses: BTreeMap::new(),
     }
 }
 
@@ -205,7 +206,7 @@ async fn a_task_waits_ready_then_runs_then_stops_and_is_cleared_away() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crash_is_reported_and_the_task_never_runs_again() {
+async fn a_crash_is_reported_and_the_agent_does_not_restart_the_task() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     daemon.assign(vec![assignment(1, "web", DesiredState::Running)]).await;
@@ -229,13 +230,13 @@ async fn a_restarted_daemon_adopts_its_tasks_and_can_stop_at_once() {
     daemon.until(1, RUNNING).await;
     let before = Instant::now();
     daemon.stop().await;
-    assert!(before.elapsed() < Duration::from_secs(1), "it waited for its tasks");
+    assert!(before.elapsed() < Duration::from_secs(1), "the daemon waited for its tasks to end");
     let mut daemon = machine.boot().await;
     let adopted = daemon.until(1, RUNNING).await.expect("a status");
     assert_eq!((adopted.message.as_str(), machine.starts(1)), ("adopted", 1));
     daemon.full(&[]).await;
     daemon.until(1, None).await;
-    assert!(machine.runtime.running().is_empty(), "nobody asks for it any more");
+    assert!(machine.runtime.running().is_empty(), "the task is still running");
 }
 
 /// Tasks 1 and 2 are running, and their daemon has stopped.
@@ -251,13 +252,13 @@ async fn runs_two_without_a_daemon() -> Machine {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_table_restarts_no_task_and_leaves_none_that_is_not_wanted() {
+async fn after_the_loss_of_the_table_assigned_tasks_keep_running_and_others_are_removed() {
     let machine = runs_two_without_a_daemon().await;
     let disk: Arc<dyn Disk> = Arc::new(machine.disk.clone());
     Store::set_aside_on(&disk, Path::new("/d"), Table::Agent).expect("room");
     let mut daemon = machine.boot().await;
     tokio::time::sleep(LEADER_PATIENCE * 2).await;
-    assert_eq!(machine.runtime.running().len(), 2, "nobody has said anything yet");
+    assert_eq!(machine.runtime.running().len(), 2, "the leader has not decided yet");
     daemon.full(&[1]).await;
     daemon.assign(vec![assignment(1, "web", DesiredState::Running)]).await;
     let adopted = daemon.until(1, RUNNING).await.expect("a status");
@@ -267,7 +268,7 @@ async fn a_lost_table_restarts_no_task_and_leaves_none_that_is_not_wanted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_reboot_tasks_wait_for_the_leader_but_not_for_ever() {
+async fn after_a_reboot_tasks_wait_for_the_leader_for_a_limited_time() {
     let machine = runs_two_without_a_daemon().await;
     machine.runtime.lose_power();
     let mut daemon = machine.boot().await;
@@ -280,7 +281,7 @@ async fn after_a_reboot_tasks_wait_for_the_leader_but_not_for_ever() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_reboot_nothing_starts_while_the_node_may_have_been_left_out() {
+async fn after_a_reboot_nothing_starts_while_the_node_may_be_excluded() {
     let machine = runs_two_without_a_daemon().await;
     machine.runtime.lose_power();
     machine.epoch_unclear.send_replace(true);
@@ -314,7 +315,7 @@ async fn a_full_disk_refuses_new_tasks_and_still_stops_old_ones() {
     daemon.assign(vec![assignment(1, "web", DesiredState::Running)]).await;
     daemon.until(1, RUNNING).await;
     machine.disk.set_free(Some(0));
-    // It is larger than the space that the table has reserved.
+    // This assignment is larger than the space that the table has reserved.
     let mut large = assignment(2, "web", DesiredState::Running);
     large.service_labels.insert("large".to_owned(), "x".repeat(900_000));
     daemon.assign(vec![large]).await;
@@ -372,7 +373,7 @@ async fn a_rejection_is_reported_once_the_task_should_run() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deposed_leader_is_not_obeyed() {
+async fn messages_of_a_deposed_leader_are_ignored() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     daemon.assign(vec![assignment(1, "web", DesiredState::Running)]).await;
@@ -385,7 +386,7 @@ async fn a_deposed_leader_is_not_obeyed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_that_failed_is_made_up_for_when_there_is_space_again() {
+async fn a_failed_write_is_repeated_when_the_disk_has_space() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     daemon.assign(vec![assignment(1, "web", DesiredState::Running)]).await;
@@ -399,12 +400,12 @@ async fn a_write_that_failed_is_made_up_for_when_there_is_space_again() {
     assert!(kept(&daemon) < 900_000, "the disk is full");
     machine.disk.set_free(None);
     tokio::time::sleep(REWRITE * 2).await;
-    assert!(kept(&daemon) > 900_000, "nobody tried again");
+    assert!(kept(&daemon) > 900_000, "the write was not repeated");
     assert_eq!(daemon.board.status(id(1)).map(|status| status.state), RUNNING);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_does_not_wait_until_others_are_cleared_away() {
+async fn a_stop_does_not_wait_for_the_removal_of_other_tasks() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     let all = (1..=21).map(|task| assignment(task, "web", DesiredState::Running)).collect();
@@ -421,7 +422,7 @@ async fn a_stop_does_not_wait_until_others_are_cleared_away() {
     daemon.assign(vec![assignment(21, "web", DesiredState::Shutdown)]).await;
     daemon.until(21, SHUTDOWN).await;
     assert!(asked.elapsed() < Duration::from_secs(1), "{:?}", asked.elapsed());
-    // 20 of them, 8 at a time.
+    // 20 tasks are removed, 8 at a time.
     tokio::time::sleep(removal * 3).await;
     let removed = |event: &&swarm_runtime::MockEvent| event.what == MockEventKind::Removed;
     assert_eq!(machine.runtime.events().iter().filter(removed).count(), 20);

@@ -13,14 +13,14 @@ use super::errors::ApiError;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const JSON_LINES: HeaderValue = HeaderValue::from_static("application/x-ndjson");
-/// Maximum number of available lines that are sent in one piece.
+/// Maximum number of lines that are sent in one chunk.
 const LINES_AT_ONCE: usize = 64;
 
 /// One document.
 pub(super) fn json<T: Serialize>(status: StatusCode, value: &T) -> Response {
     let (status, body) = match serde_json::to_vec(value) {
         Ok(body) => (status, body),
-        // The types have text keys and serializers that cannot fail.
+        // This cannot happen: the types have text keys and serializers that cannot fail.
         Err(error) => {
             tracing::error!(%error, "an answer cannot be written as json");
             (StatusCode::INTERNAL_SERVER_ERROR, br#"{"Message":"","Code":"internal"}"#.to_vec())
@@ -39,7 +39,7 @@ pub(super) fn written_json(body: &'static str) -> Response {
     response
 }
 
-/// One line per value, until the stream, the client or the daemon ends. An error is the last line.
+/// One line per value, until the stream, the client or the daemon ends. An error becomes the last line.
 pub(super) fn lines<T, S>(values: S, ending: &CancellationToken) -> Response
 where
     T: Serialize,

@@ -8,7 +8,8 @@ use axum::response::Response;
 use http::StatusCode;
 use serde_json::Value;
 
-use swarm_control::declare::{Declared, Step, Steps, declare};
+use swarm_control::declare::{Declared, Set, Step, Steps, declare};
+use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::config::Data;
 use swarm_model::edit::{EDITS_MAX, Edit};
@@ -31,35 +32,36 @@ use super::request::{GUARD, Json, Params, Write};
 use super::state::{Api, write_deadline};
 use super::types::{AppliedObject, ApplyAnswer, ApplyRequest, ErrorBody, ObjectChange};
 use super::updates::differences;
-use super::{image_names, node_ids, plan, services};
+use super::{image_pins, node_ids, plan, services};
 use crate::api::backend::ProposeError;
 use crate::clock::RandomIds;
 
 /// Size limit of a request. It is above the limit of a command, since unchanged objects are not part of the
 /// command.
 const BODY_MAX: usize = 16 << 20;
-/// How often the change is computed if other users change the same objects at the same time.
+/// How often the change is computed again if other users change the same objects at the same time.
 const TRIES: usize = 5;
 
-/// A request with its services in the stored form.
+/// A request whose services are in the stored form.
 struct Complete {
     declared: Declared,
-    /// Not encrypted yet: that depends on which of them exist.
+    /// The secrets, not encrypted yet. Their encryption depends on which of them already exist.
     secrets: Vec<SecretSpec>,
 }
 
-/// Creates missing objects and changes those that differ, all or nothing. Repeating the request changes nothing.
+/// Creates missing objects and changes those that differ, all of them or none. Repeating the request changes
+/// nothing.
 ///
-/// New objects belong to `set`. With `prune`, the objects of the set that are no longer declared are removed,
-/// except volumes.
+/// New objects belong to `set`. With `prune`, objects of the set that are no longer declared are removed, except
+/// volumes.
 #[utoipa::path(post, path = "/v1/apply", tag = "services", request_body = ApplyRequest,
     params(("set" = Option<String>, Query, description = "name of the set that new objects belong to"),
+        ("stack" = Option<String>, Query, description = "the same, for a stack of Compose files"),
         ("prune" = Option<bool>, Query, description = "remove the objects of the set that are not declared"),
-        ("pull" = Option<bool>, Query, description = "look up the tags of images again"),
+        ("pull" = Option<bool>, Query, description = "resolve the tags of images again"),
         ("dry-run" = Option<bool>, Query, description = "change nothing, and return a plan"),
         IfRevision),
-    responses((status = 200, body = utoipa::openapi::Object, description =
-            "Revision, Objects (Kind, Name, ID, Version, Change, Differences), Warnings, Plan"),
+    responses((status = 200, body = ApplyAnswer, description = "the result for each object"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn apply(
     State(api): State<Api>,
@@ -68,15 +70,24 @@ pub(super) async fn apply(
     read: Read,
     Json(request): Json<ApplyRequest, BODY_MAX>,
 ) -> Result<Response, ApiError> {
-    let params = params.allow(&["set", "prune", "pull", "dry-run", GUARD])?;
+    let params = params.allow(&["set", "stack", "prune", "pull", "dry-run", GUARD])?;
     let is_asked = |key| Ok::<_, ApiError>(params.switch(key)?.unwrap_or(false));
-    let set: Option<Result<Name, _>> = params.text("set").map(str::parse);
-    let set = set.transpose().map_err(|error| ApiError::invalid(format!("set: {error}")))?;
+    let name = |key: &str| {
+        let name: Option<Result<Name, _>> = params.text(key).map(str::parse);
+        name.transpose().map_err(|error| ApiError::invalid(format!("{key}: {error}")))
+    };
+    let set = match (name("set")?, name("stack")?) {
+        (Some(_), Some(_)) => return Err(ApiError::invalid("give either set or stack")),
+        (set, stack) => set.map(Set::Named).or(stack.map(Set::Stack)),
+    };
     let prune = is_asked("prune")?;
     if prune && set.is_none() {
-        return Err(ApiError::invalid("prune removes objects of a set: name it with set"));
+        return Err(ApiError::invalid(
+            "prune removes objects of a set: name the set with the parameter set or stack",
+        ));
     }
-    let mut complete = complete(&api, &read.view, request, is_asked("pull")?).await?;
+    let mut complete =
+        complete(&api, &read.view, &write.caller, request, is_asked("pull")?).await?;
     (complete.declared.set, complete.declared.prune) = (set, prune);
     if is_asked("dry-run")? {
         let declared = complete.sealed(&api, &read.view, false).await?;
@@ -87,13 +98,13 @@ pub(super) async fn apply(
         answer.plan = Some(forecast);
         return Ok(read.answer(&answer));
     }
-    // The time for asking registries does not count towards the change's deadline.
+    // The time for requests to registries does not count towards the change's deadline.
     let write = Write { deadline: write_deadline(), ..write };
     let answer = make(&api, &write, &read, &complete).await?;
     Ok(answer::json(StatusCode::OK, &answer))
 }
 
-/// Computes the change and proposes it. Repeats both if another user was faster.
+/// Computes the change and proposes it. Repeats both if another user has changed the objects meanwhile.
 async fn make(
     api: &Api,
     write: &Write,
@@ -136,10 +147,13 @@ async fn make(
             Err(error) => return Err(api.refused(error)),
         }
     }
-    Err(ApiError::conflict("others keep changing these objects; nothing was changed: try again"))
+    Err(ApiError::conflict(
+        "other users keep changing these objects; nothing was changed: try again",
+    ))
 }
 
-/// Whether somebody else changed an object since the change was decided, or a secret has to be encrypted again.
+/// Whether the change has to be computed again, because an object has changed or a secret has to be encrypted
+/// again.
 fn is_outdated(refused: &Rejection) -> bool {
     matches!(
         refused,
@@ -151,15 +165,16 @@ fn is_outdated(refused: &Rejection) -> bool {
     )
 }
 
-/// The command that makes all changes; `None` when there are none.
+/// The command that makes all changes; `None` if there are no changes.
 fn op(steps: &Steps) -> Option<Op> {
     let edits: Vec<Edit> = steps.steps.iter().filter_map(|step| step.edit.clone()).collect();
     (!edits.is_empty()).then_some(Op::EditAll { edits })
 }
 
 impl Complete {
-    /// The request with encrypted secrets. For an unchanged content, the leader returns the stored encrypted form,
-    /// so the comparison finds no difference. New secrets have no content unless `is_stored` is set.
+    /// The request with encrypted secrets. If the content of a secret is unchanged, the leader returns the stored
+    /// encrypted form, so that a comparison finds no difference. New secrets are only encrypted if `is_stored` is
+    /// set; otherwise they have no content.
     ///
     /// # Errors
     /// When no leader can encrypt, or users of this node may not store secrets.
@@ -196,15 +211,19 @@ fn check_content(secret: &SecretSpec) -> Result<(), ApiError> {
 async fn complete(
     api: &Api,
     view: &View,
+    caller: &Actor,
     request: ApplyRequest,
     pull: bool,
 ) -> Result<Complete, ApiError> {
     let secrets = request.secrets;
     let configs = request.configs.into_iter().map(ObjectSpec::from);
-    let objects: Vec<_> = configs.chain(request.volumes.into_iter().map(Into::into)).collect();
+    let networks = request.networks.into_iter().map(ObjectSpec::from);
+    let volumes = request.volumes.into_iter().map(ObjectSpec::from);
+    let objects: Vec<_> = configs.chain(volumes).chain(networks).collect();
     let count = objects.len() + secrets.len() + request.services.len();
     if count > EDITS_MAX {
-        let message = format!("{count} objects are more than the {EDITS_MAX} declared together");
+        let message =
+            format!("{count} objects are declared, over the limit of {EDITS_MAX} in one request");
         return Err(ApiError::invalid(message));
     }
     let mut names: Vec<_> = objects.iter().map(|spec| (spec.kind(), spec.name())).collect();
@@ -228,7 +247,7 @@ async fn complete(
             let message = format!("service {name}: {}", error.message);
             ApiError { message, ..error }
         };
-        services.push(service(api, view, spec, pull).await.map_err(about)?);
+        services.push(service(api, view, caller, spec, pull).await.map_err(about)?);
     }
     Ok(Complete { declared: Declared { objects, services, ..Declared::default() }, secrets })
 }
@@ -237,6 +256,7 @@ async fn complete(
 async fn service(
     api: &Api,
     view: &View,
+    caller: &Actor,
     spec: ServiceSpec,
     pull: bool,
 ) -> Result<ServiceSpec, ApiError> {
@@ -246,9 +266,9 @@ async fn service(
         None => services::declared_new(spec)?,
     };
     if let Some(there) = there.filter(|_| !pull) {
-        image_names::keep_pins(&mut spec, &there.spec);
+        image_pins::keep_pins(&mut spec, &there.spec);
     }
-    let spec = image_names::pin(api, spec).await?;
+    let spec = image_pins::pin(api, caller, spec).await?;
     let name = there.map(|there| there.spec.name.as_str());
     node_ids::completed(view, api.backend.facts().node_id, spec, name)
 }
@@ -269,7 +289,7 @@ fn describe(
             Some(Edit::UpdateObject { .. }) => (ObjectChange::Updated, version),
             Some(Edit::UpdateService { id, spec, .. }) => {
                 if let Some(service) = view.services.get(id) {
-                    found = differences(&service.spec, &settled(view, steps, spec, version))?;
+                    found = differences(&service.spec, &with_versions(view, steps, spec, version))?;
                     let values = found.iter_mut().filter_map(|difference| difference.to.as_mut());
                     values.for_each(name_new_versions);
                 }
@@ -278,7 +298,8 @@ fn describe(
             Some(Edit::RemoveObject { .. } | Edit::RemoveService { .. }) => {
                 (ObjectChange::Removed, None)
             }
-            None => (ObjectChange::Unchanged, standing(view, step)),
+            None if step.is_ending => (ObjectChange::Ending, current_version(view, step)),
+            None => (ObjectChange::Unchanged, current_version(view, step)),
         };
         let (kind, name) = (step.kind.to_string(), step.name.to_string());
         Ok(AppliedObject { kind, name, id: step.id.clone(), version, change, differences: found })
@@ -287,9 +308,9 @@ fn describe(
     Ok(ApplyAnswer { revision, objects, warnings: steps.notes.clone(), plan: None })
 }
 
-/// The spec with the versions that its configs and secrets have after the change. Changed ones get `version`, and
-/// stay [`NEWEST`] while that is not known.
-fn settled(
+/// The spec with the versions that its configs and secrets have after the change. Changed ones get `version`, or
+/// [`NEWEST`] while the version is not known.
+fn with_versions(
     view: &View,
     steps: &Steps,
     spec: &ServiceSpec,
@@ -312,7 +333,7 @@ fn settled(
     spec
 }
 
-/// Writes `new` in place of versions that do not exist yet.
+/// Replaces versions that do not exist yet by `new`.
 fn name_new_versions(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(name_new_versions),
@@ -326,7 +347,7 @@ fn name_new_versions(value: &mut Value) {
 }
 
 /// The version of an unchanged object.
-fn standing(view: &View, step: &Step) -> Option<Version> {
+fn current_version(view: &View, step: &Step) -> Option<Version> {
     let service = view.service_named(&step.name).filter(|_| step.kind == Kind::Service);
     let object = || view.object_named(step.kind, &step.name).map(|object| object.meta.version);
     service.map(|service| service.meta.version).or_else(object)

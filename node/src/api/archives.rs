@@ -15,17 +15,17 @@ const CHUNKS: usize = 8;
 /// The size of the chunks of an answer.
 const CHUNK: usize = 128 << 10;
 
-/// A request's body, for a thread that reads it. An empty chunk marks its end: if it is missing, the connection
-/// broke.
+/// A request's body, for a thread that reads it. The last chunk is empty. If it is missing, the connection broke.
 #[derive(Debug)]
-pub(super) struct Arriving {
+pub(super) struct BodyReader {
     chunks: mpsc::Receiver<io::Result<Bytes>>,
     chunk: Bytes,
     is_over: bool,
 }
 
-impl Arriving {
-    /// Reads `body` completely in a task of `tasks`: a client reads a refusal only after it has sent everything.
+impl BodyReader {
+    /// Reads `body` completely in a task of `tasks`, because a client reads a refusal only after it has sent
+    /// everything.
     pub(super) fn new(body: Body, tasks: &TaskGroup) -> Self {
         let (sender, chunks) = mpsc::channel(CHUNKS);
         let mut body = body.into_data_stream();
@@ -34,7 +34,7 @@ impl Arriving {
             while let Some(chunk) = body.next().await {
                 let is_last = chunk.is_err();
                 if !chunk.as_ref().is_ok_and(Bytes::is_empty) {
-                    // After a refusal there is no reader any more.
+                    // After a refusal there is no reader.
                     let _unread = sender.send(chunk.map_err(io::Error::other)).await;
                 }
                 if is_last {
@@ -54,7 +54,7 @@ fn broken() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "the connection broke")
 }
 
-impl Read for Arriving {
+impl Read for BodyReader {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
         while self.chunk.is_empty() && !self.is_over {
             self.chunk = self.chunks.blocking_recv().unwrap_or_else(|| Err(broken()))?;
@@ -68,9 +68,9 @@ impl Read for Arriving {
 
 /// The sending end of an answer's body, for a thread that writes it.
 #[derive(Debug)]
-pub(super) struct Leaving<E>(mpsc::Sender<Result<Bytes, E>>);
+pub(super) struct BodyWriter<E>(mpsc::Sender<Result<Bytes, E>>);
 
-impl<E> Write for Leaving<E> {
+impl<E> Write for BodyWriter<E> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if !bytes.is_empty() {
             let gone = |_closed| io::Error::from(io::ErrorKind::BrokenPipe);
@@ -84,23 +84,23 @@ impl<E> Write for Leaving<E> {
     }
 }
 
-/// The body that `write` produces in a thread. If it fails later, the connection breaks, so that a client does not
-/// take a part for the whole.
+/// The body that `write` produces in a thread. If `write` fails after it has written something, the connection
+/// breaks, so that the client notices that the body is incomplete.
 ///
 /// # Errors
-/// The error of `write`, if it fails before it has written anything.
+/// The error of `write`, if nothing was written before it.
 pub(super) async fn written<E>(
     tasks: &TaskGroup,
-    write: impl FnOnce(BufWriter<Leaving<E>>) -> Result<(), E> + Send + 'static,
+    write: impl FnOnce(BufWriter<BodyWriter<E>>) -> Result<(), E> + Send + 'static,
 ) -> Result<Body, E>
 where
     E: std::error::Error + Send + Sync + 'static,
 {
     let (sender, mut chunks) = mpsc::channel(CHUNKS);
-    let writer = BufWriter::with_capacity(CHUNK, Leaving(sender.clone()));
+    let writer = BufWriter::with_capacity(CHUNK, BodyWriter(sender.clone()));
     let write = move || {
         let end = write(writer).map(|()| Bytes::new());
-        // There may be no reader any more.
+        // The reader may be gone.
         let _unread = sender.blocking_send(end);
     };
     tasks.spawn("answer body", Work::Threads.run(write));
@@ -133,7 +133,7 @@ mod tests {
     async fn a_body_is_read_to_its_end_and_a_broken_one_is_an_error() {
         let tasks = TaskGroup::new();
         let read = async |chunks: Vec<io::Result<Bytes>>| {
-            let mut body = Arriving::new(Body::from_stream(stream::iter(chunks)), &tasks);
+            let mut body = BodyReader::new(Body::from_stream(stream::iter(chunks)), &tasks);
             let read = move || {
                 let mut text = String::new();
                 body.read_to_string(&mut text).map(|_length| text)
@@ -159,6 +159,6 @@ mod tests {
             Err(io::Error::other("the disk is gone"))
         });
         let broken = broken.await.expect("begins").collect().await;
-        assert!(broken.is_err(), "it looks whole");
+        assert!(broken.is_err(), "the body looks complete");
     }
 }

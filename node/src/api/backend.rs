@@ -1,4 +1,5 @@
-//! The interface between the API and the node: everything that a request may need, and its errors.
+//! The interface between the API and the node: everything that requests need, and the possible
+//! errors.
 //!
 //! A running node implements it; tests implement it with a state machine without peers.
 
@@ -24,6 +25,7 @@ use swarm_model::outcome::{Done, Rejection};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_net::transport::MessageStream;
+use swarm_network::control::PeerStatus;
 use swarm_state::feed::Gone;
 
 use crate::doctor::peer_clocks::PeerClock;
@@ -36,10 +38,10 @@ use super::types::{RecoveryReport, TokenRequest};
 
 /// Maximum duration of a change, including all waiting.
 pub const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
-/// How long a change is tried before its caller is told that there is no quorum.
+/// How long a change is tried before the client is told that there is no quorum.
 pub const PATIENCE: Duration = Duration::from_secs(8);
 
-/// The message of a node without a disk.
+/// The message of a node without a data disk.
 const NO_DISK: &str = "this node has no disk for that";
 
 /// The node behind the API.
@@ -47,7 +49,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// Facts about this node.
     fn facts(&self) -> Facts;
 
-    /// The images of this node and access to those of others; `None` if there is no disk for them.
+    /// The images of this node, and access to the images of other nodes; `None` if this node has no disk for
+    /// images.
     fn images(&self) -> Option<NodeImages> {
         None
     }
@@ -55,14 +58,14 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// The wall clock.
     fn now(&self) -> Timestamp;
 
-    /// 128 bits that were not drawn before, for a new id.
+    /// 128 random bits for a new id.
     fn draw_id(&self) -> u128;
 
-    /// The newest state that was applied here.
+    /// The newest state that was applied on this node.
     fn view(&self) -> Arc<View>;
 
-    /// The same, as it changes. The events of a revision are in [`Backend::events`] before its view is published
-    /// here.
+    /// A channel with the newest state. [`Backend::events`] has the events of a revision before its view is
+    /// published here.
     fn views(&self) -> watch::Receiver<Arc<View>>;
 
     /// The state of consensus, as far as this node knows.
@@ -71,13 +74,24 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// The nodes that gossip can reach now, including this one.
     fn heard(&self) -> BTreeSet<NodeId>;
 
-    /// The nodes whose replica takes no part in the group, with the reason, as far as this node knows.
+    /// The nodes whose replicas do not take part in consensus, with the reason, as far as this node knows.
     fn quarantined(&self) -> BTreeMap<NodeId, String> {
         BTreeMap::new()
     }
 
-    /// The lag of each replica in log entries. Asks the leader, for at most a second or so. Empty if the leader
-    /// does not answer; replicas with an unknown lag are missing.
+    /// The nodes whose disk is full, with the reason, as far as this node knows.
+    fn full_disks(&self) -> BTreeMap<NodeId, String> {
+        BTreeMap::new()
+    }
+
+    /// The nodes on which other programs have published ports, as far as this node knows. The text has a line for
+    /// each port.
+    fn taken_ports(&self) -> BTreeMap<NodeId, String> {
+        BTreeMap::new()
+    }
+
+    /// The lag of each replica in log entries, from the leader. This takes at most about a second. Empty if the
+    /// leader does not answer; replicas with an unknown lag are missing.
     fn lag(&self) -> BoxFuture<'_, BTreeMap<NodeId, u64>>;
 
     /// The reason why this node does not translate published ports; `None` if it does.
@@ -85,14 +99,20 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { None }.boxed()
     }
 
-    /// The wall clocks of the other members that answer within a second or two.
+    /// The wall clocks of the other members that answer. This takes at most about two seconds.
     fn clocks(&self) -> BoxFuture<'_, Vec<PeerClock>> {
         async { Vec::new() }.boxed()
     }
 
-    /// Proposes a change to the leader, for at most `patience`. With `if_revision` it is refused if a spec, node
-    /// or config has changed since. Repeating it with the same `request` returns the same answer and changes
-    /// nothing again.
+    /// The paths of containers' packets to the other nodes, or the reason why they are unknown. Measuring them
+    /// takes at most half a second.
+    fn paths(&self) -> BoxFuture<'_, Result<BTreeMap<NodeId, PeerStatus>, String>> {
+        async { Ok(BTreeMap::new()) }.boxed()
+    }
+
+    /// Proposes a change to the leader, for at most `patience`. With `if_revision`, the change is refused if a
+    /// spec, node or config has changed since that revision. A repetition with the same `request` returns the same
+    /// answer and changes nothing.
     fn propose_if(
         &self,
         if_revision: Option<Revision>,
@@ -102,7 +122,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
         patience: Duration,
     ) -> BoxFuture<'_, Result<Applied, ProposeError>>;
 
-    /// The same without a revision guard, with the default patience.
+    /// Proposes a change without a revision guard, with the default patience.
     fn propose(
         &self,
         caller: Actor,
@@ -125,7 +145,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// The permanent join token of a role, according to the local view.
     fn join_token(&self, role: Role) -> BoxFuture<'_, Result<String, ProposeError>>;
 
-    /// Creates the permanent token of `role` for the given `rotation`, unless that exists already.
+    /// Creates the permanent token of `role` for the given `rotation`, unless the token already exists.
     fn draw_token<'a>(
         &'a self,
         caller: &'a Actor,
@@ -166,16 +186,16 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// Describes the state of this node, and the effect of a recovery without the majority.
     ///
     /// # Errors
-    /// Why this node cannot be used for a recovery.
+    /// The reason why this node cannot be used for a recovery.
     fn recovery(&self) -> BoxFuture<'_, Result<RecoveryReport, ProposeError>> {
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
     }
 
-    /// Makes this node the only voter, without the nodes in `lost`. It takes effect at the next start of the node.
-    /// The caller has checked that there is no quorum.
+    /// Makes this node the only voter, without the nodes in `lost`. This takes effect at the next start of the
+    /// node. The caller must have checked that there is no quorum.
     ///
     /// # Errors
-    /// Why that is impossible; nothing was changed.
+    /// The reason why this is impossible. Nothing was changed.
     fn recover(&self, lost: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ProposeError>> {
         let _ = lost;
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
@@ -191,17 +211,17 @@ pub trait Backend: Debug + Send + Sync + 'static {
     /// Dropping it ends everything that was started.
     ///
     /// # Errors
-    /// Why it was not opened; nothing was started.
+    /// The reason why no session was opened. Nothing was started.
     fn reach(&self, node: NodeId, ask: Reach) -> BoxFuture<'_, Result<MessageStream, ReachError>> {
         let _ = (node, ask);
         let reason = "this node runs no tasks".to_owned();
         async { Err(ReachError::Unreachable { reason }) }.boxed()
     }
 
-    /// The resource usage of the processes of `tasks` on `node`, which may be this one; it takes half a second.
+    /// The resource usage of the processes of `tasks` on `node`, which may be this one. This takes half a second.
     ///
     /// # Errors
-    /// Why the node does not answer.
+    /// The reason why the node does not answer.
     fn top(
         &self,
         node: NodeId,
@@ -212,8 +232,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Err(ReachError::Unreachable { reason }) }.boxed()
     }
 
-    /// Log lines of `tasks`, which run or ran on `node` (this one or another), merged by time; `query.tail` counts
-    /// per task. Ends after the first error. Dropping the stream also ends it on the other node. See
+    /// Log lines of `tasks` that run or ran on `node`, merged by time. `node` may be this one. `query.tail` limits
+    /// the lines of each task. Ends after the first error. Dropping the stream also ends it on the other node. See
     /// [`super::local_logs`] for the implementation on a node.
     fn logs(
         &self,
@@ -240,15 +260,16 @@ pub struct Facts {
     pub data_dir: PathBuf,
     /// When its certificate expires.
     pub certificate_expires_at: Timestamp,
-    /// How processes can be limited: `cgroup v1`, `cgroup v2` or `none`.
+    /// The control groups for tasks: `cgroup v2`, `cgroup v1`, `cgroup v1 and v2`, or `none`.
     pub cgroup: String,
-    /// The other cluster that a second recovery created from this one, if a node of it was met; for people.
+    /// A message about another cluster that a second recovery created from this one. `None` unless this node
+    /// has had contact with a node of that cluster.
     pub rival: Option<String>,
-    /// The replicas with different histories, while it is unknown which one is right; for people.
+    /// A message about replicas with different histories, while it is unknown which one is right.
     pub difference: Option<String>,
-    /// Revisions of this node that the cluster no longer has, if that was detected recently; for people.
+    /// A message about revisions of this node that the cluster no longer has, if their loss was detected recently.
     pub lost: Option<String>,
-    /// Members that somebody recently tried to impersonate, with a certificate that has another key.
+    /// Members that somebody recently tried to impersonate, with a certificate for another key.
     pub impersonated: Vec<NodeId>,
     /// Number of bytes that this daemon wrote to disk since it started.
     pub disk_bytes_written: u64,
@@ -267,8 +288,8 @@ pub struct Consensus {
     pub voters: BTreeSet<NodeId>,
     /// The learners.
     pub learners: BTreeSet<NodeId>,
-    /// Time since the last contact with the leader; on the leader, with a majority of the voters. `None` if there
-    /// never was any.
+    /// Time since the last contact with the leader; on the leader itself, since the last contact with a majority
+    /// of the voters. `None` if there was no contact yet.
     pub leader_silent: Option<Duration>,
 }
 
@@ -290,9 +311,9 @@ pub enum ProposeError {
     /// No majority of the voters accepted it in time. Retry later with the same request id.
     #[error("no majority of the voters answered within {waited:?}")]
     NoQuorum {
-        /// How long it was tried.
+        /// How long the change was tried.
         waited: Duration,
-        /// Whether it may still take effect when a majority is back.
+        /// Whether the change may still take effect when there is a majority again.
         may_apply: bool,
     },
     /// The leader changed during the request, so the change may or may not have been applied. Repeat it with the
@@ -311,7 +332,7 @@ pub enum ProposeError {
         /// The node, and what it cannot read.
         reason: String,
     },
-    /// It exceeds the size limit of a log entry. Nothing was changed.
+    /// The change exceeds the size limit of a log entry. Nothing was changed.
     #[error("{size} bytes are over the limit of {limit} bytes of one change")]
     TooLarge {
         /// Its size in bytes.
@@ -331,7 +352,7 @@ pub enum ProposeError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// There is no leader, or it has no majority.
-    #[error("no leader with a majority behind it answers")]
+    #[error("no leader with a majority answers")]
     NoQuorum,
     /// This node cannot ask the leader now.
     #[error("{reason}")]
@@ -350,10 +371,10 @@ pub struct TaskLine {
     pub line: LogLine,
 }
 
-/// Why log lines of a node's tasks cannot be read, or not completely.
+/// Why log lines of a node's tasks cannot be read, or are incomplete.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct LogsError {
-    /// The reason as text: the node cannot be reached, its disk fails, ….
+    /// The reason as text, for example that the node cannot be reached or its disk fails.
     pub reason: String,
 }

@@ -16,7 +16,7 @@ use super::types::{CaNode, CaStatus, ErrorBody};
 
 fn status(view: &View) -> Result<CaStatus, ApiError> {
     let cluster = view.cluster.as_deref().ok_or_else(|| {
-        ApiError::unavailable("this node has not caught up with its cluster yet: ask again soon")
+        ApiError::unavailable("this node has not caught up with its cluster yet: retry soon")
     })?;
     let number = cluster.authority.number;
     let outdated = view.nodes.values().filter(|node| node.certificate.ca != number);
@@ -46,7 +46,8 @@ pub(super) async fn inspect(read: Read, params: Params) -> Result<Response, ApiE
     Ok(read.answer(&status(&read.view)?))
 }
 
-/// Begins to replace the CA. Both count until each reachable node has a new certificate. All join tokens change.
+/// Begins to replace the CA. The old and the new CA are both valid until each reachable node has a new
+/// certificate. All join tokens change.
 #[utoipa::path(post, path = "/v1/ca/rotate", tag = "cluster",
     responses((status = 200, description = "begun", body = CaStatus),
         (status = "default", description = "failed", body = ErrorBody)))]

@@ -1,7 +1,7 @@
 //! Shuts down the API's server: new requests are refused, and waiting ones are told to retry.
 //!
-//! A node that is stopping can no longer wait for the cluster's answer. A retry is safe: the cluster executes a
-//! request once for each `Idempotency-Key`.
+//! A stopping node cannot wait for the cluster's answer. A retry is safe: the cluster executes a request once for
+//! each `Idempotency-Key`.
 
 use std::time::Duration;
 
@@ -15,11 +15,11 @@ use super::errors::ApiError;
 /// How long a request may continue after the server began to close. In this time the leadership is handed over, so
 /// most changes still get an answer.
 const GRACE: Duration = Duration::from_millis(250);
-/// How long a connection may then stay open: its client may be slow to read the last answer.
+/// How long a connection may stay open after that, because its client may read the last answer slowly.
 pub(super) const LAST_ANSWER: Duration = Duration::from_millis(400);
 
-const REFUSED: &str = "this node's daemon is stopping and did nothing: ask again when it runs again, \
-                       or ask another node";
+const REFUSED: &str = "this node's daemon is stopping, and nothing was changed: retry when it runs again, \
+                       or use another node";
 const UNKNOWN: &str = "this node's daemon is stopping, and the change may still be made: repeat the \
                        request with its Idempotency-Key when the daemon runs again, or on another node";
 
@@ -47,8 +47,8 @@ impl Closing {
         self.done.cancel();
     }
 
-    /// The answer of a request, or the advice to retry if it does not complete in time. `reads`: the request
-    /// changes nothing.
+    /// The answer of a request, or the advice to retry if it does not complete in time. `reads` means that the
+    /// request changes nothing.
     pub(super) async fn answer<E>(
         &self,
         reads: bool,

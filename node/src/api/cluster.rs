@@ -20,7 +20,7 @@ use super::written;
 
 fn cluster(view: &View) -> Result<&Cluster, ApiError> {
     view.cluster.as_deref().ok_or_else(|| {
-        ApiError::unavailable("this node has not caught up with its cluster yet: ask again soon")
+        ApiError::unavailable("this node has not caught up with its cluster yet: retry soon")
     })
 }
 
@@ -53,8 +53,8 @@ pub(super) async fn update(
     Ok(answer::json(StatusCode::OK, &written::of(&applied, id)))
 }
 
-/// This node leaves the cluster. The answer comes when it has left; the daemon then ends and empties its data
-/// directory.
+/// Makes this node leave the cluster. The answer is sent when the node has left. The daemon then ends and empties
+/// its data directory.
 #[utoipa::path(post, path = "/v1/leave", tag = "cluster", request_body = LeaveRequest,
     responses((status = 200, description = "left"),
         (status = "default", description = "failed", body = ErrorBody)))]

@@ -32,7 +32,7 @@ pub(super) struct Read {
     pub(super) view: Arc<View>,
     /// Whether newer changes may be missing.
     pub(super) stale: bool,
-    /// Whether there is no quorum, as far as this node knows.
+    /// Whether the quorum is lost, as far as this node knows.
     lost: bool,
     /// Time since the leader was last heard.
     silent: Option<Duration>,
@@ -47,7 +47,7 @@ impl FromRequestParts<Api> for Read {
         let stale = asked || api.barrier().await.is_err();
         if stale && wanted == Some(false) {
             return Err(ApiError::no_quorum(format!(
-                "no quorum: {}; ask with stale=true for what this node knows",
+                "no quorum: {}; with stale=true, this node answers from its own copy",
                 api.standing()
             )));
         }
@@ -112,7 +112,7 @@ fn as_heard(view: &View, heard: &BTreeSet<NodeId>) -> View {
         };
         let mut node = Node::clone(node);
         node.status.reachability = reachability;
-        "according to the answering node: it cannot be recorded without a quorum"
+        "as seen by the answering node; the cluster cannot record it without a quorum"
             .clone_into(&mut node.status.message);
         seen.nodes.insert(*id, Arc::new(node));
     }

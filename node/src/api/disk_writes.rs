@@ -15,19 +15,19 @@ use crate::api::backend::Backend;
 const SAMPLE_EVERY: Duration = Duration::from_secs(600);
 /// Number of samples: the oldest one is a little more than an hour old.
 const SAMPLES_MAX: usize = 7;
-/// Minimum time span: a rate over less would be mostly random.
+/// Minimum time span for a rate. Over a shorter one, the rate would be mostly random.
 const SPAN_LEAST: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// Samples of the written bytes. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct DiskWrites {
-    /// Time and number of bytes since the start, oldest first.
+    /// Samples, oldest first: their times, and the bytes written since the start of the daemon.
     samples: Arc<Mutex<VecDeque<(Instant, u64)>>>,
 }
 
 impl DiskWrites {
-    /// Takes samples for ever; the first one after the writes of the start.
+    /// Takes samples until cancelled. The first one is taken after the writes of the start.
     pub(super) async fn run(self, backend: Arc<dyn Backend>) {
         loop {
             sleep(SAMPLE_EVERY).await;
@@ -43,7 +43,7 @@ impl DiskWrites {
         samples.push_back((now, bytes));
     }
 
-    /// Bytes per day, from the writes since the oldest sample; `None` until that is an hour old.
+    /// Bytes per day, from the writes since the oldest sample; `None` while no sample is an hour old.
     pub(super) fn per_day(&self, now: Instant, bytes: u64) -> Option<u64> {
         let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         let (at, before) = samples.front().copied()?;
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn the_rate_is_that_of_the_last_hour_and_leaves_the_start_out() {
+    async fn the_rate_covers_the_last_hour_without_the_start() {
         let (writes, start) = (DiskWrites::default(), Instant::now());
         let at = |minutes: u64| start + Duration::from_secs(minutes * 60);
         assert_eq!(writes.per_day(at(5), 1 << 30), None);

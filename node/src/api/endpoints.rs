@@ -40,7 +40,7 @@ fn of_service(view: &View, service: ServiceId) -> Vec<EndpointEntry> {
     ready.into_iter().flat_map(|task| of_task(view, task)).collect()
 }
 
-/// None if the node is down or its address is unknown.
+/// The endpoints of one task; none if its node is down or the node's address is unknown.
 fn of_task(view: &View, task: &Task) -> Vec<EndpointEntry> {
     let node = task.node.and_then(|node| view.nodes.get(&node));
     let node = node.filter(|node| node.status.reachability != Reachability::Down);

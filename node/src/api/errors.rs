@@ -1,4 +1,4 @@
-//! The answer to a failed request: a status, a stable code, and a message for people.
+//! The answer to a failed request: a status, a stable code, and a message for users.
 //!
 //! Only this module converts rejections and errors to HTTP.
 
@@ -46,12 +46,12 @@ impl ApiError {
         Self::new(StatusCode::CONFLICT, AMBIGUOUS, message)
     }
 
-    /// The object's state does not allow it.
+    /// The object's state does not allow the request.
     pub(super) fn conflict(message: impl Into<String>) -> Self {
         Self::new(StatusCode::CONFLICT, "conflict", message)
     }
 
-    /// Another object uses it.
+    /// Another object uses the object.
     pub(super) fn in_use(message: impl Into<String>) -> Self {
         Self::new(StatusCode::CONFLICT, "in_use", message)
     }
@@ -122,7 +122,9 @@ impl From<Rejection> for ApiError {
             Rejection::NameTaken { .. } => (StatusCode::CONFLICT, "name_taken"),
             Rejection::VersionConflict { .. } => (StatusCode::CONFLICT, "version_conflict"),
             Rejection::RevisionConflict { .. } => (StatusCode::CONFLICT, "revision_conflict"),
-            Rejection::InUse { .. } => (StatusCode::CONFLICT, "in_use"),
+            Rejection::InUse { .. } | Rejection::PortTaken { .. } => {
+                (StatusCode::CONFLICT, "in_use")
+            }
             Rejection::Invalid { .. } => (StatusCode::BAD_REQUEST, "invalid"),
             Rejection::NodeNotDown { .. }
             | Rejection::LastManager { .. }
@@ -133,7 +135,7 @@ impl From<Rejection> for ApiError {
             | Rejection::AlreadyInitialised => (StatusCode::CONFLICT, "conflict"),
             Rejection::KeyReplaced => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             Rejection::TokenExpired => (StatusCode::FORBIDDEN, "forbidden"),
-            // Only a leader's own plans can be refused because of their term.
+            // Only plans of the leader can be refused because of their term, so this is an internal error.
             Rejection::StaleTerm { .. } => (StatusCode::INTERNAL_SERVER_ERROR, "internal"),
         };
         Self::new(status, code, message)
@@ -141,7 +143,7 @@ impl From<Rejection> for ApiError {
 }
 
 impl ApiError {
-    /// For a change that was not made; `standing` describes which voters are reachable.
+    /// The answer to a change that failed. `standing` describes which voters are reachable.
     pub(super) fn of_proposal(error: ProposeError, standing: impl FnOnce() -> String) -> Self {
         match error {
             ProposeError::Rejected(rejection) => rejection.into(),
@@ -160,7 +162,7 @@ impl ApiError {
                 ))
             }
             ProposeError::Unknown => Self::unknown_outcome(format!(
-                "{error}: look before asking again, or repeat it with its Idempotency-Key"
+                "{error}: check the current state before you retry, or repeat the request with its Idempotency-Key"
             )),
             ProposeError::Forbidden { reason } => {
                 Self::new(StatusCode::FORBIDDEN, "forbidden", reason)

@@ -1,9 +1,8 @@
-//! `/v1/events`: the events from a position in the history on, live.
+//! `/v1/events`: streams events from a position in the history, then new ones as they happen.
 //!
-//! Level-triggered: for each new view, the history is read after the last event that was sent. No event is missed
-//! unless the history no longer has it; then the stream ends with an error line with the code `gone`. Clients
-//! whose filter matches few events can request positions, so that they can continue from there and not from an old
-//! event.
+//! For each new view, the stream reads the events after the last one that it sent, so it misses none. If the
+//! history no longer has the next event, the stream ends with an error line with the code `gone`. Clients whose
+//! filter matches few events can request positions, and continue from the last position instead of an old event.
 //!
 //! A revision may have several events. The cursor of an event is its revision and its number within that revision.
 //! A stream that continues from a cursor gets every later event once; one that continues from a revision gets the
@@ -55,7 +54,7 @@ enum Point {
     Time(Timestamp),
 }
 
-/// The position of one event: its revision, and its number among that revision's events, from 1.
+/// The position of one event: its revision, and its number within that revision, counted from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Cursor(Revision, u64);
 
@@ -78,7 +77,7 @@ impl std::fmt::Display for Cursor {
     }
 }
 
-/// Numbers `events`, which must begin with the first one of a revision.
+/// Numbers `events`, which must begin with the first event of a revision.
 fn numbered(events: Vec<Arc<Event>>) -> impl Iterator<Item = (Cursor, Arc<Event>)> {
     let mut last = Cursor(Revision(0), 0);
     events.into_iter().map(move |event| {
@@ -97,7 +96,8 @@ fn point(params: &Params, key: &str) -> Result<Option<Point>, ApiError> {
         return Ok(Some(Point::Event(cursor)));
     }
     Timestamp::parse_rfc3339(text).map(|time| Some(Point::Time(time))).map_err(|error| {
-        let message = format!("parameter {key}: \"{text}\" is no revision or cursor, and {error}");
+        let message =
+            format!("parameter {key}: \"{text}\" is neither a revision nor a cursor, and {error}");
         ApiError::invalid(message)
     })
 }
@@ -115,7 +115,7 @@ fn point(params: &Params, key: &str) -> Result<Option<Point>, ApiError> {
         ("positions" = Option<bool>, Query,
             description = "also send the position of the stream, at most once a second"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "one a line; an ErrorBody is the last line",
+    responses((status = 200, description = "one event per line; after an error, the last line is an ErrorBody",
             body = EventLine, content_type = "application/x-ndjson"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn stream(
@@ -163,7 +163,7 @@ pub(super) async fn stream(
     Ok(response)
 }
 
-/// The stored events; and the time of the oldest one, if there were older ones after `time`.
+/// The stored events. If older events after `time` are no longer stored, also the time of the oldest stored one.
 fn since_time(
     backend: &dyn Backend,
     time: Timestamp,
@@ -188,14 +188,14 @@ struct Watch {
     after: Revision,
     /// Events that were read but not sent yet.
     ready: VecDeque<(Cursor, Arc<Event>)>,
-    /// The client already has everything up to here.
+    /// The client already has all events up to this one.
     had: Option<Cursor>,
     from: Option<Timestamp>,
     until: Option<Point>,
     filter: EventFilter,
     /// Whether the client wants positions.
     positions: bool,
-    /// The last position that was sent, and when.
+    /// The last position that was sent, and the time when it was sent.
     told: Option<(Revision, Instant)>,
     over: bool,
 }
@@ -235,11 +235,11 @@ impl Watch {
         }
     }
 
-    /// When the next position is due, once all events that were read have been sent.
+    /// When the next position is due, if all events that were read have been sent.
     fn position_due(&self, now: Instant) -> Option<Instant> {
-        // A stream that starts in the future has no other position yet.
+        // A stream that starts in the future sends no positions before its start.
         let is_early = self.from.is_some_and(|from| from > self.backend.now());
-        // A node that is behind the client has no position for it.
+        // While this node is behind the client, its positions would be older than the client's.
         let is_behind = self.had.is_some_and(|had| Cursor::behind(self.after) < had);
         match self.told {
             _ if is_behind || is_early || !self.positions => None,
@@ -259,7 +259,7 @@ impl Watch {
 
     /// Reads new events, or waits until there may be some.
     async fn refill(&mut self) -> Result<(), Gone> {
-        // The end is checked before the history is read: events until then are still read below.
+        // If the stream ends now, the events until then are still read below.
         let revision = self.views.borrow_and_update().revision;
         let wait = match self.until {
             None => None,
@@ -286,7 +286,7 @@ impl Watch {
         Ok(())
     }
 
-    /// Waits for a newer view, or until `end`; `false` if the node ends.
+    /// Waits for a newer view, or until `end`; `false` if the daemon ends.
     async fn changed(&mut self, end: Option<Instant>) -> bool {
         let changed = self.views.changed();
         match end {
@@ -397,7 +397,8 @@ impl EventFilter {
     }
 }
 
-/// The services that `reference` names, now or in stored events; otherwise those whose ids begin with it.
+/// The services that have or had the name `reference`; if there are none, the services whose ids begin with
+/// `reference`.
 fn services_called(view: &View, kept: &[Arc<Event>], reference: &str) -> BTreeSet<ServiceId> {
     let here = view.services.values().map(|service| (service.id, service.spec.name.as_str()));
     let gone = kept.iter().filter_map(|event| {

@@ -29,16 +29,16 @@ pub struct ExecSpec {
     /// Variables in addition to those of the task, each `NAME=VALUE`.
     #[serde(default)]
     pub env: Vec<String>,
-    /// `user`, `uid`, `user:group` or `uid:gid`; replaces the task's.
+    /// `user`, `uid`, `user:group` or `uid:gid`; replaces the user of the task.
     #[serde(default)]
     pub user: Option<String>,
     /// An absolute path; replaces the task's working directory.
     #[serde(default)]
     pub work_dir: Option<String>,
-    /// The size of its terminal. If it is missing, the program has pipes.
+    /// The size of the program's terminal. If it is missing, the program has pipes instead of a terminal.
     #[serde(default)]
     pub terminal: Option<Size>,
-    /// Whether it has input.
+    /// Whether the program gets input.
     #[serde(default)]
     pub input: bool,
 }
@@ -91,7 +91,7 @@ pub(super) async fn exec(
     let (client, spec) = Client::asking::<ExecSpec>(request, &api).await?;
     let request = spec.into_request()?;
     let ask = |task| Reach::Exec(ExecAsk { task, request });
-    client.talk(&api, &read, &reference, ask).await
+    client.open_and_forward(&api, &read, &reference, ask).await
 }
 
 #[cfg(test)]

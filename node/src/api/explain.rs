@@ -3,6 +3,8 @@
 use axum::extract::{Path, State};
 use axum::response::Response;
 
+use swarm_control::{Platforms, explain_with};
+use swarm_model::explanation::Explanation;
 use swarm_model::outcome::Kind;
 
 use super::consistency::Read;
@@ -17,8 +19,7 @@ use swarm_runtime::work::Work;
 #[utoipa::path(get, path = "/v1/services/{ref}/explain", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, body = utoipa::openapi::Object,
-            description = "ServiceID, ServiceName, Refusal, Waiting and Nodes, best node first"),
+    responses((status = 200, body = Explanation, description = "the explanation"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn explain(
     State(api): State<Api>,
@@ -27,10 +28,15 @@ pub(super) async fn explain(
     read: Read,
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
-    let service = read.found(resolve::service(&read.view, &reference))?.id;
+    let service = read.found(resolve::service(&read.view, &reference))?;
+    let platforms = match api.backend.images() {
+        Some(images) => images.platforms_of(&read.view, service).await,
+        None => Platforms::default(),
+    };
     // This examines all nodes, so it does not run on a thread that serves other requests.
-    let (view, now) = (read.view.clone(), api.backend.now());
-    let explanation = Work::Threads.run(move || swarm_control::explain(&view, service, now)).await;
+    let (view, service, now) = (read.view.clone(), service.id, api.backend.now());
+    let explain = move || explain_with(&view, service, now, &platforms);
+    let explanation = Work::Threads.run(explain).await;
     let missing = || ApiError::not_found(Kind::Service, &reference);
     Ok(read.answer(&explanation.ok_or_else(missing)?))
 }

@@ -31,5 +31,5 @@ pub(super) async fn copy(
     params.allow(&["stale"])?;
     let (client, transfer) = Client::asking(request, &api).await?;
     let ask = |task| Reach::Files(FilesAsk { task, transfer });
-    client.talk(&api, &read, &reference, ask).await
+    client.open_and_forward(&api, &read, &reference, ask).await
 }

@@ -1,6 +1,7 @@
 //! `filters=` for lists and events: Docker's JSON formats, the keys of each noun, and their meaning.
 //!
-//! Of the values of one key any may match, except for labels, where all must; all keys must match. Pure.
+//! An object must match every key. To match a key, it has to match one of the key's values; for labels, all of
+//! them. Pure.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -29,7 +30,7 @@ impl Filters {
         let Some(text) = text else { return Ok(Self::default()) };
         let given: BTreeMap<String, Values> = serde_json::from_str(text).map_err(|_not_it| {
             ApiError::invalid(format!(
-                "filters: \"{text}\" is not understood: write {{\"key\":[\"value\"]}}"
+                "filters: \"{text}\" is invalid: write {{\"key\":[\"value\"]}}"
             ))
         })?;
         if let Some(key) = given.keys().find(|key| !known.contains(&key.as_str())) {
@@ -137,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_keys_and_words_are_refused_with_those_that_would_do() {
+    fn unknown_keys_and_values_are_refused_with_a_list_of_valid_ones() {
         let error = parse(r#"{"color":["red"]}"#).expect_err("no such key");
         assert!(error.message.contains("name, label, role"), "{}", error.message);
         let error = parse(r#"{"role":["boss"]}"#).expect("is a key").words::<Role>("role");
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn any_value_but_every_label_has_to_match() {
+    fn one_value_of_a_key_but_all_labels_have_to_match() {
         let filters = parse(r#"{"name":["web","api"],"label":["zone=a","ssd"]}"#).expect("valid");
         assert!(filters.prefix("name", "api-2"));
         assert!(!filters.prefix("name", "db"));

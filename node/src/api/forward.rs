@@ -11,9 +11,9 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::{sleep, timeout};
 
-use swarm_control::places::Place;
 use swarm_control::task_name;
 use swarm_model::node::Reachability;
+use swarm_model::place::Place;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 use swarm_net::transport::MessageStream;
@@ -30,16 +30,17 @@ use swarm_runtime::chunk::Chunk;
 
 /// Maximum number of a service's tasks that are tried for one connection.
 const TRIES_MAX: usize = 5;
-/// Time limit for a task's node to connect, or to report that the task does not accept.
+/// How long a task's node may take to connect, or to report that the task refuses the connection.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long only one task is tried. After that the next one is tried, too, and the first one to accept gets the
-/// connection.
+/// How long the first task is tried alone. After that the next task is tried as well. The first one that accepts
+/// gets the connection.
 const HEAD_START: Duration = Duration::from_secs(1);
 
 fn port(params: &Params) -> Result<u16, ApiError> {
     let port = params.allow(&["port", "stale"])?.text("port").and_then(|text| text.parse().ok());
-    port.filter(|port| *port > 0)
-        .ok_or_else(|| ApiError::invalid("parameter port: name one, 1 to 65535"))
+    port.filter(|port| *port > 0).ok_or_else(|| {
+        ApiError::invalid("the parameter `port` is missing: give a port from 1 to 65535")
+    })
 }
 
 /// Connects to a port of a ready task of a service, choosing the tasks in turn.
@@ -47,7 +48,7 @@ fn port(params: &Params) -> Result<u16, ApiError> {
 /// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data after the answer.
 #[utoipa::path(post, path = "/v1/services/{ref}/forward", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
-        ("port" = u16, Query, description = "that the task listens on"),
+        ("port" = u16, Query, description = "port on which the task listens"),
         ("stale" = Option<bool>, Query)),
     responses((status = 101, description = "the connection carries chunks from now on"),
         (status = "default", description = "failed", body = ErrorBody)))]
@@ -65,7 +66,7 @@ pub(super) async fn to_service(
     let mut running: Vec<_> = read.view.tasks_of(service.id).filter(takes).collect();
     if running.is_empty() {
         let name = &service.spec.name;
-        let hint = format!("`swarm service ps {name}` says why");
+        let hint = format!("`swarm service ps {name}` shows the reason");
         return Err(ApiError::conflict(format!("service {name} has no ready task: {hint}")));
     }
     running.sort_by_key(|task| task.slot);
@@ -78,7 +79,7 @@ pub(super) async fn to_service(
     let tries = running.into_iter().take(TRIES_MAX);
     let tries = tries.map(|task| connect(&api, &read.view, task, port));
     match first(tries).await {
-        Ok((stream, place)) => Ok(client.converse(&api, stream, place)),
+        Ok((stream, place)) => Ok(client.forward(&api, stream, place)),
         Err(refusals) => {
             let refusals: Vec<_> = refusals.into_iter().map(|error| error.message).collect();
             Err(ApiError::unavailable(refusals.join("; ")))
@@ -86,8 +87,8 @@ pub(super) async fn to_service(
     }
 }
 
-/// The first result that succeeds. Each attempt has a head start, and the next one begins at once if it fails. If
-/// all fail, returns the reason.
+/// Runs `tries` until one of them succeeds, and returns its result. The next attempt starts after [`HEAD_START`],
+/// or at once if an attempt fails. If all of them fail, returns the errors.
 async fn first<T, E>(
     mut tries: impl Iterator<Item = impl Future<Output = Result<T, E>>>,
 ) -> Result<T, Vec<E>> {
@@ -119,7 +120,7 @@ async fn first<T, E>(
 #[utoipa::path(post, path = "/v1/tasks/{ref}/forward", tag = "tasks",
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
-        ("port" = u16, Query, description = "that the task listens on"),
+        ("port" = u16, Query, description = "port on which the task listens"),
         ("stale" = Option<bool>, Query)),
     responses((status = 101, description = "the connection carries chunks from now on"),
         (status = "default", description = "failed", body = ErrorBody)))]
@@ -135,7 +136,7 @@ pub(super) async fn to_task(
     let task = read.found(resolve::task(&read.view, &reference))?;
     let task = session::running(&api, &read.view, task)?;
     let (stream, place) = connect(&api, &read.view, task, port).await?;
-    Ok(client.converse(&api, stream, place))
+    Ok(client.forward(&api, stream, place))
 }
 
 /// Waits until the task has accepted.
@@ -167,7 +168,7 @@ async fn accepted(
     match said {
         Ok(Chunk::Ping) => Ok((stream, place)),
         Ok(Chunk::Ended(ended)) => Err(ApiError::unavailable(ended.message)),
-        Ok(_) => Err(ApiError::unavailable(format!("{name}: its node answers something else"))),
+        Ok(_) => Err(ApiError::unavailable(format!("{name}: its node sent an unexpected answer"))),
         Err(why) => Err(ApiError::unavailable(format!("{name}: {why}"))),
     }
 }
@@ -194,7 +195,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nodes_that_are_silent_do_not_use_up_the_turn_of_those_that_answer() {
+    async fn silent_nodes_do_not_prevent_a_connection_to_others() {
         let begun = Instant::now();
         let all = [silent(), silent(), at_once(Err("refused")), at_once(Ok("fine"))];
         assert_eq!(first(all.into_iter()).await, Ok("fine"));

@@ -23,7 +23,7 @@ pub(crate) const SERVICE: Target = Target::new("node.service-json", service, || 
 /// The spec of a config.
 pub(crate) const CONFIG: Target =
     Target::new("node.config-json", config, || vec![json_of(&sample::config())]);
-/// The other bodies.
+/// The other JSON bodies of requests.
 pub(crate) const OTHERS: Target = Target::new("node.small-json", others, || {
     vec![
         br#"{"Role":"manager","Availability":"drain","LabelsAdd":{"a":"b"},"LabelsRemove":["c"],

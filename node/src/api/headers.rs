@@ -1,4 +1,4 @@
-//! The headers with the consistency of an answer.
+//! Response headers that tell how current an answer is.
 
 use http::HeaderName;
 

@@ -1,4 +1,4 @@
-//! Image names in requests, and the answers to image errors.
+//! Image names in requests, and the answers to image errors. `image_pins` replaces names by digests.
 
 use swarm_images::{Error, Images, Reference};
 use swarm_model::service::ServiceSpec;
@@ -11,26 +11,11 @@ use crate::images::NodeImages;
 /// Maximum number of ids in an error.
 const CANDIDATES_MAX: usize = 8;
 
-/// Replaces the image names of a service by their current digests, so that all nodes run the same images.
-///
-/// # Errors
-/// For an invalid name, and for an image that neither a node nor its registry has.
-pub(super) async fn pin(api: &Api, mut spec: ServiceSpec) -> Result<ServiceSpec, ApiError> {
-    for image in spec.task_template.runtime.images_mut() {
-        let name: Reference = image.parse().map_err(failed)?;
-        if name.digest().is_none() {
-            let digest = images(api)?.resolve(&name).await.map_err(failed)?;
-            *image = name.pinned(digest).familiar();
-        }
-    }
-    Ok(spec)
-}
-
 /// A warning if volumes of the image are deleted with each task. Needs the image on this node.
 pub(super) async fn short_lived(api: &Api, spec: &ServiceSpec) -> Option<String> {
     let container = spec.task_template.runtime.container()?;
     let name: Reference = container.image.parse().ok()?;
-    let image = at_work(api, move |images| images.inspect(&name).map_err(failed)).await.ok()?;
+    let image = with_images(api, move |images| images.inspect(&name).map_err(failed)).await.ok()?;
     let plain = |path: &str| path.trim_end_matches('/').to_owned();
     let mounts = &container.program.mounts;
     let is_free = |path: &&String| mounts.iter().all(|it| plain(&it.target) != plain(path));
@@ -44,33 +29,21 @@ pub(super) async fn short_lived(api: &Api, spec: &ServiceSpec) -> Option<String>
     ))
 }
 
-/// Uses the digests of `before` for the images of `spec` whose names have not changed.
-pub(super) fn keep_pins(spec: &mut ServiceSpec, before: &ServiceSpec) {
-    let name = |text: &str| text.parse::<Reference>().ok();
-    for image in spec.task_template.runtime.images_mut() {
-        let new = name(image.as_str()).filter(|new| new.digest().is_none());
-        let same =
-            |old: &&String| new.is_some() && name(old.as_str()).and_then(|old| old.tagged()) == new;
-        if let Some(old) = before.task_template.runtime.images().find(same) {
-            image.clone_from(old);
-        }
-    }
-}
-
 /// The images of the node that answers.
 ///
 /// # Errors
 /// When the node has no disk for images.
 pub(super) fn images(api: &Api) -> Result<NodeImages, ApiError> {
     let images = api.backend.images();
-    images.ok_or_else(|| ApiError::unavailable("this node keeps no images: ask another one"))
+    images
+        .ok_or_else(|| ApiError::unavailable("this node has no disk for images: use another node"))
 }
 
-/// Works with the images of this node in a thread that may block.
+/// Runs `work` with the images of this node, in a thread that may block.
 ///
 /// # Errors
 /// The errors of `work`.
-pub(super) async fn at_work<T: Send + 'static>(
+pub(super) async fn with_images<T: Send + 'static>(
     api: &Api,
     work: impl FnOnce(&Images) -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
@@ -78,7 +51,8 @@ pub(super) async fn at_work<T: Send + 'static>(
     Work::Threads.run(move || work(&images)).await
 }
 
-/// The image `text`: a name, or an id or its first digits. An id becomes a name with a digest.
+/// The image that `text` refers to. `text` is a name, an id, or the first digits of an id. An id
+/// becomes a name with a digest.
 ///
 /// # Errors
 /// When this node has no such image, or several.
@@ -99,11 +73,11 @@ pub(super) fn named(images: &Images, text: &str) -> Result<Reference, ApiError> 
     let mut found: Vec<_> = all.filter(|image| image.digest.hex().starts_with(digits)).collect();
     match found.pop() {
         None => Err(ApiError::no_route(format!(
-            "no image {text} is on this node: `swarm image ls` shows those that are"
+            "this node has no image {text}: `swarm image ls` lists its images"
         ))),
         Some(image) if found.is_empty() => {
             let name = image.tags.into_iter().next().or(image.source);
-            // Only the digest matters.
+            // Only the digest is needed.
             let name = match name {
                 Some(name) => name,
                 None => "untagged".parse::<Reference>().map_err(failed)?,
@@ -114,7 +88,7 @@ pub(super) fn named(images: &Images, text: &str) -> Result<Reference, ApiError> 
             let ids = found.iter().chain([&last]).take(CANDIDATES_MAX);
             let ids: Vec<_> = ids.map(|image| image.digest.to_string()).collect();
             let ids = ids.join(", ");
-            Err(ApiError::ambiguous(format!("image {text} is ambiguous, write more of it: {ids}")))
+            Err(ApiError::ambiguous(format!("image {text} is ambiguous, use a longer id: {ids}")))
         }
     }
 }
@@ -132,37 +106,5 @@ pub(super) fn failed(error: Error) -> ApiError {
         Error::Login { .. } | Error::Forbidden { .. } => ApiError::forbidden(message),
         Error::InUse { .. } => ApiError::in_use(message),
         _other => ApiError::unavailable(message),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use swarm_model::container::ContainerSpec;
-    use swarm_model::fuzz::sample;
-    use swarm_model::runtime::RuntimeSpec;
-    use swarm_model::service::ServiceMode;
-
-    use super::*;
-
-    #[test]
-    fn a_digest_stays_while_the_name_is_the_same() {
-        let spec = |image: &str| {
-            let mut spec = sample::service(ServiceMode::Global {});
-            let container = ContainerSpec { image: image.to_owned(), ..Default::default() };
-            spec.task_template.runtime = RuntimeSpec::Container(Box::new(container));
-            spec
-        };
-        let digest = format!("@sha256:{}", "a".repeat(64));
-        let pinned = |name: &str| format!("{name}{digest}");
-        for (new, before, expected) in [
-            ("nginx", pinned("nginx:latest"), pinned("nginx:latest")),
-            ("docker.io/library/nginx:1.27", pinned("nginx:1.27"), pinned("nginx:1.27")),
-            ("nginx:1.28", pinned("nginx:1.27"), "nginx:1.28".to_owned()),
-            ("nginx", pinned("nginx"), "nginx".to_owned()),
-        ] {
-            let mut spec_of_file = spec(new);
-            keep_pins(&mut spec_of_file, &spec(&before));
-            assert_eq!(spec_of_file, spec(&expected), "{new}");
-        }
     }
 }

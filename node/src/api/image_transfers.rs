@@ -8,23 +8,20 @@ use axum::extract::State;
 use axum::response::Response;
 use futures::{FutureExt as _, stream};
 use http::{HeaderValue, StatusCode, header};
-use swarm_images::{Digest, Error, ImageConfig, Login, Progress, Reference, Report};
-use swarm_model::actor::Actor;
-use swarm_model::cluster::WorkerChanges;
-use swarm_model::node::Role;
+use swarm_images::{Digest, ImageConfig, Progress, Pull, Reference, Report};
 use tokio::sync::mpsc;
 
 use super::answer;
-use super::archives::{Arriving, written};
+use super::archives::{BodyReader, written};
 use super::errors::ApiError;
-use super::image_names::{at_work, failed, images, named};
+use super::image_names::{failed, images, named, with_images};
 use super::images::one_name;
-use super::recovery::privileged;
+use super::registry_access::{self, Access};
 use super::request::{Json, Params, Write};
 use super::state::Api;
 use super::types::{ErrorBody, ImageLine, ImageName, ImageProgress, ImageRequest};
 
-/// Maximum number of lines that wait for a client. Further progress is not reported.
+/// Maximum number of lines that wait for a client. While the queue is full, progress is not reported.
 const LINES: usize = 256;
 
 fn image(name: Option<&Reference>, digest: Digest) -> ImageName {
@@ -33,7 +30,7 @@ fn image(name: Option<&Reference>, digest: Digest) -> ImageName {
 
 /// Pulls an image to this node, from its registry or from other nodes that have it.
 ///
-/// Ends early when the client disconnects; the next pull continues from there.
+/// Ends early when the client disconnects; the next pull keeps the downloaded parts.
 #[utoipa::path(post, path = "/v1/images/pull", tag = "images", request_body = ImageRequest,
     responses((status = 200, description = "progress; the last line is the image, or an error",
             body = ImageLine, content_type = "application/x-ndjson"),
@@ -45,24 +42,12 @@ pub(super) async fn pull(
     Json(wanted): Json<ImageRequest>,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    let has_logins = may_use_logins(&api, &write.caller, "use the logins of this node").is_ok();
+    let access = Access::of(&api, &write.caller);
     let (images, name) = (images(&api)?, parse(&wanted.name)?);
-    Ok(told(&api, move |report| async move {
-        let mut how = match has_logins {
-            true => images.pull(&name).await,
-            false => images.pull_as(&name, Login::Nobody),
-        };
-        how.progress = Some(report);
+    Ok(with_progress(&api, move |report| async move {
+        let how = Pull { progress: Some(report), ..access.pull(&images, &name).await };
         let pulled = images.fetch(&name, &how).await;
-        let digest = pulled.map_err(|error| match error {
-            Error::Login { .. } if !has_logins => ApiError::forbidden(format!(
-                "{} demands a login for {}: on this worker only root pulls with the cluster's logins, so run the \
-                 command on a manager",
-                name.registry(),
-                name.familiar()
-            )),
-            error => failed(error),
-        })?;
+        let digest = pulled.map_err(|error| access.failed(&name, error))?;
         Ok(image(Some(&name), digest))
     }))
 }
@@ -79,47 +64,28 @@ pub(super) async fn push(
     Json(wanted): Json<ImageRequest>,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    may_use_logins(&api, &write.caller, "push images from a worker: run the command on a manager")?;
+    let what = "push images from a worker: run the command on a manager";
+    registry_access::check(&api, &write.caller, what)?;
     let (images, name) = (images(&api)?, parse(&wanted.name)?);
-    Ok(told(&api, |report| async move {
+    Ok(with_progress(&api, |report| async move {
         let login = images.login(&name).await;
         let digest = images.here().push(&name, login, Some(report)).await.map_err(failed)?;
         Ok(image(Some(&name), digest))
     }))
 }
 
-/// Checks whether a user may pull and push images with the logins of the cluster and of this machine. Services run
-/// what the registry has, and could read all of it, so only those who may change services may.
-///
-/// # Errors
-/// For all others; `what` is what they may not do.
-fn may_use_logins(api: &Api, caller: &Actor, what: &str) -> Result<(), ApiError> {
-    let view = api.backend.view();
-    let own = view.nodes.get(&api.backend.facts().node_id);
-    let workers = view.cluster.as_ref().map(|cluster| cluster.spec.worker_changes);
-    if may_change_services(own.map(|node| node.spec.role), workers) {
-        return Ok(());
-    }
-    privileged(caller, what)
-}
-
-/// Whether the users of a node with this role may change services.
-fn may_change_services(role: Option<Role>, workers: Option<WorkerChanges>) -> bool {
-    role == Some(Role::Manager) || workers == Some(WorkerChanges::Allow)
-}
-
 fn parse(name: &str) -> Result<Reference, ApiError> {
     name.parse().map_err(failed)
 }
 
-/// Runs `work` while the client is connected, and sends it the progress and the result.
-fn told<F>(api: &Api, work: impl FnOnce(Report) -> F) -> Response
+/// Runs `work` while the client is connected, and sends the client the progress and the result.
+fn with_progress<F>(api: &Api, work: impl FnOnce(Report) -> F) -> Response
 where
     F: Future<Output = Result<ImageName, ApiError>> + Send + 'static,
 {
-    let (lines, told) = mpsc::channel(LINES);
+    let (lines, progress) = mpsc::channel(LINES);
     let work = work(report(lines.clone())).boxed();
-    // It runs in a task, so that a slow client does not delay others that wait for the same layers.
+    // The transfer has its own task, so that a slow client does not delay others that wait for the same layers.
     api.tasks.spawn("image transfer", async move {
         let done = tokio::select! {
             done = work => done,
@@ -128,7 +94,8 @@ where
         // The client may be gone.
         let _unheard = lines.send(done.map(ImageLine::Done)).await;
     });
-    let lines = stream::unfold(told, |mut told| async { Some((told.recv().await?, told)) });
+    let lines =
+        stream::unfold(progress, |mut progress| async { Some((progress.recv().await?, progress)) });
     answer::lines(lines, &api.ending)
 }
 
@@ -158,8 +125,8 @@ pub(super) async fn load(
     archive: Body,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    let archive = Arriving::new(archive, &api.tasks);
-    let loaded = at_work(&api, move |images| images.load(archive).map_err(failed)).await?;
+    let archive = BodyReader::new(archive, &api.tasks);
+    let loaded = with_images(&api, move |images| images.load(archive).map_err(failed)).await?;
     let loaded = loaded.iter().map(|loaded| image(loaded.name.as_ref(), loaded.digest));
     Ok(answer::json(StatusCode::OK, &loaded.collect::<Vec<_>>()))
 }
@@ -177,12 +144,12 @@ pub(super) async fn import(
     archive: Body,
 ) -> Result<Response, ApiError> {
     let name = parse(&one_name(&params)?)?;
-    let archive = Arriving::new(archive, &api.tasks);
+    let archive = BodyReader::new(archive, &api.tasks);
     let import = move |images: &swarm_images::Images| {
         let digest = images.import(archive, &name, ImageConfig::default()).map_err(failed)?;
         Ok(image(Some(&name), digest))
     };
-    Ok(answer::json(StatusCode::OK, &at_work(&api, import).await?))
+    Ok(answer::json(StatusCode::OK, &with_images(&api, import).await?))
 }
 
 /// Returns images of this node as an archive, which `load` and Docker can read.
@@ -196,12 +163,14 @@ pub(super) async fn save(State(api): State<Api>, params: Params) -> Result<Respo
     let names = params.allow(&["name"])?.texts("name");
     let names: Vec<_> = names.into_iter().map(str::to_owned).collect();
     if names.is_empty() {
-        return Err(ApiError::invalid("parameter name: name an image"));
+        return Err(ApiError::invalid(
+            "the parameter `name` is missing: give the name of an image",
+        ));
     }
     let find = move |images: &swarm_images::Images| {
         names.iter().map(|name| named(images, name)).collect::<Result<Vec<_>, _>>()
     };
-    let names = at_work(&api, find).await?;
+    let names = with_images(&api, find).await?;
     let images = images(&api)?.here().clone();
     let archive = written(&api.tasks, move |to| images.save(&names, to).map_err(Box::new));
     let archive = archive.await.map_err(|error| failed(*error))?;
@@ -209,18 +178,4 @@ pub(super) async fn save(State(api): State<Api>, params: Params) -> Result<Respo
     let kind = HeaderValue::from_static("application/x-tar");
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     Ok(response)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn users_of_a_worker_have_its_logins_only_if_they_may_change_services() {
-        let (allow, refuse) = (Some(WorkerChanges::Allow), Some(WorkerChanges::Refuse));
-        assert!(may_change_services(Some(Role::Manager), refuse));
-        assert!(may_change_services(Some(Role::Worker), allow));
-        assert!(!may_change_services(Some(Role::Worker), refuse));
-        assert!(!may_change_services(None, None));
-    }
 }

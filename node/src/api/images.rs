@@ -1,4 +1,4 @@
-//! `/v1/images`: the container images of the node that answers. `image_transfers` has their transfers.
+//! `/v1/images`: the container images of the node that answers. `image_transfers` transfers them.
 //!
 //! Names contain slashes, so they are query parameters or in bodies.
 
@@ -11,7 +11,7 @@ use swarm_model::units::Timestamp;
 use super::answer;
 use super::errors::ApiError;
 use super::filters::Filters;
-use super::image_names::{at_work, failed, named};
+use super::image_names::{failed, named, with_images};
 use super::request::{Json, Params};
 use super::state::Api;
 use super::types::{ErrorBody, ImageDetails, ImageEntry, ImagesRemoved, TagRequest};
@@ -60,7 +60,7 @@ fn fits(pattern: &str, text: &str) -> bool {
         })
 }
 
-/// Whether `tag` matches `reference=PATTERN`, in which the tag after the colon may be missing.
+/// Whether `tag` matches `reference=PATTERN`. A pattern without a tag matches all tags.
 fn refers(pattern: &str, tag: &str) -> bool {
     let repository = match tag.rsplit_once(':') {
         Some((repository, behind)) if !behind.contains('/') => repository,
@@ -69,7 +69,7 @@ fn refers(pattern: &str, tag: &str) -> bool {
     fits(pattern, tag) || fits(pattern, repository)
 }
 
-/// The image with the names that match `filters`.
+/// The image with only those names that match `filters`; `None` if it does not match.
 fn shown(mut image: ImageEntry, filters: &Filters) -> Option<ImageEntry> {
     let is_named = !filters.values("reference").is_empty();
     image.repo_tags.retain(|tag| filters.any("reference", |pattern| refers(pattern, tag)));
@@ -90,7 +90,7 @@ pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Respo
     let filters = params.allow(&["filters"])?.text("filters");
     let filters = Filters::parse(filters, FILTERS)?;
     filters.only("dangling", &["true", "false"])?;
-    let images = at_work(&api, |images| Ok(images.list())).await?;
+    let images = with_images(&api, |images| Ok(images.list())).await?;
     let images = images.into_iter().filter_map(|image| shown(entry(image), &filters));
     Ok(answer::json(StatusCode::OK, &images.collect::<Vec<_>>()))
 }
@@ -104,7 +104,7 @@ pub(super) async fn inspect(State(api): State<Api>, params: Params) -> Result<Re
     let name = one_name(&params)?;
     let inspect =
         move |images: &swarm_images::Images| images.inspect(&named(images, &name)?).map_err(failed);
-    let Details { summary, config, layers } = at_work(&api, inspect).await?;
+    let Details { summary, config, layers } = with_images(&api, inspect).await?;
     let layers = layers.iter().map(Digest::to_string).collect();
     let details = ImageDetails { image: entry(summary), config, layers };
     Ok(answer::json(StatusCode::OK, &details))
@@ -113,7 +113,9 @@ pub(super) async fn inspect(State(api): State<Api>, params: Params) -> Result<Re
 /// The required parameter `name` of a route.
 pub(super) fn one_name(params: &Params) -> Result<String, ApiError> {
     let name = params.allow(&["name"])?.text("name");
-    name.map(str::to_owned).ok_or_else(|| ApiError::invalid("parameter name: name an image"))
+    name.map(str::to_owned).ok_or_else(|| {
+        ApiError::invalid("the parameter `name` is missing: give the name of an image")
+    })
 }
 
 /// Adds a name to an image of this node.
@@ -131,7 +133,7 @@ pub(super) async fn tag(
         images.tag(&named(images, &wanted.source)?, &name).map_err(failed)?;
         images.inspect(&name).map_err(failed)
     };
-    let tagged = at_work(&api, tag).await?;
+    let tagged = with_images(&api, tag).await?;
     Ok(answer::json(StatusCode::OK, &entry(tagged.summary)))
 }
 
@@ -144,7 +146,7 @@ fn removed(removed: Removed) -> Response {
     answer::json(StatusCode::OK, &answer)
 }
 
-/// Removes a name of an image from this node, and the image with its last name.
+/// Removes a name of an image from this node. Without its last name, the image is removed, too.
 ///
 /// An id removes the image with all its names. An image that a service or a task needs stays.
 #[utoipa::path(delete, path = "/v1/images", tag = "images",
@@ -158,7 +160,7 @@ pub(super) async fn remove(State(api): State<Api>, params: Params) -> Result<Res
         images.pin(&needed).map_err(failed)?;
         images.remove(&named(images, &name)?).map_err(failed)
     };
-    Ok(removed(at_work(&api, remove).await?))
+    Ok(removed(with_images(&api, remove).await?))
 }
 
 /// Removes the images without a name from this node; with `all`, every image that no service or task needs.
@@ -173,7 +175,7 @@ pub(super) async fn prune(State(api): State<Api>, params: Params) -> Result<Resp
         images.pin(&needed).map_err(failed)?;
         images.prune(all).map_err(failed)
     };
-    Ok(removed(at_work(&api, prune).await?))
+    Ok(removed(with_images(&api, prune).await?))
 }
 
 #[cfg(test)]
@@ -181,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_fit_names_as_docker_has_it() {
+    fn patterns_match_names_like_in_docker() {
         for (pattern, tag, expected) in [
             ("busybox", "busybox:1.36", true),
             ("busybox:1.*", "busybox:1.36", true),
@@ -198,7 +200,7 @@ mod tests {
             assert_eq!(refers(pattern, tag), expected, "{pattern} {tag}");
         }
         let many = "*a".repeat(100);
-        assert!(!fits(&many, &"a".repeat(99)), "and it takes no time");
+        assert!(!fits(&many, &"a".repeat(99)), "a pattern with many stars takes no time");
     }
 
     #[test]

@@ -27,7 +27,9 @@ use super::request::Params;
 use super::services;
 use super::state::Api;
 use super::tasks;
-use super::types::{ClusterStatus, ErrorBody, Info, QuarantinedNode, ReplicaStatus, ShortService};
+use super::types::{
+    ClusterStatus, ErrorBody, FullDisk, Info, QuarantinedNode, ReplicaStatus, ShortService,
+};
 
 /// The version of the routes and their JSON.
 const API_VERSION: &str = "1";
@@ -126,7 +128,7 @@ pub(super) async fn status(
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
     let consensus = api.backend.consensus();
-    // A successful linearizable read proves that there is a quorum; a stale read did not check.
+    // A successful linearizable read proves that there is a quorum. A stale read has not checked that.
     let quorum = !read.stale || (params.text("stale").is_some() && api.barrier().await.is_ok());
     let lag = if quorum { api.backend.lag().await } else { BTreeMap::new() };
     let consensus = Consensus { leader: read.leader(&consensus), ..consensus };
@@ -155,11 +157,13 @@ fn gather_status(
     };
     let quarantined =
         |(node_id, reason)| QuarantinedNode { node_id, hostname: hostname(&node_id), reason };
+    let full_disk = |(node_id, reason)| FullDisk { node_id, hostname: hostname(&node_id), reason };
     let replica = |id: &NodeId| ReplicaStatus {
         node_id: *id,
         hostname: hostname(id),
         voter: consensus.voters.contains(id),
-        // For an unreachable replica, the leader only knows that it has nothing to send.
+        // For an unreachable replica, the leader only knows that there is nothing left to send, so its lag is
+        // unknown.
         lag: match consensus.leader == Some(*id) && quorum {
             true => Some(0),
             false => lag.get(id).copied().filter(|_| heard.contains(id)),
@@ -177,6 +181,7 @@ fn gather_status(
         nodes_unknown: count(nodes(Reachability::Unknown)),
         services: count(view.service_names.iter()),
         quarantined: api.backend.quarantined().into_iter().map(quarantined).collect(),
+        full_disks: api.backend.full_disks().into_iter().map(full_disk).collect(),
         services_short: short_services(view, api.backend.now()),
         disk_bytes_per_day: disk_writes.per_day(Instant::now(), info.disk_bytes_written),
         info,
@@ -189,7 +194,7 @@ fn short_services(view: &View, now: Timestamp) -> Vec<ShortService> {
         let counts = services::counts(view, service);
         let name = service.spec.name.to_string();
         if service.spec.mode.is_job() {
-            // A job has missing tasks if its run failed, not while the run is active.
+            // A job counts as short of tasks only if its run has failed.
             let run = view.current_run(service.id)?;
             let failed = matches!(run.phase, RunPhase::Failed { .. });
             let reason = run.phase.reason().to_owned();
@@ -206,8 +211,8 @@ fn short_services(view: &View, now: Timestamp) -> Vec<ShortService> {
     short.collect()
 }
 
-/// Why tasks do not run: first permanent reasons, then the error of the newest failed task, then the reason for
-/// waiting.
+/// The reason why tasks do not run. A permanent reason comes first, then the error of the newest failed task, then
+/// the reason for waiting.
 fn reason(view: &View, service: ServiceId, now: Timestamp) -> String {
     let tasks = || view.tasks_of(service).map(AsRef::as_ref);
     let (mut given_up, mut waits, mut done, mut open) = (None, None, 0, 0);
@@ -227,7 +232,7 @@ fn reason(view: &View, service: ServiceId, now: Timestamp) -> String {
             .join("; ");
     }
     if done > 0 && open == 0 && waits.is_none() {
-        return format!("{done} ended as they should and are not started again");
+        return format!("{done} tasks completed successfully and are not started again");
     }
     let newest = tasks()
         .filter(|task: &&Task| !task.status.error.is_empty())

@@ -4,7 +4,7 @@
 pub const LINES_READ: usize = 50;
 /// Maximum length of the shown line, in characters.
 const LENGTH_MAX: usize = 200;
-/// Text in lines that do not explain a failure: messages of the supervisor, and hints.
+/// Lines with these texts do not explain a failure: they are messages of the supervisor, or hints.
 const HINTS: [&str; 3] = ["[swarm]", "--help", "RUST_BACKTRACE"];
 
 /// Finds the line in the output of a task.

@@ -15,7 +15,7 @@ use crate::api::backend::{LogsError, TaskLine};
 /// How long one silent task may delay the lines of the others: longer than the ring's poll interval.
 const WINDOW: Duration = Duration::from_millis(150);
 
-/// The lines of `tasks` from the rings in `store`, merged by time; `query.tail` counts per task.
+/// The lines of `tasks` from the rings in `store`, merged by time; `query.tail` limits the lines of each task.
 pub fn local_logs(
     store: &LogStore,
     tasks: &[TaskId],

@@ -1,4 +1,5 @@
-//! The log lines of one node's tasks as entries. When the node comes back, it continues where it stopped.
+//! The log lines of one node's tasks as entries. When an unreachable node is back, the stream continues where it
+//! stopped.
 //!
 //! If a node cannot be read, a separate entry reports that once.
 
@@ -30,7 +31,7 @@ type Position = (Timestamp, usize);
 pub(super) struct LogLane {
     backend: Arc<dyn Backend>,
     node: NodeId,
-    /// The names are stored, because tasks are removed earlier than their logs.
+    /// The names of the tasks. The cluster may remove a task before its log.
     tasks: BTreeMap<TaskId, String>,
     hostname: String,
     hostname_shared: bool,
@@ -72,7 +73,7 @@ impl LogLane {
         }
     }
 
-    /// In chronological order.
+    /// The entries in chronological order.
     pub(super) fn entries(self) -> BoxStream<'static, LogEntry> {
         stream::unfold(self, |mut lane| async move {
             let next = lane.next().await?;
@@ -108,7 +109,7 @@ impl LogLane {
         None
     }
 
-    /// Opens the stream, after a retry at the last position.
+    /// Opens the stream. After a failure, it continues after the last line that was sent.
     async fn open(&mut self) {
         let mut query = self.query;
         if self.failed {

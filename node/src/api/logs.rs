@@ -31,7 +31,7 @@ use crate::api::backend::Backend;
 
 /// How long a silent node may delay the lines of the others.
 const WINDOW: Duration = Duration::from_millis(300);
-/// How long a line may take to arrive: followers check every 100 ms, then it is merged.
+/// How long a line may take to be sent. Followers read new lines every 100 ms, and then merge them.
 const ON_ITS_WAY: Duration = Duration::from_millis(500);
 
 fn query(params: &Params, now: Timestamp) -> Result<LogQuery, ApiError> {
@@ -46,7 +46,7 @@ fn query(params: &Params, now: Timestamp) -> Result<LogQuery, ApiError> {
     })
 }
 
-/// `lines`, which end at `until` for a follower.
+/// Ends `lines` at `until` if the client follows.
 fn in_time(
     lines: BoxStream<'static, LogEntry>,
     query: LogQuery,
@@ -107,7 +107,7 @@ pub(super) async fn of_service(
         ("until" = Option<String>, Query, description = "a time"),
         ("tail" = Option<String>, Query, description = "number of last lines, or `all`"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "one a line", body = LogEntry,
+    responses((status = 200, description = "one entry per line", body = LogEntry,
             content_type = "application/x-ndjson"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn of_task(
@@ -148,7 +148,7 @@ struct Newer {
 }
 
 impl Newer {
-    /// `first` followed by the lines of all later tasks; ends with the service.
+    /// `first` followed by the lines of all later tasks; ends when the service is removed.
     fn follow(self, first: BoxStream<'static, LogEntry>) -> BoxStream<'static, LogEntry> {
         let mut lanes = SelectAll::new();
         lanes.push(first);
@@ -173,10 +173,10 @@ impl Newer {
         .boxed()
     }
 
-    /// The lines of the next new tasks; `None` when the service or the node has ended.
+    /// The lines of the next new tasks; `None` when the service is removed or the daemon ends.
     ///
     /// # Cancel safety
-    /// Tasks are recorded only when their lines are returned.
+    /// Safe: no task is skipped.
     async fn next(&mut self) -> Option<BoxStream<'static, LogEntry>> {
         loop {
             let view = self.views.borrow_and_update().clone();

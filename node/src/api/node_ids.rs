@@ -3,6 +3,8 @@
 //! be given by name.
 
 use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::ingress::{INGRESS, INGRESS_ID};
+use swarm_model::kind::Kind;
 use swarm_model::placement::{
     Affinity, AffinityTarget, Comparison, Constraint, NodeAttribute, Placement, Preference,
 };
@@ -14,7 +16,7 @@ use super::resolve;
 use super::state::Api;
 
 /// Replaces short node ids in `spec` by complete ones, and names of configs and secrets by ids. `of` is the
-/// service that is updated, if any.
+/// previous service in an update.
 ///
 /// # Errors
 /// When a reference matches no node, or several.
@@ -24,11 +26,12 @@ pub(super) async fn complete(
     of: Option<&str>,
 ) -> Result<ServiceSpec, ApiError> {
     let program = spec.task_template.runtime.program_mut();
-    let is_by_id = program.references_mut().all(|it| *it.id != ObjectId::default());
+    let is_by_id = program.references_mut().all(|it| *it.id != ObjectId::default())
+        && program.networks.iter().all(|it| it.network != ObjectId::default());
     if is_by_id && is_complete(&mut spec) {
         return Ok(spec);
     }
-    // A reference that is not a complete id is resolved in the newest view.
+    // Only references that are not complete ids need the newest view.
     let by = |view: &View| {
         let spec = completed(view, api.backend.facts().node_id, spec.clone(), of)?;
         with_objects(view, spec)
@@ -36,7 +39,7 @@ pub(super) async fn complete(
     api.settle("", by).await
 }
 
-/// Adds the ids of the configs and secrets that `spec` refers to by name.
+/// Adds the ids of the configs, secrets and networks that `spec` refers to by name.
 ///
 /// # Errors
 /// When there is no such object.
@@ -44,8 +47,18 @@ pub(super) fn with_objects(view: &View, mut spec: ServiceSpec) -> Result<Service
     let references = spec.task_template.runtime.program_mut().references_mut();
     for reference in references.filter(|it| *it.id == ObjectId::default()) {
         let found = resolve::object(view, reference.kind, reference.name);
-        // The spec is invalid. "Not found" would refer to the service.
+        // The error is "invalid", because "not found" would refer to the service.
         *reference.id = found.map_err(|error| ApiError::invalid(error.message))?.id;
+    }
+    for network in &mut spec.task_template.runtime.program_mut().networks {
+        if network.network == ObjectId::default() {
+            network.network = match resolve::object(view, Kind::Network, &network.name) {
+                Ok(found) => found.id,
+                // The cluster creates it.
+                Err(_missing) if network.name == INGRESS => INGRESS_ID,
+                Err(error) => return Err(ApiError::invalid(error.message)),
+            };
+        }
     }
     Ok(spec)
 }
@@ -53,7 +66,7 @@ pub(super) fn with_objects(view: &View, mut spec: ServiceSpec) -> Result<Service
 /// Completes only the node ids in `spec`, using `view`. `this` is the node that `self` refers to.
 ///
 /// # Errors
-/// The same as for [`complete`].
+/// When a reference matches no node, or several.
 pub(super) fn completed(
     view: &View,
     this: NodeId,
@@ -91,7 +104,7 @@ fn is_complete(spec: &mut ServiceSpec) -> bool {
 }
 
 fn unclear(rule: &Constraint, error: &ApiError) -> ApiError {
-    // The spec is invalid. "Not found" would refer to the service.
+    // The error is "invalid", because "not found" would refer to the service.
     ApiError::invalid(format!(
         "constraint \"{rule}\": {}; a node that the cluster does not know needs its complete id, which `swarm \
          node inspect self` shows on that node",
@@ -108,7 +121,7 @@ fn rules(placement: &mut Placement) -> impl Iterator<Item = &mut Constraint> {
     placement.constraints.iter_mut().chain(preferred)
 }
 
-/// Whether `rule` compares with complete ids, or with another attribute.
+/// Whether `rule` needs no completion: it compares with complete ids, or does not compare ids.
 fn is_whole(rule: &Constraint) -> bool {
     rule.attribute != NodeAttribute::Id || parts(rule).all(|one| whole(one).is_some())
 }

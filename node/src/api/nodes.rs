@@ -151,7 +151,7 @@ pub(super) async fn update(
             Err(error) => return Err(api.refused(error)),
         }
     }
-    Err(ApiError::internal("the attempts are counted"))
+    Err(ApiError::internal("no attempt was made"))
 }
 
 /// Warnings about tasks that a drain stops without a replacement, because their data are on `node`.
@@ -161,7 +161,8 @@ fn stranded(view: &View, node: NodeId) -> Vec<String> {
     swarm_control::bound_to(view, node).into_iter().map(tell).collect()
 }
 
-/// The command for `update` of a node, and the warnings. It requires `version`, or by default the current version.
+/// The command for `update` of a node, and its warnings. The command requires that the node still has `version`,
+/// which is the current version by default.
 pub(super) fn op(
     node: &Node,
     update: &NodeUpdate,
@@ -218,7 +219,7 @@ pub(super) async fn remove(
     };
     let id = api.settle(&reference, find).await?;
     if id == this {
-        let message = "a node does not remove itself: let it leave with `swarm leave`, or ask \
+        let message = "a node cannot remove itself: use `swarm leave` on this node, or `swarm node rm` on \
                        another node";
         return Err(ApiError::conflict(message));
     }
@@ -240,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manager_that_is_heard_and_has_no_vote_stands_by() {
+    fn a_reachable_manager_without_a_vote_is_on_standby() {
         assert_eq!(manager_status(true, true, true), ManagerStatus::Leader);
         assert_eq!(manager_status(false, true, true), ManagerStatus::Reachable);
         assert_eq!(manager_status(false, true, false), ManagerStatus::Standby);
@@ -259,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_are_replaced_and_unknown_ones_warned_of() {
+    fn labels_are_replaced_and_removing_a_missing_one_causes_a_warning() {
         let update = NodeUpdate {
             labels_add: BTreeMap::from([("ssd".to_owned(), "yes".to_owned())]),
             labels_remove: vec!["zone".to_owned(), "gpu".to_owned()],

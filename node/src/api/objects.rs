@@ -47,8 +47,8 @@ const FILTERS: &[&str] = &["id", "label", "name", "names"];
 /// How often a secret is encrypted again because the key for secrets was replaced.
 const SEALINGS: u32 = 5;
 
-/// The spec as it is stored for the object of this id. The leader encrypts the content of secrets, and an update
-/// without a content keeps the former one.
+/// The stored form of `spec` for the object with this id. The leader encrypts the content of a secret. An update
+/// without a content keeps the previous one.
 async fn stored(api: &Api, id: ObjectId, spec: ObjectSpec) -> Result<ObjectSpec, ApiError> {
     let ObjectSpec::Secret(secret) = spec else { return Ok(spec) };
     let invalid = |error| ApiError::from(Rejection::Invalid { kind: Kind::Secret, error });
@@ -113,7 +113,7 @@ struct Entry<'a, S: Clone> {
     id: ObjectId,
     meta: Meta,
     spec: Cow<'a, S>,
-    /// Of volumes alone.
+    /// Only for volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<VolumeStatus>,
 }
@@ -134,7 +134,7 @@ pub(super) async fn list<S: Declaration>(read: Read, params: Params) -> Result<R
     let filters = Filters::parse(filters, FILTERS)?;
     let by_name = read.view.object_names.iter().filter(|((kind, _), _)| *kind == S::KIND);
     let objects = by_name.filter_map(|(_, id)| read.view.objects.get(id)).map(AsRef::as_ref);
-    // Volumes whose data are still being deleted.
+    // The list also has the removed volumes whose data are still being deleted.
     let removed = read.view.volume_data.values().filter_map(|data| data.removed.as_ref());
     let objects = objects.chain(removed.filter(|object| object.spec.kind() == S::KIND));
     let wanted = objects.filter(|object| {
@@ -229,9 +229,10 @@ pub(super) async fn update<S: Declaration>(
     Ok(answer::json(StatusCode::OK, &done))
 }
 
-/// Marks which versions of configs the cluster has to fill in, so that a service keeps them until it is updated:
-/// those that are new in `spec`, and all of them if the update is forced. `of` is the previous service. After a
-/// rollback, it may use a config that was removed, which has no newer version.
+/// Marks the configs in `spec` for which the cluster has to fill in the newest version. These are the configs that
+/// are new in `spec`; with a forced update, all of them. The service keeps these versions until its next update.
+/// `of` is the previous service. After a rollback, the service may use a removed config, which has no newer
+/// version.
 pub(super) fn ask_for_newest(view: &View, of: Option<&str>, mut spec: ServiceSpec) -> ServiceSpec {
     let reads = |node: &Arc<Node>| Format::of_program(&node.description.version);
     if view.nodes.values().any(|node| reads(node) < Format::Fourth) {
@@ -248,7 +249,7 @@ pub(super) fn ask_for_newest(view: &View, of: Option<&str>, mut spec: ServiceSpe
     spec
 }
 
-/// A warning if services keep using an earlier version of the object. It tells how they get the new one.
+/// A warning if services keep using an earlier version of the object. It explains how they get the new one.
 fn left_behind(view: &View, id: ObjectId) -> Option<String> {
     let object = view.objects.get(&id)?;
     let services = view.service_names.iter().filter_map(|(name, id)| {

@@ -12,8 +12,8 @@ use super::errors::ApiError;
 use super::request::Params;
 use super::{
     apply, ca, cluster, endpoints, events, exec, explain, files, forward, image_transfers, images,
-    info, logs, nodes, objects, plan, progress, rebalance, recovery, registries, runs, services,
-    tasks, tokens, top, updates, upgrade, volumes,
+    info, logs, nodes, objects, paths, plan, progress, rebalance, recovery, registries, runs,
+    services, tasks, tokens, top, updates, upgrade, volumes,
 };
 
 #[derive(Debug, OpenApi)]
@@ -25,6 +25,7 @@ use super::{
         info::info,
         info::status,
         info::clocks,
+        paths::list,
         document,
         cluster::inspect,
         cluster::update,
@@ -53,6 +54,7 @@ use super::{
         updates::diff,
         endpoints::list,
         progress::of_service,
+        progress::of_ca,
         progress::of_node,
         runs::list,
         runs::start,
@@ -131,7 +133,7 @@ pub(super) async fn document(params: Params) -> Result<Response, ApiError> {
     if WRITTEN.get().is_none() {
         let document = whole().map(|document| document.to_string());
         let document = document.map_err(|error| ApiError::internal(error.to_string()))?;
-        // Another request may have been faster, with the same result.
+        // Another request may have stored the same document already.
         let _same = WRITTEN.set(document);
     }
     WRITTEN
@@ -166,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn every_schema_that_is_named_is_there() {
+    fn every_referenced_schema_exists() {
         let document = whole().expect("is json");
         let text = document.to_string();
         let schemas = document["components"]["schemas"].as_object().expect("has schemas");

@@ -1,6 +1,6 @@
 //! `/v1/plan`: simulates changes with the scheduler on a copy of the state.
 //!
-//! It changes nothing. Any node can answer, and its state is as new as for any read.
+//! Nothing is changed. Any node can answer, and the answer is as current as that of any other read.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::response::Response;
 use tokio::time::Instant;
 
-use swarm_control::forecast::{Forecast, World, forecast};
+use swarm_control::forecast::{World, forecast};
 use swarm_model::actor::Actor;
 use swarm_model::command::{Command, Op};
 use swarm_model::event::Event;
@@ -28,12 +28,12 @@ use super::request::{Json, Params};
 use super::resolve;
 use super::services::{declared, declared_new};
 use super::state::Api;
-use super::types::{ErrorBody, PlanRequest, Planned};
+use super::types::{ErrorBody, Forecast, PlanRequest, Planned};
 use crate::clock::RandomIds;
 
 /// Maximum number of changes in one plan.
 const CHANGES_MAX: usize = 100;
-/// Time limit for a plan; its results until then are returned.
+/// Time limit for a plan. After that, the results so far are returned.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// A copy of the state for trying changes.
 struct Trial {
@@ -62,8 +62,7 @@ impl World for Trial {
 /// The revision in the answer is for `if-revision`.
 #[utoipa::path(post, path = "/v1/plan", tag = "services", request_body = PlanRequest,
     params(("stale" = Option<bool>, Query)),
-    responses((status = 200, body = utoipa::openapi::Object, description =
-            "Revision, Finished, LastsMs, Services, Steps (in order), LeftOut"),
+    responses((status = 200, body = Forecast, description = "the effects of the changes"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn plan(
     State(api): State<Api>,
@@ -74,7 +73,7 @@ pub(super) async fn plan(
     params.allow(&["stale"])?;
     let count = request.changes.len();
     if count == 0 || count > CHANGES_MAX {
-        let message = format!("Changes: {count} are not from 1 to {CHANGES_MAX}");
+        let message = format!("Changes: there are {count}, but a plan has 1 to {CHANGES_MAX}");
         return Err(ApiError::invalid(message));
     }
     let ops: Result<Vec<Op>, _> =
@@ -84,10 +83,10 @@ pub(super) async fn plan(
     Ok(read.answer(&made))
 }
 
-/// What would follow if `ops` were applied to `view` now.
+/// Forecasts the effects of applying `ops` to `view` now.
 ///
 /// # Errors
-/// When they would be refused, or other plans take too long.
+/// When the state refuses `ops`, or other plans take too long.
 pub(super) async fn forecast_of(
     api: &Api,
     view: &View,

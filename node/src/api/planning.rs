@@ -1,4 +1,4 @@
-//! Limits plans to one at a time: each uses a whole CPU.
+//! Limits plans to one at a time, because each plan uses a whole CPU.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use super::errors::ApiError;
 use swarm_runtime::work::Work;
 
-/// How long a plan waits for earlier ones.
+/// How long a plan waits for earlier plans.
 const PATIENCE: Duration = Duration::from_secs(8);
 
 /// The lock for plans. Clones share it.
@@ -17,21 +17,19 @@ const PATIENCE: Duration = Duration::from_secs(8);
 pub(super) struct Planning(Arc<Mutex<()>>);
 
 impl Planning {
-    /// Runs `work` in a thread when no other plan is being computed here.
+    /// Runs `work` in a thread as soon as this node computes no other plan.
     ///
     /// # Errors
     /// When the wait takes too long.
     ///
     /// # Cancel safety
-    /// Work that has begun continues, and holds the lock until its end.
+    /// `work` continues if it has begun, and holds the lock until it ends.
     pub(super) async fn alone<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let Ok(turn) = timeout(PATIENCE, self.0.clone().lock_owned()).await else {
-            return Err(ApiError::unavailable(
-                "other plans are being made on this node: try again",
-            ));
+            return Err(ApiError::unavailable("this node is computing other plans: try again"));
         };
         let work = move || {
             let _turn = turn;
@@ -60,10 +58,10 @@ mod tests {
         {
             let mut first = pin!(planning.alone(work));
             assert!(poll!(&mut first).is_pending());
-            begins.await.expect("it begins");
+            begins.await.expect("the first plan begins");
         }
-        assert!(planning.0.try_lock().is_err(), "it goes on, and another one could begin");
-        end.send(()).expect("it waits for that");
+        assert!(planning.0.try_lock().is_err(), "two plans are computed at the same time");
+        end.send(()).expect("the plan waits");
         assert_eq!(planning.alone(|| 7).await, Ok(7));
     }
 }

@@ -1,8 +1,9 @@
-//! `/v1/services/{ref}/progress`: whether a service runs as wanted, and if not, why not yet.
-//! `/v1/nodes/{ref}/progress`: the same for the drain of a node.
+//! `/v1/services/{ref}/progress` reports whether a service runs as wanted, and if not, the reason.
+//! `/v1/nodes/{ref}/progress` does the same for the drain of a node, and `/v1/ca/progress` for a new certificate
+//! authority (CA).
 //!
-//! Level-triggered: each line is the current state. A client whose stream breaks asks again. `swarm_control`
-//! decides; this module adds the output of failed tasks, and watches for the loss of the quorum.
+//! Level-triggered: each line is the current state. If the stream breaks, the client opens a new one.
+//! `swarm_control` decides; this module adds the output of failed tasks, and watches for the loss of the quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use swarm_control::progress::{
-    Ending, Expect, Phase, Progress, Reason, Seen, Unread, drain, progress,
+    Ending, Expect, Phase, Progress, Reason, Seen, Unread, drain, progress, replacement,
 };
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::kind::Kind;
@@ -32,9 +33,12 @@ use super::resolve;
 use super::state::{Api, ELECTING};
 use super::types::{ErrorBody, ProgressEntry, ProgressReason, ProgressState};
 
+/// The message before the first report.
+const UNKNOWN: &str = "the state of its tasks is not known yet";
 /// Minimum time between two checks of the state.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
-/// Maximum time between two checks: the loss of the quorum changes no state.
+/// Maximum time between two checks. The state does not change when the quorum is lost, so this needs a regular
+/// check.
 const LOOK_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Maximum time for reading the output of failed tasks.
 const OUTPUT_PATIENCE: Duration = Duration::from_secs(1);
@@ -45,18 +49,18 @@ const MONITOR_MS: usize = 1000;
 /// Maximum for that time: a day.
 const MONITOR_MS_MAX: usize = 24 * 3600 * 1000;
 
-/// Reports whether a service runs as wanted, and if not, why not yet: a line for each change, until the state is
-/// `done`, `failed` or `rolled_back`.
+/// Reports whether a service runs as wanted, and if not, the reason. Sends a line for each change, until the state
+/// is `done`, `failed` or `rolled_back`.
 #[utoipa::path(get, path = "/v1/services/{ref}/progress", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("version" = Option<u64>, Query,
             description = "the `Version` in the answer to a change: wait for the update or the run that this \
-                change started; 0: for the newest update; else only until the tasks run"),
+                change started; 0: wait for the newest update; default: wait only until the tasks run"),
         ("rollback" = Option<bool>, Query,
             description = "the change is a rollback; otherwise a rollback counts as a failure"),
         ("monitor-ms" = Option<u64>, Query,
             description = "time for which every task has to run, 1000 by default")),
-    responses((status = 200, description = "one a line; an ErrorBody is the last line",
+    responses((status = 200, description = "one state per line; after an error, the last line is an ErrorBody",
             body = ProgressEntry, content_type = "application/x-ndjson"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn of_service(
@@ -79,11 +83,11 @@ pub(super) async fn of_service(
     Ok(read.mark(answer::lines(watch.lines(), &api.ending)))
 }
 
-/// Reports whether a node is drained, and if not, which tasks it still has and why: a line for each change, until
-/// the state is `done` or `failed`.
+/// Reports whether a node is drained, and if not, which tasks it still has and why. Sends a line for each change,
+/// until the state is `done` or `failed`.
 #[utoipa::path(get, path = "/v1/nodes/{ref}/progress", tag = "nodes",
     params(("ref" = String, Path, description = "id, host name, `self`, or unique prefix of the id")),
-    responses((status = 200, description = "one a line; an ErrorBody is the last line",
+    responses((status = 200, description = "one state per line; after an error, the last line is an ErrorBody",
             body = ProgressEntry, content_type = "application/x-ndjson"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn of_node(
@@ -99,6 +103,27 @@ pub(super) async fn of_node(
     Ok(read.mark(answer::lines(watch.lines(), &api.ending)))
 }
 
+/// Reports whether the certificate authority (CA) was replaced, and if not, which nodes have no new certificate
+/// yet: a line for each change, until the state is `done`.
+#[utoipa::path(get, path = "/v1/ca/progress", tag = "cluster",
+    params(("number" = Option<u64>, Query,
+        description = "the `Number` in the answer to the request that began the replacement; default: the newest \
+            one")),
+    responses((status = 200, description = "one state per line; after an error, the last line is an ErrorBody",
+            body = ProgressEntry, content_type = "application/x-ndjson"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn of_ca(
+    State(api): State<Api>,
+    params: Params,
+    read: Read,
+) -> Result<Response, ApiError> {
+    params.allow(&["number"])?;
+    let number = params.count("number", 0..=usize::MAX)?.unwrap_or(0);
+    let number = u64::try_from(number).unwrap_or(u64::MAX);
+    let watch = Watch::new(&api, Subject::Ca(number), read.view.revision);
+    Ok(read.mark(answer::lines(watch.lines(), &api.ending)))
+}
+
 /// What a client waits for.
 #[derive(Debug, Clone, Copy)]
 enum Subject {
@@ -106,6 +131,8 @@ enum Subject {
     Service(ServiceId, Expect),
     /// That a node is drained.
     Node(NodeId),
+    /// That this replacement of the CA has ended.
+    Ca(u64),
 }
 
 /// One client's wait.
@@ -113,7 +140,7 @@ struct Watch {
     api: Api,
     views: watch::Receiver<Arc<View>>,
     subject: Subject,
-    /// The revision of the change. Earlier views do not count.
+    /// The revision of the change. Earlier views are ignored.
     after: Revision,
     seen: Seen,
     began: Instant,
@@ -171,7 +198,7 @@ impl Watch {
     /// The current state, and the time after which it may change although the view does not.
     ///
     /// # Errors
-    /// When the service or the node is gone.
+    /// When the service or the node was removed.
     async fn look(&mut self, view: &View) -> Result<(ProgressEntry, Duration), ApiError> {
         let silence = self.api.backend.consensus().leader_silent;
         // A leader without other voters hears from nobody, but it has a quorum.
@@ -203,11 +230,12 @@ impl Watch {
                 let gone = || ApiError::not_found(Kind::Node, &id.to_string());
                 Ok(drain(view, view.nodes.get(&id).ok_or_else(gone)?, now))
             }
+            Subject::Ca(number) => Ok(replacement(view, number)),
         }
     }
 
-    /// The last known state, with the reason why there is no newer one. Nothing ends without a quorum: what this
-    /// node knows may be old.
+    /// The last known state, with the reason why there is no newer one. Without a quorum, no wait ends, because
+    /// this node's state may be outdated.
     fn without_quorum(&self) -> ProgressEntry {
         let reason = ProgressReason {
             code: "no_quorum".to_owned(),
@@ -219,13 +247,17 @@ impl Watch {
     }
 
     fn last_known(&self) -> ProgressEntry {
+        let (state, message) = match self.subject {
+            Subject::Service(..) => (ProgressState::Starting, UNKNOWN),
+            Subject::Node(_) => (ProgressState::Draining, UNKNOWN),
+            Subject::Ca(_) => {
+                (ProgressState::Updating, "the state of the new certificates is not known yet")
+            }
+        };
         self.told.clone().unwrap_or_else(|| ProgressEntry {
-            state: match self.subject {
-                Subject::Service(..) => ProgressState::Starting,
-                Subject::Node(_) => ProgressState::Draining,
-            },
+            state,
             code: String::new(),
-            message: "nothing is known of its tasks yet".to_owned(),
+            message: message.to_owned(),
             ready_tasks: 0,
             desired_tasks: 0,
             reasons: Vec::new(),

@@ -2,22 +2,30 @@
 
 use std::collections::BTreeMap;
 
+use swarm_model::id::NodeId;
 use swarm_model::port::{self, Port};
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::view::View;
 
 use super::state::Api;
+use super::types::PortConflict;
+use crate::network::taken_ports_of;
 
 /// Warnings about ports that cannot be reached as declared.
 pub(super) async fn warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
     let template = &spec.task_template;
+    if !template.runtime.program().networks.is_empty() {
+        // The ports lead to containers that have all ports for themselves.
+        return Vec::new();
+    }
     if template.runtime.container().is_none() || port::translated(&template.ports).is_empty() {
         return untranslated(&template.ports, None);
     }
     untranslated(&template.ports, api.backend.port_obstacle().await)
 }
 
-/// The ports of the tasks of `service` if nodes choose some of them; sorted, each once.
+/// The ports of the tasks of `service`, sorted and without duplicates. Empty if the service leaves no port to the
+/// nodes.
 pub(super) fn chosen(view: &View, service: &Service) -> Vec<Port> {
     if !service.spec.task_template.ports.iter().any(Port::is_free) {
         return Vec::new();
@@ -26,6 +34,25 @@ pub(super) fn chosen(view: &View, service: &Service) -> Vec<Port> {
     let ports = tasks.flat_map(|task| &task.status.ports);
     let by_place = ports.map(|port| ((port.target, port.protocol, port.published), *port));
     by_place.collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
+/// The nodes on which other programs have a port of `service`. `taken` has the lines of each node.
+pub(super) fn conflicts(
+    view: &View,
+    service: &Service,
+    taken: &BTreeMap<NodeId, String>,
+) -> Vec<PortConflict> {
+    let on_node = |(id, lines): (&NodeId, &String)| {
+        let hostname = view.nodes.get(id).map(|node| node.description.hostname.clone());
+        let conflict = |(port, program): (&str, &str)| PortConflict {
+            port: port.to_owned(),
+            node_hostname: hostname.clone().unwrap_or_default(),
+            node_id: *id,
+            program: program.to_owned(),
+        };
+        taken_ports_of(service, lines).map(conflict).collect::<Vec<_>>()
+    };
+    taken.iter().flat_map(on_node).collect()
 }
 
 /// Warnings about the published ports on which the program itself has to listen. `obstacle` is the reason why this
@@ -48,8 +75,8 @@ fn untranslated(ports: &[Port], obstacle: Option<String>) -> Vec<String> {
         let target = port.target;
         let place = if port.is_free() { "a free port".to_owned() } else { format!("port {}", port.host()) };
         format!(
-            "{place} is a second one for target {target}: the program is reached there only if it listens there \
-             itself"
+            "{place} is a second port for target {target}: the program is only reachable there if it listens \
+             there itself"
         )
     }));
     warnings
@@ -75,11 +102,19 @@ mod tests {
             }
         };
         check(&["8080:80", "443:443"], None, &[]);
-        check(&["443:443", "8080:80"], Some("it is old"), &["because it is old: here the program"]);
-        check(&["443:443"], Some("it is old"), &[]);
+        check(
+            &["443:443", "8080:80"],
+            Some("the kernel is old"),
+            &["because the kernel is old: here the program"],
+        );
+        check(&["443:443"], Some("the kernel is old"), &[]);
         check(&["0:80"], None, &[]);
-        check(&["0:80"], Some("it is old"), &["listen at the port that the node chooses, not 80"]);
-        check(&["8080:80", "0:80"], None, &["a free port is a second one for target 80"]);
-        check(&["80:80", "8080:80"], None, &["port 8080/tcp is a second one for target 80"]);
+        check(
+            &["0:80"],
+            Some("the kernel is old"),
+            &["listen at the port that the node chooses, not 80"],
+        );
+        check(&["8080:80", "0:80"], None, &["a free port is a second port for target 80"]);
+        check(&["80:80", "8080:80"], None, &["port 8080/tcp is a second port for target 80"]);
     }
 }

@@ -4,7 +4,6 @@ use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
 
-use swarm_control::Move;
 use swarm_model::command::{Op, RELOCATIONS_MAX, Relocation};
 use swarm_model::outcome::Done;
 
@@ -14,20 +13,19 @@ use super::errors::ApiError;
 use super::guards::IfRevision;
 use super::request::{GUARD, Params, Write};
 use super::state::{Api, write_deadline};
-use super::types::{ErrorBody, Rebalanced};
+use super::types::{ErrorBody, Move, Rebalanced};
 use crate::api::backend::Applied;
 
 /// Default number of moves.
 const MOVES: usize = 10;
 
-/// Moves the tasks with the greatest benefit to other nodes; each new task starts first. The answer comes when
-/// that is committed; the tasks follow.
+/// Moves the tasks that benefit most to other nodes. Each replacement starts before the old task stops. The answer
+/// is sent when the moves are committed, before the tasks have moved.
 #[utoipa::path(post, path = "/v1/rebalance", tag = "services",
     params(("dry-run" = Option<bool>, Query, description = "only return the moves"),
         ("max-moves" = Option<u64>, Query, description = "maximum number of moves, 1 to 100; default 10"),
         IfRevision),
-    responses((status = 200, body = utoipa::openapi::Object,
-            description = "Moves (TaskID, Name, From, To, Gain, Reason), Applied, Refused"),
+    responses((status = 200, body = Rebalanced, description = "the moves"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn rebalance(
     State(api): State<Api>,

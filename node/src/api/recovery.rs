@@ -25,8 +25,8 @@ pub(super) async fn report(State(api): State<Api>, params: Params) -> Result<Res
     Ok(answer::json(StatusCode::OK, &report))
 }
 
-/// Makes this node the only voter, without the lost members. The answer comes when that is decided. The node then
-/// restarts; `/v1/info` shows when it is the leader of the next epoch.
+/// Makes this node the only voter, without the lost members. The answer is sent when the decision is stored. The
+/// node then restarts; `/v1/info` shows when it is the leader of the next epoch.
 #[utoipa::path(post, path = "/v1/recovery", tag = "cluster", request_body = RecoverRequest,
     responses((status = 202, description = "decided"),
         (status = "default", description = "failed", body = ErrorBody)))]
@@ -44,8 +44,8 @@ pub(super) async fn recover(
     Ok(answer::json(StatusCode::ACCEPTED, &serde_json::json!({})))
 }
 
-/// Returns everything that is needed to found the cluster again, including its secret keys. With `?stale=true`
-/// from the local replica alone.
+/// Returns everything that is needed to found the cluster again, including its secret keys. With `?stale=true`,
+/// only the local replica is used.
 #[utoipa::path(post, path = "/v1/backup", tag = "cluster",
     params(("stale" = Option<bool>, Query)),
     responses((status = 200, description = "the archive", body = BackupAnswer),
@@ -68,20 +68,20 @@ pub(super) async fn backup(
     Ok(answer::json(StatusCode::OK, &BackupAnswer { archive: archive.into() }))
 }
 
-/// A recovery discards the data of the other members, so it is refused while they answer.
+/// Refuses a recovery while the cluster has a quorum, because it discards the data of the other members.
 async fn no_quorum(api: &Api) -> Result<(), ApiError> {
     if api.barrier().await.is_err() {
         return Ok(());
     }
-    let message = "the cluster has quorum, so nothing is lost and there is nothing to recover: to \
-                   remove a node that is gone use `swarm node rm`";
+    let message = "the cluster has a quorum, so there is nothing to recover: to \
+                   remove a lost node, use `swarm node rm`";
     Err(ApiError::conflict(message))
 }
 
 /// Only root and the user of the daemon may access keys, membership and programs.
 ///
 /// # Errors
-/// For all others.
+/// When the caller is another user.
 pub(super) fn privileged(caller: &Actor, what: &str) -> Result<(), ApiError> {
     let owner = rustix::process::geteuid().as_raw();
     if caller.uid.is_some_and(|uid| uid == 0 || uid == owner) {

@@ -18,7 +18,7 @@ use super::types::{ErrorBody, RegistryLogin};
 /// Maximum time for the registry's answer.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Checks a login: asks the registry whether it accepts it. Stores nothing.
+/// Asks a registry whether it accepts a login. Stores nothing.
 #[utoipa::path(post, path = "/v1/registries/check", tag = "images", request_body = RegistryLogin,
     responses((status = 200, description = "the registry accepts it, or needs none"),
         (status = 403, description = "the registry does not accept it", body = ErrorBody),

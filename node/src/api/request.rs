@@ -35,7 +35,8 @@ pub(super) struct Write {
     pub(super) request: RequestId,
     /// The deadline for the answer.
     pub(super) deadline: Instant,
-    /// The change is refused if specs, nodes or configs have changed since; only for routes that allow [`GUARD`].
+    /// The change is refused if specs, nodes or configs have changed since this revision. Only for routes that
+    /// allow [`GUARD`].
     pub(super) if_revision: Option<Revision>,
 }
 
@@ -77,7 +78,7 @@ impl<T: DeserializeOwned, const MAX: usize> FromRequest<Api> for Json<T, MAX> {
         strict::from_json(&bytes).map(Self).map_err(|error| {
             ApiError::invalid(match error.classify() {
                 serde_json::error::Category::Eof if bytes.is_empty() => {
-                    "the request needs a body of JSON".to_owned()
+                    "the request needs a JSON body".to_owned()
                 }
                 _ => format!("the request's body: {error}"),
             })
@@ -98,10 +99,12 @@ async fn read(
     match timeout(BODY_PATIENCE, Limited::new(body, most).collect()).await {
         Ok(Ok(whole)) => Ok(whole.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
-        Ok(Err(error)) => Err(ApiError::invalid(format!("the request's body broke off: {error}"))),
+        Ok(Err(error)) => {
+            Err(ApiError::invalid(format!("the request's body is incomplete: {error}")))
+        }
         Err(_elapsed) => {
             let waited = BODY_PATIENCE.as_secs();
-            Err(ApiError::too_slow(format!("the request's body did not come within {waited} s")))
+            Err(ApiError::too_slow(format!("the request's body did not arrive within {waited} s")))
         }
     }
 }

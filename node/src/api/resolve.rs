@@ -104,8 +104,8 @@ pub(super) fn object<'a>(
     pick(kind, reference, [named.into_iter().collect(), prefixed.collect()], describe)
 }
 
-/// The task `reference`. `web.1`, or `batch.run3.7` for a job, is the newest active task of that slot, otherwise
-/// the newest one.
+/// The task `reference`. `web.1`, or `batch.run3.7` for a job, is the newest active task of that slot; if none is
+/// active, the newest one.
 pub(super) fn task<'a>(view: &'a View, reference: &str) -> Result<&'a Arc<Task>, ApiError> {
     if let Some(task) = reference.parse().ok().and_then(|id: TaskId| view.tasks.get(&id)) {
         return Ok(task);
@@ -211,14 +211,14 @@ mod tests {
     }
 
     #[test]
-    fn one_or_two_characters_of_an_id_change_nothing() {
+    fn one_or_two_characters_of_an_id_are_not_enough_for_a_change() {
         let is_certain = |reference| certain(Kind::Service, reference, "ab").is_ok();
         let found = ["ab", "e3e", "e3ev46"].map(is_certain);
         assert_eq!((found, ["e", "e3"].map(is_certain)), ([true; 3], [false; 2]));
     }
 
     #[test]
-    fn the_first_group_with_a_member_wins() {
+    fn the_first_group_with_a_match_is_used() {
         let found = pick(Kind::Node, "a", [vec![1], vec![2, 3]], i32::to_string);
         assert_eq!(found, Ok(1));
         let error = pick(Kind::Node, "a", [vec![], vec![2, 3]], i32::to_string);

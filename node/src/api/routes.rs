@@ -9,8 +9,8 @@ use super::route::Route;
 use super::state::Api;
 use super::{
     apply, ca, cluster, endpoints, events, exec, explain, files, forward, image_transfers, images,
-    info, logs, nodes, objects, openapi, plan, progress, rebalance, recovery, registries, runs,
-    services, tasks, tokens, top, updates, upgrade, volumes,
+    info, logs, nodes, objects, openapi, paths, plan, progress, rebalance, recovery, registries,
+    runs, services, tasks, tokens, top, updates, upgrade, volumes,
 };
 
 fn route(method: &'static str, path: &str, handler: MethodRouter<Api>) -> Route {
@@ -43,9 +43,11 @@ pub(super) fn all() -> Vec<Route> {
         route("get", "/v1/status", get(info::status)),
         route("get", "/v1/clocks", get(info::clocks)),
         route("get", "/v1/openapi.json", get(openapi::document)),
+        route("get", "/v1/paths", get(paths::list)),
         route("get", "/v1/cluster", get(cluster::inspect)),
         route("post", "/v1/cluster/update", post(cluster::update)),
         route("get", "/v1/ca", get(ca::inspect)),
+        route("get", "/v1/ca/progress", get(progress::of_ca)),
         route("post", "/v1/ca/rotate", post(ca::rotate)),
         route("post", "/v1/leave", post(cluster::leave)),
         route("get", "/v1/recovery", get(recovery::report)),

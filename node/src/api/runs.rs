@@ -105,8 +105,8 @@ pub(super) async fn list(
     Ok(read.answer(&runs.map(|run| tally.entry(run)).collect::<Vec<_>>()))
 }
 
-/// Starts a run of a job. The answer comes when that is committed; its tasks follow. The `Began` of the new run is
-/// the answer's `Revision`.
+/// Starts a run of a job. The answer is sent when the run is committed, before its tasks start. The `Began` of the
+/// new run is the answer's `Revision`.
 #[utoipa::path(post, path = "/v1/services/{ref}/run", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         IfRevision),
@@ -118,7 +118,7 @@ pub(super) async fn start(change: Change, params: Params) -> Result<Response, Ap
     Ok(answer::json(StatusCode::OK, &done))
 }
 
-/// Stops a run of a job, or all active ones: their tasks get their stop signal.
+/// Stops a run of a job, or all its active runs. Their tasks get their stop signal.
 #[utoipa::path(post, path = "/v1/services/{ref}/stop-run", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("run" = Option<u64>, Query, description = "number of the run; default: all active runs"),

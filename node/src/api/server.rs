@@ -1,52 +1,50 @@
 //! Serves the API on its Unix socket: connections, limits, and the credentials of clients.
 //!
-//! HTTP/1.1 with keep-alive over hyper, one task per connection. The routes handle the requests.
+//! One task per connection. The routes handle the requests; translators those on other sockets.
 
 use std::path::{Path, PathBuf};
-use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use axum::Router;
 use futures::FutureExt as _;
+use futures::future::join_all;
 use http::Request;
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::{Service, service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::sleep;
 
 use swarm_model::actor::Actor;
-use swarm_model::id::NodeId;
 use swarm_net::task::TaskGroup;
 
-use super::closing::{Closing, LAST_ANSWER};
+use super::closing::Closing;
+use super::connection;
 use super::routes;
 use super::socket::{self, BindError};
 use super::state::Api;
+use super::translator::{Native, Translator};
 use crate::api::backend::Backend;
 
 /// Maximum number of connections; more wait in the system's queue.
 const CONNECTIONS_MAX: u32 = 1024;
-/// Time limit for the head of the next request on a connection.
-const HEADER_PATIENCE: Duration = Duration::from_secs(60);
-/// A request without an answer after this time is logged.
-const SLOW: Duration = Duration::from_secs(5);
 /// Pause when the system has no free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Time limit for the first request of a client that connected just before the server's end.
-const FIRST_REQUEST: Duration = Duration::from_millis(50);
 
 /// The API's server: bound, but not serving yet.
 #[derive(Debug)]
 pub struct Server {
+    /// The socket of the native API, then those of others.
+    sockets: Vec<Socket>,
+    closing: Closing,
+}
+
+/// A bound socket.
+#[derive(Debug)]
+struct Socket {
     listener: UnixListener,
     path: PathBuf,
-    closing: Closing,
+    /// The API on this socket; `None` for the native one.
+    translator: Option<Arc<dyn Translator>>,
 }
 
 impl Server {
@@ -55,8 +53,28 @@ impl Server {
     /// # Errors
     /// When another daemon listens there, another file has the name, or the system refuses.
     pub fn bind(path: &Path) -> Result<Self, BindError> {
-        let (listener, closing) = (socket::bind(path)?, Closing::default());
-        Ok(Self { listener, path: path.to_owned(), closing })
+        let native =
+            Socket { listener: socket::bind(path)?, path: path.to_owned(), translator: None };
+        Ok(Self { sockets: vec![native], closing: Closing::default() })
+    }
+
+    /// Also serves another API, on a socket in the same directory. If that socket cannot be created, this is
+    /// logged, and the node works without that API.
+    pub fn offer(&mut self, translator: Arc<dyn Translator>) {
+        let native = self.sockets.first().map(|socket| &socket.path);
+        let path = native.map(|path| path.with_file_name(translator.socket_name()));
+        let Some(path) = path else { return };
+        match socket::bind(&path) {
+            Ok(listener) => {
+                self.sockets.push(Socket { listener, path, translator: Some(translator) });
+            }
+            Err(error) => {
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "another API is not served"
+                );
+            }
+        }
     }
 
     /// A handle for closing this server while it runs.
@@ -65,9 +83,9 @@ impl Server {
     }
 
     /// Serves until it is closed or `tasks` is shut down. Then the socket file is removed, streams end, and
-    /// requests that cannot be answered in time are told to retry.
+    /// clients whose requests cannot be answered in time are told to retry.
     pub async fn run(self, backend: Arc<dyn Backend>, tasks: TaskGroup) {
-        let Self { listener, path, closing } = self;
+        let Self { sockets, closing } = self;
         let node = backend.facts().node_id;
         let api = Api::new(backend.clone(), tasks.clone(), closing.begun().clone());
         let stop = tasks.token();
@@ -77,14 +95,22 @@ impl Server {
         });
         let router = routes::router(api);
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
-        let take = |stream, slot| {
-            let connection = serve(stream, node, router.clone(), closing.clone(), slot);
-            tasks.spawn("api connection", connection);
+        let take = |socket: &Socket, stream: UnixStream, slot| match stream.peer_cred() {
+            Ok(peer) => {
+                let caller = Actor { node, uid: Some(peer.uid()) };
+                let native = Native::new(router.clone(), caller);
+                let translator = socket.translator.clone();
+                tasks.spawn(
+                    "api connection",
+                    serve(stream, native, translator, closing.clone(), slot),
+                );
+            }
+            Err(error) => tracing::warn!(%error, "an api connection has no credentials"),
         };
-        let accept = async {
+        let accept = async |socket: &Socket| {
             while let Ok(slot) = slots.clone().acquire_owned().await {
-                match listener.accept().await {
-                    Ok((stream, _unnamed)) => take(stream, slot),
+                match socket.listener.accept().await {
+                    Ok((stream, _unnamed)) => take(socket, stream, slot),
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept an api connection");
                         sleep(ACCEPT_PAUSE).await;
@@ -96,82 +122,46 @@ impl Server {
         tokio::select! {
             () = closing.begun().cancelled() => {}
             () = group.cancelled() => closing.begun().cancel(),
-            () = accept => {}
+            _ended = join_all(sockets.iter().map(accept)) => {}
         }
-        // It is removed first, so that new clients do not wait in the queue of a socket that is no longer served.
-        if let Err(error) = std::fs::remove_file(&path) {
-            tracing::debug!(%error, "the api socket's file was not removed");
+        // The files are removed first, so that no new client waits in the queue of a closed server.
+        for socket in &sockets {
+            if let Err(error) = std::fs::remove_file(&socket.path) {
+                tracing::debug!(%error, "the file of an api socket was not removed");
+            }
         }
-        while let Ok(slot) = slots.clone().try_acquire_owned()
-            && let Some(Ok((stream, _unnamed))) = listener.accept().now_or_never()
-        {
-            take(stream, slot);
+        for socket in &sockets {
+            while let Ok(slot) = slots.clone().try_acquire_owned()
+                && let Some(Ok((stream, _unnamed))) = socket.listener.accept().now_or_never()
+            {
+                take(socket, stream, slot);
+            }
         }
-        drop(listener);
+        drop(sockets);
         let _all = slots.acquire_many(CONNECTIONS_MAX).await;
         closing.finish();
     }
 }
 
-/// Awaits `answer`; logs the request if it takes long, so that the log shows what was slow.
-async fn noted<T>(request: String, answer: impl Future<Output = T>) -> T {
-    let began = Instant::now();
-    let mut answer = pin!(answer);
-    if let Ok(answer) = timeout(SLOW, answer.as_mut()).await {
-        return answer;
-    }
-    tracing::warn!(request, "an api request waits for its answer");
-    let answer = answer.await;
-    tracing::warn!(request, took = ?began.elapsed(), "an api request was slow");
-    answer
-}
-
-/// Serves one connection; `slot` counts it.
+/// Serves one connection. `slot` counts towards [`CONNECTIONS_MAX`].
 async fn serve(
     stream: UnixStream,
-    node: NodeId,
-    router: Router,
+    native: Native,
+    translator: Option<Arc<dyn Translator>>,
     closing: Closing,
     slot: OwnedSemaphorePermit,
 ) {
-    let caller = match stream.peer_cred() {
-        Ok(peer) => Actor { node, uid: Some(peer.uid()) },
-        Err(error) => {
-            tracing::warn!(%error, "an api connection has no credentials");
-            return;
-        }
-    };
-    let router = TowerToHyperService::new(router);
-    let (asked, begun) = (AtomicBool::new(false), closing.begun().clone());
-    let service = service_fn(|mut request: Request<Incoming>| {
-        asked.store(true, Relaxed);
-        request.extensions_mut().insert(caller.clone());
-        let asked_for = format!("{} {}", request.method(), request.uri().path());
-        noted(asked_for, closing.answer(request.method().is_safe(), router.call(request)))
-    });
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_PATIENCE)
-        .serve_connection(TokioIo::new(stream), service)
-        .with_upgrades();
-    let mut connection = pin!(connection);
-    let served = tokio::select! {
-        served = connection.as_mut() => served,
-        () = begun.cancelled() => {
-            // hyper closes a connection without a request at once, although its client may be about to send one.
-            let silent = !asked.load(Relaxed);
-            let patience = if silent { FIRST_REQUEST } else { Duration::ZERO };
-            match timeout(patience, connection.as_mut()).await {
-                Ok(served) => served,
-                Err(_elapsed) => {
-                    connection.as_mut().graceful_shutdown();
-                    timeout(LAST_ANSWER, connection).await.unwrap_or(Ok(()))
+    let answer = |request: Request<Incoming>| {
+        let (native, translator) = (native.clone(), translator.clone());
+        async move {
+            match translator {
+                None => native.route(request.map(axum::body::Body::new)).await,
+                Some(translator) => {
+                    translator.answer(native, request).await.map(axum::body::Body::new)
                 }
             }
         }
     };
-    if let Err(error) = served {
-        tracing::debug!(%error, "an api connection broke");
-    }
+    connection::serve(stream, &closing, answer).await;
     drop(slot);
 }

@@ -19,7 +19,6 @@ use swarm_model::outcome::{Kind, Rejection};
 use swarm_model::resources::DEVICE_PREFIX;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::spec_error::SpecError;
-use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_runtime as runtime;
 
@@ -30,6 +29,7 @@ use super::errors::ApiError;
 use super::filters::Filters;
 use super::guards::{IfRevision, IfVersion};
 use super::image_names;
+use super::image_pins;
 use super::node_ids;
 use super::objects::ask_for_newest;
 use super::published;
@@ -55,7 +55,8 @@ pub(super) fn counts(view: &View, service: &Service) -> ServiceCounts {
     }
 }
 
-fn entry(view: &View, service: &Service, now: Timestamp) -> ServiceEntry {
+fn entry(api: &Api, view: &View, service: &Service) -> ServiceEntry {
+    let now = api.backend.now();
     ServiceEntry {
         service: service.clone(),
         service_status: counts(view, service),
@@ -65,6 +66,7 @@ fn entry(view: &View, service: &Service, now: Timestamp) -> ServiceEntry {
             .map(|run| runs::Tally::of(view, service).entry(run)),
         next_run_at: next_run(service, now),
         chosen_ports: published::chosen(view, service),
+        port_conflicts: published::conflicts(view, service, &api.backend.taken_ports()),
     }
 }
 
@@ -95,8 +97,7 @@ pub(super) async fn list(
     let view = &read.view;
     let by_name = view.service_names.values().filter_map(|id| view.services.get(id));
     let found = by_name.map(AsRef::as_ref).filter(wanted);
-    let now = api.backend.now();
-    Ok(read.answer(&found.map(|service| entry(view, service, now)).collect::<Vec<_>>()))
+    Ok(read.answer(&found.map(|service| entry(&api, view, service)).collect::<Vec<_>>()))
 }
 
 /// Shows one service.
@@ -113,7 +114,7 @@ pub(super) async fn inspect(
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
     let service = read.found(resolve::service(&read.view, &reference))?;
-    Ok(read.answer(&entry(&read.view, service, api.backend.now())))
+    Ok(read.answer(&entry(&api, &read.view, service)))
 }
 
 /// The stored form of a spec.
@@ -127,7 +128,7 @@ pub(super) fn declared(spec: ServiceSpec) -> Result<ServiceSpec, ApiError> {
     Ok(spec)
 }
 
-/// Refuses names that no node could use, so that a typo does not fail on each of them.
+/// Refuses names that no node accepts, so that a typo is reported now and not by every node.
 fn check_container(spec: &ServiceSpec) -> Result<(), SpecError> {
     let Some(spec) = spec.task_template.runtime.container() else { return Ok(()) };
     let names = runtime::Container {
@@ -138,6 +139,7 @@ fn check_container(spec: &ServiceSpec) -> Result<(), SpecError> {
         },
         sysctls: spec.sysctls.clone(),
         network: match spec.network {
+            _ if !spec.program.networks.is_empty() => runtime::Network::None,
             Some(Network::None) => runtime::Network::None,
             Some(Network::Host) | None => runtime::Network::Host,
         },
@@ -147,7 +149,7 @@ fn check_container(spec: &ServiceSpec) -> Result<(), SpecError> {
     checked.map_err(|why| SpecError::new("TaskTemplate.Runtime.Container", why))
 }
 
-/// The same for a new service.
+/// The stored form of a new service's spec.
 ///
 /// # Errors
 /// The first invalid field, including rules that existing services may break.
@@ -161,7 +163,7 @@ fn invalid(error: SpecError) -> ApiError {
     ApiError::from(Rejection::Invalid { kind: Kind::Service, error })
 }
 
-/// Creates a service. The answer comes when that is committed; its tasks follow.
+/// Creates a service. The answer is sent when the service is committed, before its tasks start.
 #[utoipa::path(post, path = "/v1/services/create", tag = "services", request_body = ServiceSpec,
     params(IfRevision),
     responses((status = 201, description = "declared", body = Written),
@@ -173,7 +175,7 @@ pub(super) async fn create(
     Json(spec): Json<ServiceSpec>,
 ) -> Result<Response, ApiError> {
     params.allow(&[GUARD])?;
-    let spec = image_names::pin(&api, declared_new(spec)?).await?;
+    let spec = image_pins::pin(&api, &write.caller, declared_new(spec)?).await?;
     let spec = node_ids::complete(&api, spec, None).await?;
     let spec = ask_for_newest(&api.backend.view(), None, spec);
     let id = ServiceId::from_raw(api.backend.draw_id());
@@ -196,7 +198,7 @@ pub(super) async fn update(
     Json(spec): Json<ServiceSpec>,
 ) -> Result<Response, ApiError> {
     let version = params.allow(&["version", GUARD])?.version()?;
-    let spec = image_names::pin(&api, declared(spec)?).await?;
+    let spec = image_pins::pin(&api, &change.write().caller, declared(spec)?).await?;
     let spec = node_ids::complete(&api, spec, Some(change.reference())).await?;
     let spec = ask_for_newest(&api.backend.view(), Some(change.reference()), spec);
     let op = |id| Op::UpdateService { id, version, spec: Box::new(spec), steered: true };
@@ -273,7 +275,7 @@ fn obstacle(view: &View, service: &Service) -> Option<String> {
         ));
     }
     if !fitting.any(|node| node.takes_tasks()) {
-        return Some("every node that fits is paused, drained or not heard from".to_owned());
+        return Some("every suitable node is paused, drained or unreachable".to_owned());
     }
     None
 }
@@ -287,14 +289,14 @@ fn stalemate(spec: &ServiceSpec) -> Option<String> {
     let all = usize::try_from(most).unwrap_or(usize::MAX);
     (most > 0 && share.of(all) > all).then(|| {
         format!(
-            "--min-available {share} is more than the maximum of {most} tasks, so no task may ever be stopped \
+            "--min-available {share} is more than the maximum of {most} tasks, so no task can ever be stopped \
              before its replacement runs: stop-first updates, and drains after their deadline, wait for ever. \
              Lower it, or run more tasks"
         )
     })
 }
 
-/// Removes a service: its tasks are stopped, then it is deleted. Its name is free at once.
+/// Removes a service: its tasks are stopped, then it is deleted. Its name can be used again at once.
 #[utoipa::path(delete, path = "/v1/services/{ref}", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         IfRevision),

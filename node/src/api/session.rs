@@ -23,10 +23,11 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{interval, sleep};
 
-use swarm_control::places::{Place, Places};
+use swarm_control::places::Places;
 use swarm_control::task_name;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::node::Reachability;
+use swarm_model::place::Place;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
@@ -48,7 +49,7 @@ pub const PROTOCOL: &str = "swarm-chunks";
 /// Exit code of a session whose other end was lost.
 const LOST: u8 = 5;
 
-/// A client that waits for the upgrade of its connection.
+/// A client whose connection is about to be upgraded.
 #[derive(Debug)]
 pub(super) struct Client {
     upgrade: OnUpgrade,
@@ -86,7 +87,7 @@ impl Client {
     }
 
     /// Starts a session with the task `reference`.
-    pub(super) async fn talk(
+    pub(super) async fn open_and_forward(
         self,
         api: &Api,
         read: &Read,
@@ -96,14 +97,14 @@ impl Client {
         let task = read.found(resolve::task(&read.view, reference))?;
         let task = running(api, &read.view, task)?;
         let (stream, place) = reach(api, &read.view, task, ask(task.id)).await?;
-        Ok(self.converse(api, stream, place))
+        Ok(self.forward(api, stream, place))
     }
 
-    /// Answers 101 and then forwards chunks; `place` is the node's name for the client.
-    pub(super) fn converse(self, api: &Api, stream: MessageStream, place: Place) -> Response {
+    /// Answers 101 and then forwards chunks. `place` names the node in messages to the client.
+    pub(super) fn forward(self, api: &Api, stream: MessageStream, place: Place) -> Response {
         let (ending, tasks) = (api.ending.clone(), api.tasks.clone());
         let backend = Arc::clone(&api.backend);
-        tasks.spawn("conversation", async move {
+        tasks.spawn("session with a task", async move {
             let Self { upgrade, slot } = self;
             let carried = async {
                 match upgrade.await {
@@ -131,7 +132,7 @@ impl Client {
 /// Starts a session with a node.
 ///
 /// # Errors
-/// When this node may not, or the other one does not answer.
+/// When this node lacks the permission, or the other node does not answer.
 pub(super) async fn to_node(
     api: &Api,
     place: &Place,
@@ -164,8 +165,8 @@ pub(super) async fn reach(
     }
 }
 
-/// Refuses a task that does not run. A starting task is accepted, because its program may run without being
-/// healthy yet; if it does not, its node says so.
+/// Refuses a task that does not run. A starting task is accepted, because its program may already run without
+/// being healthy. If the program does not run, the task's node reports that.
 pub(super) fn running<'a>(api: &Api, view: &View, task: &'a Task) -> Result<&'a Task, ApiError> {
     match task.status.state {
         ObservedState::Starting | ObservedState::Running => Ok(task),
@@ -193,7 +194,7 @@ fn not_running(api: &Api, view: &View, task: &Task) -> ApiError {
     let end = tasks::end(task);
     let how = if end.is_empty() { task.status.message.clone() } else { end };
     ApiError::conflict(format!(
-        "task {name} ({}) has ended {since}s ago, at {}: {state}, {how}; its output is in `swarm service \
+        "task {name} ({}) ended {since}s ago, at {}: {state}, {how}; its output is in `swarm service \
          logs {name}`",
         task.id, task.status.since,
     ))
@@ -206,7 +207,7 @@ async fn carry(
     given_up: impl Future<Output = ()>,
 ) {
     let Ok(parts) = upgraded.downcast::<TokioIo<UnixStream>>() else {
-        tracing::warn!("an api connection is no socket");
+        tracing::warn!("an API connection is not a socket");
         return;
     };
     let (reading, writing) = parts.io.into_inner().into_split();
@@ -219,7 +220,7 @@ async fn carry(
     }
 }
 
-/// Forwards the client's chunks until it disconnects, with keep-alives in between.
+/// Forwards the client's chunks until the client disconnects, and sends keep-alives in between.
 async fn ask(mut from: ChunkReader<OwnedReadHalf>, mut to: MessageSender) {
     let mut alive = interval(PING);
     loop {
@@ -229,8 +230,7 @@ async fn ask(mut from: ChunkReader<OwnedReadHalf>, mut to: MessageSender) {
         };
         let Ok(Some(chunk)) = chunk else { return };
         let mut sending = pin!(to.send(chunk.to_message()));
-        // While the client's data is not read, the end of its stream would not be noticed, so the socket is
-        // checked.
+        // While the client's data is not read, the end of its stream is not detected, so this checks the socket.
         let sent = loop {
             tokio::select! {
                 sent = &mut sending => break sent,
@@ -244,11 +244,11 @@ async fn ask(mut from: ChunkReader<OwnedReadHalf>, mut to: MessageSender) {
     }
 }
 
-/// Waits until `node` counts as lost.
+/// Waits until `node` is considered lost.
 async fn given_up(backend: &dyn Backend, node: NodeId) {
     let me = backend.facts().node_id;
     let mut views = backend.views();
-    // The result of gossip may change while the recorded state does not.
+    // The result of gossip may change without a change of the view.
     while views.wait_for(|view| is_lost(view, &BTreeSet::new(), me, node)).await.is_ok() {
         if is_lost(&backend.view(), &backend.heard(), me, node) {
             return;
@@ -258,8 +258,8 @@ async fn given_up(backend: &dyn Backend, node: NodeId) {
     std::future::pending().await
 }
 
-/// Whether `node` is recorded as down and gossip does not hear it either: the record may be outdated without a
-/// quorum or after a partition. Never true for this node, `me`.
+/// Whether `node` is lost: it is recorded as down, and gossip does not reach it. The record alone may be outdated,
+/// without a quorum or after a partition. This node, `me`, is never lost.
 fn is_lost(view: &View, heard: &BTreeSet<NodeId>, me: NodeId, node: NodeId) -> bool {
     let known = view.nodes.get(&node);
     let is_down = known.is_none_or(|node| node.status.reachability == Reachability::Down);
@@ -273,8 +273,8 @@ async fn hung_up(socket: &OwnedReadHalf) -> bool {
     matches!(now, Poll::Ready(Ok(ready)) if ready.is_read_closed())
 }
 
-/// Forwards the other node's chunks until their end. It also checks whether the node is lost, because the
-/// connection itself would time out only later.
+/// Forwards the other node's chunks until the session ends. Also checks whether the node is lost, because the
+/// connection would time out much later.
 async fn answer(
     mut from: MessageReceiver,
     mut to: ChunkWriter<OwnedWriteHalf>,
@@ -297,7 +297,7 @@ async fn answer(
         };
         let sent = to.send(&chunk).await;
         if sent.is_err() || matches!(chunk, Chunk::Ended(_)) {
-            // A client that is gone needs no end.
+            // The client may be gone.
             to.finish().await.ok();
             return;
         }
@@ -309,13 +309,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_lost_when_it_is_recorded_down_and_nobody_hears_it() {
+    fn a_node_is_lost_when_it_is_recorded_as_down_and_gossip_does_not_reach_it() {
         let (me, other) = (NodeId::from_raw(1), NodeId::from_raw(2));
         // A removed node is down permanently.
         let view = View::default();
         let heard = |ids: &[NodeId]| ids.iter().copied().collect();
         assert!(is_lost(&view, &heard(&[me]), me, other));
-        assert!(!is_lost(&view, &heard(&[me, other]), me, other), "the record is behind");
-        assert!(!is_lost(&view, &heard(&[]), me, me), "it is this one");
+        assert!(!is_lost(&view, &heard(&[me, other]), me, other), "the record is outdated");
+        assert!(!is_lost(&view, &heard(&[]), me, me), "this node is never lost");
     }
 }

@@ -17,7 +17,7 @@ const MODE: u32 = 0o660;
 /// The longest path of a socket (`sun_path` without its terminator).
 const PATH_MAX: usize = 107;
 
-/// The path of the socket for the node in `data_dir` while no new file can be created on the disk.
+/// The alternative path of the socket of the node in `data_dir`, for a disk on which no new file can be created.
 pub fn spare_socket(data_dir: &Path) -> PathBuf {
     memory_dir(data_dir).join(SOCKET_NAME)
 }
@@ -32,7 +32,10 @@ pub enum BindError {
         path: PathBuf,
     },
     /// Another file has the name.
-    #[error("{path} is in the way: it is not a socket", path = path.display())]
+    #[error(
+        "{path} exists and is not a socket: remove it, or choose another data directory",
+        path = path.display()
+    )]
     NotASocket {
         /// The file.
         path: PathBuf,
@@ -65,11 +68,11 @@ pub enum BindError {
 pub(super) fn bind(path: &Path) -> Result<UnixListener, BindError> {
     let failed = |source| BindError::Io { path: path.to_owned(), source };
     if let Some(parent) = path.parent() {
-        // Other users may pass through the directory to what they may access.
+        // Other users may have access to files in the directory, so they may traverse it.
         fs::DirBuilder::new().recursive(true).mode(0o711).create(parent).map_err(failed)?;
     }
     refuse_if_in_use(path)?;
-    // It is created under another name first, so that it appears with the right mode.
+    // The socket is created under another name first, so that it never has the wrong mode under its own name.
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     let temporary = PathBuf::from(temporary);
@@ -112,12 +115,12 @@ mod tests {
     async fn a_dead_daemons_socket_is_replaced_a_live_ones_is_not() {
         let home = tempfile::tempdir().expect("a directory");
         let path = home.path().join(SOCKET_NAME);
-        let first = bind(&path).expect("nobody is there");
+        let first = bind(&path).expect("the path is free");
         let mode = fs::metadata(&path).expect("is there").permissions().mode();
         assert_eq!(mode & 0o777, MODE);
         assert!(matches!(bind(&path), Err(BindError::InUse { .. })));
         drop(first);
-        bind(&path).expect("its owner is dead");
+        bind(&path).expect("the daemon that owned the socket has ended");
     }
 
     #[tokio::test]

@@ -22,14 +22,14 @@ use crate::api::backend::{Applied, Backend, PATIENCE, PROPOSE_DEADLINE, ProposeE
 
 /// How long a read waits for a majority before the local replica answers.
 const READ_PATIENCE: Duration = Duration::from_millis(1800);
-/// The same if the leader has been silent for [`LOST_AFTER`]: a majority is then unlikely.
+/// The shorter wait if the leader has been silent for [`LOST_AFTER`], because a majority is then unlikely.
 const READ_PATIENCE_LOST: Duration = Duration::from_millis(150);
-/// After this much silence, the quorum is considered lost. A shorter silence may be an election.
+/// After this silence of the leader, the quorum is considered lost. A shorter silence may be an election.
 const LOST_AFTER: Duration = Duration::from_secs(5);
-/// After this silence, an election may be in progress. It takes up to a second on an idle machine, and longer on a
-/// busy one.
+/// After this silence of the leader, an election may be in progress. An election takes up to a second on an idle
+/// machine, and longer on a busy one.
 pub(super) const ELECTING: Duration = Duration::from_secs(3);
-/// How long a user waits for a change in total if there is no quorum, including the read before it.
+/// How long a user waits for a change if there is no quorum. This includes the read before the change.
 const WRITE_BUDGET: Duration = Duration::from_secs(9);
 /// Minimum time for trying a change, however long the leader has been silent.
 const WRITE_LEAST: Duration = Duration::from_secs(2);
@@ -76,7 +76,7 @@ impl Api {
         self.try_propose(write, write.request, op).await.map_err(|error| self.refused(error))
     }
 
-    /// The same with another request id and the original error.
+    /// Proposes a change with the request id `request`. Returns the original error.
     pub(super) async fn try_propose(
         &self,
         write: &Write,
@@ -107,13 +107,13 @@ impl Api {
         let silent: Vec<_> = voters.difference(&heard).map(name).collect();
         let count = voters.len() - silent.len();
         if silent.is_empty() {
-            return format!("all {count} voters are heard, but none of them leads");
+            return format!("all {count} voters are heard, but there is no leader");
         }
         format!("{count} of {} voters heard, silent: {}", voters.len(), silent.join(", "))
     }
 
-    /// Waits until the local view has everything that is committed so far, for a reasonable time: a short election
-    /// is not reported as a lost quorum.
+    /// Waits until the local view contains everything that was committed before the call. The wait is long enough
+    /// for a short election.
     pub(super) async fn barrier(&self) -> Result<Revision, ReadError> {
         let silence = || self.backend.consensus().leader_silent;
         let lost = silence().is_some_and(|silence| silence > LOST_AFTER);
@@ -131,7 +131,7 @@ impl Api {
         loop {
             let barrier = timeout_at(end, self.backend.read_barrier());
             match barrier.await.unwrap_or(Err(ReadError::NoQuorum)) {
-                // The node may give up earlier than necessary.
+                // The node may give up before `patience` is over.
                 Err(ReadError::NoQuorum) if Instant::now() < end => sleep(BARRIER_PAUSE).await,
                 settled => return settled,
             }
@@ -156,7 +156,10 @@ impl Api {
             Ok(_revision) => error,
             Err(_stale) => {
                 let found = error.message;
-                ApiError::no_quorum(format!("no quorum: {}; here, {found}", self.standing()))
+                ApiError::no_quorum(format!(
+                    "no quorum: {}; according to this node, {found}",
+                    self.standing()
+                ))
             }
         })
     }
@@ -181,8 +184,8 @@ pub(super) async fn in_time<T>(
     timeout_at(deadline, steps).await.unwrap_or(Err(late))
 }
 
-/// How long a change is tried if the leader has been silent for `silence`: the caller has already waited for that
-/// time in earlier reads.
+/// How long a change is tried if the leader has been silent for `silence`. The caller has probably spent that time
+/// waiting for reads.
 fn patience(silence: Duration) -> Duration {
     WRITE_BUDGET.saturating_sub(silence).clamp(WRITE_LEAST, PATIENCE)
 }

@@ -31,7 +31,7 @@ pub fn from_json<T: DeserializeOwned>(text: &[u8]) -> serde_json::Result<T> {
 }
 
 /// A value whose structs must be objects. Serde's derived deserializers also accept an array with the fields by
-/// position: `[]` would be a struct with all its defaults.
+/// position: they would accept `[]` as a struct with default values.
 struct Named(Value);
 
 impl Named {
@@ -139,7 +139,7 @@ mod tests {
         assert!(read(spec("Priority", "Env") + "x").is_err(), "more than one value");
         assert!(
             read("\u{feff}".to_owned() + &spec("Priority", "Env")).is_ok(),
-            "a mark is no value"
+            "a byte order mark is ignored"
         );
     }
 

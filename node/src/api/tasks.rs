@@ -72,7 +72,7 @@ fn desired(word: &str) -> Result<DesiredState, ApiError> {
     }
 }
 
-/// Services by reference; a complete id may also belong to a service that is being removed.
+/// The services that the filters refer to. A complete id may also belong to a service that is being removed.
 pub(super) fn services(view: &View, filters: &Filters) -> Result<BTreeSet<ServiceId>, ApiError> {
     let find = |reference: &String| {
         let known = reference.parse().ok().filter(|id| view.services.contains_key(id));

@@ -94,7 +94,7 @@ impl From<Busy> for TopProcess {
 #[utoipa::path(get, path = "/v1/top", tag = "tasks",
     params(("filters" = Option<String>, Query, description = "keys: node, service"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "by service and slot; what cannot be read says why",
+    responses((status = 200, description = "by service and slot; an entry that is incomplete has an Error",
             body = [TopEntry]),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn of_all(
@@ -122,7 +122,7 @@ pub(super) async fn of_all(
 #[utoipa::path(get, path = "/v1/services/{ref}/top", tag = "tasks",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "by slot; what cannot be read says why",
+    responses((status = 200, description = "by slot; an entry that is incomplete has an Error",
             body = [TopEntry]),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn of_service(
@@ -179,7 +179,7 @@ async fn entries(api: &Api, view: &View, tasks: Vec<&Task>) -> Result<Vec<TopEnt
     Ok(all)
 }
 
-/// The order: by service, then by the slot's number.
+/// The position of an entry in the list: by service, then by slot.
 fn place_of(view: &View, entry: &TopEntry) -> (String, Option<Slot>, TaskId) {
     let service = entry.name.rsplit_once('.').map_or(&*entry.name, |(service, _)| service);
     (service.to_owned(), view.tasks.get(&entry.task).map(|task| task.slot), entry.task)
@@ -196,7 +196,7 @@ async fn of_node(
     let at = places.get(node).to_string();
     let ids = tasks.iter().map(|task| task.id).collect();
     let (told, lost) = match api.backend.top(node, ids).await {
-        Ok(told) => (told, "its node does not know it".to_owned()),
+        Ok(told) => (told, "its node does not know the task".to_owned()),
         Err(error) => (Vec::new(), error.to_string()),
     };
     let mut told: BTreeMap<_, _> = told.into_iter().map(|top| (top.task, top)).collect();

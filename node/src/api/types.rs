@@ -10,6 +10,7 @@ mod fields;
 mod images;
 mod plan;
 mod progress;
+mod recovery;
 mod runs;
 mod tokens;
 mod updates;
@@ -33,29 +34,29 @@ pub use apply::{AppliedObject, ApplyAnswer, ApplyRequest, ObjectChange};
 pub use ca::{CaNode, CaStatus};
 pub use endpoints::EndpointEntry;
 pub use events::{EventEntry, EventLine};
-pub use fields::Field;
+pub use fields::{Field, Form};
 pub use images::{
     ImageDetails, ImageEntry, ImageLine, ImageName, ImageProgress, ImageRequest, ImagesRemoved,
     RegistryLogin, TagRequest,
 };
 pub use plan::{PlanRequest, Planned, Rebalanced};
 pub use progress::{ProgressEntry, ProgressReason, ProgressState};
+pub use recovery::{BackupAnswer, RecoverRequest, RecoveryMember, RecoveryReport};
 pub use runs::RunEntry;
-pub use swarm_control::Move;
-pub use swarm_control::forecast::{Forecast, RunForecast, ServiceForecast, Step, StepKind};
-pub use swarm_control::places::Place;
+pub use swarm_model::forecast::{Forecast, Move, RunForecast, ServiceForecast, Step, StepKind};
+pub use swarm_model::place::Place;
 pub use tokens::{TokenAnswer, TokenRequest};
 pub use updates::{Difference, HistoryEntry, SpecDiff, UpdateStatus};
 pub use volumes::{VolumeCopy, VolumeStatus, VolumeTransfer};
 
-/// Query filters: any value of a key may match, all keys must.
+/// Query filters. An object must match every key, and for each key one of its values.
 pub type Filters = BTreeMap<String, Vec<String>>;
 
 /// The body of every error.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ErrorBody {
-    /// For people: what failed, on which object, why, and what to do.
+    /// For users: what failed, on which object, why, and what to do.
     pub message: String,
     /// For programs; stable: `invalid`, `not_found`, `ambiguous`, `name_taken`, `version_conflict`,
     /// `revision_conflict`, `in_use`, `conflict`, `forbidden`, `too_large`, `no_quorum`, `unavailable`,
@@ -111,21 +112,22 @@ pub struct Info {
     pub revision: Revision,
     /// Whether it is a voter.
     pub voter: bool,
-    /// Why its replica takes no part in the consensus group, if that is the case.
+    /// The reason why its replica does not take part in consensus; `None` if it does.
     #[serde(default)]
     pub quarantine: Option<String>,
-    /// The other cluster that a second recovery created from this one, if a node of it was met.
+    /// A message about another cluster that a second recovery created from this one. `None` unless this node
+    /// has had contact with a node of that cluster.
     #[serde(default)]
     pub rival: Option<String>,
-    /// The replicas with different histories, while neither has a majority.
+    /// A message about replicas with different histories, while none of them has a majority.
     #[serde(default)]
     pub difference: Option<String>,
-    /// Revisions that were committed here and that the cluster no longer has; shown for 30 days after that was
-    /// detected.
+    /// Revisions that were committed on this node and that the cluster no longer has. They are shown for 30 days
+    /// after their loss was detected.
     #[serde(default)]
     pub lost: Option<String>,
-    /// Members in whose name somebody showed this node a certificate with another key within the last day. It was
-    /// refused.
+    /// Members that somebody tried to impersonate within the last day, with a certificate for another key. This
+    /// node refused these certificates.
     #[serde(default)]
     pub impersonated: Vec<NodeId>,
     /// Its data directory.
@@ -134,7 +136,7 @@ pub struct Info {
     pub version: String,
     /// When its certificate expires.
     pub certificate_expires_at: Timestamp,
-    /// How processes can be limited: `cgroup v1`, `cgroup v2` or `none`.
+    /// The control groups for tasks: `cgroup v2`, `cgroup v1`, `cgroup v1 and v2`, or `none`.
     pub cgroup: String,
     /// Number of managers.
     pub managers: u32,
@@ -200,11 +202,27 @@ pub struct ClusterStatus {
     pub services: u32,
     /// Services with missing tasks.
     pub services_short: Vec<ShortService>,
-    /// Nodes whose replica takes no part in the consensus group.
+    /// Nodes whose replicas do not take part in consensus.
     #[serde(default)]
     pub quarantined: Vec<QuarantinedNode>,
+    /// Nodes whose disk is full.
+    #[serde(default)]
+    pub full_disks: Vec<FullDisk>,
     /// Disk writes of this node in the last hour, scaled to a day; `None` if the daemon has not run long enough.
     pub disk_bytes_per_day: Option<u64>,
+}
+
+/// A node whose disk is full. It does not lead the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct FullDisk {
+    /// The node.
+    #[serde(rename = "NodeID")]
+    pub node_id: NodeId,
+    /// Its host name.
+    pub hostname: String,
+    /// The directory and the remaining space.
+    pub reason: String,
 }
 
 /// A node whose replica is excluded from the consensus group until it is readmitted. Its tasks keep running.
@@ -244,7 +262,7 @@ pub struct NodeEntry {
     pub manager_status: Option<ManagerStatus>,
     /// Whether it is a voter.
     pub voter: bool,
-    /// Why its replica takes no part in the consensus group, if that is the case.
+    /// The reason why its replica does not take part in consensus; `None` if it does.
     #[serde(default)]
     pub quarantine: Option<String>,
     /// Whether it is the node that answered.
@@ -287,9 +305,27 @@ pub struct ServiceEntry {
     /// For a scheduled job: the next due time.
     #[serde(default)]
     pub next_run_at: Option<Timestamp>,
-    /// If nodes choose ports of the service: the published ports of its tasks, sorted, each once.
+    /// The published ports of its tasks, sorted and without duplicates. Only if nodes choose some of them.
     #[serde(default)]
     pub chosen_ports: Vec<Port>,
+    /// Nodes that do not publish one of its ports, because another program has it.
+    #[serde(default)]
+    pub port_conflicts: Vec<PortConflict>,
+}
+
+/// A published port that another program of a node has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct PortConflict {
+    /// The port, like `80/tcp`.
+    pub port: String,
+    /// The host name of the node.
+    pub node_hostname: String,
+    /// The id of the node.
+    #[serde(rename = "NodeID")]
+    pub node_id: NodeId,
+    /// The name of the program, and the id of its process.
+    pub program: String,
 }
 
 /// The number of a service's tasks by state.
@@ -307,10 +343,10 @@ pub struct ServiceCounts {
     pub completed_tasks: u32,
 }
 
-/// The outlook of a task.
+/// What will happen to a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub enum Outlook {
-    /// Nothing that needs an explanation.
+    /// There is nothing to explain.
     #[default]
     Open,
     /// It replaces a task that ended, and starts after a delay.
@@ -402,12 +438,12 @@ pub struct LogEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub raw: Option<Data>,
-    /// Set instead of a line: why lines of the node cannot be read.
+    /// The reason why lines of the node cannot be read. Such an entry has no line.
     pub error: Option<String>,
     /// Number of tasks that the error concerns.
     #[serde(default)]
     pub missing_tasks: u32,
-    /// For an error: whether the node was removed from the cluster, so that its lines will never come.
+    /// For an error: whether the node was removed from the cluster, so that its lines are lost.
     #[serde(default)]
     pub node_removed: bool,
 }
@@ -417,72 +453,4 @@ impl LogEntry {
     pub fn place(&self) -> String {
         place(&self.node_hostname, self.node, self.node_hostname_shared)
     }
-}
-
-/// One member in a recovery report.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "PascalCase")]
-pub struct RecoveryMember {
-    /// The node.
-    #[serde(rename = "NodeID")]
-    pub node_id: NodeId,
-    /// Its host name.
-    pub hostname: String,
-    /// Its role.
-    pub role: Role,
-    /// Its last known address, `ip:port`.
-    pub addr: String,
-    /// Whether it is a voter.
-    pub voter: bool,
-}
-
-/// The state of this node, and the effect of a recovery without the majority.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "PascalCase")]
-pub struct RecoveryReport {
-    /// This node, which would become the only voter.
-    #[serde(rename = "NodeID")]
-    pub node_id: NodeId,
-    /// The epoch that would end.
-    pub epoch: u64,
-    /// The newest revision that is known here to be committed.
-    pub revision: Revision,
-    /// Number of later records on this node, which a recovery would keep as committed.
-    pub uncommitted: u64,
-    /// The Raft term.
-    pub term: Term,
-    /// When the newest change in the local log was made.
-    pub newest_change: Option<Timestamp>,
-    /// Time since a leader was last heard. Later changes on other nodes would be lost.
-    pub leader_silent_ms: Option<u64>,
-    /// Number of voters.
-    pub voters: u32,
-    /// Number of services.
-    pub services: u32,
-    /// Number of running tasks, as far as known here.
-    pub tasks: u32,
-    /// Running tasks on this node: they keep running.
-    pub tasks_here: u32,
-    /// Running tasks on lost nodes: they are replaced on other nodes.
-    pub tasks_lost: u32,
-    /// Members that remain.
-    pub kept: Vec<RecoveryMember>,
-    /// Members that are removed permanently.
-    pub lost: Vec<RecoveryMember>,
-}
-
-/// A request to continue without the majority.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct RecoverRequest {
-    /// The lost members according to the report: the request is refused if they have changed.
-    pub lost: Vec<NodeId>,
-}
-
-/// A backup without encryption.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "PascalCase")]
-pub struct BackupAnswer {
-    /// The archive.
-    pub archive: Data,
 }

@@ -35,8 +35,8 @@ pub(super) fn status(update: &UpdateState) -> UpdateStatus {
     }
 }
 
-/// Returns a service to an earlier spec. The answer comes when that is committed; its tasks follow by the rules of
-/// `RollbackConfig`.
+/// Returns a service to an earlier spec. The answer is sent when the rollback is committed. Then the tasks are
+/// replaced according to `RollbackConfig`.
 #[utoipa::path(post, path = "/v1/services/{ref}/rollback", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("to" = Option<u64>, Query, description = "a version of its history; default: the last one that ran"),
@@ -92,7 +92,7 @@ pub(super) async fn history(
     if read.view.is_proven(service) {
         let current =
             |record: &&mut SpecRecord| record.template_version == service.template_version;
-        records.iter_mut().filter(current).for_each(|record| record.stood = true);
+        records.iter_mut().filter(current).for_each(|record| record.proven = true);
     }
     let mut entries: Vec<_> = records.iter().rev().map(entry).collect();
     entries.iter_mut().take(1).for_each(|newest| newest.current = true);
@@ -154,7 +154,7 @@ fn entry(record: &SpecRecord) -> HistoryEntry {
             Cause::Updated => "updated".to_owned(),
             Cause::RolledBack { to } => format!("rolled back to {to}"),
         },
-        ran: record.stood,
+        ran: record.proven,
         current: false,
         spec: ServiceSpec::clone(&record.spec),
     }
@@ -163,7 +163,7 @@ fn entry(record: &SpecRecord) -> HistoryEntry {
 /// The fields that differ, by their paths in JSON; a list counts as one value.
 ///
 /// # Errors
-/// Never: a spec is JSON.
+/// None in practice, because every spec has a JSON form.
 pub(super) fn differences(
     from: &ServiceSpec,
     to: &ServiceSpec,

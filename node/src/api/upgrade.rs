@@ -18,8 +18,8 @@ use crate::reach::request::{Reach, UpgradeAsk};
 
 /// Sends a new program to a node, or asks for the progress of the upgrade.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; see docs/api.md for what follows the answer. The last
-/// chunk has the state as JSON.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data after the answer. The
+/// last chunk has the state as JSON.
 #[utoipa::path(post, path = "/v1/nodes/{ref}/upgrade", tag = "nodes", request_body = UpgradeAsk,
     params(("ref" = String, Path, description = "id, host name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
@@ -39,12 +39,12 @@ pub(super) async fn upgrade(
     let own = read.view.nodes.get(&this);
     if own.is_none_or(|node| node.spec.role != Role::Manager) {
         return Err(ApiError::forbidden(
-            "this node is a worker, and only managers replace the programs of nodes: run the command on one",
+            "this node is a worker, and only managers replace the programs of nodes: run the command on a manager",
         ));
     }
     let (client, ask): (_, UpgradeAsk) = Client::asking(request, &api).await?;
     let node = read.found(resolve::node(&read.view, &reference, this))?;
     let place = Places::of(&read.view).get(node.id);
     let stream = session::to_node(&api, &place, Reach::Upgrade(ask)).await?;
-    Ok(client.converse(&api, stream, place))
+    Ok(client.forward(&api, stream, place))
 }

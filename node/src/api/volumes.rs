@@ -1,4 +1,5 @@
-//! `/v1/volumes/{ref}/data`: the files of a volume as a tar archive; and where the data of volumes are.
+//! `/v1/volumes/{ref}/data`: the files of a volume as a tar archive. Also finds the nodes with the data of a
+//! volume.
 
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
@@ -44,7 +45,7 @@ pub(super) fn status(view: &View, id: ObjectId) -> VolumeStatus {
 
 /// Copies all files of a volume from or to a node, as a tar archive.
 ///
-/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; see docs/api.md for what follows the answer.
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data after the answer.
 #[utoipa::path(post, path = "/v1/volumes/{ref}/data", tag = "volumes", request_body = VolumeCopy,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
@@ -65,7 +66,7 @@ pub(super) async fn copy(
     let (place, name) = (Places::of(view).get(node), volume.spec.name().to_string());
     let ask = VolumeAsk { volume: volume.id, name, transfer: asked.transfer };
     let stream = session::to_node(&api, &place, Reach::Volume(ask)).await?;
-    Ok(client.converse(&api, stream, place))
+    Ok(client.forward(&api, stream, place))
 }
 
 /// The node from or to which the files go.
@@ -99,7 +100,7 @@ fn node_of(
             let several: Vec<_> = several.iter().map(ToString::to_string).collect();
             let several = several.join(", ");
             Err(ApiError::ambiguous(format!(
-                "volume {name} has other data on each of {several}: choose one with --node"
+                "volume {name} has different data on the nodes {several}: choose a node with --node"
             )))
         }
     }

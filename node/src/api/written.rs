@@ -8,8 +8,8 @@ use swarm_model::outcome::Done;
 use super::types::Written;
 use crate::api::backend::Applied;
 
-/// The answer for `applied`. A repeated request names the object of its first execution; `asked` is used if the
-/// outcome names none.
+/// The answer for `applied`. After a repeated request, it has the object of the first execution. `asked` is used
+/// if the outcome has no object.
 pub(super) fn of(applied: &Applied, asked: impl Display) -> Written {
     let (id, version) = match &applied.done {
         Done::Service(id, version) => (id.to_string(), *version),

@@ -1,8 +1,9 @@
 //! The file format of backups: type, length, and encryption with a passphrase.
 //!
-//! `magic 8, format u8, protection u8, [salt 16, memory KiB u32, passes u32, lanes u32, check 16, nonce 12],
-//! length of the body u64, SHA-256 of all that; the body, then its SHA-256 (plain) or with its tag inside
-//! (ChaCha20-Poly1305)`. Key and check come from Argon2id. This module does not know the content.
+//! The head is `magic 8, format u8, protection u8, [salt 16, memory KiB u32, passes u32, lanes u32, check 16,
+//! nonce 12], length of the body u64, SHA-256 of these fields`. The fields in brackets only exist if the file is
+//! encrypted. The body follows: a plain one with its SHA-256, an encrypted one (ChaCha20-Poly1305) with its tag.
+//! Argon2id derives the key and the check from the passphrase. This module does not know the content.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
@@ -19,7 +20,7 @@ const PASSPHRASE: u8 = 1;
 const HASH: usize = 32;
 /// OWASP's recommendation for Argon2id with little memory: 19 MiB, two passes.
 const COST: Cost = Cost { memory_kib: 19_456, passes: 2, lanes: 1 };
-/// Limits for the values in the head, so that an altered file cannot exhaust the memory.
+/// Limits for the cost in the head, so that an altered file cannot exhaust the memory.
 const DEAREST: Cost = Cost { memory_kib: 128 << 10, passes: 16, lanes: 16 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -325,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn costs_that_make_no_key_are_the_files_fault() {
+    fn invalid_costs_are_reported_as_damage() {
         for (memory_kib, passes, lanes) in [(0, 1, 1), (64, 0, 1), (64, 1, 0), (u32::MAX, 1, 1)] {
             let cost = Cost { memory_kib, passes, lanes };
             let lock = Lock { salt: [1; 16], cost, check: [3; 16], nonce: [2; 12] };
@@ -336,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn an_altered_body_is_not_a_wrong_passphrase() {
+    fn an_altered_body_is_not_reported_as_a_wrong_passphrase() {
         let locked = locked();
         let last = locked.len() - 1;
         for at in [20, last - 16, last] {

@@ -1,8 +1,8 @@
 //! Backups: everything that is needed to found a cluster again, in one archive.
 //!
-//! A manifest with the hash of each part, then the parts: the replicated state and the managers' keys.
-//! [`envelope`] is the file around it, encrypted or not. Reading verifies everything and changes nothing;
-//! [`crate::backup::restore`] uses the result. docs/design/recovery.md has the format.
+//! The archive begins with a manifest, which has the hash of each part. The parts follow: the replicated state and
+//! the managers' keys. [`envelope`] is the file around it, encrypted or not. Reading verifies everything and
+//! changes nothing; [`crate::backup::restore`] uses the result. docs/design/recovery.md has the format.
 
 pub mod envelope;
 pub mod restore;
@@ -19,9 +19,10 @@ use crate::membership::keys::ManagerKeys;
 
 /// The newest format of the manifest.
 pub const FORMAT: u32 = 1;
-/// Larger than any manifest.
+/// Maximum size of a manifest. No real manifest is that large.
 const MANIFEST_MAX: usize = 1 << 20;
-/// Higher numbers are refused: a recovery could not raise them any further. No real cluster reaches them.
+/// Maximum revision, index and term of a backup. A recovery could not increase larger numbers. No real cluster
+/// reaches them.
 const HIGHEST: u64 = u64::MAX >> 1;
 const STATE: &str = "state";
 const KEYS: &str = "keys";
@@ -94,6 +95,20 @@ pub struct Backup {
     pub keys: ManagerKeys,
 }
 
+impl Backup {
+    /// The CAs (DER) whose certificates counted when the backup was made. There are several if the CA was being
+    /// replaced.
+    pub fn authorities(&self) -> Vec<Vec<u8>> {
+        let mut all = vec![self.keys.root.cert_der().to_vec()];
+        if let Some(cluster) = &self.machine.view().cluster {
+            let former = cluster.authority.former.iter().filter(|former| former.trusted);
+            let former = former.map(|former| &former.certificate);
+            all.extend(std::iter::once(&cluster.ca_certificate).chain(former).cloned());
+        }
+        all
+    }
+}
+
 /// Why bytes are not a usable backup.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
@@ -101,7 +116,7 @@ pub enum BackupError {
     #[error("this is not a backup of swarm")]
     Foreign,
     /// The end is missing.
-    #[error("the backup is cut short: {have} of {expected} bytes are there")]
+    #[error("the backup is incomplete: it has {have} of {expected} bytes")]
     Truncated {
         /// Its size in bytes.
         have: u64,
@@ -109,7 +124,7 @@ pub enum BackupError {
         expected: u64,
     },
     /// The content has changed since the backup was made.
-    #[error("the backup was altered or is damaged: {what} is not what was written")]
+    #[error("the backup was altered or is damaged: {what} is invalid")]
     Altered {
         /// The part that does not match.
         what: String,
@@ -226,11 +241,11 @@ pub fn read(archive: &[u8]) -> Result<Backup, BackupError> {
     let keys = ManagerKeys::decode(keys).map_err(altered)?;
     let cluster = machine.view().cluster.as_ref().map(|cluster| cluster.id);
     if cluster != Some(manifest.cluster_id) || keys.root.cluster_id() != manifest.cluster_id {
-        return Err(altered("the cluster of its parts"));
+        return Err(altered("the cluster id"));
     }
     let counts = [manifest.index, manifest.term.0, machine.view().revision.0];
     if counts.iter().any(|count| *count > HIGHEST) {
-        return Err(altered("the numbers of its records"));
+        return Err(altered("its revision, index or term"));
     }
     Ok(Backup { manifest, machine, keys })
 }

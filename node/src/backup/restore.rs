@@ -1,7 +1,7 @@
 //! Restores a backup: founds the next epoch of the cluster in an empty data directory.
 //!
-//! The node is a new one: a backup contains no node's key, so the node that made it cannot exist twice. Afterwards
-//! the directory has a complete node, or is unchanged. It starts nothing.
+//! The first node of the epoch is a new node: a backup contains no node's key, so no node can exist twice. If the
+//! restore fails, the directory is unchanged. No daemon is started.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -24,6 +24,7 @@ use crate::agent::offers::Offers;
 use crate::agent::resources;
 use crate::backup::{Backup, sha256};
 use crate::config::{self, NodeConfig, Peers};
+use crate::membership::authority::authorities;
 use crate::membership::{keys, node_key};
 use crate::recovery::epoch;
 use crate::recovery::recover::tables;
@@ -81,7 +82,7 @@ pub enum RestoreError {
     #[error("the cluster cannot continue from this backup")]
     Rejected(#[from] Rejection),
     /// The data on the disk differs from what was written.
-    #[error("what was written to {} does not read back as the backup's state", dir.display())]
+    #[error("the state in {} differs from the backup after it was written", dir.display())]
     Unverified {
         /// The directory.
         dir: PathBuf,
@@ -128,7 +129,7 @@ struct Begun {
     key: NodeKey,
 }
 
-/// The state with which the next epoch begins: the backup's, with the new node instead of all managers.
+/// The first state of the next epoch: the state of the backup, with the new node instead of all managers.
 fn begin(
     options: &RestoreOptions,
     backup: &Backup,
@@ -189,12 +190,15 @@ fn settle(
     clock: &dyn Clock,
 ) -> Result<NodeConfig, SetupError> {
     let cluster = backup.machine.view().cluster.clone();
-    let spec = cluster.map_or_else(Default::default, |cluster| cluster.spec.clone());
+    let spec = cluster.as_ref().map_or_else(Default::default, |cluster| cluster.spec.clone());
     let validity = Duration::from_millis(spec.cert_expiry_ms);
     let root = &backup.keys.root;
     let request = key.request()?;
     let certificate = root.issue(&request, node_id, Role::Manager, clock.now(), validity)?;
-    Identity::new(key, certificate, root.cert_der().to_vec())?.save(dir)?;
+    // If the CA was being replaced, some workers have certificates of the former one, or know only that.
+    let authorities = cluster.as_deref().map(authorities).unwrap_or_default();
+    let identity = Identity::new(key, certificate, root.cert_der().to_vec())?;
+    identity.among(authorities).save(dir)?;
     keys::save(dir, &backup.keys)?;
     Ok(NodeConfig {
         cluster_id: backup.manifest.cluster_id,
@@ -266,12 +270,13 @@ mod tests {
         let options = options(&dir);
         let begun = begin(&options, &backup, founder, &SystemClock, 7 << 64).expect("a state");
         let (_, sha256) = furnish(&dir, &options, &backup, &begun, &SystemClock).expect("room");
-        // After a crash, the remains cannot start a daemon; and without the mark no other program deletes them.
+        // The directory without settings is like one after a crash: no daemon starts in it, and no other program
+        // deletes it.
         let none = |result| matches!(result, Err(ConfigError::NoNode { .. }));
         assert!(none(NodeConfig::load(&dir).map(drop)));
         let again = restore(&options, &backup, &SystemClock, &mut || 8).expect_err("not empty");
         assert!(matches!(again, RestoreError::Setup(SetupError::NotEmpty { .. })), "{again}");
-        assert!(dir.join("epoch.json").exists(), "who was refused must not clean up");
+        assert!(dir.join("epoch.json").exists(), "a refused restore deleted files");
 
         std::fs::remove_dir_all(&dir).expect("removed");
         let restored = restore(&options, &backup, &SystemClock, &mut || 7 << 64).expect("empty");

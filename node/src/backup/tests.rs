@@ -103,7 +103,7 @@ fn every_flipped_byte_of_a_part_is_found() {
 }
 
 #[test]
-fn a_newer_manifest_is_named_whatever_its_fields() {
+fn a_newer_manifest_is_reported_as_such_even_with_other_fields() {
     let text = br#"{"Format":2,"Surprise":true}"#;
     let length = u32::try_from(text.len()).expect("small");
     let bytes = [&length.to_le_bytes()[..], text].concat();

@@ -47,7 +47,7 @@ impl DiskGuard {
             return Ok(());
         }
         Err(format!(
-            "the disk of this node is full ({} has {} KiB left, {} MiB are kept back): free space there, \
+            "the disk of this node is full ({} has {} KiB left, and changes need {} MiB): free space there, \
              then try again",
             self.dir.display(),
             free / 1024,
@@ -110,7 +110,8 @@ pub fn memory_dir(data_dir: &Path) -> PathBuf {
     run.join(name.collect::<String>())
 }
 
-/// Whether the disk of `dir` has space for what a start writes. Tries it with one block. Blocks on the disk.
+/// Whether the disk of `dir` has space for the data that a start writes. Tests this with one block. Blocks on the
+/// disk.
 pub(crate) fn takes_writes(dir: &Path) -> bool {
     if free_bytes(dir) < START_BYTES {
         return false;
@@ -149,7 +150,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_roomy_or_silent_disk_takes_writes() {
+    async fn a_disk_with_enough_or_unknown_space_accepts_writes() {
         let guard = DiskGuard::new(PathBuf::from("/nonexistent"));
         assert_eq!(guard.check(), Ok(()));
         *guard.last.lock().expect("unpoisoned") = Some((Instant::now(), RESERVE_BYTES - 1));

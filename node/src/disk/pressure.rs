@@ -16,10 +16,10 @@ use crate::leader;
 
 /// Interval between checks.
 const LOOK: Duration = Duration::from_secs(1);
-/// How long the disk must be full before the leadership is handed over: a new snapshot needs space for a moment
-/// until the old one is removed.
+/// How long the disk must be full before the leadership is handed over. A new snapshot fills the disk for a
+/// moment, until the old one is removed.
 const LASTING: Duration = Duration::from_secs(1);
-/// Pause between two attempts: the disk of the next leader may fill up, too.
+/// Pause between two attempts, because the disk of the next leader may fill up, too.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Checks until cancelled.
@@ -35,7 +35,7 @@ async fn watch(core: &Core) {
         match (&full, shortage.since) {
             (Some(reason), None) => announce(core, reason),
             (None, Some(_)) => {
-                tracing::info!("the disk has room again");
+                tracing::info!("the disk has free space again");
                 core.gossip.retract(StatusKey::DiskFull);
             }
             (Some(_), Some(_)) | (None, None) => {}
@@ -96,17 +96,17 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_whose_disk_stays_full_hands_over_and_not_in_a_tight_loop() {
+    async fn a_leader_with_a_full_disk_hands_over_with_pauses_between_attempts() {
         let mut shortage = Shortage::default();
         let start = Instant::now();
         let mut look =
             |ms, full, leads| shortage.is_due(full, leads, start + Duration::from_millis(ms));
-        assert!(!look(0, true, true), "it may pass");
-        assert!(!look(500, false, true), "it passed");
-        assert!(!look(1_000, true, true), "counted from here");
-        assert!(!look(2_500, true, false), "nothing to hand over");
+        assert!(!look(0, true, true), "a short shortage is ignored");
+        assert!(!look(500, false, true), "the disk has enough space again");
+        assert!(!look(1_000, true, true), "a new shortage begins here");
+        assert!(!look(2_500, true, false), "this node is not the leader");
         assert!(look(3_000, true, true));
-        assert!(!look(4_000, true, true), "all others may be full");
+        assert!(!look(4_000, true, true), "too soon after the last attempt");
         assert!(look(13_000, true, true));
     }
 }

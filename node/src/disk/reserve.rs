@@ -16,7 +16,7 @@ use crate::core::Core;
 use crate::disk::{self, RESERVE_BYTES};
 
 const FILE: &str = "reserve";
-/// Enough for a hundred tasks and for the next segments of the log.
+/// Size of the reserve: enough for a hundred tasks and for the next segments of the log.
 const BYTES: u64 = 8 << 20;
 /// Interval for checking whether the file can be allocated again.
 const LOOK: Duration = Duration::from_secs(60);
@@ -28,10 +28,10 @@ pub(crate) fn release(dir: &Path) {
     }
     match fs::remove_file(dir.join(FILE)) {
         Ok(()) => {
-            tracing::warn!("the disk is full: this start uses the space that was kept for it")
+            tracing::warn!("the disk is full: this start uses the reserved space")
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => tracing::warn!(%error, "the space kept for a start is not given back"),
+        Err(error) => tracing::warn!(%error, "cannot free the reserved space"),
     }
 }
 
@@ -41,7 +41,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     loop {
         let dir = core.data_dir.clone();
         if let Err(error) = core.work.run(move || take(&dir)).await {
-            tracing::debug!(%error, "no space is kept for a start on a full disk");
+            tracing::debug!(%error, "cannot reserve space for a start on a full disk");
         }
         if cancel.run_until_cancelled(tokio::time::sleep(LOOK)).await.is_none() {
             return;
@@ -68,11 +68,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn space_is_kept_while_there_is_plenty() {
+    fn space_is_reserved_while_there_is_enough() {
         let dir = tempfile::tempdir().expect("a directory");
         for _ in 0..2 {
             take(dir.path()).expect("room");
-            let kept = fs::metadata(dir.path().join(FILE)).expect("it was made");
+            let kept = fs::metadata(dir.path().join(FILE)).expect("the reserve was created");
             assert_eq!(kept.len(), BYTES);
         }
         release(dir.path());

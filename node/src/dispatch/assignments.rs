@@ -1,7 +1,8 @@
-//! One node's part of a view, and its difference from the previous one. Pure.
+//! The assignments of one node in a view, and their changes since the previous view. Pure.
 
 use std::collections::BTreeMap;
 
+use swarm_model::address::Holder;
 use swarm_model::assignment::{Assignment, AssignmentMessage, Generation, SecretContent};
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::meta::{Term, Version};
@@ -32,7 +33,8 @@ impl AssignmentSet {
         self.generation
     }
 
-    /// The first message of a session: the ids of the node's tasks. The first difference has the assignments.
+    /// The first message of a session: the ids of the node's tasks. Their assignments follow with the first
+    /// difference.
     pub fn full(&mut self, view: &View) -> AssignmentMessage {
         self.sent.clear();
         let tasks = assigned(view, self.node).into_keys().collect();
@@ -145,6 +147,10 @@ fn assignment(view: &View, node: NodeId, task: &Task) -> Option<Assignment> {
         desired: task.desired,
         node_labels: view.nodes.get(&node).map(|n| n.spec.labels.clone()).unwrap_or_default(),
         configs,
+        addresses: {
+            let networks = task.template.runtime.program().networks.iter().map(|it| it.network);
+            view.addresses_of(Holder::Task(task.id), networks).collect()
+        },
     })
 }
 

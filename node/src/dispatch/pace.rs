@@ -1,6 +1,6 @@
-//! Limits how fast one agent's reports are accepted. Further reports wait in its stream. In the meantime the agent
-//! keeps only the newest status of each task, so it has less to report. So nothing is lost, and no node can
-//! overload the leader.
+//! Limits how fast one agent's reports are accepted. Further reports wait in its stream. Meanwhile the agent keeps
+//! the newest status of each task. So the newest status of a task is never lost, and no node can overload the
+//! leader.
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ use swarm_model::view::View;
 #[derive(Debug, Default)]
 pub(super) struct Told(BTreeSet<(ObjectId, Version)>);
 
-/// Changes since the last message.
+/// What has changed since the last message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct News {
     /// Secrets to send, still encrypted.
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_gets_the_versions_that_its_own_tasks_use_while_they_do() {
+    fn a_node_has_the_versions_that_its_active_tasks_use() {
         let mut view = view();
         for id in [1, 2] {
             view.put_object(secret(id, 7));

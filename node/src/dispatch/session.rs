@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use swarm_model::assignment::SecretContent;
 use swarm_model::command::Op;
 use swarm_model::config::Data;
-use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::id::{Incarnation, NodeId, ObjectId};
 use swarm_model::meta::Version;
 use swarm_model::node::{Node, Reachability};
 use swarm_model::public_key::PublicKey;
@@ -27,14 +27,15 @@ use super::wire::{Hello, StatusBatch};
 use crate::core::Core;
 use crate::leader::leadership::Leadership;
 use crate::membership::{node_key, sealing};
+use crate::recovery::start_count;
 
 /// Minimum time between two changed descriptions of a reachable node.
-const CALM: Duration = Duration::from_millis(500);
+const DESCRIPTION_PAUSE: Duration = Duration::from_millis(500);
 /// Delay before a secret that could not be decrypted is tried again.
 const OPEN_AGAIN: Duration = Duration::from_secs(1);
 
-/// Serves the agent of `node` until its session breaks or this node no longer leads. `key` is the one in the
-/// node's certificate.
+/// Serves the agent of `node` until its session breaks or this node no longer leads. `key` is the public key in
+/// the node's certificate.
 pub async fn serve(
     core: Arc<Core>,
     node: NodeId,
@@ -43,7 +44,7 @@ pub async fn serve(
     stream: MessageStream,
 ) {
     let Some(leadership) = core.leadership.borrow().clone() else {
-        tracing::debug!(peer = %node, "an agent takes this node for the leader");
+        tracing::debug!(peer = %node, "an agent wrongly considers this node the leader");
         return;
     };
     let open = |secret, sealed: Data| {
@@ -86,11 +87,16 @@ async fn introduce(core: &Core, node: NodeId, hello: &[u8]) -> bool {
             return false;
         }
     };
+    let view = core.consensus.view();
+    let known = view.nodes.get(&node);
+    if known.is_some_and(|known| is_superseded(&hello, known)) {
+        tracing::debug!(peer = %node, "a later process of this agent's node is recorded");
+        return false;
+    }
     if let Ok(addr) = hello.addr.parse() {
         core.transport.set_address(node, addr);
     }
-    let view = core.consensus.view();
-    if let Some(known) = view.nodes.get(&node) {
+    if let Some(known) = known {
         if is_known(known, &hello) {
             return true;
         }
@@ -121,8 +127,15 @@ async fn introduce(core: &Core, node: NodeId, hello: &[u8]) -> bool {
     }
 }
 
-/// Whether the record already contains all of it. Then nothing is proposed, however often an agent starts a
-/// session.
+/// Whether `hello` is from an earlier process than the recorded one. The node would get the address of a process
+/// that is about to stop.
+fn is_superseded(hello: &Hello, known: &Node) -> bool {
+    let count = |incarnation: Incarnation| start_count::counted(incarnation.boot());
+    let (told, recorded) = (count(hello.incarnation), count(known.status.incarnation));
+    told.zip(recorded).is_some_and(|(told, recorded)| told < recorded)
+}
+
+/// Whether the record already contains everything in `hello`. In that case nothing is proposed.
 fn is_known(known: &Node, hello: &Hello) -> bool {
     known.status.incarnation == hello.incarnation
         && known.status.reachability == Reachability::Ready
@@ -130,11 +143,13 @@ fn is_known(known: &Node, hello: &Hello) -> bool {
         && known.description == hello.description
 }
 
-/// Whether the description of a reachable node has changed just before: the agent may try again a little later.
+/// Whether the description of a reachable node has just changed. The agent may try again a little later.
 fn is_too_soon(known: &Node, now: Timestamp) -> bool {
     let at = known.meta.updated_at;
     // A record from the future was written with another clock.
-    known.status.reachability == Reachability::Ready && at <= now && now.since(at) < CALM
+    known.status.reachability == Reachability::Ready
+        && at <= now
+        && now.since(at) < DESCRIPTION_PAUSE
 }
 
 /// Decrypts a stored secret.
@@ -181,7 +196,7 @@ async fn opened(sealed: Vec<(ObjectId, Version, Data)>, open: &Open<'_>) -> Vec<
     for (secret, version, data) in sealed {
         match open(secret, data).await {
             Ok(data) => contents.push(SecretContent { secret, version, data }),
-            Err(error) => tracing::warn!(%secret, error, "a secret cannot be opened"),
+            Err(error) => tracing::warn!(%secret, error, "a secret cannot be decrypted"),
         }
     }
     contents
@@ -224,8 +239,10 @@ mod tests {
     use crate::dispatch::wire::REPORTS_PER_MESSAGE;
     use swarm_model::assignment::AssignmentMessage;
     use swarm_model::command::StatusReport;
+    use swarm_model::fuzz::sample;
     use swarm_model::id::TaskId;
     use swarm_model::meta::Term;
+    use swarm_model::node::Role;
     use swarm_model::task::TaskStatus;
     use swarm_model::task_state::ObservedState;
     use swarm_model::units::Timestamp;
@@ -282,6 +299,22 @@ mod tests {
     }
 
     #[test]
+    fn the_description_of_an_earlier_process_is_refused() {
+        let check = |told, recorded, expect| {
+            let mut known = sample::node(NODE, Role::Manager);
+            known.status.incarnation = Incarnation::of_boot(recorded, 1);
+            let (description, addr) = (known.description.clone(), known.status.addr.clone());
+            let hello = Hello { incarnation: Incarnation::of_boot(told, 2), description, addr };
+            assert_eq!(is_superseded(&hello, &known), expect, "{told} after {recorded}");
+        };
+        check(2, 3, true);
+        check(3, 3, false);
+        check(4, 3, false);
+        // Versions that did not count starts drew random numbers.
+        check(2, 1 << 60, false);
+    }
+
+    #[test]
     fn a_new_version_of_a_config_can_change_an_assignment() {
         let old = View::default();
         let mut new = old.clone();
@@ -294,7 +327,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn reports_are_passed_on_until_one_makes_no_sense() {
+    async fn reports_are_passed_on_until_one_is_invalid() {
         let (leadership, mut reported) = leadership();
         let (leader, mut agent) = MessageStream::pair(4);
         let (_down, up) = leader.split();
@@ -305,7 +338,7 @@ mod tests {
         collect(NODE, &leadership, up).await;
         assert_eq!(reported.recv().await, Some((NODE, reports)));
         drop(leadership);
-        assert_eq!(reported.recv().await, None, "nonsense was passed on");
+        assert_eq!(reported.recv().await, None, "an invalid report was passed on");
     }
 
     /// Sends full batches until `until`; returns how many were accepted.
@@ -323,7 +356,7 @@ mod tests {
     /// Scenario 62 of the catalogue: reports that one agent sends too fast stay in its stream, so that others'
     /// reports are recorded at once.
     #[tokio::test(start_paused = true)]
-    async fn a_flood_of_reports_waits_in_its_stream_and_holds_up_nobody_else() {
+    async fn a_flood_of_reports_waits_in_its_stream_and_does_not_delay_other_agents() {
         const OTHER: NodeId = NodeId::from_raw(2);
         let (leadership, mut reported) = leadership();
         let ((flooded, flooding), (quiet, other)) =

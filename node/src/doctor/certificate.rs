@@ -2,10 +2,10 @@
 
 use swarm_model::units::Timestamp;
 
-use super::{Finding, Patient};
+use super::{Finding, Inputs};
 
-pub(super) fn check(expires_at: Timestamp, patient: &Patient) -> Finding {
-    judge(expires_at, patient.now, patient.is_running)
+pub(super) fn check(expires_at: Timestamp, inputs: &Inputs) -> Finding {
+    judge(expires_at, inputs.now, inputs.is_running)
 }
 
 fn judge(expires_at: Timestamp, now: Timestamp, is_running: bool) -> Finding {
@@ -17,13 +17,16 @@ fn judge(expires_at: Timestamp, now: Timestamp, is_running: bool) -> Finding {
     match is_running {
         true => Finding::bad(
             CHECK,
-            format!("{found}: other nodes refuse this one until a manager has renewed it"),
-            "make a manager reachable: the daemon asks for a new one by itself; set the clock if it is ahead",
+            format!(
+                "{found}: other nodes refuse this node until a manager has renewed the certificate"
+            ),
+            "make a manager reachable: the daemon then gets a new certificate; if this \
+             machine's clock is ahead, set it",
         ),
         false => Finding::warn(
             CHECK,
             found,
-            "start the daemon: a manager renews its own, a worker asks a manager; set the clock if it is ahead",
+            "start the daemon, which renews the certificate; if this machine's clock is ahead, set it",
         ),
     }
 }
@@ -34,7 +37,7 @@ mod tests {
     use crate::doctor::Verdict;
 
     #[test]
-    fn an_expired_certificate_matters_most_while_the_daemon_runs() {
+    fn an_expired_certificate_is_worse_while_the_daemon_runs() {
         let (end, later) = (Timestamp::from_millis(1000), Timestamp::from_millis(1001));
         assert_eq!(judge(end, end, true).verdict, Verdict::Ok);
         assert_eq!(judge(end, later, true).verdict, Verdict::Bad);

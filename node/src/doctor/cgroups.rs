@@ -1,5 +1,5 @@
-//! Checks whether tasks get cgroups. Without them limits are refused, published ports are not translated, and a
-//! task's remaining processes are found only by its session.
+//! Checks whether tasks get cgroups. Without them limits are refused, published ports are not translated, and the
+//! remaining processes of a task can only be found by its session.
 
 use super::Finding;
 use swarm_runtime::cgroup::{Cgroups, Limitable};
@@ -20,9 +20,9 @@ fn ports(obstacle: Option<String>, root: bool) -> Finding {
     let found = format!("programs have to listen on them themselves, because {obstacle}");
     let fix = if root {
         "mount cgroup2, and run Linux 5.8 or later with CONFIG_CGROUP_BPF; a container around swarm needs \
-         CAP_BPF and CAP_NET_ADMIN. Else publish ports under the numbers that programs listen on"
+         CAP_BPF and CAP_NET_ADMIN. Otherwise publish the ports on which the programs listen"
     } else {
-        "run the daemon as root, or publish ports under the numbers that programs listen on"
+        "run the daemon as root, or publish the ports on which the programs listen"
     };
     Finding::warn(CHECK, found, fix)
 }
@@ -39,8 +39,8 @@ fn judge(can: &Limitable, root: bool) -> Finding {
          cgroup_enable=memory on the kernel's command line)"
     } else {
         "run the daemon as root, or as a user in its own scope: `systemd-run --user --scope -p Delegate=yes \
-         swarm …`, after `loginctl enable-linger`, without which it ends when you log out. A user service does \
-         not work, even with Delegate=yes"
+         swarm …`, after `loginctl enable-linger`, otherwise the daemon ends when you log out. A user service \
+         does not work, even with Delegate=yes"
     };
     match (can.kind, words(true), words(false)) {
         (None, _, _) => {

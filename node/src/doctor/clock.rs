@@ -8,7 +8,7 @@ use super::Finding;
 use crate::doctor::peer_clocks::PeerClock;
 use crate::membership::join::CLOCK_TOLERANCE;
 
-/// 2025-01-01: boards without a battery start with a time long before it.
+/// 2025-01-01. Boards without a battery start with a time long before this one.
 const NOT_SET: Timestamp = Timestamp::from_millis(1_735_689_600_000);
 /// With a larger difference, logs of several nodes are out of order, and schedules are due at different times.
 const NOTABLE: Duration = Duration::from_secs(1);
@@ -55,7 +55,8 @@ fn apart(peers: &[PeerClock]) -> Option<Finding> {
     Some(match off(worst) {
         off if off >= CLOCK_TOLERANCE => {
             let found = format!(
-                "{found}: one of the two could not join, and certificates begin late or end early"
+                "{found}: a node with a wrong clock cannot join a cluster, and certificates \
+                 expire at the wrong time"
             );
             Finding::bad(CHECK, found, FIX)
         }
@@ -75,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn the_farthest_clock_counts_and_slow_links_are_no_fault() {
+    fn the_largest_difference_is_reported_without_the_network_delay() {
         let verdict = |peers: &[PeerClock]| apart(peers).map(|it| it.verdict);
         assert_eq!(verdict(&[]), None);
         assert_eq!(verdict(&[peer(400, 10), peer(-900, 10)]), Some(Verdict::Ok));
@@ -87,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_before_this_program_was_never_set() {
+    fn a_clock_that_shows_a_year_before_2025_was_never_set() {
         assert_eq!(set(Timestamp::from_millis(86_400_000), None).verdict, Verdict::Bad);
         assert_eq!(set(NOT_SET, None).verdict, Verdict::Ok);
     }

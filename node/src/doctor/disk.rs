@@ -24,7 +24,7 @@ const ROOMY_BYTES: u64 = 1 << 30;
 
 pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
     let Some(dir) = nearest(data_dir) else {
-        let found = format!("{}: nothing on its path is a directory", data_dir.display());
+        let found = format!("{}: no directory on this path exists", data_dir.display());
         return vec![Finding::bad("disk", found, "choose another --data-dir")];
     };
     // A mount may have a name that is not valid UTF-8.
@@ -48,18 +48,20 @@ fn nearest(dir: &Path) -> Option<PathBuf> {
 }
 
 fn unreadable(check: &str, dir: &Path, error: &io::Error) -> Finding {
-    let found = format!("cannot be found out in {}: {error}", dir.display());
+    let found = format!("cannot be checked in {}: {error}", dir.display());
     Finding::warn(check, found, "run doctor as the user of the daemon")
 }
 
-/// What it means that a file cannot be written in `dir`.
+/// The finding if no file can be written in `dir`.
 fn unwritable(dir: &Path, error: &io::Error) -> Finding {
     const CHECK: &str = "disk sync";
-    let found = format!("nothing can be written in {}: {error}", dir.display());
+    let found = format!("no file can be written in {}: {error}", dir.display());
     match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            Finding::bad(CHECK, found, "free space there, or remove files if there is space")
-        }
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Finding::bad(
+            CHECK,
+            found,
+            "free space there; if there is enough, remove files, because their number may be limited",
+        ),
         io::ErrorKind::ReadOnlyFilesystem => Finding::bad(
             CHECK,
             found,
@@ -69,8 +71,8 @@ fn unwritable(dir: &Path, error: &io::Error) -> Finding {
     }
 }
 
-/// The type of the file system with `dir`, according to the content of `/proc/self/mountinfo`: the deepest mount
-/// above `dir` counts, and among several there the last one.
+/// The type of the file system with `dir`, according to the content of `/proc/self/mountinfo`. It is the deepest
+/// mount above `dir`; of several mounts at the same place, the last one.
 fn fs_type<'a>(mounts: &'a str, dir: &Path) -> &'a str {
     let found = mounts.lines().filter_map(|line| {
         let (mount, fs) = line.split_once(" - ")?;
@@ -86,12 +88,12 @@ fn kept(dir: &Path, fs: &str) -> Finding {
     match fs {
         "tmpfs" | "ramfs" => Finding::bad(
             CHECK,
-            format!("{found}: a power cut takes all of it"),
+            format!("{found}: all data are lost in a power cut"),
             "choose a --data-dir on a disk",
         ),
         "nfs" | "nfs4" | "cifs" | "9p" | "fuse" | "fuse.sshfs" => Finding::warn(
             CHECK,
-            format!("{found}: what a sync means there is the server's choice"),
+            format!("{found}: the server decides whether synced data are durable"),
             "choose a --data-dir on a disk of this machine",
         ),
         _ => Finding::ok(CHECK, found),
@@ -110,7 +112,7 @@ fn room(dir: &Path, free: u64) -> Finding {
         return Finding::bad(CHECK, found, "free space there");
     }
     if free < ROOMY_BYTES {
-        return Finding::warn(CHECK, found, "leave a GiB for the log, snapshots and tasks' output");
+        return Finding::warn(CHECK, found, "leave 1 GiB for the log, snapshots and tasks' output");
     }
     Finding::ok(CHECK, found)
 }
@@ -149,11 +151,11 @@ fn sync_times(mut times: Vec<Duration>) -> Finding {
         millis(median),
         millis(worst)
     );
-    let fix = "use a disk with faster syncs: flash cards of a better class, or an SSD; give heavy writers \
-               another one";
+    let fix = "use a disk with faster syncs: an SSD or a better flash card; move programs that write a lot to \
+               another disk";
     match (median, worst) {
         (_, worst) if *worst > STALLS => {
-            Finding::warn(CHECK, format!("{found}: longer than leaders are waited for"), fix)
+            Finding::warn(CHECK, format!("{found}: longer than other nodes wait for a leader"), fix)
         }
         (median, _) if *median > SLOW => {
             Finding::warn(CHECK, format!("{found}: each change waits for that"), fix)
@@ -168,7 +170,7 @@ mod tests {
     use crate::doctor::Verdict;
 
     #[test]
-    fn the_lowest_mount_above_a_directory_is_its_own() {
+    fn the_deepest_mount_above_a_directory_is_used() {
         let mounts = "21 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw\n\
                       22 21 0:20 / /run rw,nosuid shared:2 - tmpfs tmpfs rw\n\
                       23 21 8:2 / /run/data rw - xfs /dev/sdb rw\n";
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_and_others_disks_keep_nothing_for_sure() {
+    fn file_systems_in_memory_or_on_a_server_may_lose_data() {
         let verdict = |fs| kept(Path::new("/d"), fs).verdict;
         assert_eq!((verdict("tmpfs"), verdict("nfs4")), (Verdict::Bad, Verdict::Warn));
         assert_eq!((verdict("ext4"), verdict("overlay")), (Verdict::Ok, Verdict::Ok));
@@ -195,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_takes_nothing_is_bad_and_a_foreign_directory_is_not() {
+    fn an_unwritable_disk_is_bad_and_a_directory_of_another_user_only_a_warning() {
         let verdict = |kind: io::ErrorKind| unwritable(Path::new("/d"), &kind.into()).verdict;
         assert_eq!(verdict(io::ErrorKind::StorageFull), Verdict::Bad);
         assert_eq!(verdict(io::ErrorKind::ReadOnlyFilesystem), Verdict::Bad);
@@ -211,11 +213,11 @@ mod tests {
         };
         assert_eq!(times(1, 20).verdict, Verdict::Ok);
         assert!(times(40, 41).found.contains("each change waits"), "{:?}", times(40, 41));
-        assert!(times(1, 600).found.contains("leaders are waited for"), "{:?}", times(1, 600));
+        assert!(times(1, 600).found.contains("wait for a leader"), "{:?}", times(1, 600));
     }
 
     #[test]
-    fn nothing_is_left_behind_and_a_directory_that_is_not_there_yet_is_looked_at_above() {
+    fn the_check_leaves_no_file_and_uses_the_parent_of_a_missing_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         let findings = check(&dir.path().join("not/there/yet"));
         assert_eq!(findings.len(), 3, "{findings:?}");

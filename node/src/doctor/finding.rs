@@ -12,7 +12,7 @@ use super::peer_clocks::PeerClock;
 
 /// The inputs of the checks.
 #[derive(Debug, Clone)]
-pub struct Patient {
+pub struct Inputs {
     /// The data directory, which need not exist yet.
     pub data_dir: PathBuf,
     /// The listening address, existing or planned.
@@ -23,7 +23,7 @@ pub struct Patient {
     pub now: Timestamp,
     /// The other members' clocks; empty if they cannot be asked.
     pub peers: Vec<PeerClock>,
-    /// Members in whose name the daemon refused certificates lately.
+    /// Members for which the daemon recently refused certificates with another key.
     pub impersonated: Vec<NodeId>,
 }
 
@@ -46,7 +46,7 @@ pub struct Finding {
     pub check: String,
     /// Its severity.
     pub verdict: Verdict,
-    /// The result, for people.
+    /// The result, for users.
     pub found: String,
     /// How to fix it; may be empty.
     #[serde(default)]

@@ -1,11 +1,11 @@
-//! Reports that somebody pretended to be a member: the daemon refused certificates with another key than the
+//! Reports that somebody tried to impersonate a member: the daemon refused certificates with another key than the
 //! recorded one.
 
 use swarm_model::id::NodeId;
 
 use super::Finding;
 
-/// A finding if the daemon refused such certificates lately.
+/// A finding if the daemon recently refused such certificates.
 pub(super) fn check(impersonated: &[NodeId]) -> Option<Finding> {
     if impersonated.is_empty() {
         return None;
@@ -13,7 +13,7 @@ pub(super) fn check(impersonated: &[NodeId]) -> Option<Finding> {
     let names: Vec<_> = impersonated.iter().map(ToString::to_string).collect();
     Some(Finding::warn(
         "impostors",
-        format!("refused certificates in the name of {} within a day", names.join(", ")),
+        format!("refused forged certificates of {} within the last day", names.join(", ")),
         "somebody has the key of the cluster's CA, perhaps from the disk of a removed manager: see \
          docs/security.md",
     ))

@@ -20,7 +20,8 @@ pub(super) fn check() -> Finding {
     judge(&release, pidfd.map_err(|errno| (errno == Errno::NOSYS, io::Error::from(errno))))
 }
 
-/// `pidfd`: whether the kernel supports it; if not, whether the call is unknown, and the kernel's error.
+/// Judges the kernel by its release and the result of `pidfd_open`. The `bool` in an error means that the call is
+/// unknown.
 fn judge(release: &str, pidfd: Result<(), (bool, io::Error)>) -> Finding {
     const CHECK: &str = "kernel";
     match pidfd {
@@ -70,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_call_and_a_forbidden_one_are_mended_differently() {
+    fn a_missing_call_and_a_forbidden_one_have_different_fixes() {
         let old = judge("4.19", Err((true, Errno::NOSYS.into())));
         let sandboxed = judge("6.1", Err((false, Errno::PERM.into())));
         assert_eq!((old.verdict, sandboxed.verdict), (Verdict::Bad, Verdict::Bad));

@@ -4,14 +4,14 @@ use std::fs;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 
-use super::{Finding, Patient};
+use super::{Finding, Inputs};
 
 /// The minimum for QUIC: 1200 bytes, and the headers of UDP and IPv6.
 const LEAST_MTU: u32 = 1248;
 
-pub(super) fn check(patient: &Patient) -> Vec<Finding> {
-    let bound = UdpSocket::bind(patient.listen).map(drop);
-    vec![port(patient.listen, patient.is_running, bound), mtu(&interfaces())]
+pub(super) fn check(inputs: &Inputs) -> Vec<Finding> {
+    let bound = UdpSocket::bind(inputs.listen).map(drop);
+    vec![port(inputs.listen, inputs.is_running, bound), mtu(&interfaces())]
 }
 
 fn port(listen: SocketAddr, is_running: bool, bound: io::Result<()>) -> Finding {
@@ -22,7 +22,11 @@ fn port(listen: SocketAddr, is_running: bool, bound: io::Result<()>) -> Finding 
         }
         (Ok(()), true) => {
             let found = format!("the daemon runs, but no program uses UDP {listen}");
-            Finding::bad(CHECK, found, "restart the daemon; its log says why it gave the port up")
+            Finding::bad(
+                CHECK,
+                found,
+                "restart the daemon; its log has the reason why it closed the port",
+            )
         }
         (Ok(()), false) => {
             let found = format!(
@@ -53,7 +57,7 @@ fn interfaces() -> Vec<(String, u32)> {
     };
     let entries = fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    // Tunnels do not know whether their other end is there.
+    // Tunnels always have the state `unknown`, so their flags decide.
     let may_carry = |name: &str| match read(name, "operstate").trim() {
         "up" => true,
         "unknown" => is_switched_on(read(name, "flags").trim()),
@@ -66,7 +70,7 @@ fn interfaces() -> Vec<(String, u32)> {
     all.into_iter().map(|(mtu, name)| (name, mtu)).collect()
 }
 
-/// Whether the flags of an interface, like `0x1003`, say that somebody switched it on (`IFF_UP`).
+/// Whether an interface is enabled according to its flags, such as `0x1003` (`IFF_UP`).
 fn is_switched_on(flags: &str) -> bool {
     let flags = flags.strip_prefix("0x").and_then(|digits| u32::from_str_radix(digits, 16).ok());
     flags.is_some_and(|flags| flags & 1 == 1)
@@ -75,7 +79,7 @@ fn is_switched_on(flags: &str) -> bool {
 fn mtu(interfaces: &[(String, u32)]) -> Finding {
     const CHECK: &str = "mtu";
     match interfaces.first() {
-        None => Finding::ok(CHECK, "no network interface is up but the loopback"),
+        None => Finding::ok(CHECK, "no network interface is up except the loopback"),
         Some((name, mtu)) if *mtu < LEAST_MTU => {
             let found = format!("{name} carries {mtu} bytes; QUIC needs {LEAST_MTU}");
             Finding::bad(

@@ -30,7 +30,7 @@ pub struct PeerClock {
     pub hostname: String,
     /// By how much its clock is ahead of this node's, in milliseconds; negative: behind.
     pub ahead_ms: i64,
-    /// Duration of the request: the difference may be wrong by half of it.
+    /// Duration of the request: the difference may be wrong by up to half of it.
     pub round_trip_ms: u64,
 }
 
@@ -57,7 +57,7 @@ pub(crate) async fn ask(core: &Core) -> Vec<PeerClock> {
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// It is assumed that the answer was given in the middle of the round trip.
+/// Compares the clocks. Assumes that the peer read its clock in the middle of the round trip.
 fn compare(
     node_id: NodeId,
     hostname: String,
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_of_the_round_trip_is_not_held_against_a_clock() {
+    fn half_of_the_round_trip_is_subtracted() {
         let ahead = |theirs| {
             let (sent, theirs) = (Timestamp::from_millis(1000), Timestamp::from_millis(theirs));
             let took = Duration::from_millis(40);

@@ -1,5 +1,5 @@
-//! The container images of this node and of the cluster: an image is found on any node, and downloaded by only
-//! one.
+//! The container images of this node and of the cluster: each node can use the images of the others, so only one
+//! node has to download an image.
 //!
 //! `swarm-images` has the store, the registries and all checks; this module makes other nodes available as
 //! sources.
@@ -7,7 +7,9 @@
 pub(crate) mod cluster;
 pub(crate) mod login;
 mod messages;
+mod mirrors;
 mod peer;
+pub(crate) mod platforms;
 mod schedule;
 mod scrub;
 pub(crate) mod serve;
@@ -26,7 +28,9 @@ use swarm_images::{
     Credentials, Digest, Error, Images, Login, Proxies, Pull, Reference, Settings, Source,
 };
 use swarm_model::id::NodeId;
+use swarm_model::meta::Version;
 use swarm_model::node::Role;
+use swarm_model::runtime::RuntimeSpec;
 use swarm_model::view::View;
 use swarm_net::transport::Transport;
 use tokio::time::timeout;
@@ -60,6 +64,9 @@ pub(crate) trait Cluster: Send + Sync {
     fn login<'a>(&'a self, image: &'a Reference) -> BoxFuture<'a, Option<Credentials>>;
 }
 
+/// The other nodes, once this node has started. It is weak, because the shared state of the node owns its images.
+type Connection = Arc<OnceLock<Weak<dyn Cluster>>>;
+
 /// All images that are available to this node. Clones share them.
 #[derive(Debug, Clone)]
 pub struct NodeImages(Arc<Inner>);
@@ -67,13 +74,13 @@ pub struct NodeImages(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     images: Images,
-    /// A weak reference, because the shared state of the node owns this value.
-    cluster: OnceLock<Weak<dyn Cluster>>,
+    cluster: Connection,
     suspects: Suspects,
 }
 
-fn settings(data_dir: &Path) -> Settings {
+fn settings(data_dir: &Path, cluster: &Connection) -> Settings {
     let mut settings = Settings::default();
+    settings.registries.mirrors = mirrors::of(cluster.clone());
     // `docker login` stores logins in the home directory. systemd does not set HOME for services of root.
     let of_root = || rustix::process::geteuid().is_root().then(|| PathBuf::from("/root"));
     let home = std::env::var_os("HOME").map(PathBuf::from).or_else(of_root);
@@ -89,7 +96,8 @@ impl NodeImages {
     /// # Errors
     /// When the disk fails.
     pub fn open(data_dir: &Path) -> Result<Self, Box<Error>> {
-        Self::of(Images::open(&data_dir.join(DIR), settings(data_dir)))
+        let cluster = Arc::default();
+        Self::of(Images::open(&data_dir.join(DIR), settings(data_dir, &cluster)), cluster)
     }
 
     /// Opens the images without writing to the disk. Containers can start from existing images. Other operations
@@ -98,16 +106,18 @@ impl NodeImages {
     /// # Errors
     /// When the disk fails, or has no images yet.
     pub fn open_read_only(data_dir: &Path, why: String) -> Result<Self, Box<Error>> {
-        Self::of(Images::open_read_only(&data_dir.join(DIR), settings(data_dir), why))
+        let cluster = Arc::default();
+        let settings = settings(data_dir, &cluster);
+        Self::of(Images::open_read_only(&data_dir.join(DIR), settings, why), cluster)
     }
 
-    fn of(opened: Result<Images, Error>) -> Result<Self, Box<Error>> {
+    fn of(opened: Result<Images, Error>, cluster: Connection) -> Result<Self, Box<Error>> {
         let images = opened.map_err(Box::new)?;
-        let (cluster, suspects) = (OnceLock::new(), Suspects::default());
-        Ok(Self(Arc::new(Inner { images, cluster, suspects })))
+        Ok(Self(Arc::new(Inner { images, cluster, suspects: Suspects::default() })))
     }
 
-    /// Provides access to the other nodes. Only the first call counts and returns true.
+    /// Connects this node's images with those of other nodes. Returns true for the first call; later ones have no
+    /// effect.
     fn connect(&self, cluster: Weak<dyn Cluster>) -> bool {
         self.0.cluster.set(cluster).is_ok()
     }
@@ -136,7 +146,7 @@ impl NodeImages {
         self.pull_as(image, login.into())
     }
 
-    /// The same with another login.
+    /// The settings for pulling `image` with `login`.
     pub fn pull_as(&self, image: &Reference, login: Login) -> Pull {
         let Some(cluster) = self.cluster() else { return Pull { login, ..Pull::default() } };
         let view = cluster.view();
@@ -152,8 +162,8 @@ impl NodeImages {
         }
     }
 
-    /// Pulls the image `name` to this node. If its registry does not give it, an image of that name that was
-    /// loaded on a manager is copied.
+    /// Pulls the image `name` to this node. If the registry does not provide it, copies an image with that name
+    /// that was loaded on a manager.
     ///
     /// # Errors
     /// The registry's error, if no manager has such an image.
@@ -163,25 +173,26 @@ impl NodeImages {
             Err(error) => error,
         };
         let known = if name.digest().is_none() { self.known(name).await } else { None };
-        // An image from a registry may be outdated.
+        // Only a loaded image is copied: an image from a registry may be outdated.
         let Some(Named { digest, is_pulled: false }) = known else { return Err(error) };
         tracing::info!(image = %name, %error, "copying the image that was loaded on a node");
         let pinned = name.pinned(digest);
         let pulled = self.here().pull(&pinned, how).await?;
         let (here, name) = (self.here().clone(), name.clone());
         let tag = move || here.tag(&pinned, &name).map_err(Box::new);
-        // It only fails to run when the daemon ends.
+        // This fails only while the daemon shuts down.
         let tagged = tokio::task::spawn_blocking(tag).await.unwrap_or(Ok(()));
         tagged.map(|()| pulled.digest).map_err(|error| *error)
     }
 
     /// Resolves `name` to a digest, so that all nodes run the same image. An image that was loaded from a file on
-    /// this node or a manager takes precedence. For other images the registry decides; if it does not answer, an
-    /// image on a node is used.
+    /// this node or a manager takes precedence. For other images the registry decides, which is asked with the
+    /// login of `how`. If it does not answer, an image on a node is used, or else the one that a service runs
+    /// under this name.
     ///
     /// # Errors
     /// The registry's error, if no node has the image.
-    pub async fn resolve(&self, name: &Reference) -> Result<Digest, Error> {
+    pub async fn resolve(&self, name: &Reference, how: &Pull) -> Result<Digest, Error> {
         if let Some(digest) = name.digest() {
             return Ok(digest);
         }
@@ -189,20 +200,29 @@ impl NodeImages {
         if let Some(Named { digest, is_pulled: false }) = known {
             return Ok(digest);
         }
-        let how = self.pull(name).await;
-        let asked = self.here().resolve(name, &how);
-        let Some(Named { digest, .. }) = known else { return Ok(asked.await?.digest) };
+        let asked = self.here().resolve(name, how);
+        let known = known.map(|named| named.digest);
+        let Some(digest) = known.or_else(|| self.in_services(name)) else {
+            return Ok(asked.await?.digest);
+        };
         match timeout(REGISTRY_PATIENCE, asked).await {
             Ok(Ok(resolved)) => Ok(resolved.digest),
             Ok(Err(error)) => {
-                tracing::warn!(image = %name, %error, "the tag was not looked up: the image of a node is used");
+                tracing::warn!(image = %name, %error, "the tag is not resolved: using the image of a node");
                 Ok(digest)
             }
             Err(_elapsed) => {
-                tracing::warn!(image = %name, "the registry does not answer: the image of a node is used");
+                tracing::warn!(image = %name, "the registry does not answer: using the image of a node");
                 Ok(digest)
             }
         }
+    }
+
+    /// The image that a service of the cluster runs under this name.
+    fn in_services(&self, name: &Reference) -> Option<Digest> {
+        let view = self.cluster()?.view();
+        let services = view.services.values();
+        in_templates(services.map(|it| (it.template_version, &it.template.runtime)), name)
     }
 
     /// The image `name` on this node or on a manager. Loaded images take precedence.
@@ -218,11 +238,39 @@ impl NodeImages {
     }
 }
 
-/// Those of `nodes` that may resolve a name: a worker must not choose what other nodes run.
+/// Why neither a node nor the registry provides an image.
+pub(crate) fn not_provided(image: &Reference, error: &Error) -> String {
+    match error {
+        Error::Unreachable { .. } => format!(
+            "no node provides the image {}, and {error}, or load the image with `swarm image load`",
+            image.familiar()
+        ),
+        other => other.to_string(),
+    }
+}
+
+/// The managers among `nodes`. Only they may resolve a name, because a worker must not decide what other nodes
+/// run.
 fn managers(view: &View, nodes: BTreeSet<NodeId>) -> Vec<NodeId> {
     let is_manager =
         |id: &NodeId| view.nodes.get(id).is_some_and(|node| node.spec.role == Role::Manager);
     nodes.into_iter().filter(is_manager).collect()
+}
+
+/// The digest of the image `name` in the newest of `templates`. Other nodes have copied the image by this digest,
+/// so it can be used after the manager on which it was loaded is lost.
+fn in_templates<'a>(
+    templates: impl Iterator<Item = (Version, &'a RuntimeSpec)>,
+    name: &Reference,
+) -> Option<Digest> {
+    let used = |text: &String| {
+        let used = text.parse::<Reference>().ok()?;
+        used.digest().filter(|_| used.tagged().as_ref() == Some(name))
+    };
+    let found = templates.filter_map(|(version, runtime)| {
+        runtime.images().find_map(used).map(|digest| (version, digest))
+    });
+    found.max().map(|(_, digest)| digest)
 }
 
 /// Whether a node is about to pull the image for a task.
@@ -237,7 +285,24 @@ fn is_starting(view: &View, node: NodeId, image: &Reference) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use swarm_model::container::ContainerSpec;
     use swarm_model::fuzz::sample;
+
+    #[test]
+    fn the_newest_template_with_an_image_knows_its_digest() {
+        let digest = |digit: u64| format!("sha256:{}", digit.to_string().repeat(64));
+        let templates = [(3, "app:1"), (7, "app:1"), (9, "app:2")].map(|(version, name)| {
+            let image = format!("{name}@{}", digest(version));
+            let container = ContainerSpec { image, ..ContainerSpec::default() };
+            (Version(version), RuntimeSpec::Container(Box::new(container)))
+        });
+        let find = |name: &str| {
+            let templates = templates.iter().map(|(version, runtime)| (*version, runtime));
+            in_templates(templates, &name.parse().expect("a name")).map(|it| it.to_string())
+        };
+        assert_eq!(find("app:1"), Some(digest(7)));
+        assert_eq!(find("app:3"), None);
+    }
 
     #[test]
     fn only_managers_are_asked_to_resolve_image_names() {
@@ -248,6 +313,6 @@ mod tests {
             view.nodes.insert(id, Arc::new(node));
         }
         let asked = managers(&view, BTreeSet::from(ids));
-        assert_eq!(asked, [ids[1]], "neither a worker nor a node that is no member");
+        assert_eq!(asked, [ids[1]], "only managers that are members are asked");
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 const FIRST: Duration = Duration::from_secs(120);
 /// Time between two scrubs of all layers.
 const EVERY: Duration = Duration::from_secs(24 * 3600);
-/// How long a layer is not read again for a container.
+/// How long a verified layer is not read again for a new or failed container.
 const TRUST: Duration = Duration::from_secs(3600);
 
 /// The layers of a scrub.
@@ -25,11 +25,11 @@ pub(super) enum Reach {
 /// What is verified next.
 #[derive(Debug)]
 pub(super) struct Schedule {
-    /// The next scrub of all layers; `None` during one.
+    /// When the next scrub of all layers is due; `None` during such a scrub.
     all: Option<Instant>,
-    /// Layers of containers that were started, and when they are read.
+    /// Layers of recently started containers, and when their scrub is due.
     used: Option<(Instant, BTreeSet<PathBuf>)>,
-    /// When layers were read for a container.
+    /// When layers were last read for a container.
     read: BTreeMap<PathBuf, Instant>,
 }
 
@@ -47,7 +47,7 @@ impl Schedule {
         }
     }
 
-    /// Those of `layers` that were not read lately.
+    /// The directories in `layers` that were not read recently.
     pub(super) fn suspicious(
         &mut self,
         mut layers: BTreeSet<PathBuf>,
@@ -63,7 +63,7 @@ impl Schedule {
         self.all.into_iter().chain(self.used.as_ref().map(|(at, _layers)| *at)).min()
     }
 
-    /// The scrub that begins `now`. Those for containers come first.
+    /// The scrub that begins `now`, if any. Scrubs for containers come first.
     pub(super) fn next(&mut self, now: Instant) -> Option<Reach> {
         if let Some((_at, layers)) = self.used.take_if(|(at, _layers)| *at <= now) {
             return Some(Reach::Only(layers));
@@ -95,7 +95,7 @@ mod tests {
         assert_eq!((schedule.due(), schedule.next(began)), (Some(began + FIRST), None));
         let first = began + FIRST;
         assert_eq!(schedule.next(first), Some(Reach::All));
-        assert_eq!(schedule.due(), None, "one at a time");
+        assert_eq!(schedule.due(), None, "only one scrub runs at a time");
         // A container starts during the scrub of all layers, and another one soon afterwards.
         schedule.start(layers(&["a", "b"]), first);
         schedule.start(layers(&["b", "c"]), first + FIRST / 2);
@@ -105,7 +105,8 @@ mod tests {
         schedule.end(Reach::Only(layers(&["a", "b", "c"])), second);
         schedule.end(Reach::All, second);
         assert_eq!(schedule.due(), Some(second + EVERY));
-        // Its next starts within an hour need no scrub, but those of another one do.
+        // Within an hour, other starts of the same container need no scrub, but a container with other layers
+        // does.
         schedule.start(layers(&["a"]), second + TRUST / 2);
         assert_eq!(schedule.due(), Some(second + EVERY));
         assert_eq!(schedule.suspicious(layers(&["a", "d"]), second), layers(&["d"]));

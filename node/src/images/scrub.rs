@@ -1,8 +1,8 @@
 //! Verifies the files of unpacked layers while the node runs, and replaces damaged layers.
 //!
 //! Layers are read slowly: all of them once a day, and those of a container soon after its start. Layers of a
-//! container that has failed are read at once, because a damaged file may be the reason: its next start then gets
-//! a new layer.
+//! container that has failed are read at once, because a damaged file may be the reason. The next start of the
+//! container then uses a new layer.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,15 +16,16 @@ use super::schedule::{Reach, Schedule};
 use super::suspects::Layers;
 use crate::core::Core;
 
-/// Number of bytes that are read at a time, and the pause after them: a tenth of what a slow flash card reads.
+/// Number of bytes that are read between two pauses. With [`PAUSE`], this is a tenth of the speed of a slow flash
+/// card.
 const PART: u64 = 2 << 20;
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs until the node ends.
+/// Runs until the daemon ends.
 pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
     let cancel = core.tasks.token();
     let mut schedule = Schedule::new(Instant::now());
-    // The scrubs that have begun. The last one is read, and the others continue after it.
+    // The scrubs that have begun. The last one is active, and the others continue after it.
     let mut begun: Vec<(Scrub, Reach)> = Vec::new();
     let mut rested = Instant::now();
     loop {
@@ -70,7 +71,7 @@ async fn begin(core: &Core, images: &NodeImages, reach: &Reach) -> Option<Scrub>
     match core.work.run(move || Scrub::all(&here).map_err(Box::new)).await {
         Ok(scrub) => Some(scrub),
         Err(error) => {
-            tracing::warn!(%error, "the layers of images are not verified");
+            tracing::warn!(%error, "cannot verify the layers of images");
             None
         }
     }

@@ -16,7 +16,7 @@ use crate::core::Core;
 pub(crate) async fn find(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal> {
     let malformed = |error| Refusal::new(RefusalCode::Malformed, format!("{error}"));
     let ask: Ask = frame::decode(&body).map_err(malformed)?;
-    let none = || Refusal::new(RefusalCode::Unavailable, "this node keeps no images");
+    let none = || Refusal::new(RefusalCode::Unavailable, "this node has no disk for images");
     let images = core.images.as_ref().ok_or_else(none)?.here().clone();
     let find = move || match ask {
         Ask::Name(name) => Named::find(&images, &name).map_or(Has::Nothing, Has::Image),
@@ -37,7 +37,7 @@ pub(crate) async fn blob(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
     let mut parts = images.here().serve(digest, offset);
     let send = async move {
         while let Some(part) = parts.next().await {
-            // The other end notices that the stream broke.
+            // The other end notices the broken stream.
             let Ok(part) = part else { return };
             if sender.send(part).await.is_err() {
                 return;

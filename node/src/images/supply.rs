@@ -11,12 +11,12 @@ use swarm_images::{Digest, Error, Images, Reference, Root};
 use swarm_model::lifecycle::PULLS;
 use tokio::time::Instant;
 
-use super::NodeImages;
+use super::{NodeImages, not_provided};
 use crate::agent::container::{Image, ImageSupply, Progress};
 use swarm_runtime::Access;
 
 /// Minimum time between two progress messages of a download.
-const WORD: Duration = Duration::from_millis(500);
+const PROGRESS_PAUSE: Duration = Duration::from_millis(500);
 
 impl ImageSupply for NodeImages {
     fn provide(
@@ -38,7 +38,7 @@ impl ImageSupply for NodeImages {
             let said = Downloads::new(&name, progress);
             how.progress = Some(std::sync::Arc::new(move |it| said.note(it)));
             let pulled = images.here().pull(&name, &how).await;
-            let pulled = pulled.map_err(|error| error.to_string())?;
+            let pulled = pulled.map_err(|error| not_provided(&name, &error))?;
             unpacked(images.here(), pulled.digest).await
         }
         .boxed()
@@ -96,7 +96,7 @@ impl Downloads {
     fn note(&self, it: swarm_images::Progress) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.bytes.insert(it.digest, (it.done, it.size));
-        if state.told.is_some_and(|at| at.elapsed() < WORD) {
+        if state.told.is_some_and(|at| at.elapsed() < PROGRESS_PAUSE) {
             return;
         }
         state.told = Some(Instant::now());

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-/// Layers of containers since the last look.
+/// Layers of containers that have started or failed since the last [`Suspects::take`].
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
     layers: Mutex<Layers>,
@@ -16,9 +16,9 @@ pub(super) struct Suspects {
 /// Directories of layers.
 #[derive(Debug, Default)]
 pub(super) struct Layers {
-    /// Of containers that have failed.
+    /// Layers of containers that have failed.
     pub(super) failed: BTreeSet<PathBuf>,
-    /// Of containers that are started.
+    /// Layers of containers that have started.
     pub(super) started: BTreeSet<PathBuf>,
 }
 

@@ -13,10 +13,10 @@ use crate::core::Core;
 
 /// Interval at which new layers are made durable.
 const PAUSE: Duration = Duration::from_secs(30);
-/// Unused images are removed in the first of this number of rounds.
+/// Unused images are removed once in this number of rounds.
 const ROUNDS: u32 = 10;
 
-/// Runs until the node ends.
+/// Runs until the daemon ends.
 pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
     let cancel = core.tasks.token();
     for round in (0..ROUNDS).cycle() {
@@ -26,7 +26,7 @@ pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
         if round > 0 {
             let store = images.here().clone();
             if let Err(error) = core.work.run(move || store.settle().map_err(Box::new)).await {
-                tracing::warn!(%error, "new images not on the disk yet");
+                tracing::warn!(%error, "cannot make new images durable yet");
             }
             continue;
         }

@@ -64,7 +64,7 @@ fn bounds(service: &Service) -> Option<&Autoscale> {
     service.spec.autoscale.as_ref().filter(|_| !service.removing)
 }
 
-/// `false` if there will be no more events.
+/// Waits until a service changes. Returns `false` if there will be no more events.
 async fn until_a_service_changes(news: &mut Receiver<Arc<News>>) -> bool {
     loop {
         match news.recv().await {
@@ -109,7 +109,7 @@ async fn look(core: &Core, term: Term, meters: &mut Meters) -> Result<(), Error>
     }
     for changes in changes.chunks(CHANGES_MAX) {
         let op = Op::ApplyPlan { term, base: view.revision, changes: changes.to_vec() };
-        // A refused step is decided again after the next measurement.
+        // If the step is refused, the next measurement leads to a new one.
         core.consensus.propose(&core.own_command(op)).await?;
     }
     Ok(())

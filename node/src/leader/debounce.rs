@@ -87,7 +87,7 @@ mod tests {
     /// A leader with one recorded task.
     struct Leader {
         view: View,
-        calm: Debounce,
+        debounce: Debounce,
         records: usize,
     }
 
@@ -95,18 +95,18 @@ mod tests {
         fn new() -> Self {
             let mut view = View::default();
             view.put_task(crate::leader::recorder::sample_task(NODE, status(Starting, false)));
-            Self { view, calm: Debounce::default(), records: 0 }
+            Self { view, debounce: Debounce::default(), records: 0 }
         }
 
         fn recorded(&self) -> &TaskStatus {
             &self.view.tasks[&TaskId::from_raw(1)].status
         }
 
-        /// Receives `status`, or only wakes up; returns the number of records.
+        /// Handles `status`, or only the delayed reports. Returns the number of reports to record.
         fn hears(&mut self, at: Instant, status: Option<TaskStatus>) -> usize {
             let report = status.map(|status| StatusReport { task: TaskId::from_raw(1), status });
             let reports = report.map(|report| (NODE, vec![report])).into_iter().collect();
-            let admitted = self.calm.admit(&self.view, at, reports);
+            let admitted = self.debounce.admit(&self.view, at, reports);
             let mut records = 0;
             for report in admitted.into_values().flatten() {
                 if report.status != *self.recorded() {
@@ -126,36 +126,40 @@ mod tests {
         let (mut leader, began) = (Leader::new(), Instant::now());
         let at = |millis| began + Duration::from_millis(millis);
         assert_eq!(leader.hears(at(0), Some(status(Running, true))), 1);
-        assert_eq!(leader.hears(at(10), Some(status(Running, false))), 0, "it waits");
+        assert_eq!(leader.hears(at(10), Some(status(Running, false))), 0, "the report waits");
         assert_eq!(leader.hears(at(20), Some(status(Running, true))), 0);
         assert_eq!(leader.hears(at(30), Some(status(Running, false))), 0);
-        assert_eq!(leader.calm.next(), Some(at(1000)));
-        assert_eq!(leader.hears(at(1000), None), 1, "the newest one");
+        assert_eq!(leader.debounce.next(), Some(at(1000)));
+        assert_eq!(leader.hears(at(1000), None), 1, "only the newest report is passed on");
         assert!(!leader.recorded().is_ready());
-        assert_eq!(leader.calm.next(), None);
+        assert_eq!(leader.debounce.next(), None);
         assert_eq!(leader.hears(at(1010), Some(status(Running, true))), 0);
         assert_eq!(leader.hears(at(1020), Some(status(Failed, false))), 1, "an end does not wait");
-        assert_eq!(leader.hears(at(9000), None), 0, "what waited is out of date");
-        assert_eq!(leader.hears(at(9010), Some(status(Failed, true))), 1, "it is calm again");
+        assert_eq!(leader.hears(at(9000), None), 0, "the delayed report is outdated");
+        assert_eq!(
+            leader.hears(at(9010), Some(status(Failed, true))),
+            1,
+            "the last record is old enough"
+        );
     }
 
     #[test]
     fn reports_of_tasks_on_other_nodes_are_passed_on_at_once() {
         let (mut leader, now) = (Leader::new(), Instant::now());
         assert_eq!(leader.hears(now, Some(status(Running, true))), 1);
-        assert_eq!(leader.hears(now, Some(status(Running, false))), 0, "it waits");
+        assert_eq!(leader.hears(now, Some(status(Running, false))), 0, "the report waits");
         let (liar, task) = (NodeId::from_raw(2), TaskId::from_raw(1));
         for lie in [status(Running, true), status(Failed, false)] {
             let lies = vec![StatusReport { task, status: lie }];
-            let admitted = leader.calm.admit(&leader.view, now, [(liar, lies.clone())].into());
+            let admitted = leader.debounce.admit(&leader.view, now, [(liar, lies.clone())].into());
             assert_eq!(admitted, Reports::from([(liar, lies)]));
         }
-        assert_eq!(leader.hears(now + PAUSE, None), 1, "what waited");
+        assert_eq!(leader.hears(now + PAUSE, None), 1, "the delayed report");
     }
 
     proptest! {
         #[test]
-        fn the_last_word_gets_on_record_and_few_before_it(
+        fn the_last_report_is_recorded_and_few_before_it(
             words in prop::collection::vec((0u64..400, any::<bool>()), 1..100),
         ) {
             let runtime = tokio::runtime::Builder::new_current_thread().build().expect("builds");
@@ -165,7 +169,7 @@ mod tests {
                 leader.hears(now, Some(status(Running, true)));
                 for (pause, ready) in words {
                     let until = now + Duration::from_millis(pause);
-                    while let Some(next) = leader.calm.next().filter(|next| *next <= until) {
+                    while let Some(next) = leader.debounce.next().filter(|next| *next <= until) {
                         leader.hears(next, None);
                     }
                     now = until;
@@ -174,7 +178,7 @@ mod tests {
                 }
                 let seconds = (now - began).as_secs();
                 assert!(leader.records as u64 <= seconds + 2, "{} in {seconds} s", leader.records);
-                if let Some(next) = leader.calm.next() {
+                if let Some(next) = leader.debounce.next() {
                     leader.hears(next, None);
                 }
                 assert_eq!(leader.recorded().is_ready(), last);

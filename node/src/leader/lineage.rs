@@ -6,13 +6,10 @@ use std::time::Duration;
 use swarm_model::command::Op;
 use swarm_model::view::View;
 use swarm_raft::Error;
-use swarm_state::readers::all_read;
+use swarm_state::readers::{SETTLED, all_read};
 
 use crate::core::Core;
 
-/// How long all members must have been able to read marks before the first one: until then, an upgrade may restore
-/// the old program of a node.
-const SETTLED: Duration = Duration::from_secs(600);
 /// Pause after a mark that could not be committed.
 const RETRY: Duration = Duration::from_millis(500);
 
@@ -20,7 +17,7 @@ const RETRY: Duration = Duration::from_millis(500);
 pub(super) async fn run(core: &Core) {
     if is_due(core).await {
         while let Err(error) = mark(core).await {
-            tracing::debug!(%error, "the history is not marked yet");
+            tracing::debug!(%error, "cannot add a mark to the history yet");
             tokio::time::sleep(RETRY).await;
         }
     }

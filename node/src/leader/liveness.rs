@@ -16,7 +16,8 @@ use crate::core::Core;
 
 /// A new leader waits this long for nodes that it has not reached yet before it declares them down.
 const FIRST_WORD: Duration = Duration::from_secs(3);
-/// Maximum age of the proof of a majority that a leader needs to declare another node down: some heartbeats.
+/// A leader may declare another node down only if a majority has answered it within this time, which is several
+/// heartbeats long.
 const MAJORITY_PROVED: Duration = Duration::from_secs(2);
 /// Time for a stopped daemon to start again. Its tasks continue, so they are not replaced during an upgrade.
 const RESTART: Duration = Duration::from_secs(10);
@@ -93,10 +94,10 @@ enum Verdict {
     Set(Reachability, &'static str),
 }
 
-/// The effect of gossip's state of `node` on the record. Pure.
+/// Decides how gossip about `node` changes the node's record. Pure.
 ///
-/// `settled`: how long this leader has seen the same recorded state. Until then, gossip about another incarnation
-/// of the node, or missing gossip, may be older than the record.
+/// `settled` is the time for which this leader has seen the same record. While it is short, the record may be
+/// newer than gossip. In that case, gossip may not know the node yet, or may still report another incarnation.
 fn verdict(node: &Node, heard: &MemberView, settled: Duration) -> Verdict {
     let same_life = |info: &MemberInfo| info.incarnation == node.status.incarnation;
     match (heard.get(&node.id), node.status.reachability) {
@@ -108,7 +109,7 @@ fn verdict(node: &Node, heard: &MemberView, settled: Duration) -> Verdict {
         (Some(info), Reachability::Ready | Reachability::Unknown)
             if info.liveness == Liveness::Down && (same_life(info) || settled >= FIRST_WORD) =>
         {
-            Verdict::Set(Reachability::Down, "heartbeat failure: gossip does not hear it")
+            Verdict::Set(Reachability::Down, "heartbeat failure: gossip does not hear the node")
         }
         (Some(info), Reachability::Ready) if info.liveness == Liveness::Down => Verdict::Wait,
         (None, Reachability::Ready) if settled >= FIRST_WORD => {
@@ -121,8 +122,8 @@ fn verdict(node: &Node, heard: &MemberView, settled: Duration) -> Verdict {
     }
 }
 
-/// Whether this leader is recorded as unreachable. A previous leader proposed that, and it was committed only
-/// after this node's agent had reported its description. Pure.
+/// Whether this leader itself is wrongly recorded as unreachable. That happens if the proposal of a previous
+/// leader is committed after this node's agent has reported its description. Pure.
 fn is_wrongly_unreachable(own: &Node, life: Incarnation) -> bool {
     own.status.incarnation == life && own.status.reachability != Reachability::Ready
 }
@@ -154,8 +155,8 @@ fn is_majority(
     voters == 1 || proved && 2 * hearing > voters
 }
 
-/// Records the reachability; false if that failed. No later event may trigger another attempt, so the caller must
-/// retry.
+/// Records the reachability. Returns false if that failed. The caller must then retry, because no later event may
+/// cause another attempt.
 async fn propose(core: &Core, node: &Node, reachability: Reachability, message: &str) -> bool {
     tracing::info!(node_id = %node.id, %reachability, message, "a node's reachability changed");
     let op = Op::SetReachability {
@@ -236,7 +237,7 @@ mod tests {
         };
         check(&[Some(60), None], Some(0), true);
         check(&[Some(60), Some(60), None, None], Some(0), true);
-        // The leader is cut off: no node is reachable, or they are not declared down yet but silent.
+        // The leader is cut off: the nodes are unreachable, or silent but not declared down yet.
         check(&[None, None], Some(0), false);
         check(&[Some(60), Some(60)], Some(3), false);
         check(&[Some(60), Some(60)], None, false);
@@ -249,7 +250,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn gossip_changes_the_record_only_when_it_is_not_behind_it() {
+    async fn gossip_that_is_older_than_the_record_does_not_change_it() {
         use Liveness::{Alive, Down as Gone, Suspect};
         use Reachability::{Down, Ready, Unknown};
         let check = |said, record, settled_s, expect: &str| {
@@ -269,12 +270,12 @@ mod tests {
         check(Some((Gone, LIFE)), Down, 9, "same");
         check(Some((Alive, LIFE)), Down, 0, "ready");
         check(Some((Alive, LIFE)), Unknown, 0, "ready");
-        // It is alive in an incarnation that has not reported its description yet: its session will do that.
+        // The node has a new incarnation, and its session will report the description.
         check(Some((Alive, 8)), Down, 9, "same");
-        // It has just come back, and gossip still refers to its previous incarnation.
+        // The node has just come back, and gossip still refers to its previous incarnation.
         check(Some((Gone, 8)), Ready, 0, "wait");
         check(Some((Gone, 8)), Ready, 3, "down");
-        // It was not reached: a new leader, or a node that has just joined, gets some time.
+        // The node was not reached yet. A new leader, or a node that has just joined, gets some time.
         check(None, Ready, 0, "wait");
         check(None, Ready, 3, "down");
         check(None, Down, 9, "same");
@@ -282,12 +283,12 @@ mod tests {
     }
 
     #[test]
-    fn a_reporting_node_that_is_recorded_as_unreachable_is_noticed() {
+    fn a_leader_notices_that_it_is_wrongly_recorded_as_unreachable() {
         let life = Incarnation::from_raw(LIFE);
         assert!(is_wrongly_unreachable(&node(Reachability::Down), life));
         assert!(is_wrongly_unreachable(&node(Reachability::Unknown), life));
         assert!(!is_wrongly_unreachable(&node(Reachability::Ready), life));
-        // Its agent has not reported this incarnation yet, and will do so.
+        // The node's agent has not reported this incarnation yet, and will do so.
         assert!(!is_wrongly_unreachable(&node(Reachability::Down), Incarnation::from_raw(8)));
     }
 }

@@ -1,6 +1,7 @@
 //! Converts the CPU time of a service's tasks into their CPU use between two measurements. Pure.
 //!
-//! Only one leader remembers it: the next one needs two measurements to have the same data.
+//! The measurements are not replicated, so a new leader needs two measurements before it knows the
+//! CPU use.
 
 use std::collections::BTreeMap;
 
@@ -17,20 +18,20 @@ pub(super) type Times = BTreeMap<TaskId, (u64, Instant)>;
 pub(super) struct Meter {
     /// When the next measurement is due.
     pub(super) due: Instant,
-    /// Observations that were not recorded.
+    /// Observations that are not recorded yet.
     pub(super) lull: Lull,
     /// The last measurement.
     before: Times,
 }
 
 impl Meter {
-    /// For a service whose first measurement is due now.
+    /// The meter of a service whose first measurement is due now.
     pub(super) fn new() -> Self {
         Self { due: Instant::now(), lull: Lull::default(), before: Times::new() }
     }
 
-    /// The CPU use of the `asked` tasks since the last measurement, according to the times in `seen`. A task that
-    /// was not asked starts a new measurement.
+    /// The CPU use of the `asked` tasks since the last measurement. `seen` has their current CPU times. The
+    /// previous times of other tasks are discarded.
     pub(super) fn read(&mut self, asked: &[TaskId], seen: &Times) -> BTreeMap<TaskId, MilliCpu> {
         let mut used = BTreeMap::new();
         let mut now = Times::new();
@@ -39,7 +40,7 @@ impl Meter {
             if let Some(milli) = before.zip(after).and_then(|(before, after)| rate(before, after)) {
                 used.insert(*task, milli);
             }
-            // A node that did not answer may answer the next time.
+            // If a node did not answer, the previous time is kept for the next measurement.
             now.extend(after.or(before).map(|time| (*task, *time)));
         }
         self.before = now;
@@ -47,7 +48,7 @@ impl Meter {
     }
 }
 
-/// `None` if no time has passed or the counter was reset.
+/// The CPU use between two measurements; `None` if no time has passed or the counter was reset.
 fn rate(before: &(u64, Instant), after: &(u64, Instant)) -> Option<MilliCpu> {
     let span = after.1.saturating_duration_since(before.1).as_micros();
     let used = u128::from(after.0.checked_sub(before.0)?) * 1000;
@@ -78,7 +79,7 @@ mod tests {
         let second = seen(10, &[(1, 20_500), (2, 0), (3, 100)]);
         assert_eq!(read(&[1, 2, 3], &second), [(1, 2000), (2, 0)]);
         assert_eq!(read(&[1, 2, 3], &second), [], "no time has passed");
-        // The first task's node is silent, and the second task is not asked for.
+        // The first task's node does not answer, and the second task is not asked for.
         assert_eq!(read(&[1, 3], &seen(20, &[(3, 2_600)])), [(3, 250)]);
         let last = seen(30, &[(1, 30_500), (2, 9_000), (3, 2_600)]);
         assert_eq!(read(&[1, 2, 3], &last), [(1, 500), (3, 0)]);

@@ -1,10 +1,11 @@
 //! The leader's work besides consensus: reconciling, recording statuses, monitoring nodes, choosing voters,
 //! autoscaling.
 //!
-//! No decision is remembered here: a new leader finds everything in the view.
+//! This module keeps no decisions: a new leader finds everything in the view.
 
 mod autoscaler;
 mod debounce;
+mod image_platforms;
 pub mod leadership;
 pub(crate) mod lineage;
 mod liveness;

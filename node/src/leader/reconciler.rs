@@ -16,6 +16,7 @@ use swarm_raft::{Error, News};
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::time::Instant;
 
+use super::image_platforms::ImagePlatforms;
 use crate::core::Core;
 
 /// Pause after a plan that could not be committed.
@@ -26,8 +27,8 @@ const SWEEP: Duration = Duration::from_secs(60);
 /// The parts of the view to reconcile, now and later.
 struct Agenda {
     now: Scope,
-    /// Schedules, delays and deadlines. Each belongs to a single service, even if the round that noticed it had a
-    /// larger scope.
+    /// The due times of schedules, delays and deadlines. Each one belongs to a single service, even if the round
+    /// that noticed it had a larger scope.
     later: BTreeSet<(Timestamp, ServiceId)>,
     /// The time of the last round.
     looked: Timestamp,
@@ -52,8 +53,8 @@ impl Agenda {
         }
     }
 
-    /// Moves due entries from `later` to `now`. If the clock has gone back since they were added, others may be
-    /// due as well.
+    /// Moves due entries from `later` to `now`. If the clock has gone back, the due times may be wrong, so
+    /// everything is reconciled.
     fn take_due(&mut self, now: Timestamp) {
         if now < self.looked {
             self.now = Scope::everything();
@@ -87,6 +88,7 @@ pub(super) async fn run(core: &Core, term: Term) {
     let mut agenda = Agenda::default();
     let led_since = core.clock.now();
     let mut swept = Instant::now();
+    let mut platforms = ImagePlatforms::default();
     // Plans of previous leaders must be applied first.
     if core.consensus.settled().await.is_err() {
         return;
@@ -100,6 +102,7 @@ pub(super) async fn run(core: &Core, term: Term) {
             }
         }
         agenda.take_due(core.clock.now());
+        agenda.now.services.extend(platforms.arrived(&core.consensus.view()));
         if swept.elapsed() >= SWEEP {
             agenda.now = Scope::everything();
             swept = Instant::now();
@@ -107,6 +110,8 @@ pub(super) async fn run(core: &Core, term: Term) {
         if !agenda.now.is_empty() {
             let mut scope = std::mem::take(&mut agenda.now);
             scope.led_since = led_since;
+            platforms.hold_back(core, &core.consensus.view(), &mut scope);
+            scope.platforms = platforms.known();
             match round(core, term, &scope, &mut agenda).await {
                 Ok(Round::Done) => {}
                 Ok(Round::Again) => agenda.now.merge(scope),
@@ -128,7 +133,14 @@ pub(super) async fn run(core: &Core, term: Term) {
             continue;
         }
         let wake = agenda.next_wake(core.clock.now()).min(SWEEP.saturating_sub(swept.elapsed()));
-        match tokio::time::timeout(wake, news.recv()).await {
+        let heard = tokio::select! {
+            heard = tokio::time::timeout(wake, news.recv()) => heard,
+            services = platforms.answered(|| core.consensus.view()) => {
+                agenda.now.services.extend(services);
+                continue;
+            }
+        };
+        match heard {
             Ok(Ok(item)) => agenda.hear(&item),
             Ok(Err(RecvError::Lagged(_))) => agenda.now = Scope::everything(),
             Ok(Err(RecvError::Closed)) => return,
@@ -156,12 +168,12 @@ async fn round(
     tracing::debug!(changes = changes.len(), revision = view.revision.0, "proposing a plan");
     let op = Op::ApplyPlan { term, base: view.revision, changes };
     let applied = core.consensus.propose(&core.own_command(op)).await?;
-    // The plan's changes come back as events; services that did not fit into it do not.
+    // The changes in the plan will cause events. Services that did not fit into the plan are added here.
     agenda.now.services.extend(left);
     Ok(judge(&applied.outcome))
 }
 
-/// The effect of a plan's outcome on its scope. Pure.
+/// Whether a plan has to be decided again, according to its outcome. Pure.
 fn judge(outcome: &Outcome) -> Round {
     match outcome {
         Ok(Done::Plan { refused: 0, .. }) => Round::Done,

@@ -48,7 +48,7 @@ pub(super) async fn run(core: &Core, mut waiting: mpsc::Receiver<(NodeId, Vec<St
     }
 }
 
-/// Of several reports about one task the newest one counts.
+/// Combines batches. Of several reports about a task, the newest one is kept.
 fn newest(batches: Vec<(NodeId, Vec<StatusReport>)>) -> BTreeMap<NodeId, Vec<StatusReport>> {
     let mut newest: BTreeMap<NodeId, BTreeMap<TaskId, TaskStatus>> = BTreeMap::new();
     for (node, reports) in batches {
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_reports_the_furthest_counts_for_each_node_and_task() {
+    fn the_most_advanced_report_is_kept_for_each_node_and_task() {
         let check = |batches: &[(NodeId, Vec<StatusReport>)], expect: &[(u128, u128, _)]| {
             let newest = newest(batches.to_vec());
             let flat: Vec<_> = newest
@@ -183,17 +183,17 @@ mod tests {
         let view = with_task(node, Preparing);
         assert!(is_news(&view, node, &reports[0]));
         assert!(!is_news(&with_task(node, Running), node, &reports[0]), "known");
-        assert!(!is_news(&with_task(node, Failed), node, &reports[0]), "it has ended");
-        assert!(!is_news(&view, other, &reports[0]), "another node's task");
+        assert!(!is_news(&with_task(node, Failed), node, &reports[0]), "the task has ended");
+        assert!(!is_news(&view, other, &reports[0]), "the task belongs to another node");
         let mut long = reports[0].clone();
         long.status.error = "x".repeat(swarm_model::task::STATUS_TEXT_MAX + 1);
-        assert!(!is_news(&view, node, &long), "longer than anybody may write");
+        assert!(!is_news(&view, node, &long), "longer than the limit");
         let (_, unknown) = batch(1, &[(9, Running)]);
         assert!(!is_news(&view, node, &unknown[0]));
     }
 
     #[test]
-    fn a_batch_that_is_too_large_is_parted_down_to_single_reports() {
+    fn a_batch_that_is_too_large_is_split_down_to_single_reports() {
         assert_eq!(halves(vec![1, 2, 3]), Some((vec![1], vec![2, 3])));
         assert_eq!(halves(vec![1]), None);
         assert_eq!(halves::<u8>(Vec::new()), None);

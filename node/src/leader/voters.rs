@@ -35,7 +35,7 @@ enum Step {
     Vote(BTreeSet<NodeId>),
     /// Hand over the leadership, because this node should no longer be a voter.
     HandOver,
-    /// Remove a node from the group: it was removed from the cluster, or is a worker that makes room.
+    /// Remove a node from the group, because it was removed from the cluster or has to make room for a manager.
     Drop(NodeId),
 }
 
@@ -121,7 +121,8 @@ fn someone_is_gone(view: &View) -> bool {
     view.nodes.values().any(|node| node.status.reachability == Reachability::Down)
 }
 
-/// Whether a manager is a learner: it may become a voter for its zone after it has been reachable for long enough.
+/// Whether a manager is a learner that may become a voter for its zone after it has been reachable for long
+/// enough.
 fn someone_stands_by(view: &View, group: &Status) -> bool {
     let mut managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
     managers.any(|node| group.learners.contains(&node.id))
@@ -136,7 +137,7 @@ fn max_voters(view: &View) -> usize {
     usize::try_from(most).unwrap_or(1)
 }
 
-/// The next step, if any. The leader can feed `places` learners besides the voters. Pure.
+/// The next step, if any. The group has room for `places` learners besides the voters. Pure.
 fn next_step(
     me: NodeId,
     places: usize,
@@ -175,8 +176,8 @@ fn next_step(
     if voters.contains(&me) {
         return Some(Step::Vote(voters));
     }
-    // Only a voter can take over the leadership. If none of the new voters is one yet, they are first added beside
-    // this node.
+    // Only a voter can take over the leadership. If none of the new voters has a vote yet, they are added first,
+    // and this node keeps its vote until then.
     if voters.is_disjoint(&group.voters) {
         return Some(Step::Vote(voters.into_iter().chain([me]).collect()));
     }
@@ -184,7 +185,7 @@ fn next_step(
 }
 
 /// The next learner: managers first, because they may become voters. If the group is full, a worker makes room for
-/// a manager. Nodes outside the group tail another replica.
+/// a manager. Nodes outside the group read the log from another replica.
 fn next_follower(
     places: usize,
     view: &View,
@@ -208,8 +209,8 @@ fn next_follower(
     worker.filter(|_| !is_worker(stranger))
 }
 
-/// Returns `chosen`, or the current voters if `chosen` is smaller only to be an odd number and another manager is
-/// about to join. One voter fewer would mean one copy fewer of each acknowledged record until then.
+/// Returns `chosen`, or the current voters instead if `chosen` only leaves out a voter and another manager is
+/// about to join. With one voter fewer, each acknowledged record would have one copy fewer until then.
 fn without_shrinking(
     view: &View,
     group: &Status,
@@ -228,7 +229,8 @@ async fn take(core: &Core, view: &View, step: &Step) -> Result<(), swarm_raft::E
     match step {
         Step::Follow(node) => {
             let addr = view.nodes.get(node).and_then(|node| node.status.addr.parse().ok());
-            if let Some(addr) = addr {
+            // A known address may be newer than the recorded one.
+            if let Some(addr) = addr.filter(|_| core.transport.address(*node).is_none()) {
                 core.transport.set_address(*node, addr);
             }
             core.consensus.add_learner(*node, addr).await
@@ -341,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manager_of_a_zone_without_a_vote_gets_one_of_a_zone_that_has_several() {
+    fn a_zone_without_a_voter_gets_a_vote_from_a_zone_with_several() {
         let (me, nobody) = (NodeId::from_raw(1), BTreeSet::new());
         let mut view = view("1m 2m 3m 4m", &[]);
         for (id, zone) in [(1, "a"), (2, "a"), (3, "a"), (4, "b")] {
@@ -353,20 +355,20 @@ mod tests {
         let group = group(&[1, 2, 3], &[4], false);
         let at = |seconds: u64| Timestamp::from_millis(100_000 + 1000 * seconds);
         assert_eq!(next_step(me, PLACES, &view, &group, &nobody, at(29)), None);
-        assert!(someone_stands_by(&view, &group), "it is looked at again");
+        assert!(someone_stands_by(&view, &group), "the standby manager is checked again");
         let step = next_step(me, PLACES, &view, &group, &nobody, at(30));
         assert_eq!(step, Some(Step::Vote(ids(&[1, 2, 4]))));
     }
 
     #[test]
-    fn nothing_is_begun_while_a_change_is_under_way() {
+    fn no_step_begins_during_another_change() {
         let view = view("1m 2w", &[]);
         let (group, nobody) = (group(&[1], &[], true), BTreeSet::new());
         assert_eq!(next_step(NodeId::from_raw(1), PLACES, &view, &group, &nobody, NOW), None);
     }
 
     #[test]
-    fn node_that_cannot_be_made_a_follower_holds_up_nobody_else() {
+    fn a_node_that_cannot_become_a_learner_does_not_delay_others() {
         let me = NodeId::from_raw(1);
         let step = |group: &Status, removed: &[u128]| {
             next_step(me, PLACES, &view("1m 2m 3m 4m", removed), group, &ids(&[4]), NOW)
@@ -377,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn follower_gets_a_vote_only_when_it_has_caught_up() {
+    fn a_learner_becomes_a_voter_only_after_it_has_caught_up() {
         let (me, nobody) = (NodeId::from_raw(1), BTreeSet::new());
         let mut group = group(&[1], &[2, 3], false);
         let view = view("1m 2m 3m", &[]);
@@ -394,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_loses_a_vote_while_a_manager_comes_back() {
+    fn no_voter_loses_its_vote_while_a_manager_comes_back() {
         let (me, nobody) = (NodeId::from_raw(1), BTreeSet::new());
         let check = |nodes, voters: &[u128], caught_up: bool, expect| {
             let mut group = group(voters, &[3], false);
@@ -415,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn more_followers_than_the_group_takes_do_not_hold_up_its_voters() {
+    fn too_many_learners_do_not_delay_changes_of_voters() {
         let nodes: String = (1..=40).map(|id| format!("{id}m ")).collect();
         let learners: Vec<u128> = (2..=33).collect();
         let (group, nobody) = (group(&[1], &learners, false), BTreeSet::new());
@@ -424,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn manager_that_comes_back_follows_before_the_workers_and_in_their_place() {
+    fn a_returning_manager_becomes_a_learner_before_workers_and_replaces_one() {
         let workers: String = (2..=39).map(|id| format!("{id}w ")).collect();
         let (view, nobody) = (view(&format!("1m 40m {workers}"), &[]), BTreeSet::new());
         let step = |learners: &[u128]| {

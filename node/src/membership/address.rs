@@ -69,14 +69,14 @@ impl Addresses {
     pub(crate) fn of(dir: &Path, config: &NodeConfig) -> Self {
         let noted = config::load(&dir.join(ADDRESS_FILE)).map(Option::flatten);
         let noted = noted.unwrap_or_else(|error| {
-            tracing::warn!(%error, "the interface of the node's address is forgotten");
+            tracing::warn!(%error, "cannot read which interface had the node's address");
             None
         });
         let chosen = Place { listen: config.listen, advertise: config.advertise };
         Self { dir: dir.to_owned(), chosen, now: chosen, noted }
     }
 
-    /// The settings for this run, with the machine's current addresses; they must not be saved.
+    /// The settings for this run, with the current addresses of the machine. They must not be saved.
     pub(crate) fn apply(&mut self, config: NodeConfig, peers: &Peers) -> NodeConfig {
         if let Some(place) = self.look(peers).filter(|place| *place != self.now) {
             let (old, new) = (self.now.advertise, place.advertise);
@@ -100,7 +100,7 @@ impl Addresses {
             && self.noted.as_ref() != Some(&noted)
         {
             if let Err(error) = config::save(&self.dir.join(ADDRESS_FILE), &noted) {
-                tracing::warn!(%error, "the interface of the node's address is not kept");
+                tracing::warn!(%error, "cannot store which interface has the node's address");
             }
             self.noted = Some(noted);
         }
@@ -116,8 +116,8 @@ fn owner(ip: IpAddr, machine: &[InterfaceAddress]) -> Option<Noted> {
     Some(Noted { interface: of.interface.clone() })
 }
 
-/// The addresses for the configured ones in `chosen` on this machine. `interface` is the one that had the
-/// advertised address, if any. Pure.
+/// The current addresses that replace the configured ones in `chosen` on this machine. `interface` is the
+/// interface that had the advertised address, if known. Pure.
 fn place(
     chosen: Place,
     interface: Option<&str>,
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_bound_to_the_lost_address_moves_along_and_others_stay() {
+    fn a_socket_on_a_lost_address_gets_the_new_address_and_others_stay() {
         let now = [("eth0", "10.0.0.9")];
         let own = moved(("10.0.0.5:2377", "10.0.0.5:2377"), &now, None);
         assert_eq!(own.as_deref(), Some("10.0.0.9:2377 10.0.0.9:2377"));

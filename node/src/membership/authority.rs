@@ -1,6 +1,6 @@
 //! Replaces the cluster's certificate authority (CA): `swarm ca --rotate`.
 //!
-//! Any manager can begin it. The state machine has the progress: both CAs count until each reachable node has
+//! Any manager can begin it. The state machine has the progress: both CAs are valid until each reachable node has
 //! reported a certificate of the new one. Nodes that are away renew theirs when they come back.
 //! docs/design/net.md, *Replacing the CA*.
 
@@ -24,15 +24,12 @@ use swarm_state::readers::unreadable;
 use crate::api::backend::{Applied, ProposeError};
 use crate::core::Core;
 use crate::membership::hand_out::{hand_out, other_managers};
-use crate::membership::keys::ManagerKeys;
-use crate::membership::tokens;
+use crate::membership::keys::{ManagerKeys, NO_KEY};
+use crate::membership::tokens::{self, TokenSecrets};
 use crate::propose;
 
 /// Deadline of a call to another manager.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Why a manager cannot sign certificates for the cluster.
-const NO_KEY: &str = "this manager has not got the key of the present CA yet: try again shortly; if all managers \
-                      that had it are lost, run `swarm ca --rotate`";
 /// Pause after a failure to end the replacement.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -54,22 +51,26 @@ pub(crate) async fn replace(
         view.cluster.as_ref().ok_or_else(|| unavailable("the cluster is still being set up"))?;
     let forbidden = "only managers have the key of the CA: run the command on a manager";
     if let Err(error) = keep_key(core).await {
-        tracing::warn!(error, "a former CA signs the new one");
+        tracing::warn!(
+            error,
+            "this manager lacks the key of the present CA: the new CA may be signed by a former one"
+        );
     }
     let keys = core.keys.keys();
     let keys = keys.ok_or_else(|| ProposeError::Forbidden { reason: forbidden.to_owned() })?;
     let signer = keys.valid_ca(cluster).ok_or_else(|| unavailable(NO_KEY))?;
     let next = signer.successor(core.clock.now()).map_err(unavailable)?;
     if !is_older(&cluster.ca_certificate, next.cert_der()) {
-        // Nodes take only newer ones.
+        // Nodes only accept a CA that is newer than the present one.
         return Err(unavailable(
             "this node's clock is behind the present CA: set it, then try again",
         ));
     }
     let others = other_managers(core);
+    let secrets = TokenSecrets::after_replacement(&keys, &next);
     let token = |role| {
         let id = TokenId::from_raw(core.draw());
-        (id, tokens::fresh(&keys.secret, role, cluster.tokens.of(role) + 1, id))
+        (id, tokens::fresh(&secrets, role, cluster.tokens.of(role) + 1, id))
     };
     let op = Op::ReplaceCa(Box::new(NewAuthority {
         former: cluster.ca_certificate.clone(),
@@ -90,17 +91,6 @@ pub(crate) async fn replace(
     Ok(applied)
 }
 
-/// The CA that signs the certificates of `cluster`.
-///
-/// # Errors
-/// When this manager does not have its key yet.
-pub(crate) fn present_ca<'k>(
-    keys: &'k ManagerKeys,
-    cluster: &Cluster,
-) -> Result<&'k Root, &'static str> {
-    keys.present_ca(cluster).ok_or(NO_KEY)
-}
-
 async fn keep(core: &Core, ca: Root) -> Result<(), String> {
     let ring = core.keys.clone();
     match core.work.run(move || ring.prepare(ca)).await {
@@ -110,10 +100,10 @@ async fn keep(core: &Core, ca: Root) -> Result<(), String> {
     }
 }
 
-/// Answers [`Method::HoldCa`]; the method's rule lets managers only get here.
+/// Answers [`Method::HoldCa`], which only managers may call.
 ///
 /// # Errors
-/// When this node is no manager, or its disk does not take the key.
+/// When this node is no manager, or it cannot store the key.
 pub(crate) async fn serve_hold(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal> {
     let malformed = |why: String| Refusal::new(RefusalCode::Malformed, why);
     let pem: String = frame::decode(&body).map_err(|error| malformed(error.to_string()))?;
@@ -125,11 +115,18 @@ pub(crate) async fn serve_hold(core: Arc<Core>, body: Bytes) -> Result<Bytes, Re
     kept.map(|()| Bytes::new()).map_err(|why| Refusal::new(RefusalCode::Unavailable, why))
 }
 
-/// Whether the CA that has signed this node's certificate was replaced. If the replica is behind, its CA may also
-/// be the older one.
+/// Whether the CA that has signed this node's certificate was replaced by a newer one. If the replica is behind,
+/// its CA may be the older one.
 pub(crate) fn was_replaced(view: &View, identity: &Identity) -> bool {
     let cluster = view.cluster.as_ref();
     cluster.is_some_and(|cluster| is_older(identity.ca_der(), &cluster.ca_certificate))
+}
+
+/// Whether the replicated state names the CA of a certificate that the leader has signed for this node. Otherwise
+/// a single node that falsely claims to lead could introduce a CA of its own. An empty replica accepts any CA.
+pub(crate) fn is_known(view: &View, identity: &Identity, renewed: &Identity) -> bool {
+    let is_present = |cluster: &Arc<Cluster>| cluster.ca_certificate == renewed.ca_der();
+    renewed.ca_der() == identity.ca_der() || view.cluster.as_ref().is_none_or(is_present)
 }
 
 /// Brings a manager's keys up to date: it uses the present CA, and forgets the keys of earlier ones.
@@ -163,10 +160,11 @@ async fn fetch(core: &Core, certificate: &[u8]) -> Option<Root> {
     None
 }
 
-/// Reports that this node has a certificate of the present CA, unless that is known.
+/// Reports that this node has a certificate of the present CA, unless the cluster knows that
+/// already.
 ///
 /// # Errors
-/// When no leader has accepted it yet.
+/// When no leader has accepted the report yet.
 pub(crate) async fn report(core: &Core) -> Result<(), String> {
     let view = core.consensus.view();
     let (Some(cluster), Some(record)) = (&view.cluster, view.nodes.get(&core.id)) else {
@@ -183,7 +181,7 @@ pub(crate) async fn report(core: &Core) -> Result<(), String> {
 }
 
 /// The CAs of the cluster, for the mesh.
-fn authorities(cluster: &Cluster) -> Authorities {
+pub(crate) fn authorities(cluster: &Cluster) -> Authorities {
     let former = &cluster.authority.former;
     if former.is_empty() {
         return Authorities::default();
@@ -196,7 +194,7 @@ fn authorities(cluster: &Cluster) -> Authorities {
     }
 }
 
-/// Tells the mesh which CAs count, and stores them for the next start; until the daemon ends.
+/// Tells the mesh which CAs are valid, and stores them for the next start; until the daemon ends.
 pub(crate) async fn follow(core: &Core) {
     let mut views = core.consensus.views();
     loop {
@@ -211,14 +209,14 @@ pub(crate) async fn follow(core: &Core) {
         core.identity.send_modify(|identity| *identity = identity.clone().among(now.clone()));
         let dir = core.data_dir.clone();
         if let Err(error) = core.work.run(move || now.save(&dir)).await {
-            // The replica has them, too.
+            // This is not fatal, because the replica has the CAs as well.
             tracing::warn!(%error, "the cluster's CAs are not stored for the next start");
         }
     }
 }
 
-/// The number of the new CA, if each node that can be reached has a certificate of it, and earlier ones still
-/// count.
+/// The number of the new CA, if each node that can be reached has a certificate of it, and earlier ones are still
+/// valid.
 fn complete(view: &View) -> Option<u64> {
     let authority = &view.cluster.as_ref()?.authority;
     let needs_former = |node: &Arc<Node>| {
@@ -237,7 +235,7 @@ pub(crate) async fn run(core: &Core) {
         let Ok(number) = completed.map(|view| complete(&view)) else { break };
         let Some(ca) = number else { continue };
         match core.consensus.propose(&core.own_command(Op::RetireCa { ca })).await {
-            Ok(_) => tracing::info!(number = ca, "the cluster's former CA does not count any more"),
+            Ok(_) => tracing::info!(number = ca, "the cluster's former CA is no longer valid"),
             Err(error) => {
                 tracing::debug!(%error, "the former CA is not retired yet");
                 tokio::time::sleep(RETRY).await;
@@ -245,4 +243,36 @@ pub(crate) async fn run(core: &Core) {
         }
     }
     std::future::pending().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use swarm_model::fuzz::sample;
+    use swarm_model::id::{ClusterId, NodeId};
+    use swarm_net::ca::NodeKey;
+
+    #[test]
+    fn a_node_takes_a_new_ca_from_the_leader_only_if_its_replica_names_it() {
+        let now = Default::default();
+        let first = Root::create(ClusterId::from_raw(5), now).expect("a CA");
+        let [present, other] = [(), ()].map(|()| first.successor(now).expect("a CA"));
+        let (key, id) = (NodeKey::generate().expect("randomness"), NodeId::from_raw(9));
+        let request = key.request().expect("signed");
+        let of = |ca: &Root| {
+            let issued = ca.issue(&request, id, Role::Worker, now, Duration::from_secs(60));
+            Identity::new(key.clone(), issued.expect("issued"), ca.cert_der().to_vec())
+                .expect("fits")
+        };
+        let view = |ca: &Root| {
+            let cluster = Cluster { ca_certificate: ca.cert_der().to_vec(), ..sample::cluster() };
+            View { cluster: Some(Arc::new(cluster)), ..View::default() }
+        };
+        let own = of(&first);
+        let takes = |view: &View, ca| is_known(view, &own, &of(ca));
+        assert!(takes(&view(&first), &first) && takes(&view(&present), &present));
+        assert!(!takes(&view(&present), &other), "the replica does not name this CA");
+        assert!(!takes(&view(&first), &present), "the replica is behind: it asks again");
+        assert!(takes(&View::default(), &present), "an empty replica cannot tell");
+    }
 }

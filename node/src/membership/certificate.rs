@@ -22,13 +22,13 @@ use crate::core::Core;
 use crate::membership::authority;
 use crate::membership::dismissal;
 use crate::membership::keys::{KeyRing, ManagerKeys};
-use crate::membership::offers::Offers;
+use crate::membership::offers::{Accepted, Offers};
 
 /// A certificate is renewed after this part of its lifetime, in percent.
 const RENEW_AT: u64 = 60;
 /// Time limit for one call to a manager.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// If a node has heard no leader for this time, it believes any member that calls its certificate expired.
+/// If a node has heard no leader for this time, it believes any member that refuses its certificate as expired.
 const LEADERLESS: Duration = Duration::from_secs(3);
 
 /// The request of a node without a valid certificate.
@@ -51,7 +51,8 @@ enum Need {
     Expired,
 }
 
-/// Pure. A certificate from the future is valid: the clock is behind, here or where it was signed.
+/// How urgent the renewal is. A certificate from the future counts as valid, because only the clocks differ: this
+/// one is behind, or the signer's was ahead. Pure.
 fn need(identity: &Identity, role: Role, now: Timestamp) -> Need {
     let life = identity.expires_at().since(identity.issued_at()).as_millis();
     let age = now.since(identity.issued_at()).as_millis();
@@ -83,8 +84,8 @@ pub fn at_start(dir: &Path, identity: Identity, keys: &KeyRing, now: Timestamp) 
         Ok(renewed) => {
             tracing::warn!(%expired_at, "the certificate had expired: renewed with the CA's key");
             if let Err(error) = renewed.save(dir) {
-                // It is valid for this run, and is created again at the next start.
-                tracing::warn!(%error, "the renewed certificate is not kept");
+                // The certificate is valid for this run. The next start creates it again.
+                tracing::warn!(%error, "cannot store the renewed certificate");
             }
             renewed
         }
@@ -133,6 +134,16 @@ pub(crate) async fn keep(core: &Core, role: Role) -> Result<(), String> {
                 }
             };
             let renewed = identity.renewed(certificate).map_err(|error| error.to_string())?;
+            // The replica of a node that was away can be a moment behind the leader's.
+            let mut views = core.consensus.views();
+            let known = views.wait_for(|view| authority::is_known(view, &identity, &renewed));
+            let known = tokio::time::timeout(DEADLINE, known).await;
+            let is_known = known.is_ok_and(|known| known.is_ok());
+            if !is_known {
+                return Err(
+                    "the leader has a CA that this node's replica does not contain yet".into()
+                );
+            }
             install(core, &identity, renewed, role).await
         }
         (Need::Expired, Some(keys)) => {
@@ -146,33 +157,46 @@ pub(crate) async fn keep(core: &Core, role: Role) -> Result<(), String> {
             store(core, sign_own(&keys, &identity, role, core.clock.now(), validity)?).await
         }
         (Need::Expired, None) => {
-            let renewed = ask_managers(core, &identity, None).await?;
-            install(core, &identity, renewed, role).await
+            let accepted = ask_managers(core, &identity, None).await?;
+            install(core, &identity, accepted.identity, role).await
         }
     }
 }
 
-/// Requests a new certificate because `by` reports that this node's has expired. This node's clock may be behind,
-/// and would not show it. True if there is a new certificate.
+/// The reaction to a refusal of the certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reaction {
+    /// The refusal is not believed.
+    Ignored,
+    /// There is a new certificate.
+    Renewed {
+        /// Whether a majority of the managers has its CA. Otherwise it may be refused, too.
+        is_confirmed: bool,
+    },
+}
+
+/// Requests a new certificate, because `by` has refused the current one as expired. This node may not have noticed
+/// that, because its clock may be behind.
 ///
 /// # Errors
 /// The reason why there is no new certificate.
-pub(crate) async fn heed(core: &Core, by: NodeId) -> Result<bool, String> {
+pub(crate) async fn heed(core: &Core, by: NodeId) -> Result<Reaction, String> {
     if !is_believed(by, core.leader(), core.silence()) {
-        return Ok(false);
+        return Ok(Reaction::Ignored);
     }
     let identity = core.identity.borrow().clone();
-    let renewed = ask_managers(core, &identity, Some(by)).await?;
-    store(core, renewed).await.map(|()| true)
+    let Accepted { identity, is_confirmed } = ask_managers(core, &identity, Some(by)).await?;
+    store(core, identity).await.map(|()| Reaction::Renewed { is_confirmed })
 }
 
-/// A single member whose clock is ahead must not make all others renew again and again. So only the leader is
-/// believed, or any member while there is no leader. Pure.
+/// Whether to believe a report that the certificate has expired. One member whose clock is ahead must not make all
+/// others renew again and again. So only the leader is believed, or any member while there is no leader. Pure.
 fn is_believed(by: NodeId, leader: Option<NodeId>, silent: Option<Duration>) -> bool {
     leader.is_none_or(|leader| leader == by) || silent.is_none_or(|silent| silent >= LEADERLESS)
 }
 
-/// Installs a certificate if it is valid longer than the current one: the signer's clock may be wrong.
+/// Installs a certificate if it is valid for longer than the current one. It may not be, because the signer's
+/// clock may be wrong.
 async fn install(
     core: &Core,
     identity: &Identity,
@@ -209,13 +233,12 @@ async fn ask_managers(
     core: &Core,
     identity: &Identity,
     first: Option<NodeId>,
-) -> Result<Identity, String> {
+) -> Result<Accepted, String> {
     let request = identity.key().request().map_err(|error| error.to_string())?;
     let body = frame::encode(&Expired { certificate: identity.cert_der().to_vec(), request });
     let ask = async |node: NodeId| {
-        let addr = core.transport.address(node).ok_or_else(|| format!("{node}: no address"))?;
         let method = Method::RenewExpired;
-        let asked = core.transport.call_uncertified(addr, method, body.clone(), DEADLINE).await;
+        let asked = core.transport.call_uncertified(node, method, body.clone(), DEADLINE).await;
         let certificate = asked.map_err(|error| {
             if let swarm_net::Error::Refused(refusal) = &error {
                 dismissal::heed(core, node, refusal);
@@ -226,15 +249,15 @@ async fn ask_managers(
     };
     let mut offers = Offers::new(&core.consensus.view(), identity);
     if let Some(first) = first
-        && let Some(renewed) = offers.add(ask(first).await)
+        && let Some(accepted) = offers.add(ask(first).await)
     {
-        return Ok(renewed);
+        return Ok(accepted);
     }
     let others = managers(core).into_iter().filter(|node| Some(*node) != first);
     let mut calls: FuturesUnordered<_> = others.map(ask).collect();
     while let Some(answer) = calls.next().await {
-        if let Some(renewed) = offers.add(answer) {
-            return Ok(renewed);
+        if let Some(accepted) = offers.add(answer) {
+            return Ok(accepted);
         }
     }
     offers.decide()
@@ -268,19 +291,19 @@ fn sign(core: &Core, node: NodeId, request: &[u8]) -> Result<Vec<u8>, String> {
     }
     let cluster = view.cluster.as_ref().ok_or("no cluster yet")?;
     if cluster.authority.number > 0 && member.certificate.public_key.is_none() {
-        // The owner of a former CA's key could ask in its name.
+        // The owner of a former CA's key could send this request in the node's name.
         return Err(format!(
             "the cluster had recorded no key for node {node} when its CA was replaced: \
              run `swarm leave --force` there, then join again"
         ));
     }
-    let root = authority::present_ca(&keys, cluster)?;
+    let root = keys.present_ca(cluster)?;
     let validity = Duration::from_millis(cluster.spec.cert_expiry_ms);
     let own = core.identity.borrow().issued_at();
     let now = issue_time(core.clock.now(), root.created_at(), own);
     let certificate = root.issue(request, node, member.spec.role, now, validity);
     let certificate = certificate.map_err(|error| error.to_string())?;
-    // Programs that know no other CA than the first one expect only the certificate.
+    // Programs that only know the first CA expect only the certificate.
     let ca: &[u8] = if cluster.authority.number == 0 { &[] } else { root.cert_der() };
     Ok([&certificate[..], ca].concat())
 }
@@ -299,7 +322,8 @@ pub(crate) fn serve(core: &Core, from: Peer, request: &[u8]) -> Result<Bytes, Re
         .map_err(|reason| Refusal::new(RefusalCode::Unavailable, reason))
 }
 
-/// Answers [`Method::RenewExpired`]. Any manager does, because there may be no leader without such certificates.
+/// Answers [`Method::RenewExpired`]. Any manager may answer, because there may be no leader until nodes have new
+/// certificates.
 ///
 /// # Errors
 /// When the caller does not prove its membership, or this node cannot sign.
@@ -312,14 +336,15 @@ pub(crate) fn serve_expired(core: &Core, body: &[u8]) -> Result<Bytes, Refusal> 
     })?;
     let (node, key) = holder(&ask.certificate, &ask.request)
         .map_err(|error| refuse(RefusalCode::Invalid, error.to_string()))?;
-    // A removed node may have a certificate of a former CA, and learns of its removal here.
+    // A removed node may have a certificate of a former CA. It learns of its removal here.
     if core.members.membership(node) == Membership::Removed {
         let why = format!("node {node} was removed from the cluster");
         return Err(Refusal::removed(why, core.members.epoch()));
     }
     let recorded = core.members.key(node);
     if recorded != Some(key) {
-        // Without a recorded key, only the signature of the CA shows whose key it is. `sign` refuses another key.
+        // If the node's key is not recorded, only the CA's signature proves that the key belongs to the node. If
+        // it is recorded, `sign` refuses any other key.
         keys.root
             .holder(&ask.certificate, &ask.request)
             .map_err(|error| refuse(RefusalCode::Invalid, error.to_string()))?;
@@ -383,7 +408,11 @@ mod tests {
         let later = NOW.after(DAY * 100);
         let ring = KeyRing::open(dir.path()).expect("empty");
         let kept = at_start(dir.path(), identity.clone(), &ring, later);
-        assert_eq!(kept.expires_at(), identity.expires_at(), "nobody has signed it");
+        assert_eq!(
+            kept.expires_at(),
+            identity.expires_at(),
+            "no manager has signed a new certificate"
+        );
         let secret = ClusterSecret::generate().expect("randomness");
         keys::save(
             dir.path(),
@@ -410,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_never_set_dates_no_certificate() {
+    fn a_clock_that_was_never_set_is_not_used_for_certificates() {
         let own = NOW.after(DAY);
         assert_eq!(issue_time(Timestamp::default(), NOW, own), own);
         assert_eq!(issue_time(NOW.after(DAY * 2), NOW, own), NOW.after(DAY * 2));

@@ -24,7 +24,7 @@ use crate::membership::departures::Ended;
 
 /// Time limit for moving tasks; after it, the node leaves anyway.
 const MOVE_TASKS: Duration = Duration::from_secs(30);
-/// Time limit for removing its vote.
+/// Time limit for removing the leaving node's vote.
 const GIVE_UP_VOTE: Duration = Duration::from_secs(20);
 /// Time limit for one attempt to undo a departure.
 const UNDO_ATTEMPT: Duration = Duration::from_secs(3);
@@ -76,7 +76,7 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
     let Some(leadership) = core.leadership.borrow().clone() else { return Err(not_leader()) };
     let (mut ended, mine) = leadership.departures.enter(from.node_id);
     if let Some(tell) = mine {
-        // It is not dropped with the caller's connection: half a departure is worse than none.
+        // The departure continues if the caller disconnects, because it must not end half-way.
         core.tasks.clone().spawn("departure", async move {
             let ended = tokio::select! {
                 ended = depart(&core, &leadership, from.node_id, request) => ended,

@@ -52,9 +52,9 @@ mod tests {
         let (mut second, nothing) = departures.enter(node);
         assert!(nothing.is_none());
         departures.done(node);
-        first.expect("the first one sees to it").send_replace(Some(Ok(())));
+        first.expect("the first caller carries out the departure").send_replace(Some(Ok(())));
         let ended = second.wait_for(Option::is_some).await.expect("told").clone();
         assert_eq!(ended, Some(Ok(())));
-        assert!(departures.enter(node).1.is_some(), "a later one starts anew");
+        assert!(departures.enter(node).1.is_some(), "a later request starts a new departure");
     }
 }

@@ -39,7 +39,7 @@ fn managers(core: &Core) -> Vec<NodeId> {
     managers.map(|node| node.id).filter(|node| *node != core.id).collect()
 }
 
-/// The method does not matter: every call of a removed node is refused.
+/// Calls any method, because every call of a removed node is refused.
 async fn ask(core: &Core, manager: NodeId) {
     let answer = core.transport.call(manager, Method::Clock, Bytes::new(), DEADLINE).await;
     if let Err(CallError::Refused(refusal)) = answer {

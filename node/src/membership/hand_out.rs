@@ -18,7 +18,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// How long to wait for the other managers when a majority has a new key.
 const COURTESY: Duration = Duration::from_millis(500);
 
-/// The managers but this one, the leader first.
+/// The other managers, the leader first.
 pub(crate) fn other_managers(core: &Core) -> Vec<NodeId> {
     let (view, leader) = (core.consensus.view(), core.leader());
     let nodes = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
@@ -27,8 +27,8 @@ pub(crate) fn other_managers(core: &Core) -> Vec<NodeId> {
     others
 }
 
-/// Sends a key to `others` with this call. Waits for a majority of the voters; the other managers may fetch the
-/// key later.
+/// Sends a key to `others`, with this method and body. Waits for a majority of the voters; the other managers may
+/// fetch the key later.
 ///
 /// # Errors
 /// When there is no majority. Some managers may have the key.
@@ -55,7 +55,7 @@ pub(crate) async fn hand_out(
                 None => {
                     let all = voters.len();
                     let reason = format!(
-                        "only {count} of {all} voting managers have taken the new key: see `swarm node ls`"
+                        "only {count} of {all} voting managers have stored the new key: see `swarm node ls`"
                     );
                     return Err(ProposeError::Unavailable { reason });
                 }

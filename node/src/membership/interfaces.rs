@@ -22,7 +22,7 @@ impl InterfaceAddress {
     /// The broadcast address of its network segment; only for IPv4.
     pub fn broadcast(&self) -> Option<Ipv4Addr> {
         let IpAddr::V4(ip) = self.ip else { return None };
-        // A network with one or two addresses has none.
+        // A network with one or two addresses has no broadcast address.
         let hosts = u32::MAX.checked_shr(self.prefix.into()).filter(|hosts| *hosts > 1)?;
         (self.is_global && !ip.is_loopback()).then(|| Ipv4Addr::from(u32::from(ip) | hosts))
     }
@@ -41,7 +41,7 @@ const SCOPE_UNIVERSE: u8 = 0;
 const HEADER: usize = 16;
 /// Size of `struct ifaddrmsg` after the header.
 const IFADDRMSG: usize = 8;
-/// Larger than any part of the kernel's answer.
+/// Buffer size, larger than any part of the kernel's answer.
 const PART: usize = 64 * 1024;
 
 /// All addresses of all interfaces.
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_to_loopback_is_loopback() {
+    fn the_source_address_for_loopback_is_loopback() {
         let peer = SocketAddr::from(([127, 0, 0, 1], 2377));
         assert_eq!(source_towards(peer), Some(IpAddr::from([127, 0, 0, 1])));
     }

@@ -26,8 +26,8 @@ use swarm_raft::Error;
 
 use crate::config::Peers;
 use crate::core::Core;
-use crate::membership::authority::present_ca;
 use crate::membership::keys::ManagerKeys;
+use crate::membership::tokens::TokenSecrets;
 use crate::membership::{node_key, tokens};
 
 /// The advice for an invalid token.
@@ -103,7 +103,7 @@ pub async fn serve(core: Arc<Core>, from: SocketAddr, body: Bytes) -> Result<Byt
     let cluster = view.cluster.as_deref().ok_or_else(|| {
         refuse(RefusalCode::Unavailable, "the cluster is still being set up: try again")
     })?;
-    let ca = present_ca(&keys, cluster).map_err(|why| refuse(RefusalCode::Unavailable, why))?;
+    let ca = keys.present_ca(cluster).map_err(|why| refuse(RefusalCode::Unavailable, why))?;
     let (role, token) = open_token(cluster, &keys, &request.secret, core.clock.now())?;
     check_labels(role, &request.labels)?;
     let mut addr = request.advertise;
@@ -167,7 +167,7 @@ fn check_clock(ours: Timestamp, theirs: Timestamp) -> Result<(), Refusal> {
     Err(refuse(RefusalCode::Invalid, message))
 }
 
-/// An older program would stop at the first command that it cannot read.
+/// Refuses a program that cannot read the cluster's state. It would stop at the first command that it cannot read.
 fn check_program(version: &str) -> Result<(), Refusal> {
     if Format::of_program(version) == Format::NEWEST {
         return Ok(());
@@ -198,13 +198,15 @@ fn open_token(
     now: Timestamp,
 ) -> Result<(Role, Option<TokenId>), Refusal> {
     let given = JoinToken::new(keys.root.digest(), *secret);
+    let secrets = TokenSecrets::of(keys, cluster);
+    let secrets = secrets.map_err(|why| refuse(RefusalCode::Unavailable, why))?;
     for role in [Role::Worker, Role::Manager] {
-        if tokens::standing(cluster, &keys.secret, role).iter().any(|it| given.opens(it)) {
+        if tokens::standing(cluster, &secrets, role).iter().any(|it| given.opens(it)) {
             return Ok((role, None));
         }
     }
     // This is checked before the limited tokens, because the entries of drawn tokens are among them.
-    if tokens::was_replaced(cluster, &keys.secret, secret) {
+    if tokens::was_replaced(cluster, &secrets, secret) {
         let message = format!("the join token was replaced with --rotate: {GET_NEW}");
         return Err(refuse(RefusalCode::Invalid, message));
     }
@@ -226,8 +228,8 @@ fn open_token(
     }
 }
 
-/// A repeated join with the same key is the same join: it creates no second member and counts no second use of the
-/// token.
+/// The request id of a join. A repeated join with the same key has the same id, so it neither adds a second member
+/// nor uses the token again.
 fn request_of(certificate_request: &[u8]) -> RequestId {
     let hashed = digest(&SHA256, certificate_request);
     let bits = hashed.as_ref().iter().take(16).fold(0, |bits, byte| bits << 8 | u128::from(*byte));
@@ -272,13 +274,13 @@ mod tests {
 
     #[test]
     fn a_program_that_cannot_read_the_state_is_told_to_upgrade() {
-        let refused = check_program("0.1.0").expect_err("it is old");
+        let refused = check_program("0.1.0").expect_err("the program is too old");
         assert!(refused.message.contains("runs swarm 0.1.0"), "{refused:?}");
         assert_eq!(check_program(env!("CARGO_PKG_VERSION")), Ok(()));
     }
 
     #[test]
-    fn a_request_without_labels_is_one_of_the_format_before() {
+    fn a_request_without_labels_has_the_previous_format() {
         let mut request = JoinRequest {
             secret: [7; 16],
             certificate_request: vec![1, 2],
@@ -300,7 +302,8 @@ mod tests {
         let labels = BTreeMap::from([("zone".to_owned(), "a".to_owned())]);
         assert!(check_labels(Role::Manager, &labels).is_ok());
         assert!(check_labels(Role::Worker, &BTreeMap::new()).is_ok());
-        let refusal = check_labels(Role::Worker, &labels).expect_err("nobody trusts it");
+        let refusal =
+            check_labels(Role::Worker, &labels).expect_err("a worker's labels are not trusted");
         assert!(refusal.message.contains("node update --label-add"), "{}", refusal.message);
     }
 
@@ -355,7 +358,7 @@ mod tests {
         let open = |at| open_token(&cluster, &keys, &secret, at);
         let before = Timestamp::from_millis(1_000_000_000 - 1);
         assert_eq!(open(before), Ok((Role::Manager, Some(id))));
-        let late = open(NOW).expect_err("it ends now");
+        let late = open(NOW).expect_err("the token expires now");
         assert!(late.message.contains("expired at"), "{}", late.message);
     }
 }

@@ -19,13 +19,16 @@ const SEALING_FILE: &str = "sealing-keys";
 /// Number of CAs that are kept for a replacement. There is more than one only if replacements have failed
 /// half-way.
 const NEXT_MAX: usize = 4;
+/// Why a manager cannot sign certificates for the cluster.
+pub(crate) const NO_KEY: &str = "this manager does not have the key of the present CA yet: try again shortly; \
+                                 if all managers that had it are lost, run `swarm ca --rotate`";
 
 /// The keys of a cluster's managers. The debug form does not show them.
 #[derive(Debug)]
 pub struct ManagerKeys {
     /// The cluster's CA, which signs node certificates.
     pub root: Root,
-    /// CAs that may replace it: the replicated state decides. The newest last.
+    /// CAs that may replace `root`, the newest last. The replicated state decides which one does.
     pub next: Vec<Root>,
     /// Derives join tokens.
     pub secret: ClusterSecret,
@@ -43,8 +46,8 @@ struct Wire {
 }
 
 impl ManagerKeys {
-    /// Encodes the keys for another manager or a backup. Of the CAs, only the one that signs for `cluster` is part
-    /// of it: the key of a prepared one must not reach nodes that `Op::ReplaceCa` does not name.
+    /// Encodes the keys for another manager or a backup. They contain only the CA that signs for `cluster`: the
+    /// key of a prepared CA must not reach nodes that `Op::ReplaceCa` does not list.
     pub fn encode(&self, cluster: Option<&Cluster>) -> Bytes {
         let ca = cluster.and_then(|cluster| self.valid_ca(cluster)).unwrap_or(&self.root);
         let root_pem = ca.to_pem().to_string();
@@ -69,16 +72,19 @@ impl ManagerKeys {
         std::iter::once(&self.root).chain(&self.next).find(|root| root.cert_der() == certificate)
     }
 
-    /// The CA that signs the certificates of `cluster`, if its key is here already.
-    pub fn present_ca(&self, cluster: &Cluster) -> Option<&Root> {
-        self.ca(&cluster.ca_certificate)
+    /// The CA that signs the certificates of `cluster`.
+    ///
+    /// # Errors
+    /// When its key is not here yet.
+    pub fn present_ca(&self, cluster: &Cluster) -> Result<&Root, &'static str> {
+        self.ca(&cluster.ca_certificate).ok_or(NO_KEY)
     }
 
-    /// The same. If its key is missing, returns the newest other CA that is still valid: all managers with the key
-    /// may have been lost during a replacement.
+    /// The CA that signs the certificates of `cluster`. If its key is missing, returns the newest other CA that is
+    /// still valid, because all managers with the key may have been lost during a replacement.
     pub fn valid_ca(&self, cluster: &Cluster) -> Option<&Root> {
         let mut former = cluster.authority.former.iter().filter(|former| former.trusted);
-        let present = self.present_ca(cluster);
+        let present = self.ca(&cluster.ca_certificate);
         present.or_else(|| former.find_map(|former| self.ca(&former.certificate)))
     }
 
@@ -178,12 +184,12 @@ impl KeyRing {
         Ok(true)
     }
 
-    /// Generates a sealing key for `managers`. Until a key is in use, further calls return the same one:
-    /// otherwise, each failure to agree on it would leave another key on the managers' disks. A key that a former
-    /// manager may have is not used.
+    /// Generates a sealing key for `managers`. Until a key is in use, further calls return the same one. Otherwise
+    /// each failed attempt to distribute a key would leave another key on the managers' disks. A key that a former
+    /// manager may have is not returned again.
     ///
     /// # Errors
-    /// When the system gives no randomness.
+    /// When the system provides no randomness.
     pub(crate) fn draw_sealing(&self, managers: &[NodeId]) -> Result<SealKey, swarm_net::Error> {
         let mut drawn = self.drawn.lock().unwrap_or_else(PoisonError::into_inner);
         let is_safe = |it: &Drawn| it.holders.iter().all(|holder| managers.contains(holder));
@@ -219,8 +225,8 @@ impl KeyRing {
         Ok(true)
     }
 
-    /// Uses the CA with this certificate (DER) from now on, and forgets the keys of earlier ones. `false` if it is
-    /// not here. Blocks on the disk.
+    /// Uses the CA with this certificate (DER) from now on, and forgets the keys of earlier ones. Returns `false`
+    /// if this node does not have it. Blocks on the disk.
     ///
     /// # Errors
     /// When the keys cannot be written.
@@ -274,7 +280,7 @@ pub fn save(dir: &Path, keys: &ManagerKeys) -> Result<(), KeyError> {
             .map_err(|source| KeyError::Sealing { path, source })?;
     }
     keys.root.save(&dir.join(CA_FILE))?;
-    // This comes last: if the power fails in between, a CA that was taken from the list is in both files.
+    // The list of CAs is written last. After a power cut in between, a CA that has left the list is in both files.
     let path = dir.join(NEXT_FILE);
     if !keys.next.is_empty() || path.exists() {
         Root::save_all(&keys.next, &path)?;
@@ -285,7 +291,7 @@ pub fn save(dir: &Path, keys: &ManagerKeys) -> Result<(), KeyError> {
 /// Adds a checksum to the secret in `dir` if an older program wrote it without. Blocks on the disk.
 pub(crate) fn renew(dir: &Path) {
     if let Err(error) = swarm_file::renew_bytes(&dir.join(SECRET_FILE)) {
-        tracing::warn!(%error, "the cluster secret stays as an older program wrote it");
+        tracing::warn!(%error, "cannot add a checksum to the cluster secret");
     }
 }
 
@@ -301,7 +307,7 @@ fn load_secret(path: &Path) -> Result<ClusterSecret, KeyError> {
     Ok(ClusterSecret::from_bytes(bytes))
 }
 
-/// The file is missing on a manager that has not encrypted anything yet.
+/// Reads the sealing keys. The file is missing on a manager that has not encrypted anything yet.
 fn load_sealing(path: &Path) -> Result<Vec<SealKey>, KeyError> {
     let failed = |source| KeyError::Sealing { path: path.to_owned(), source };
     let bytes = match swarm_file::read_bytes(path) {
@@ -392,7 +398,7 @@ mod tests {
         let third = second.successor(now).expect("a CA");
         let [one, two, three] = [&first.root, &second, &third].map(|root| root.cert_der().to_vec());
         let failed = first.root.successor(now).expect("a CA");
-        assert!(!ring.promote(&two).expect("readable"), "it is not here yet");
+        assert!(!ring.promote(&two).expect("readable"), "this node does not have the CA yet");
         for ca in [failed, second, third] {
             assert!(ring.prepare(ca).expect("room"));
         }

@@ -1,7 +1,7 @@
 //! How a node leaves: the leader moves its tasks, removes its vote, then its membership ([`departure`]).
 //!
-//! A leave continues if the client that asked for it is gone. It is completed or undone, and the answer says
-//! which.
+//! A departure continues even if the client that requested it disconnects. It is completed or undone, and the
+//! answer reports which.
 //!
 //! [`departure`]: crate::membership::departure
 
@@ -73,7 +73,7 @@ async fn leave_now(core: &Core, actor: Actor, force: bool) -> Result<(), Propose
         && let Some(before) = &before
         && core.consensus.status_now().is_leader()
     {
-        // The leader that began the departure is gone: no other node would undo it.
+        // The leader that began the departure is gone, so no other node would undo it.
         departure::undo(core, core.id, &Actor { node: core.id, uid: None }, before).await;
     }
     match parted {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_word_about_this_node_counts_as_let_go() {
+    fn only_the_refusal_of_a_removed_node_means_that_it_has_left() {
         let of = |code| meaning(Refusal::new(code, "why"));
         assert_eq!(of(RefusalCode::Removed), Answer::LetGo);
         assert_eq!(of(RefusalCode::NotLeader), Answer::Again("why".to_owned()));

@@ -15,11 +15,11 @@ use swarm_net::transport::{Foreign, Members, Membership};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// How long a report of an expired certificate counts: dials are repeated more often than this.
+/// How long a report of an expired certificate is used. Dials are repeated more often than this.
 const LATELY: Duration = Duration::from_secs(60);
-/// How long a node that was off waits for a manager that it lists before it trusts others.
+/// A node that was off waits this long for a manager in its replica before it trusts other managers.
 const WARY: Duration = Duration::from_secs(10);
-/// How long `swarm doctor` reports that somebody pretended to be a member.
+/// How long `swarm doctor` reports that somebody tried to impersonate a member.
 const IMPOSTOR_SHOWN: Duration = Duration::from_secs(24 * 3600);
 
 /// Members according to the replica, once it is open: the mesh is bound before the replica is read.
@@ -28,7 +28,7 @@ pub struct ReplicaMembers {
     views: OnceLock<watch::Receiver<Arc<View>>>,
     /// When this node came back with an earlier replica.
     back_since: OnceLock<Instant>,
-    /// The nodes that have accepted this node's certificate since then.
+    /// This node, and those that have accepted its certificate since `back_since`.
     accepted_by: Mutex<BTreeSet<NodeId>>,
     /// The epoch from the data directory, used while the replica is empty.
     noted: OnceLock<Epoch>,
@@ -38,7 +38,7 @@ pub struct ReplicaMembers {
     /// Members whose certificates have expired according to this clock: when each certificate ended, and when it
     /// was presented.
     expired: Mutex<BTreeMap<NodeId, (Timestamp, Instant)>>,
-    /// Members in whose name somebody showed a certificate with another key, and when that happened last.
+    /// Members that somebody tried to impersonate with a certificate for another key, and when that last happened.
     impostors: Mutex<BTreeMap<NodeId, Instant>>,
     /// The keys in the certificates of members without a recorded key; at most two for each member.
     shown: Mutex<BTreeMap<NodeId, Vec<PublicKey>>>,
@@ -47,31 +47,41 @@ pub struct ReplicaMembers {
 }
 
 impl ReplicaMembers {
-    /// Sets the replica; only the first call counts.
+    /// Sets the replica; only the first call has an effect.
     pub fn follow(&self, views: watch::Receiver<Arc<View>>) {
         drop(self.views.set(views));
     }
 
-    /// Reports that this node was off: the cluster's CA may have been replaced meanwhile.
-    pub(crate) fn came_back(&self) {
+    /// Reports that this node, `me`, was off: the cluster's CA may have been replaced meanwhile.
+    pub(crate) fn came_back(&self, me: NodeId) {
         let _first_counts = self.back_since.set(Instant::now());
+        self.accepted_by(me);
     }
 
-    /// Whether nodes that are not in `view` may have certificates of a CA that was replaced. If the managers in
-    /// `view` do not answer, they may all have been replaced, too: then this node has to trust the others.
+    /// Whether nodes that are not in `view` may have certificates of a CA that was replaced. Some managers may
+    /// have been off, too, and accept such certificates, but not a majority. If no majority answers, the managers
+    /// may have been replaced. This node then has to trust the others.
     fn is_wary(&self, view: &View) -> bool {
-        // Somebody else may have signed a certificate for a manager whose key is not recorded.
-        let is_known = |id: &NodeId| {
-            view.nodes.get(id).is_some_and(|node| {
-                node.spec.role == Role::Manager && node.certificate.public_key.is_some()
-            })
-        };
-        let is_new = self.back_since.get().is_some_and(|since| since.elapsed() < WARY);
+        if self.back_since.get().is_none_or(|since| since.elapsed() >= WARY) {
+            return false;
+        }
+        // The replacement may have ended since.
+        if view.cluster.as_ref().is_some_and(|cluster| cluster.authority.is_being_replaced()) {
+            return true;
+        }
         let accepted = self.accepted_by.lock().unwrap_or_else(PoisonError::into_inner);
-        is_new && !accepted.iter().any(is_known)
+        let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
+        let (mut all, mut confirm) = (0, 0);
+        for node in managers {
+            all += 1;
+            // Somebody else may have signed a certificate for a manager whose key is not recorded.
+            confirm +=
+                usize::from(node.certificate.public_key.is_some() && accepted.contains(&node.id));
+        }
+        confirm * 2 <= all
     }
 
-    /// Sets the epoch that is used while the replica has none; only the first call counts.
+    /// Sets the epoch that is used while the replica has none; only the first call has an effect.
     pub fn note_epoch(&self, epoch: Epoch) {
         let _first_counts = self.noted.set(epoch);
     }
@@ -92,7 +102,7 @@ impl ReplicaMembers {
         stopped.get(&node).is_some_and(|at| at.elapsed() < time)
     }
 
-    /// The members in whose name somebody showed a certificate with another key within the last day.
+    /// The members that somebody tried to impersonate within the last day, with a certificate for another key.
     pub(crate) fn impersonated(&self) -> Vec<NodeId> {
         let impostors = self.impostors.lock().unwrap_or_else(PoisonError::into_inner);
         let lately = impostors.iter().filter(|(_, at)| at.elapsed() < IMPOSTOR_SHOWN);
@@ -110,7 +120,7 @@ impl ReplicaMembers {
         keys.len() == 1
     }
 
-    /// The end of the certificate because of which `node` was recently refused.
+    /// When the certificate of `node` expired, if the node was recently refused because of that.
     pub(crate) fn expired_at(&self, node: NodeId) -> Option<Timestamp> {
         let expired = self.expired.lock().unwrap_or_else(PoisonError::into_inner);
         let (end, shown) = expired.get(&node)?;
@@ -188,50 +198,62 @@ impl Members for ReplicaMembers {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use swarm_model::authority::{Authority, FormerAuthority};
+    use swarm_model::cluster::Cluster;
     use swarm_model::fuzz::sample;
 
     #[test]
-    fn two_keys_in_one_name_leave_open_which_is_the_members_own() {
+    fn with_two_keys_for_one_member_neither_is_trusted() {
         let members = ReplicaMembers::default();
         let [node, other] = [1, 2].map(NodeId::from_raw);
         let keys = [1, 2, 3].map(|byte| PublicKey::from_bytes([byte; 32]));
         assert!(members.is_only_key(node, keys[0]) && members.is_only_key(node, keys[0]));
         assert!(members.is_only_key(other, keys[1]));
         assert!(!members.is_only_key(node, keys[1]) && !members.is_only_key(node, keys[2]));
-        assert!(!members.is_only_key(node, keys[0]), "the first one may be the impostor's");
+        assert!(!members.is_only_key(node, keys[0]), "the first key may be the impostor's");
     }
 
-    /// The replica of a node that was off; it lists manager 1 with a key, and manager 2 without.
-    fn returned() -> ReplicaMembers {
+    /// Nodes that were off: manager 1 and worker 9. Both list managers 1 to 4, the last one without a key.
+    fn returned(me: u128, is_being_replaced: bool) -> ReplicaMembers {
         let node = |id: u128| {
-            let mut node = sample::node(NodeId::from_raw(id), Role::Manager);
-            node.certificate.public_key = (id == 1).then(|| PublicKey::from_bytes([1; 32]));
+            let role = if id == 9 { Role::Worker } else { Role::Manager };
+            let mut node = sample::node(NodeId::from_raw(id), role);
+            node.certificate.public_key = (id != 4).then(|| PublicKey::from_bytes([1; 32]));
             (node.id, Arc::new(node))
         };
-        let view = View { nodes: [1, 2].into_iter().map(node).collect(), ..View::default() };
+        let (certificate, bridge) = (Vec::new(), Vec::new());
+        let former = vec![FormerAuthority { certificate, bridge, trusted: is_being_replaced }];
+        let authority = Authority { number: 1, former };
+        let cluster = Some(Arc::new(Cluster { authority, ..sample::cluster() }));
+        let nodes = [1, 2, 3, 4, 9].into_iter().map(node).collect();
         let members = ReplicaMembers::default();
-        members.follow(watch::channel(Arc::new(view)).1);
-        members.came_back();
+        members.follow(watch::channel(Arc::new(View { nodes, cluster, ..View::default() })).1);
+        members.came_back(NodeId::from_raw(me));
         members
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_unlisted_node_is_trusted_after_a_listed_manager_or_if_there_is_none() {
-        let [manager, without_key, unlisted] = [1, 2, 3].map(NodeId::from_raw);
-        let members = returned();
-        let epoch = Epoch::FIRST.next(7);
-        let told = Foreign { node: unlisted, role: Role::Manager, epoch, left_out: false };
-        for other in [unlisted, without_key] {
-            members.accepted_by(other);
-            members.met(told);
-            assert_eq!(members.membership(unlisted), Membership::Unconfirmed);
-            assert_eq!(*members.meetings().borrow(), None, "its epoch does not count");
+    async fn an_unlisted_node_is_trusted_after_most_managers_or_if_they_do_not_answer() {
+        let unlisted = NodeId::from_raw(7);
+        let (role, certificate, epoch) = (Role::Manager, Vec::new(), Epoch::FIRST.next(7));
+        let told = Foreign { node: unlisted, role, certificate, epoch, left_out: false };
+        let check = |me, is_being_replaced, accepted_by: &[u128], expect| {
+            let members = returned(me, is_being_replaced);
+            for node in accepted_by {
+                members.accepted_by(NodeId::from_raw(*node));
+            }
+            members.met(told.clone());
+            assert_eq!(members.membership(unlisted), expect, "n{me}: {accepted_by:?}");
+            let counts = members.meetings().borrow().is_some();
+            assert_eq!(counts, expect == Membership::Unlisted, "its epoch");
+            members
+        };
+        for (me, few, most) in [(1, &[2, 4, 7, 9], &[2, 3][..]), (9, &[1, 2, 4, 7], &[1, 2, 3])] {
+            check(me, false, few, Membership::Unconfirmed);
+            check(me, false, most, Membership::Unlisted);
+            let members = check(me, true, most, Membership::Unconfirmed);
+            tokio::time::advance(WARY).await;
+            assert_eq!(members.membership(unlisted), Membership::Unlisted);
         }
-        members.accepted_by(manager);
-        assert_eq!(members.membership(unlisted), Membership::Unlisted);
-
-        let members = returned();
-        tokio::time::advance(WARY).await;
-        assert_eq!(members.membership(unlisted), Membership::Unlisted);
     }
 }

@@ -11,7 +11,7 @@ use swarm_raft::Sources;
 
 use crate::config::Peers;
 
-/// For node `me`; `peers` are used until gossip has heard a node.
+/// The sources of log records for node `me`. While gossip has reached no node, these are `peers`.
 pub(crate) fn sources(
     me: NodeId,
     gossip: Gossip,
@@ -31,8 +31,9 @@ pub(crate) fn sources(
     })
 }
 
-/// Round trips that differ by less than a factor of two count as equal. Among equals each node has its own order,
-/// so that not all ask the same one. An unknown round trip counts as the longest.
+/// The position of `node` among the sources. Round trips that differ by less than a factor of two count as equal.
+/// Each node has its own order of equal peers, so that not all nodes ask the same one. An unknown round trip
+/// counts as the longest.
 fn rank(me: NodeId, node: NodeId, round_trip: Option<Duration>) -> (u32, u128) {
     let doublings = round_trip.map_or(u32::MAX, |way| (way.as_millis() + 1).ilog2());
     (doublings, me.raw() ^ node.raw())
@@ -43,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_nearest_come_first_and_each_node_prefers_others_of_them() {
+    fn the_nearest_peers_come_first_and_each_node_has_its_own_order() {
         let ways = [(1, Some(9)), (2, Some(0)), (3, None), (4, Some(8)), (5, Some(300))];
         let order = |me: u128| {
             let mut nodes = ways.to_vec();

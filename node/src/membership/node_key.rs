@@ -1,5 +1,5 @@
 //! Records the public keys of members that joined before the cluster recorded keys. `swarm_net` then refuses
-//! certificates in their names that have another key. docs/design/net.md, *Identity*.
+//! certificates of these members that have another key. docs/design/net.md, *Identity*.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,23 +8,20 @@ use swarm_model::command::Op;
 use swarm_model::id::NodeId;
 use swarm_model::public_key::PublicKey;
 use swarm_model::view::View;
-use swarm_state::readers::all_read;
+use swarm_state::readers::{SETTLED, all_read};
 
 use crate::core::Core;
 
-/// How long all members must have been able to read keys: until then, an upgrade may restore the old program of a
-/// node, which could not read the state.
-const SETTLED: Duration = Duration::from_secs(600);
 /// Pause after a failure to record a key.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// `key`, if all members can read a record with it. `own` is the leader that asks.
+/// Returns `key` if all members can read a record that contains it. `own` is this leader.
 pub(crate) fn readable(view: &View, own: NodeId, id: NodeId, key: PublicKey) -> Option<PublicKey> {
     all_read(view, own, &Op::PinKey { id, key }).then_some(key)
 }
 
-/// Whether `node` has no recorded key, and all members could read one. After a replacement of the CA, no key is
-/// recorded any more: the owner of the former CA's key might show it.
+/// Whether `node` has no recorded key, and all members can read one. After a replacement of the CA, keys are no
+/// longer recorded, because the owner of the former CA's key might present a key of its own.
 fn lacks_key(view: &View, own: NodeId, node: NodeId, key: PublicKey) -> bool {
     let record = view.nodes.get(&node);
     record.is_some_and(|record| record.certificate.public_key.is_none())
@@ -63,7 +60,7 @@ pub(crate) async fn record(core: &Core, node: NodeId, key: PublicKey) {
             }
         }
     }
-    // The daemon ends, or the key stays unknown.
+    // The daemon is shutting down, or the key stays unknown.
     std::future::pending().await
 }
 
@@ -92,7 +89,7 @@ mod tests {
             |view: &View, node| lacks_key(view, NodeId::from_raw(1), NodeId::from_raw(node), KEY);
         assert!(lacks(&view(&[new, new, new], None), 2));
         assert!(!lacks(&view(&[new, new, "0.2.0"], None), 2), "node 3 would stop");
-        assert!(!lacks(&view(&[new, new, new], Some(KEY)), 2), "it is recorded");
-        assert!(!lacks(&view(&[new], None), 2), "it is no member");
+        assert!(!lacks(&view(&[new, new, new], Some(KEY)), 2), "the key is recorded");
+        assert!(!lacks(&view(&[new], None), 2), "the node is not a member");
     }
 }

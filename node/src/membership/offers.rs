@@ -1,7 +1,7 @@
 //! Decides which new certificate authority (CA) a node accepts if it was away while the CA was replaced.
 //!
 //! A manager that the node still lists may have been removed since. It has the key of the former CA, so it can
-//! offer a CA of its own. A new CA therefore needs the word of several managers.
+//! offer a CA of its own. Therefore several managers have to confirm a new CA.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +18,19 @@ pub(crate) struct Offers {
     managers: usize,
     /// 1 if the node itself is one of these managers, otherwise 0.
     own: usize,
-    /// Number of offers with each new CA, and the first of them.
-    new: BTreeMap<Vec<u8>, (usize, Identity)>,
+    /// Number of offers with each CA, and the first of them.
+    by_ca: BTreeMap<Vec<u8>, (usize, Identity)>,
     /// The last failure of a manager.
     failure: String,
+}
+
+/// The offer that a node accepts.
+#[derive(Debug, Clone)]
+pub(crate) struct Accepted {
+    /// The node's identity with the new certificate.
+    pub(crate) identity: Identity,
+    /// Whether a majority of the listed managers has this CA. Otherwise the others may have a newer one.
+    pub(crate) is_confirmed: bool,
 }
 
 impl Offers {
@@ -33,41 +42,41 @@ impl Offers {
             known: identity.ca_der().to_vec(),
             managers: managers.len(),
             own: usize::from(managers.contains(&identity.node_id())),
-            new: BTreeMap::new(),
+            by_ca: BTreeMap::new(),
             failure: "no manager is known".to_owned(),
         }
     }
 
-    /// Adds a manager's answer. Returns the offer if the other answers do not matter: a majority of the listed
-    /// managers agrees, or it is of the known CA and nobody has named a new one.
-    pub(crate) fn add(&mut self, answer: Result<Identity, String>) -> Option<Identity> {
+    /// Adds a manager's answer. Returns the offer if a majority of the listed managers agrees, so that the
+    /// remaining answers do not matter.
+    pub(crate) fn add(&mut self, answer: Result<Identity, String>) -> Option<Accepted> {
         let offer = match answer {
-            // A manager that was away, too, offers the former CA.
-            Ok(offer) if offer.ca_der() == self.known => {
-                return self.new.is_empty().then_some(offer);
-            }
             Ok(offer) => offer,
             Err(failure) => {
                 self.failure = failure;
                 return None;
             }
         };
-        let (count, first) = self.new.entry(offer.ca_der().to_vec()).or_insert((0, offer));
+        let (count, first) = self.by_ca.entry(offer.ca_der().to_vec()).or_insert((0, offer));
         *count += 1;
-        (*count * 2 > self.managers).then(|| first.clone())
+        let is_confirmed = *count * 2 > self.managers;
+        is_confirmed.then(|| Accepted { identity: first.clone(), is_confirmed })
     }
 
-    /// The offer after all managers have answered or failed. Half of the listed managers is enough, including the
-    /// node itself, if no other CA was offered.
+    /// The offer after all managers have answered or failed. For a new CA, half of the listed managers is enough,
+    /// including the node itself, if no other new CA was offered. The known CA needs no confirmation, but managers
+    /// that were away offer it, too. So it only counts if no new one was offered.
     ///
     /// # Errors
     /// The reason why there is none.
-    pub(crate) fn decide(self) -> Result<Identity, String> {
+    pub(crate) fn decide(mut self) -> Result<Accepted, String> {
+        let known = self.by_ca.remove(&self.known);
         let (own, managers) = (self.own, self.managers);
-        let mut new = self.new.into_values();
+        let accept = |identity| Accepted { identity, is_confirmed: false };
+        let mut new = self.by_ca.into_values();
         match (new.next(), new.next()) {
-            (None, _) => Err(self.failure),
-            (Some((count, offer)), None) if (count + own) * 2 >= managers => Ok(offer),
+            (None, _) => known.map(|(_, offer)| accept(offer)).ok_or(self.failure),
+            (Some((count, offer)), None) if (count + own) * 2 >= managers => Ok(accept(offer)),
             (Some((count, _)), None) => Err(format!(
                 "the cluster's CA was replaced, and only {count} of the {managers} managers that this node lists \
                  confirm it: start more of them, or run `swarm leave --force` here, then join again"
@@ -112,8 +121,8 @@ mod tests {
             let issued = ca.issue(&request, id, Role::Worker, now, Duration::from_secs(60));
             Identity::new(key.clone(), issued.expect("issued"), ca.cert_der().to_vec())
         };
-        let number = |taken: Identity| {
-            let found = cas.iter().position(|ca| ca.cert_der() == taken.ca_der());
+        let number = |taken: Accepted| {
+            let found = cas.iter().position(|ca| ca.cert_der() == taken.identity.ca_der());
             found.expect("one of them")
         };
         let mut all = Offers::new(&view(managers), &of(&cas[0]).expect("fits"));
@@ -126,17 +135,19 @@ mod tests {
     }
 
     #[test]
-    fn a_new_ca_needs_the_word_of_several_managers() {
-        assert_eq!(takes(9, 3, &[0]), Ok(0), "the known CA needs no other word");
+    fn several_managers_have_to_confirm_a_new_ca() {
+        assert_eq!(takes(9, 3, &[0]), Ok(0), "the known CA needs no confirmation");
         assert_eq!(takes(9, 3, &[1, 1]), Ok(1));
         assert_eq!(takes(9, 3, &[2, 1, 1]), Ok(1), "the removed manager is outvoted");
         assert_eq!(takes(9, 3, &[1, 0, 1]), Ok(1), "one manager was away, too");
+        assert_eq!(takes(1, 5, &[0, 1, 1, 1]), Ok(1), "and answers first");
+        assert_eq!(takes(9, 3, &[1, 0, 0]), Ok(0), "only a removed manager names another CA");
         assert_eq!(takes(9, 1, &[1]), Ok(1));
         assert_eq!(takes(9, 0, &[1]), Ok(1), "an empty replica lists nobody");
         let refused = |id, managers, offers| takes(id, managers, offers).expect_err("no majority");
         assert!(refused(9, 3, &[1]).contains("only 1 of the 3 managers"));
         assert!(refused(9, 3, &[]).contains("no manager"));
-        // A manager counts itself, unless the others disagree.
+        // A manager that is one of the listed ones counts itself, unless the others disagree.
         assert_eq!(takes(1, 3, &[1]), Ok(1));
         assert!(refused(1, 3, &[1, 2]).contains("different CAs"));
         assert!(refused(1, 5, &[1]).contains("only 1 of the 5 managers"));

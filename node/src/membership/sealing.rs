@@ -79,7 +79,7 @@ fn unavailable(reason: impl ToString) -> ProposeError {
 /// See [`ProposeError`]. Nothing was changed.
 pub(crate) async fn seal(core: &Core, secret: ObjectId, data: Data) -> Result<Data, ProposeError> {
     let key = Op::SetSealingKey { id: SealingKeyId::from_raw(0), holders: Vec::new() };
-    // An old leader does not know the method.
+    // A leader with an old program does not know the method.
     if let Some(reason) = unreadable(&core.consensus.view(), core.id, Format::NEWEST, &key) {
         return Err(ProposeError::Unreadable { reason });
     }
@@ -139,7 +139,9 @@ pub(crate) async fn serve_seal(core: Arc<Core>, from: Peer, body: Bytes) -> Resu
 
 async fn seal_here(core: &Core, secret: ObjectId, data: &Data) -> Result<Data, ProposeError> {
     if core.leadership.borrow().is_none() {
-        return Err(unavailable("the cluster has no leader right now that could seal the secret"));
+        return Err(unavailable(
+            "the cluster has no leader right now that could encrypt the secret",
+        ));
     }
     let view = core.consensus.view();
     let stored = view.objects.get(&secret).and_then(|object| SecretSpec::of(&object.spec));
@@ -163,7 +165,7 @@ async fn seal_here(core: &Core, secret: ObjectId, data: &Data) -> Result<Data, P
 /// # Errors
 /// When no reachable manager has the key, or the value is damaged.
 pub(crate) async fn open(core: &Core, secret: ObjectId, sealed: &Data) -> Result<Data, String> {
-    let (id, value) = split(sealed).ok_or("it is cut short")?;
+    let (id, value) = split(sealed).ok_or("its stored value is incomplete")?;
     let key = find(core, id).await?;
     let opened = key.open(&context(core.cluster_id, secret), value);
     opened.map(|data| data.to_vec().into()).map_err(|error| error.to_string())
@@ -187,7 +189,7 @@ async fn find(core: &Core, id: SealingKeyId) -> Result<SealKey, String> {
             return Ok(key);
         }
     }
-    Err("no manager that answers has the key with which it was sealed".to_owned())
+    Err("no reachable manager has the key with which it was encrypted".to_owned())
 }
 
 async fn keep(core: &Core, keys: Vec<SealKey>) -> Result<bool, String> {
@@ -196,8 +198,8 @@ async fn keep(core: &Core, keys: Vec<SealKey>) -> Result<bool, String> {
     kept.map_err(|error| error.to_string())
 }
 
-/// Names the keys of new secrets in their operation, so that the state machine refuses it if the key was replaced
-/// meanwhile. For the leader.
+/// Adds the ids of the encryption keys to an operation that stores secrets. The state machine then refuses the
+/// operation if the key was replaced meanwhile. Only the leader calls this.
 pub(crate) fn name_key(core: &Core, mut op: Op) -> Op {
     let name = |spec: &ObjectSpec, key: &mut Option<SealingKeyId>, named: bool| {
         let sealed = SecretSpec::of(spec).and_then(|secret| split(&secret.data));
@@ -219,7 +221,7 @@ pub(crate) fn name_key(core: &Core, mut op: Op) -> Op {
         }),
         _ => false,
     };
-    // An older member cannot read it, and would not check it.
+    // A member with an older program cannot read the ids, and would not check them.
     if set(&mut op, true)
         && unreadable(&core.consensus.view(), core.id, Format::NEWEST, &op).is_some()
     {
@@ -235,7 +237,7 @@ async fn draw(core: &Core) -> Result<SealKey, ProposeError> {
     let holders: Vec<_> = others.iter().copied().chain([core.id]).collect();
     let key = core.keys.draw_sealing(&holders).map_err(unavailable)?;
     if !keep(core, vec![key.clone()]).await.map_err(unavailable)? {
-        return Err(unavailable("this node has not got the managers' keys yet"));
+        return Err(unavailable("this node does not have the managers' keys yet"));
     }
     let body = frame::encode(&SealingKeys { keys: vec![*key.expose()] });
     hand_out(core, (Method::HoldSealingKey, body), &others).await?;
@@ -243,14 +245,14 @@ async fn draw(core: &Core) -> Result<SealKey, ProposeError> {
     let applied = core.consensus.propose(&core.own_command(operation)).await;
     applied.map_err(unavailable)?.outcome?;
     core.keys.sealing_in_use(key.id());
-    tracing::info!(key = %key.id(), "secrets are sealed with a new key from now on");
+    tracing::info!(key = %key.id(), "secrets are encrypted with a new key from now on");
     Ok(key)
 }
 
-/// Answers [`Method::HoldSealingKey`]; the method's rule lets managers only get here.
+/// Answers [`Method::HoldSealingKey`], which only managers may call.
 ///
 /// # Errors
-/// When this node is no manager, or its disk does not take the key.
+/// When this node is no manager, or it cannot store the key.
 pub(crate) async fn serve_hold(core: Arc<Core>, body: Bytes) -> Result<Bytes, Refusal> {
     let malformed = |why: String| Refusal::new(RefusalCode::Malformed, why);
     let SealingKeys { keys } =
@@ -277,7 +279,7 @@ pub(crate) async fn run(core: &Core) {
         // Another demotion may have outdated the new key already.
         tokio::time::sleep(RETRY).await;
     }
-    // The daemon ends.
+    // The daemon is shutting down.
     std::future::pending().await
 }
 

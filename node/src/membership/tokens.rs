@@ -1,9 +1,9 @@
-//! Permanent join tokens: which secret admits a node with a role, and how a rotation draws the next one.
+//! Permanent join tokens: the secret that admits a node with a role, and the rotation that replaces it.
 //!
-//! A drawn token has an entry among the cluster's limited tokens, but without limits. Its secret is derived from
-//! the managers' secret and the entry's random id. So every manager can show it, but a manager that was removed
-//! before the rotation cannot: it does not know the id. A role without such an entry has the token that version
-//! 0.1.0 derives from the managers' secret and the number of rotations.
+//! A drawn token has an entry among the cluster's limited tokens, but without limits. Its secret is derived from a
+//! secret of the managers ([`TokenSecrets`]) and the entry's random id. So every manager can show it, but a
+//! manager that was removed before the rotation cannot: it does not know the id. A role without such an entry has
+//! the token that version 0.1.0 derives from the managers' secret and the number of rotations.
 
 use std::time::Duration;
 
@@ -13,10 +13,11 @@ use swarm_model::cluster::{Cluster, LimitedToken};
 use swarm_model::command::Op;
 use swarm_model::id::{RequestId, TokenId};
 use swarm_model::node::Role;
-use swarm_net::ca::ClusterSecret;
+use swarm_net::ca::{ClusterSecret, Root};
 
 use crate::api::backend::ProposeError;
 use crate::core::Core;
+use crate::membership::keys::ManagerKeys;
 use crate::propose;
 
 /// Time limit for this node to apply a drawn token.
@@ -24,30 +25,78 @@ const APPLIED_WITHIN: Duration = Duration::from_secs(5);
 /// A replaced token can be distinguished from an unknown one for this many rotations.
 const ROTATIONS_KNOWN: u64 = 100;
 
+/// The secrets from which the tokens of a cluster may be derived, the one for new tokens first.
+///
+/// Every node stores the ids of tokens. Once the CA was replaced, new tokens therefore depend on its new key: the
+/// managers' secret is also on the disk of each manager that was removed.
+#[derive(Debug)]
+pub(crate) struct TokenSecrets(Vec<ClusterSecret>);
+
+impl TokenSecrets {
+    /// The secrets of `cluster`.
+    ///
+    /// # Errors
+    /// When this manager does not have the key of the present CA yet.
+    pub(crate) fn of(keys: &ManagerKeys, cluster: &Cluster) -> Result<Self, &'static str> {
+        match cluster.authority.number {
+            0 => Ok(Self(vec![keys.secret.clone()])),
+            _ => Ok(Self::after_replacement(keys, keys.present_ca(cluster)?)),
+        }
+    }
+
+    /// The secrets of a cluster whose CA was replaced by `ca`.
+    pub(crate) fn after_replacement(keys: &ManagerKeys, ca: &Root) -> Self {
+        Self(vec![ca.token_secret(), keys.secret.clone()])
+    }
+
+    /// The secret for new tokens.
+    pub(crate) fn newest(&self) -> &ClusterSecret {
+        self.0.first().expect("the list has at least one secret")
+    }
+
+    /// The managers' secret.
+    fn managers(&self) -> &ClusterSecret {
+        self.0.last().expect("the list has at least one secret")
+    }
+
+    /// The secret of the token in an entry, if it was drawn for rotation number `rotation` of its role.
+    fn opened(&self, rotation: u64, id: TokenId, token: &LimitedToken) -> Option<[u8; 16]> {
+        let mut all = self.0.iter().map(|secret| secret.drawn_secret(token.role, rotation, id));
+        all.find(|secret| hashed(secret) == token.secret_sha256)
+    }
+
+    /// Whether a rotation drew the entry, including the next one. Other entries were created by a user.
+    fn has_drawn(&self, cluster: &Cluster, id: TokenId, token: &LimitedToken) -> bool {
+        let next = cluster.tokens.of(token.role) + 1;
+        let mut rotations = next.saturating_sub(ROTATIONS_KNOWN)..=next;
+        rotations.any(|rotation| self.opened(rotation, id, token).is_some())
+    }
+}
+
 /// The valid secrets for `role`; the first one is shown. There may be several after concurrent rotations, and none
 /// if a rotation coincided with a replacement of the CA: [`draw`] creates one. A derived secret does not count
 /// after such a replacement, because removed managers know it.
-pub(crate) fn standing(cluster: &Cluster, secret: &ClusterSecret, role: Role) -> Vec<[u8; 16]> {
+pub(crate) fn standing(cluster: &Cluster, secrets: &TokenSecrets, role: Role) -> Vec<[u8; 16]> {
     let current = cluster.tokens.of(role);
-    let drawn = unlimited(cluster, role).filter(|(id, token)| is_of(secret, current, *id, token));
-    let drawn: Vec<_> = drawn.map(|(id, _)| secret.drawn_secret(role, current, id)).collect();
+    let drawn = unlimited(cluster, role);
+    let drawn: Vec<_> = drawn.filter_map(|(id, it)| secrets.opened(current, id, it)).collect();
     if drawn.is_empty() && cluster.authority.number == 0 {
-        return vec![secret.token_secret(role, current)];
+        return vec![secrets.managers().token_secret(role, current)];
     }
     drawn
 }
 
 /// Whether `given`, which is not valid, was a permanent token before a rotation.
-pub(crate) fn was_replaced(cluster: &Cluster, secret: &ClusterSecret, given: &[u8; 16]) -> bool {
+pub(crate) fn was_replaced(cluster: &Cluster, secrets: &TokenSecrets, given: &[u8; 16]) -> bool {
     let given = hashed(given);
     let derived = |role| {
         let current = cluster.tokens.of(role);
         (current.saturating_sub(ROTATIONS_KNOWN)..=current)
-            .any(|rotation| hashed(&secret.token_secret(role, rotation)) == given)
+            .any(|rotation| hashed(&secrets.managers().token_secret(role, rotation)) == given)
     };
     let mut entries = cluster.limited_tokens.iter();
     entries
-        .any(|(id, token)| token.secret_sha256 == given && was_drawn(cluster, secret, *id, token))
+        .any(|(id, token)| token.secret_sha256 == given && secrets.has_drawn(cluster, *id, token))
         || [Role::Worker, Role::Manager].into_iter().any(derived)
 }
 
@@ -63,25 +112,14 @@ fn unlimited(cluster: &Cluster, role: Role) -> impl Iterator<Item = (TokenId, &L
         .filter(move |(_, it)| it.role == role && it.expires_at.is_none() && it.uses_left.is_none())
 }
 
-/// Whether the entry was drawn for rotation number `rotation` of its role.
-fn is_of(secret: &ClusterSecret, rotation: u64, id: TokenId, token: &LimitedToken) -> bool {
-    hashed(&secret.drawn_secret(token.role, rotation, id)) == token.secret_sha256
-}
-
-/// Whether a rotation drew the entry, including the next one. Other entries were created by a user.
-fn was_drawn(cluster: &Cluster, secret: &ClusterSecret, id: TokenId, token: &LimitedToken) -> bool {
-    let next = cluster.tokens.of(token.role) + 1;
-    (next.saturating_sub(ROTATIONS_KNOWN)..=next).any(|rotation| is_of(secret, rotation, id, token))
-}
-
 /// The entry `id` of a drawn token for rotation number `rotation` of `role`.
 pub(crate) fn fresh(
-    secret: &ClusterSecret,
+    secrets: &TokenSecrets,
     role: Role,
     rotation: u64,
     id: TokenId,
 ) -> LimitedToken {
-    let secret_sha256 = hashed(&secret.drawn_secret(role, rotation, id));
+    let secret_sha256 = hashed(&secrets.newest().drawn_secret(role, rotation, id));
     LimitedToken { secret_sha256, role, expires_at: None, uses_left: None }
 }
 
@@ -91,21 +129,21 @@ pub(crate) fn fresh(
 /// The token for the next rotation is always a new one: a manager that was removed since may know an earlier one.
 fn steps(
     cluster: &Cluster,
-    secret: &ClusterSecret,
+    secrets: &TokenSecrets,
     role: Role,
     rotation: u64,
     fresh: TokenId,
 ) -> Vec<Op> {
     let current = cluster.tokens.of(role);
-    let drawn = unlimited(cluster, role).filter(|(id, it)| was_drawn(cluster, secret, *id, it));
+    let drawn = unlimited(cluster, role).filter(|(id, it)| secrets.has_drawn(cluster, *id, it));
     let (present, others): (Vec<_>, Vec<_>) =
-        drawn.partition(|(id, token)| is_of(secret, current, *id, token));
+        drawn.partition(|(id, token)| secrets.opened(current, *id, token).is_some());
     let used_up = others.into_iter().map(|(id, token)| {
         let token = LimitedToken { uses_left: Some(0), ..token.clone() };
         Op::CreateToken { id, token }
     });
     let new = (rotation != current || present.is_empty())
-        .then(|| Op::CreateToken { id: fresh, token: self::fresh(secret, role, rotation, fresh) });
+        .then(|| Op::CreateToken { id: fresh, token: self::fresh(secrets, role, rotation, fresh) });
     used_up.chain(new).collect()
 }
 
@@ -121,8 +159,10 @@ pub(crate) async fn draw(
 ) -> Result<(), ProposeError> {
     let (view, keys) = (core.consensus.view(), core.keys.keys());
     let (Some(cluster), Some(keys)) = (&view.cluster, keys) else { return Ok(()) };
+    let secrets = TokenSecrets::of(&keys, cluster);
+    let secrets = secrets.map_err(|why| ProposeError::Unavailable { reason: why.to_owned() })?;
     let mut newest = view.revision;
-    for op in steps(cluster, &keys.secret, role, rotation, TokenId::from_raw(core.draw())) {
+    for op in steps(cluster, &secrets, role, rotation, TokenId::from_raw(core.draw())) {
         let request = RequestId::from_raw(core.draw());
         newest = propose::propose(core, caller.clone(), request, op).await?.revision;
     }
@@ -135,6 +175,7 @@ mod tests {
     use super::*;
     use swarm_model::cluster::TokenRotation;
     use swarm_model::fuzz::sample::cluster;
+    use swarm_model::id::ClusterId;
 
     const ROLE: Role = Role::Manager;
 
@@ -142,9 +183,14 @@ mod tests {
         ClusterSecret::from_bytes([7; 32])
     }
 
+    /// The secrets of a cluster whose CA was never replaced.
+    fn secrets() -> TokenSecrets {
+        TokenSecrets(vec![secret()])
+    }
+
     /// Simulates the API: draws for `rotation` with the id `fresh`.
     fn draw(cluster: &mut Cluster, rotation: u64, fresh: u128) {
-        for op in steps(cluster, &secret(), ROLE, rotation, TokenId::from_raw(fresh)) {
+        for op in steps(cluster, &secrets(), ROLE, rotation, TokenId::from_raw(fresh)) {
             let Op::CreateToken { id, token } = op else { unreachable!("tokens only") };
             cluster.limited_tokens.insert(id, token);
         }
@@ -159,20 +205,20 @@ mod tests {
     #[test]
     fn a_removed_manager_cannot_derive_later_tokens() {
         let mut cluster = cluster();
-        let before = standing(&cluster, &secret(), ROLE);
+        let before = standing(&cluster, &secrets(), ROLE);
         assert_eq!(before, [secret().token_secret(ROLE, 0)], "released tokens stay valid");
         let known = cluster.clone();
         rotate(&mut cluster, 10);
-        let now = standing(&cluster, &secret(), ROLE);
+        let now = standing(&cluster, &secrets(), ROLE);
         assert_eq!(now, [secret().drawn_secret(ROLE, 1, TokenId::from_raw(10))]);
         for rotation in 0..1000 {
             let tokens = TokenRotation { manager: rotation, worker: 0 };
-            let guess = standing(&Cluster { tokens, ..known.clone() }, &secret(), ROLE);
+            let guess = standing(&Cluster { tokens, ..known.clone() }, &secrets(), ROLE);
             assert!(!guess.contains(&now[0]), "derived for rotation {rotation}");
         }
-        assert!(was_replaced(&cluster, &secret(), &before[0]));
-        assert!(!was_replaced(&cluster, &secret(), &[0; 16]));
-        let worker = standing(&cluster, &secret(), Role::Worker);
+        assert!(was_replaced(&cluster, &secrets(), &before[0]));
+        assert!(!was_replaced(&cluster, &secrets(), &[0; 16]));
+        let worker = standing(&cluster, &secrets(), Role::Worker);
         assert_eq!(
             worker,
             [secret().token_secret(Role::Worker, 0)],
@@ -181,35 +227,51 @@ mod tests {
     }
 
     #[test]
-    fn after_a_new_ca_no_secret_depends_on_the_keys_of_a_removed_manager() {
-        let mut cluster = cluster();
+    fn after_a_new_ca_a_removed_manager_that_reads_the_state_can_derive_no_token() {
+        let now = Default::default();
+        let root = Root::create(ClusterId::from_raw(5), now).expect("a CA");
+        let new = root.successor(now).expect("a CA");
+        let (mut cluster, stolen) = (cluster(), secrets());
         cluster.authority.number = 1;
         cluster.tokens.manager = 7;
-        assert!(standing(&cluster, &secret(), ROLE).is_empty());
+        cluster.ca_certificate = new.cert_der().to_vec();
+        let mut keys = ManagerKeys { root, next: vec![], secret: secret(), sealing: vec![] };
+        TokenSecrets::of(&keys, &cluster).expect_err("the new key is not here yet");
+        keys.next.push(new);
+        let secrets = TokenSecrets::of(&keys, &cluster).expect("this manager has the secret");
+        assert!(standing(&cluster, &secrets, ROLE).is_empty());
+
+        // An earlier program drew this one.
         draw(&mut cluster, 7, 10);
-        let now = standing(&cluster, &secret(), ROLE);
-        assert_eq!(now, [secret().drawn_secret(ROLE, 7, TokenId::from_raw(10))]);
+        assert_eq!(standing(&cluster, &secrets, ROLE).len(), 1, "the permanent token stays valid");
+        for op in steps(&cluster, &secrets, ROLE, 8, TokenId::from_raw(20)) {
+            let Op::CreateToken { id, token } = op else { unreachable!("tokens only") };
+            cluster.limited_tokens.insert(id, token);
+        }
+        cluster.tokens.manager = 8;
+        assert_eq!(standing(&cluster, &secrets, ROLE).len(), 1);
+        assert!(standing(&cluster, &stolen, ROLE).is_empty());
     }
 
     #[test]
-    fn a_rotation_uses_up_the_token_before_it() {
+    fn a_rotation_invalidates_the_previous_token() {
         let mut cluster = cluster();
         rotate(&mut cluster, 10);
-        let first = standing(&cluster, &secret(), ROLE);
+        let first = standing(&cluster, &secrets(), ROLE);
         rotate(&mut cluster, 20);
-        assert!(was_replaced(&cluster, &secret(), &first[0]));
-        assert!(!standing(&cluster, &secret(), ROLE).contains(&first[0]));
+        assert!(was_replaced(&cluster, &secrets(), &first[0]));
+        assert!(!standing(&cluster, &secrets(), ROLE).contains(&first[0]));
         let left = |id| cluster.limited_tokens[&TokenId::from_raw(id)].uses_left;
         assert_eq!((left(10), left(20)), (Some(0), None));
     }
 
     #[test]
-    fn a_token_that_was_prepared_for_a_rotation_that_failed_is_never_used() {
+    fn a_token_of_a_failed_rotation_is_never_used() {
         let mut cluster = cluster();
         draw(&mut cluster, 1, 10);
-        assert_eq!(standing(&cluster, &secret(), ROLE), [secret().token_secret(ROLE, 0)]);
+        assert_eq!(standing(&cluster, &secrets(), ROLE), [secret().token_secret(ROLE, 0)]);
         rotate(&mut cluster, 20);
-        let now = standing(&cluster, &secret(), ROLE);
+        let now = standing(&cluster, &secrets(), ROLE);
         assert_eq!(now, [secret().drawn_secret(ROLE, 1, TokenId::from_raw(20))]);
     }
 
@@ -220,7 +282,7 @@ mod tests {
         draw(&mut cluster, 1, 20);
         cluster.tokens.manager = 2;
         draw(&mut cluster, 2, 30);
-        let now = standing(&cluster, &secret(), ROLE);
+        let now = standing(&cluster, &secrets(), ROLE);
         assert_eq!(now, [secret().drawn_secret(ROLE, 2, TokenId::from_raw(30))]);
     }
 }

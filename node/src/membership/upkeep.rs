@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use swarm_model::view::View;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
-use swarm_net::transport::CallError;
 
 use crate::config::{self, Peers};
 use crate::core::Core;
+use crate::membership::certificate::{self, Reaction};
+use crate::membership::hand_out::other_managers;
 use crate::membership::keys::ManagerKeys;
-use crate::membership::{authority, certificate, dismissal, sealing};
+use crate::membership::{authority, dismissal, sealing};
 
 /// Interval for checking logs.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -23,12 +23,12 @@ const INTERVAL: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_secs(5);
 /// Delay before a failed check is repeated; doubles up to the second value.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
-/// How long to wait for a certificate to be accepted that was renewed because another node called the old one
-/// expired.
+/// How long to wait until other nodes accept a renewed certificate, after one of them has refused the previous one
+/// as expired.
 const PROBATION: Duration = Duration::from_secs(30);
-/// Time limit for one call to the leader.
+/// Time limit for one call to another manager.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Logs of tasks that are no longer in the state are kept for this many checks, in case the replica is behind.
+/// The logs of removed tasks are kept for this many checks, because the replica may be behind.
 const LOOKS_BEFORE_PURGE: u32 = 3;
 
 /// Runs until cancelled.
@@ -82,11 +82,11 @@ async fn follow_members(core: &Core) {
 async fn keep_peers(core: &Core, peers: Peers) {
     let dir = core.data_dir.clone();
     if let Err(error) = core.work.run(move || config::save_peers(&dir, &peers)).await {
-        tracing::warn!(%error, "cannot keep the other nodes' addresses");
+        tracing::warn!(%error, "cannot store the other nodes' addresses");
     }
 }
 
-/// Keeps certificate and keys up to date with role and time.
+/// Renews certificate and keys when the role, the CA or the time requires it.
 async fn keep_credentials(core: &Core) {
     let mut views = core.consensus.views();
     let mut retry = RETRY.0;
@@ -118,14 +118,15 @@ async fn keep_credentials(core: &Core) {
     }
 }
 
-/// Gets another certificate if other nodes call this node's expired.
+/// Renews the certificate when other nodes refuse it as expired.
 async fn renew_refused_certificate(core: &Core) {
     let mut outdated = core.members.outdated_by();
     while outdated.changed().await.is_ok() {
         let Some(by) = *outdated.borrow_and_update() else { continue };
         let pause = match certificate::heed(core, by).await {
-            Ok(true) => PROBATION,
-            Ok(false) => RETRY.0,
+            Ok(Reaction::Renewed { is_confirmed: true }) => PROBATION,
+            Ok(Reaction::Renewed { is_confirmed: false }) => RETRY.1,
+            Ok(Reaction::Ignored) => RETRY.0,
             Err(error) => {
                 tracing::warn!(peer = %by, error, "another node refuses this node's certificate as expired");
                 RETRY.1
@@ -138,11 +139,12 @@ async fn renew_refused_certificate(core: &Core) {
 async fn adjust(core: &Core, role: Role) -> Result<(), String> {
     // A leader may need the key of a new CA for its own certificate.
     if let Err(error) = authority::keep_key(core).await {
-        tracing::debug!(error, "the key of the present CA is not here yet");
+        tracing::debug!(error, "this node does not have the key of the present CA yet");
     }
     // This comes before all other keys, because a node with an expired certificate gets none.
-    certificate::keep(core, role).await?;
+    let certified = certificate::keep(core, role).await;
     match (role, core.keys.keys().is_some()) {
+        // A manager that leads needs them for its own certificate.
         (Role::Manager, false) => fetch_keys(core).await?,
         (Role::Worker, true) => {
             let ring = core.keys.clone();
@@ -151,31 +153,32 @@ async fn adjust(core: &Core, role: Role) -> Result<(), String> {
         (Role::Manager, true) if sealing::lacks_key(core) => sealing::fetch(core).await?,
         (Role::Manager, true) | (Role::Worker, false) => {}
     }
+    certified?;
     authority::keep_key(core).await?;
     authority::report(core).await
 }
 
-fn leader_of(core: &Core) -> Result<NodeId, String> {
-    core.leader().ok_or_else(|| "no leader".to_owned())
-}
-
-async fn ask_leader(core: &Core, method: Method, body: Bytes) -> Result<Bytes, String> {
-    let leader = leader_of(core)?;
-    let text = |error: CallError| error.to_string();
-    core.transport.call(leader, method, body, DEADLINE).await.map_err(text)
-}
-
+/// Fetches the managers' keys from the leader, or else from another manager: this node may lead itself.
 async fn fetch_keys(core: &Core) -> Result<(), String> {
-    let answer = ask_leader(core, Method::ManagerKeys, Bytes::new()).await?;
-    let keys = ManagerKeys::decode(&answer)?;
-    let ring = core.keys.clone();
-    let stored = core.work.run(move || ring.store(keys)).await;
-    stored.map_err(|error| error.to_string())?;
-    tracing::info!("this node holds the manager keys now");
-    Ok(())
+    let mut failure = "no other manager is known".to_owned();
+    for manager in other_managers(core) {
+        let answer = core.transport.call(manager, Method::ManagerKeys, Bytes::new(), DEADLINE);
+        let keys = answer.await.map_err(|error| error.to_string());
+        match keys.and_then(|answer| ManagerKeys::decode(&answer)) {
+            Ok(keys) => {
+                let ring = core.keys.clone();
+                let stored = core.work.run(move || ring.store(keys)).await;
+                stored.map_err(|error| error.to_string())?;
+                tracing::info!("this node holds the manager keys now");
+                return Ok(());
+            }
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
 }
 
-/// Answers [`Method::ManagerKeys`]; the method's rule admits only managers.
+/// Answers [`Method::ManagerKeys`], which only managers may call.
 ///
 /// # Errors
 /// When this node has no keys.

@@ -72,7 +72,7 @@ fn may_ask(role: Role, askers: Askers, workers: WorkerChanges) -> bool {
 /// The reason, and which node's users may do so.
 pub(super) fn check(core: &Core, from: Peer, op: &Op) -> Result<(), Refusal> {
     let Peer { node_id, role, .. } = from;
-    // Each node speaks for itself.
+    // Each node may report its own volumes and certificate.
     if matches!(op, Op::ReportVolume { node: id, .. } | Op::ReportCertificate { id, .. } if *id == node_id)
     {
         return Ok(());
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn every_node_may_forward_its_users_changes_of_services() {
+    fn every_node_may_forward_changes_of_services_from_its_users() {
         let (service, config) = (ServiceId::from_raw(1), ObjectId::from_raw(1));
         check(&Op::RemoveService { id: service }, true, true);
         check(&Op::RollbackService { id: service, version: None, to: None }, true, true);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn membership_is_a_matter_of_managers() {
+    fn only_users_of_managers_may_change_the_membership() {
         let id = NodeId::from_raw(1);
         check(&Op::RemoveNode { id, force: true }, false, true);
         check(&Op::RotateToken { role: Role::Manager }, false, true);
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_s_own_work_is_nobody_s_to_ask_for() {
+    fn no_user_may_request_internal_changes() {
         let (id, incarnation) = (NodeId::from_raw(1), Incarnation::from_raw(1));
         let (reachability, message) = (Reachability::Down, String::new());
         check(&Op::SetReachability { id, incarnation, reachability, message }, false, false);

@@ -39,9 +39,9 @@ pub(super) fn busy(process: ProcessSample, earlier: &[ProcessSample], window: Du
     let before = earlier.binary_search_by_key(&process.pid, |it| it.pid).map(|at| &earlier[at]);
     let used_us = match before {
         Ok(before) => process.cpu_us.saturating_sub(before.cpu_us),
-        // It started after that, so all of its CPU time counts.
+        // The process started after the previous measurement, so all of its CPU time counts.
         Err(_new) if process.age_ms.saturating_mul(1000) <= window_us => process.cpu_us,
-        // It was missing in the previous measurement.
+        // The previous measurement did not see the process, so its recent CPU use is unknown.
         Err(_unseen) => 0,
     };
     Busy { cpu_milli: used_us.saturating_mul(1000) / window_us, process }
@@ -65,7 +65,7 @@ pub(super) fn shorten(all: &mut [TaskTop]) {
         let count = top.processes.iter().take(PROCESSES_MAX).take_while(fits).count();
         let more = top.processes.len() - count;
         if more > 0 {
-            top.error = Some(format!("{more} more processes, which use less"));
+            top.error = Some(format!("{more} more processes that use less"));
         }
         top.processes.truncate(count);
         top.processes.sort_by_key(|it| it.process.pid);
@@ -91,12 +91,12 @@ mod tests {
     }
 
     #[test]
-    fn a_process_counts_from_the_look_before_or_from_its_begin() {
+    fn cpu_use_counts_since_the_previous_measurement_or_the_start_of_the_process() {
         let window = Duration::from_millis(500);
         let milli = |earlier: &[ProcessSample], now| busy(now, earlier, window).cpu_milli;
         let before = [process(6, 0, 0), process(7, 1_000_000, 9_000), process(9, 0, 0)];
         assert_eq!(milli(&before, process(7, 1_250_000, 9_500)), 500);
-        assert_eq!(milli(&before, process(8, 250_000, 300)), 500, "it began meanwhile");
+        assert_eq!(milli(&before, process(8, 250_000, 300)), 500, "the process has just started");
         // The CPU time since the start is not the recent use, even if the previous measurement failed.
         assert_eq!(milli(&[], process(7, 3_600_000_000, 86_400_000)), 0);
     }
@@ -110,17 +110,14 @@ mod tests {
         };
         let mut all = vec![top(1, 5_000), top(2, 3), top(3, 2_000), top(4, 100_000), top(5, 0)];
         shorten(&mut all);
-        assert!(frame::encode(&all).len() < 3 << 20, "it is no frame");
+        assert!(frame::encode(&all).len() < 3 << 20, "the answer is too large for a frame");
         let [a, b, c, d, e] = &all[..] else { panic!("five tasks") };
         assert_eq!((b.processes.len(), b.error.as_deref()), (3, None));
         assert_eq!((e.processes.len(), e.error.as_deref()), (0, None));
         for (top, count) in [(a, 5_000), (c, 2_000), (d, 100_000)] {
             let shown = top.processes.len();
             assert!((500..=PROCESSES_MAX).contains(&shown), "{shown}");
-            assert_eq!(
-                top.error,
-                Some(format!("{} more processes, which use less", count - shown))
-            );
+            assert_eq!(top.error, Some(format!("{} more processes that use less", count - shown)));
             assert!(top.processes.iter().all(|it| it.process.pid as usize >= count - shown));
             assert!(top.processes.is_sorted_by_key(|it| it.process.pid));
         }

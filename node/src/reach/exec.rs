@@ -22,7 +22,7 @@ pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stre
     carry(core, silence, task, request, stream).await;
 }
 
-/// Runs it in the task, until it ends or the request does.
+/// Runs the program in the task until the program or the request ends.
 pub(super) async fn carry(
     core: Arc<Core>,
     silence: Duration,
@@ -44,7 +44,7 @@ pub(super) async fn carry(
     let ExecSession { input, output } = session;
     let stop = core.tasks.token();
     let unread = sender.closed();
-    // Either end closes the other: dropping the session's input kills everything that was started.
+    // If either end closes, the session ends: dropping its input kills everything that was started.
     tokio::select! {
         () = tell(output, sender) => {}
         () = listen(receiver, input, silence) => {}
@@ -60,7 +60,7 @@ async fn listen(mut from: MessageReceiver, mut to: ExecInput, silence: Duration)
             Ok(Chunk::Ping) => {}
             Ok(chunk @ (Chunk::Input(_) | Chunk::InputEnd | Chunk::Resize(_))) => {
                 if to.send(&chunk).await.is_err() {
-                    // The keeper has ended: its last output may still be arriving.
+                    // The program has ended, but its last output may still be arriving.
                     return std::future::pending().await;
                 }
             }
@@ -71,7 +71,12 @@ async fn listen(mut from: MessageReceiver, mut to: ExecInput, silence: Duration)
 
 /// Forwards the program's output until its end.
 async fn tell(mut from: ExecOutput, mut to: MessageSender) {
-    let lost = || Chunk::Ended(Ended { code: 1, message: "its keeper was killed".to_owned() });
+    let lost = || {
+        Chunk::Ended(Ended {
+            code: 1,
+            message: "the process that controls the program was killed".to_owned(),
+        })
+    };
     loop {
         let chunk = from.next().await.ok().flatten().unwrap_or_else(lost);
         let sent = to.send(chunk.to_message()).await;

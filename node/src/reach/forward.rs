@@ -18,7 +18,8 @@ use crate::core::Core;
 use crate::reach::request::ForwardAsk;
 use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
 
-/// Connects and forwards data. The first message is a ping when the task has accepted, or the error.
+/// Connects and forwards data. The first message is a ping if the task has accepted the connection, otherwise the
+/// error.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<ForwardAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
@@ -50,7 +51,8 @@ async fn end(mut to: MessageSender, ended: Ended) {
     to.finish();
 }
 
-/// Forwards the client's data until the client is gone. The end of its data does not end the connection yet.
+/// Forwards the client's data until the client is gone. When the client has sent all its data, the connection
+/// stays open.
 async fn listen(
     mut from: MessageReceiver,
     mut to: OwnedWriteHalf,

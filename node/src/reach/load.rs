@@ -1,6 +1,6 @@
 //! The CPU time of tasks, for autoscaling: both ends of [`Method::TaskLoad`].
 //!
-//! One number per task since its start, from a single measurement; the requesting end computes the differences.
+//! The answer has one number per task, its CPU time since its start. The requesting end computes the differences.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use swarm_runtime::CpuTimes;
 /// Time limit for the other node.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// Asks `node`, which may be this one. If it does not answer, or its version does not support this, its tasks are
+/// Asks `node`, which may be this one. If it does not answer, or runs a version without this call, its tasks are
 /// missing in the result.
 pub(crate) async fn ask(core: &Core, node: NodeId, tasks: Vec<TaskId>) -> CpuTimes {
     if node == core.id {
@@ -29,7 +29,7 @@ pub(crate) async fn ask(core: &Core, node: NodeId, tasks: Vec<TaskId>) -> CpuTim
         Err(error) => Err(error.to_string()),
     };
     answer.unwrap_or_else(|error| {
-        tracing::debug!(peer = %node, error, "what its tasks use is not known");
+        tracing::debug!(peer = %node, error, "cannot read the CPU time of the peer's tasks");
         CpuTimes::new()
     })
 }

@@ -34,10 +34,10 @@ const OPEN_DEADLINE: Duration = Duration::from_secs(5);
 const LOCAL_MESSAGES: usize = 4;
 /// Interval of the caller's keep-alive messages.
 pub const PING: Duration = Duration::from_millis(400);
-/// A caller that was silent for this time is gone. With the round trips for a lost message on top, the program
-/// ends within two seconds on a local network.
+/// A caller that was silent for this time and [`ROUND_TRIPS`] is gone. On a local network, the program then ends
+/// within two seconds.
 const SILENCE: Duration = Duration::from_millis(1600);
-/// Round trips added to that time, for messages that were lost and sent again.
+/// Number of round trips that are added to [`SILENCE`], because messages may be lost and sent again.
 const ROUND_TRIPS: u32 = 8;
 
 /// Opens a request to `node`, which may be this one; the stream then carries chunks.
@@ -59,7 +59,7 @@ pub(crate) async fn open(
 fn reason(error: CallError) -> ReachError {
     match error {
         CallError::Refused(refusal) if refusal.code == RefusalCode::NotAllowed => {
-            let reason = "this node is a worker, and only managers reach into tasks of other nodes: \
+            let reason = "this node is a worker, and only managers have access to tasks of other nodes: \
                           run the command on a manager, or on the node of the task";
             ReachError::Forbidden { reason: reason.to_owned() }
         }
@@ -92,7 +92,7 @@ pub(crate) async fn serve(
         Method::Forward => forward::serve(core, silence, hello, stream).await,
         Method::Volume => volumes::serve(core, silence, hello, stream).await,
         Method::Upgrade => upgrade::serve(core, silence, hello, stream).await,
-        other => tracing::warn!(method = ?other, "this call reaches into no task"),
+        other => tracing::warn!(method = ?other, "this method does not access a task"),
     }
 }
 

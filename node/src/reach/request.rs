@@ -1,4 +1,4 @@
-//! The requests for running tasks, and why they are refused.
+//! The requests to nodes about their tasks, volumes and programs, and the reasons for refusing them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -9,18 +9,18 @@ use swarm_runtime::ExecRequest;
 use swarm_runtime::archive::Transfer;
 use utoipa::ToSchema;
 
-/// A request for a task on its node.
+/// A request to a node about a task, a volume or the node's program.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reach {
     /// Run an additional program.
     Exec(ExecAsk),
-    /// Copy files of its working directory.
+    /// Copy files from or to the task's working directory.
     Files(FilesAsk),
-    /// Connect to one of its ports.
+    /// Connect to a port of the task.
     Forward(ForwardAsk),
-    /// All files of a volume.
+    /// Copy all files of a volume.
     Volume(VolumeAsk),
-    /// Replace its program.
+    /// Replace the node's program.
     Upgrade(UpgradeAsk),
 }
 
@@ -37,7 +37,7 @@ impl Reach {
     }
 }
 
-/// Why a task cannot be accessed.
+/// Why a request was not accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub enum ReachError {
@@ -85,7 +85,7 @@ pub struct ForwardAsk {
 pub struct VolumeAsk {
     /// The volume.
     pub volume: ObjectId,
-    /// Its name, for messages and for people who look at the disk.
+    /// Its name, for messages and for users who look at the disk.
     pub name: String,
     /// The direction.
     pub transfer: VolumeTransfer,
@@ -107,7 +107,8 @@ pub struct UpgradeAsk {
     /// Identifies the upgrade of this node.
     #[serde(rename = "RequestID")]
     pub request: RequestId,
-    /// The program that follows as input. If it is missing, the request is only for the state of the upgrade.
+    /// The new program, whose bytes follow the request. If it is missing, the request is only for the state of the
+    /// upgrade.
     #[serde(default)]
     pub program: Option<ProgramFile>,
     /// Time that the node has to rejoin its cluster. After that it restores its old program.

@@ -48,7 +48,7 @@ pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stre
     let work = async {
         let state = match (&core.upgrader, &ask.program) {
             (None, _) => UpgradeState::Refused {
-                reason: "it is not a program that can be replaced".to_owned(),
+                reason: "the daemon's program cannot be replaced".to_owned(),
             },
             (Some(upgrader), None) => upgrader.state(ask.request),
             (Some(upgrader), Some(file)) => {
@@ -116,7 +116,7 @@ async fn receive(
         drop(out);
         match left == 0 && digest(&path)? == expected.sha256 {
             true => Ok(()),
-            false => Err(io::Error::other("it did not arrive as it was sent")),
+            false => Err(io::Error::other("its digest is wrong after the transfer")),
         }
     });
     while let Ok(Ok(Some(message))) = timeout(silence, from.recv()).await {

@@ -50,7 +50,7 @@ async fn export(core: &Core, ask: VolumeAsk, to: &mut MessageSender) -> Result<S
     let (parts, mut packed) = mpsc::channel(PARTS);
     let volumes = core.volumes.clone();
     let pack = move || {
-        let out = BufWriter::with_capacity(DATA_MAX, Leaving(parts));
+        let out = BufWriter::with_capacity(DATA_MAX, PackedWriter(parts));
         volumes.export(ask.volume, &ask.name, out)
     };
     let packing = tokio::task::spawn_blocking(pack);
@@ -84,7 +84,7 @@ async fn import(
     if volumes::user(&core.consensus.view(), core.id, id).is_some() {
         return Err(format!("volume {name} is in use by a task on this node: stop it first"));
     }
-    let input = Arriving { parts: arriving, part: Bytes::new(), is_over: false };
+    let input = PackedReader { parts: arriving, part: Bytes::new(), is_over: false };
     let called = name.clone();
     let unpacking = tokio::task::spawn_blocking(move || store.import(before, &called, input));
     while let Ok(Ok(Some(message))) = timeout(silence, from.recv()).await {
@@ -109,7 +109,7 @@ async fn import(
             Err(format!("volume {name} was removed meanwhile, and so were its files"))
         }
         Ok(None) | Err(_) => Ok(format!(
-            "volume {name} has its files, but without a leader the cluster cannot record that: until then, \
+            "volume {name} was imported, but there is no leader to record that: until there is one, \
              tasks may start on other nodes"
         )),
     }
@@ -134,9 +134,9 @@ async fn announced(core: &Arc<Core>, id: ObjectId) -> Option<Existence> {
 }
 
 /// A blocking writer for the thread that packs the archive.
-struct Leaving(mpsc::Sender<Bytes>);
+struct PackedWriter(mpsc::Sender<Bytes>);
 
-impl Write for Leaving {
+impl Write for PackedWriter {
     fn write(&mut self, part: &[u8]) -> io::Result<usize> {
         let part = &part[..part.len().min(DATA_MAX)];
         let sent = self.0.blocking_send(Bytes::copy_from_slice(part));
@@ -150,13 +150,13 @@ impl Write for Leaving {
 }
 
 /// A blocking reader for the thread that unpacks the archive. `None` marks the end.
-struct Arriving {
+struct PackedReader {
     parts: mpsc::Receiver<Option<Bytes>>,
     part: Bytes,
     is_over: bool,
 }
 
-impl Read for Arriving {
+impl Read for PackedReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.part.is_empty() && !self.is_over {
             match self.parts.blocking_recv() {

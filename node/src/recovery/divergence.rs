@@ -1,8 +1,8 @@
 //! Detects replicas with different histories: copies of a cluster that each continued on their own, or managers
 //! that continued without records which this one knows to be committed.
 //!
-//! It compares outlines of logs ([`swarm_raft::Outline`]) with the other voters. The history of the majority
-//! counts; a replica with another one goes into quarantine and gets all records again.
+//! It compares outlines of logs ([`swarm_raft::Outline`]) with the other voters. The history of the majority is
+//! kept. A replica with another history goes into quarantine and gets all records again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
-use swarm_raft::{Error, Outline, Parting, Relation, Status, Told};
+use swarm_raft::{Divergence, Error, Outline, OutlineAnswer, Relation, Status};
 use swarm_state::mistake::{Mistake, planted};
 use tokio::sync::watch;
 
@@ -20,7 +20,7 @@ use crate::recovery::quarantine;
 
 /// Interval at which a participating node compares its replica with the others.
 const LOOK: Duration = Duration::from_secs(60);
-/// The pause after a contradiction: the leader repeats it until it is resolved.
+/// The pause while the leader's records contradict this log. The leader sends them again until that is resolved.
 const AGAIN: Duration = Duration::from_millis(500);
 /// The interval while histories differ and none has a majority.
 const UNDECIDED: Duration = Duration::from_secs(5);
@@ -34,21 +34,21 @@ const NARROWED: usize = 8;
 pub(crate) enum Verdict {
     /// No history differs from this one, or the majority has the same.
     Own,
-    /// The majority has another history, for example this node.
-    Foreign(NodeId, Parting),
-    /// This node's history differs, and neither is known to be that of the majority.
-    Undecided(NodeId, Parting),
+    /// The majority has another history. The payload names one of its nodes.
+    Foreign(NodeId, Divergence),
+    /// The named node has another history, and it is not known which of the two histories the majority has.
+    Undecided(NodeId, Divergence),
 }
 
 /// This replica and the known outlines of others.
 #[derive(Debug, Default)]
 pub(crate) struct Comparison {
-    told: BTreeMap<NodeId, Told>,
+    told: BTreeMap<NodeId, OutlineAnswer>,
 }
 
 impl Comparison {
     /// Adds the answer of `peer`.
-    pub(crate) fn hear(&mut self, peer: NodeId, told: Told) {
+    pub(crate) fn hear(&mut self, peer: NodeId, told: OutlineAnswer) {
         self.told.insert(peer, told);
     }
 
@@ -76,7 +76,7 @@ fn judge(
     me: NodeId,
     voters: &BTreeSet<NodeId>,
     mine: &Outline,
-    told: &BTreeMap<NodeId, Told>,
+    told: &BTreeMap<NodeId, OutlineAnswer>,
 ) -> Verdict {
     if planted(Mistake::TrustNumbers) {
         return Verdict::Own;
@@ -84,42 +84,46 @@ fn judge(
     let others = told.iter().filter(|(id, _)| voters.contains(id));
     let overruled = others.filter_map(|(id, told)| Some((*id, mine.overruled_by(&told.outline)?)));
     let overruled: Vec<_> = overruled.collect();
-    if let Some(&(peer, parting)) = overruled.first().filter(|_| overruled.len() > voters.len() / 2)
+    if let Some(&(peer, divergence)) =
+        overruled.first().filter(|_| overruled.len() > voters.len() / 2)
     {
-        return Verdict::Foreign(peer, parting);
+        return Verdict::Foreign(peer, divergence);
     }
-    let mut parted = Vec::new();
+    let mut diverged = Vec::new();
     for (peer, told) in told {
-        if let Relation::Parted(parting) = mine.relate(&told.outline) {
-            parted.push((*peer, parting, told));
+        if let Relation::Diverged(divergence) = mine.relate(&told.outline) {
+            diverged.push((*peer, divergence, told));
         }
     }
-    let Some(&(first, parting, _)) = parted.first() else { return Verdict::Own };
+    let Some(&(first, divergence, _)) = diverged.first() else { return Verdict::Own };
     // A log that ends before the histories diverge matches both.
-    let with = |outline: &Outline, parting: Parting| {
+    let with = |outline: &Outline, divergence: Divergence| {
         let others = told.iter().filter(|(id, _)| voters.contains(id));
         let same = others.filter(|(_, told)| {
             let relation = outline.relate(&told.outline);
-            matches!(relation, Relation::Same(end) if end >= parting.differ)
+            matches!(relation, Relation::Same(end) if end >= divergence.differ)
         });
         same.count()
     };
-    for &(peer, parting, told) in &parted {
-        if told.leads || with(&told.outline, parting) > voters.len() / 2 {
-            return Verdict::Foreign(peer, parting);
+    for &(peer, divergence, told) in &diverged {
+        if told.leads || with(&told.outline, divergence) > voters.len() / 2 {
+            return Verdict::Foreign(peer, divergence);
         }
     }
-    let last = parted.iter().map(|(_, parting, _)| *parting).max_by_key(|parting| parting.differ);
-    let mine = with(mine, last.unwrap_or(parting)) + usize::from(voters.contains(&me));
-    if mine > voters.len() / 2 { Verdict::Own } else { Verdict::Undecided(first, parting) }
+    let last = diverged
+        .iter()
+        .map(|(_, divergence, _)| *divergence)
+        .max_by_key(|divergence| divergence.differ);
+    let mine = with(mine, last.unwrap_or(divergence)) + usize::from(voters.contains(&me));
+    if mine > voters.len() / 2 { Verdict::Own } else { Verdict::Undecided(first, divergence) }
 }
 
-/// Describes two histories without a majority, for people.
+/// Describes two histories without a majority, for users.
 fn describe(peer: NodeId) -> String {
     format!(
         "this node and node {peer} hold different histories of the cluster, and no majority of the managers \
-         that answer has either of them: it is decided when another one comes back, or with `swarm recover` \
-         on a node that holds the right one"
+         that answer has either of them: this is decided when another manager comes back, or with `swarm recover` \
+         on a node with the right history"
     )
 }
 
@@ -136,11 +140,11 @@ pub(crate) fn tell_undecided(core: &Core, peer: NodeId) {
     }
 }
 
-/// Discards this replica, whose records from `parting` on differ from those of `peer` and the majority. Records
+/// Discards this replica, whose records from `divergence` on differ from those of `peer` and the majority. Records
 /// what is lost; the node gets a new replica after its restart.
-pub(crate) async fn give_up(core: &Core, peer: NodeId, parting: Parting) {
-    let parting = narrow(core, peer, parting).await;
-    let (from, to) = (Revision(parting.same), core.consensus.status_now().last_log);
+pub(crate) async fn give_up(core: &Core, peer: NodeId, divergence: Divergence) {
+    let divergence = narrow(core, peer, divergence).await;
+    let (from, to) = (Revision(divergence.same), core.consensus.status_now().last_log);
     let consensus = core.consensus.clone();
     let made = core.work.run(move || consensus.made(from)).await.unwrap_or_else(|error: Error| {
         tracing::warn!(%error, "cannot read when the lost records were made");
@@ -222,8 +226,8 @@ async fn check(core: &Core) -> Option<String> {
         match others.verdict(core, &voters).await {
             Verdict::Own => return None,
             Verdict::Undecided(peer, _) => undecided = Some(describe(peer)),
-            Verdict::Foreign(peer, parting) => {
-                give_up(core, peer, parting).await;
+            Verdict::Foreign(peer, divergence) => {
+                give_up(core, peer, divergence).await;
                 std::future::pending::<()>().await;
             }
         }
@@ -232,21 +236,21 @@ async fn check(core: &Core) -> Option<String> {
 }
 
 /// Searches for the first record that differs, as far as possible.
-async fn narrow(core: &Core, peer: NodeId, mut parting: Parting) -> Parting {
+async fn narrow(core: &Core, peer: NodeId, mut divergence: Divergence) -> Divergence {
     for _ in 0..NARROWED {
-        if parting.is_exact() {
+        if divergence.is_exact() {
             break;
         }
-        let ends = parting.between();
+        let ends = divergence.between();
         let (mine, theirs) =
             tokio::join!(core.consensus.outline(&ends), core.consensus.outline_of(peer, &ends));
         let (Ok(mine), Ok(Some(theirs))) = (mine, theirs) else { break };
         match mine.relate(&theirs.outline) {
-            Relation::Parted(nearer) if nearer != parting => parting = nearer,
-            Relation::Parted(_) | Relation::Same(_) | Relation::Unknown => break,
+            Relation::Diverged(nearer) if nearer != divergence => divergence = nearer,
+            Relation::Diverged(_) | Relation::Same(_) | Relation::Unknown => break,
         }
     }
-    parting
+    divergence
 }
 
 #[cfg(test)]
@@ -254,12 +258,12 @@ mod tests {
     use super::*;
 
     /// Logs in short form: `abc` has three records that differ only by their letters.
-    fn told(log: &str) -> Told {
+    fn told(log: &str) -> OutlineAnswer {
         let (letters, leads) = match log.strip_suffix('!') {
             Some(letters) => (letters, true),
             None => (log, false),
         };
-        Told { outline: Outline::of_records(letters.bytes().map(|byte| (1, byte))), leads }
+        OutlineAnswer { outline: Outline::of_records(letters.bytes().map(|byte| (1, byte))), leads }
     }
 
     fn check(mine: &str, others: &str, expect: &str) {
@@ -272,7 +276,9 @@ mod tests {
         let verdict = judge(NodeId::from_raw(1), &voters, &self::told(mine).outline, &told);
         let text = match verdict {
             Verdict::Own => "own".to_owned(),
-            Verdict::Foreign(peer, parting) => format!("foreign {} {}", peer.raw(), parting.same),
+            Verdict::Foreign(peer, divergence) => {
+                format!("foreign {} {}", peer.raw(), divergence.same)
+            }
             Verdict::Undecided(peer, _) => format!("undecided {}", peer.raw()),
         };
         assert_eq!(text, expect, "{mine} | {others}");

@@ -1,23 +1,24 @@
-//! Decides whether this process is an old incarnation of its node, when some of the peers that say so may have
-//! another history.
+//! Decides whether this process is an old incarnation of its node. Peers may report that, but some of them may
+//! have another history.
 
 use std::collections::BTreeSet;
 
 use swarm_model::id::NodeId;
 
-/// The history of a peer's log. With another one, the peer knows a copy of this node instead of this node.
+/// Whether a peer's log has the same history as this one. If not, the peer may know a copy of this node instead of
+/// this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum History {
-    /// Nothing contradicts that it is the same.
+    /// There is no sign of different histories.
     Same,
     /// The logs conflict, and this node does not know which records are committed.
     Unclear,
-    /// It is another one.
+    /// The histories differ.
     Other,
 }
 
-/// The reasons of peers to take this process for an old incarnation of its node. A peer whose log conflicts with
-/// this one may know a copy of the node instead: the majority of the voters decides.
+/// The reasons why peers consider this process an old incarnation of its node. A peer whose log conflicts with
+/// this one may know a copy of the node instead, so the majority of the voters decides.
 #[derive(Debug, Default)]
 pub(super) struct Doubts {
     reason: Option<String>,
@@ -51,7 +52,8 @@ impl Doubts {
         self.reason.is_none() || self.most_agree(me, voters)
     }
 
-    /// Whether no log conflicts with that of this node, `me`, or most voters have the same one, or another one.
+    /// Whether it is known which log the voters have: no log conflicts with that of this node, `me`, or most
+    /// voters have the same log, or most have another one.
     pub(super) fn is_settled(&self, me: NodeId, voters: &BTreeSet<NodeId>) -> bool {
         self.unlike.is_empty() || self.most_differ(voters) || self.most_agree(me, voters)
     }
@@ -85,7 +87,7 @@ mod tests {
         assert_eq!(state(&[(2, Same, false)]), (false, true));
         assert!(state(&[(2, Same, true)]).0);
         assert_eq!(state(&[(2, Other, true)]), (false, true));
-        // It is decided when the third voter answers.
+        // With an unclear history, the answer of the third voter decides.
         assert_eq!(state(&[(2, Unclear, true)]), (false, false));
         assert_eq!(state(&[(2, Unclear, true), (3, Same, false)]), (false, true));
         assert!(state(&[(2, Unclear, true), (3, Unclear, true)]).0);

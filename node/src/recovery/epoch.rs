@@ -2,9 +2,9 @@
 //! nodes.
 //!
 //! When a manager reports a newer epoch, this node was either kept or excluded. If it was kept, it comes back
-//! through quarantine. If it was excluded, it is fenced: it takes part in nothing until a person decides. An epoch
-//! is not accepted if its founder was removed or demoted in this cluster. [`crate::recovery::recover`] begins a
-//! new epoch. docs/design/recovery.md.
+//! through quarantine. If it was excluded, it is fenced: it does not participate in anything until a user decides.
+//! An epoch is not accepted if its founder was removed or demoted in this cluster. [`crate::recovery::recover`]
+//! begins a new epoch. docs/design/recovery.md.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
+use swarm_net::ca::is_signed_by;
 use swarm_net::gossip::Liveness;
 use swarm_net::transport::{Foreign, Members};
 use tokio::time::{Instant, timeout};
@@ -30,17 +31,17 @@ const EPOCH_FILE: &str = "epoch.json";
 /// The file with the fence.
 pub const FENCE_FILE: &str = "fenced.json";
 /// The first and the longest interval between calls to excluded nodes.
-const KNOCKS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const CALL_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
 /// A node that reaches neither a leader nor another manager for this time judges epochs by its own replica.
 const ALONE: Duration = Duration::from_secs(2);
-/// The same for a node that reaches another manager: an election may be in progress.
+/// The longer time for a node that reaches another manager, because an election may be in progress.
 const LEADERLESS: Duration = Duration::from_secs(10);
 /// Pause before a leader that did not answer is asked again.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// A rival cluster that was not met for this time counts as gone.
-const RIVAL_GONE: Duration = KNOCKS.1.saturating_mul(3);
+const RIVAL_GONE: Duration = CALL_INTERVALS.1.saturating_mul(3);
 
 /// Why a node is fenced.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,11 +56,11 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// The reason for people.
+    /// The reason for users.
     pub fn reason(&self) -> String {
         format!(
             "this node was left out when the cluster was recovered as epoch {}: \
-             `swarm leave --force`, then join again",
+             run `swarm leave --force`, then join again",
             self.epoch
         )
     }
@@ -70,7 +71,7 @@ impl Fence {
 enum Verdict {
     /// Nothing.
     Ignore,
-    /// Report it: only a person can decide which cluster should continue.
+    /// Report it: only a user can decide which cluster should continue.
     Rival,
     /// Join the newer epoch with an empty replica.
     Adopt,
@@ -113,21 +114,26 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-/// If the replica is lost later, this node must still know its epoch.
+/// If the replica is lost later, this node must still know its epoch. A recorded epoch also means that the next
+/// start begins with a member list: without one, the node would trust every certificate of a CA that was replaced
+/// meanwhile.
 async fn note(core: &Core) {
     let mut views = core.consensus.views();
     let mut noted = None;
     loop {
         let epoch = views.borrow_and_update().cluster.as_ref().map(|cluster| cluster.epoch);
         if let Some(epoch) = epoch.filter(|epoch| noted != Some(*epoch)) {
-            let dir = core.data_dir.clone();
-            let work = move || match last(&dir)? {
-                Some(old) if old == epoch => Ok(()),
-                Some(_) | None => save(&dir, epoch),
+            let (dir, consensus) = (core.data_dir.clone(), core.consensus.clone());
+            let work = move || -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+                if last(&dir)? != Some(epoch) {
+                    consensus.save_position()?;
+                    save(&dir, epoch)?;
+                }
+                Ok(())
             };
             match core.work.run(work).await {
                 Ok(()) => noted = Some(epoch),
-                Err(error) => tracing::warn!(%error, "cannot record the epoch"),
+                Err(error) => tracing::warn!(error, "cannot record the epoch"),
             }
         }
         if views.changed().await.is_err() {
@@ -143,13 +149,17 @@ async fn heed(core: &Core) {
         _met = meetings.wait_for(Option::is_some) => false,
     };
     loop {
-        let met = *meetings.borrow_and_update();
+        let met = meetings.borrow_and_update().clone();
         if let Some(met) = met {
             core.epoch_unclear.send_replace(true);
             current = current || catch_up(core).await;
             let (ours, view) = (core.members.epoch(), core.consensus.view());
             let usurper = usurper(&view, &met);
-            match judge(ours, is_quarantined(core), &met, usurper.is_some()) {
+            let verdict = match has_retired_ca(&view, &met) {
+                true => Verdict::Ignore,
+                false => judge(ours, is_quarantined(core), &met, usurper.is_some()),
+            };
+            match verdict {
                 Verdict::Ignore => {}
                 Verdict::Rival => {
                     let (rival, now) = (describe(core, &met, usurper), core.clock.now());
@@ -196,6 +206,14 @@ fn hears_managers(core: &Core) -> bool {
     heard.iter().any(|(id, info)| is_manager(id) && info.liveness == Liveness::Alive)
 }
 
+/// Whether the other node has a certificate of a CA that was replaced. A node that was away accepts it at first,
+/// and members do not. Somebody may have stolen the key of that CA.
+fn has_retired_ca(view: &View, met: &Foreign) -> bool {
+    let former = view.cluster.iter().flat_map(|cluster| &cluster.authority.former);
+    let mut retired = former.filter(|former| !former.trusted);
+    retired.any(|former| is_signed_by(&met.certificate, &former.certificate))
+}
+
 /// The founder of the other epoch, if it had no right to found one: it was removed or is a worker in `view`. If
 /// the founder is unknown in `view`, the reporting node is checked instead.
 fn usurper(view: &View, met: &Foreign) -> Option<NodeId> {
@@ -215,20 +233,20 @@ pub(crate) fn dismisses(core: &Core, told: Epoch) -> bool {
     is_own(core.members.epoch(), is_quarantined(core), told)
 }
 
-/// Only a removal in the node's own epoch counts. A node in quarantine may have come from an older epoch and not
-/// belong to this one, unless there is no older one.
+/// Whether a removal that was reported for the epoch `told` happened in this node's own epoch. A node in
+/// quarantine may come from an older epoch and not belong to its current one, unless that is the first epoch.
 fn is_own(ours: Option<Epoch>, quarantined: bool, told: Epoch) -> bool {
     ours.unwrap_or_default() == told && (!quarantined || told == Epoch::FIRST)
 }
 
 /// The reaction to another epoch. Workers are not believed: otherwise a single worker could end the cluster.
-/// `usurped`: the founder is no longer a manager of this cluster.
+/// `usurped` means that the founder is no longer a manager of this cluster.
 fn judge(ours: Option<Epoch>, quarantined: bool, met: &Foreign, usurped: bool) -> Verdict {
     if met.role != Role::Manager {
         return Verdict::Ignore;
     }
     if met.left_out && is_own(ours, quarantined, met.epoch) {
-        // The replica will show it, or the leader will tell the agent.
+        // The removal is in this node's own epoch. The replica will show it, or the leader will tell the agent.
         return Verdict::Ignore;
     }
     match ours.map(|ours| ours.meet(met.epoch)) {
@@ -249,7 +267,7 @@ pub(crate) fn rival(core: &Core) -> Option<String> {
     (core.clock.now().since(*at) < RIVAL_GONE).then(|| rival.clone())
 }
 
-/// Describes the other cluster for people.
+/// Describes the other cluster for users.
 fn describe(core: &Core, met: &Foreign, usurper: Option<NodeId>) -> String {
     let addr = core.transport.address(met.node);
     let addr = addr.or_else(|| {
@@ -259,8 +277,8 @@ fn describe(core: &Core, met: &Foreign, usurper: Option<NodeId>) -> String {
     let addr = addr.map_or_else(String::new, |addr| format!(" at {addr}"));
     let ours = core.members.epoch().unwrap_or_default();
     format!(
-        "node {}{addr} belongs to another cluster of epoch {}: {}; on each node of the other \
-         `swarm leave --force`, then join again",
+        "node {}{addr} belongs to another cluster of epoch {}: {}; on each node of the other cluster, \
+         run `swarm leave --force`, then join again",
         met.node,
         met.epoch,
         why_apart(ours.meet(met.epoch), usurper)
@@ -271,14 +289,15 @@ fn describe(core: &Core, met: &Foreign, usurper: Option<NodeId>) -> String {
 fn why_apart(theirs: Encounter, usurper: Option<NodeId>) -> String {
     match (theirs, usurper) {
         (Encounter::Newer, Some(founder)) => format!(
-            "node {founder} founded it after it was removed or demoted here. This cluster continues"
+            "node {founder} founded that cluster after being removed or demoted here. This cluster continues"
         ),
         (Encounter::Older, _) => {
-            "this node was removed from it before it founded a cluster of its own. Decide for one"
+            "this node was removed from that cluster and then founded its own. Choose one of them"
                 .to_owned()
         }
         (Encounter::Newer | Encounter::Same | Encounter::Rival, _) => {
-            "there were two recoveries that did not know of each other. Decide for one".to_owned()
+            "there were two recoveries that did not know of each other. Choose one of them"
+                .to_owned()
         }
     }
 }
@@ -301,7 +320,7 @@ async fn adopt(core: &Core, met: Foreign) {
         config::save_peers(&dir, &peers)
     };
     if let Err(error) = core.work.run(work).await {
-        // Behind the shut gate the old replica is harmless; after the next start the node meets the epoch again.
+        // The old replica no longer takes part in consensus. After the next start, the node meets the epoch again.
         tracing::error!(%error, "cannot record the newer epoch");
     }
     core.restart.cancel();
@@ -322,7 +341,7 @@ async fn shut_out(core: &Core, met: Foreign) {
 /// While this node leads, it tells excluded nodes about the epoch: otherwise they could continue together as a
 /// second cluster.
 async fn announce_epoch(core: &Core) {
-    let (mut pause, longest) = KNOCKS;
+    let (mut pause, longest) = CALL_INTERVALS;
     let mut status = core.consensus.status();
     loop {
         if status.wait_for(|status| status.is_leader()).await.is_err() {
@@ -360,10 +379,14 @@ pub(crate) mod fuzz {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use swarm_model::authority::{Authority, FormerAuthority};
+    use swarm_model::cluster::Cluster;
     use swarm_model::fuzz::sample;
+    use swarm_model::id::ClusterId;
+    use swarm_net::ca::{NodeKey, Root};
 
     fn met(epoch: Epoch, role: Role, left_out: bool) -> Foreign {
-        Foreign { node: NodeId::from_raw(1), role, epoch, left_out }
+        Foreign { node: NodeId::from_raw(1), role, certificate: Vec::new(), epoch, left_out }
     }
 
     fn judge(ours: Option<Epoch>, quarantined: bool, met: &Foreign) -> Verdict {
@@ -404,6 +427,29 @@ mod tests {
     }
 
     #[test]
+    fn a_cluster_with_a_ca_that_was_replaced_does_not_count() {
+        let now = Timestamp::default();
+        let first = Root::create(ClusterId::from_raw(5), now).expect("a CA");
+        let second = first.successor(now).expect("a CA");
+        let request = NodeKey::generate().and_then(|key| key.request()).expect("signed");
+        let shows = |ca: &Root| {
+            let life = Duration::from_secs(60);
+            let certificate = ca.issue(&request, NodeId::from_raw(3), Role::Manager, now, life);
+            let certificate = certificate.expect("issued");
+            Foreign { certificate, ..met(Epoch::FIRST.next(7), Role::Manager, true) }
+        };
+        for trusted in [true, false] {
+            let (certificate, bridge) = (first.cert_der().to_vec(), Vec::new());
+            let former = vec![FormerAuthority { certificate, bridge, trusted }];
+            let authority = Authority { number: 1, former };
+            let cluster = Cluster { authority, ..sample::cluster() };
+            let view = View { cluster: Some(Arc::new(cluster)), ..view() };
+            assert_eq!(has_retired_ca(&view, &shows(&first)), !trusted);
+            assert!(!has_retired_ca(&view, &shows(&second)));
+        }
+    }
+
+    #[test]
     fn each_of_two_clusters_reports_why_there_is_another_one() {
         let text = |theirs, founder: Option<u128>| why_apart(theirs, founder.map(NodeId::from_raw));
         let usurped = text(Encounter::Newer, Some(3));
@@ -419,7 +465,7 @@ mod tests {
         let judge = |ours, left_out| judge(ours, false, &met(newer, Role::Manager, left_out));
         assert_eq!(judge(Some(Epoch::FIRST), false), Verdict::Adopt);
         assert_eq!(judge(Some(Epoch::FIRST), true), Verdict::Fence);
-        // It joined, and was excluded before it knew of any epoch.
+        // The node joined, and was excluded before it knew of any epoch.
         assert_eq!(judge(None, true), Verdict::Fence);
         assert_eq!(judge(None, false), Verdict::Ignore);
     }
@@ -436,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn rivals_wait_for_a_person_and_a_member_that_was_removed_by_hand_is_not_fenced() {
+    fn rivals_wait_for_a_user_and_a_member_that_a_user_removed_is_not_fenced() {
         let (ours, rival) = (Epoch::FIRST.next(7), Epoch::FIRST.next(8));
         let judge = |ours: Epoch, quarantined, other| {
             judge(Some(ours), quarantined, &met(other, Role::Manager, true))
@@ -462,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn epoch_and_fence_are_kept() {
+    fn epoch_and_fence_are_stored() {
         let dir = tempfile::tempdir().expect("temp dir");
         assert_eq!(last(dir.path()).expect("absent"), None);
         let epoch = Epoch::FIRST.next(7);

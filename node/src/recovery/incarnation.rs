@@ -18,7 +18,7 @@ use swarm_model::node::Role;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::Peer;
-use swarm_raft::{Relation, Status, Told};
+use swarm_raft::{OutlineAnswer, Relation, Status};
 use tokio::time::Instant;
 
 use crate::config::Peers;
@@ -34,40 +34,44 @@ const RETRY: Duration = Duration::from_millis(100);
 /// A single voter needs no answer; it waits this long for the others.
 const ALONE: Duration = Duration::from_millis(500);
 
-/// The pause while there are replicas with other histories and none has a majority.
+/// The pause while replicas have different histories and none of them has a majority.
 const UNDECIDED: Duration = Duration::from_millis(500);
 /// How long to wait for the other voters when a majority has answered. One of them may lead, and only the leader
 /// knows which records this node had.
 const ABSENT: Duration = Duration::from_secs(1);
-/// How long to wait for a majority to decide between logs that conflict. After it they count as one history, where
-/// Raft replaces the records of one log: the other voters may be lost.
+/// How long to wait for a majority to decide between conflicting logs. After that they count as one history, in
+/// which Raft replaces the records of one log, because the other voters may be lost.
 const CONFLICT: Duration = Duration::from_secs(5);
-/// Number of rounds before the difference is logged: nodes that start together find each other one by one.
+/// Number of rounds before a difference between histories is logged. Nodes that start together find each other one
+/// by one.
 const UNTOLD: u32 = 6;
 
 /// Interval at which a node that leads, or has no leader, asks the others for a newer incarnation of itself. Also
 /// the silence of a leader after which it starts to ask.
 const LOOK_AROUND: Duration = Duration::from_secs(3);
 
-/// A node's first message after a start.
+/// A node's first message after a start: which incarnations of it does the callee know?
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Greeting {
+struct IncarnationQuery {
     incarnation: Incarnation,
 }
 
 /// The callee's knowledge about the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Memory {
+struct IncarnationAnswer {
     /// The newest of its other incarnations.
     life: Option<Incarnation>,
     /// From a leader: its term, and the newest record that the caller has reported, if any.
     had: Option<(Term, Revision)>,
+    /// Whether a later incarnation has lost its replica and waits for readmission.
+    #[serde(default)]
+    successor_waits: bool,
 }
 
-/// Returns true when a majority of the voters, including this node, has answered, and neither they nor the
-/// majority of all voters have another history. Returns false if there are too few answers within `patience` after
-/// the first one. If another node knows a newer state of this node, or the majority has another history, this node
-/// goes into quarantine, and the call never returns.
+/// Returns true when a majority of the voters, including this node, has answered, and no conflict between
+/// histories is undecided. Returns false if there are too few answers within `patience` after the first one. If
+/// another node knows a newer state of this node, or the majority has another history, this node goes into
+/// quarantine, and the call never returns.
 pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duration>) -> bool {
     let peers: BTreeSet<NodeId> = peers.keys().copied().collect();
     let begun = Instant::now();
@@ -84,9 +88,9 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
             missing.into_iter().map(|peer| visit(core, peer, &places)).collect();
         let mut undecided = None;
         while let Some((peer, answer)) = calls.next().await {
-            let Some((memory, told)) = answer else { continue };
-            newest = newest.max(memory.life.map_or(0, Incarnation::boot));
-            let doubt = contradiction(core.incarnation, &status, memory);
+            let Some((answer, told)) = answer else { continue };
+            newest = newest.max(answer.life.map_or(0, Incarnation::boot));
+            let doubt = contradiction(core.incarnation, &status, answer);
             let doubt = doubt.filter(|_| counts(core, &status, peer));
             doubts.note(peer, history_of(core, told.as_ref()).await, doubt);
             if let Some(reason) = doubts.confirmed(&status.voters) {
@@ -102,9 +106,9 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
             undecided = match others.verdict(core, &status.voters).await {
                 Verdict::Own => None,
                 Verdict::Undecided(peer, _) => Some(peer),
-                Verdict::Foreign(peer, parting) => {
+                Verdict::Foreign(peer, divergence) => {
                     pass(core, newest).await;
-                    divergence::give_up(core, peer, parting).await;
+                    divergence::give_up(core, peer, divergence).await;
                     std::future::pending().await
                 }
             };
@@ -134,15 +138,15 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
     }
 }
 
-/// Greets `peer` and asks for the outline of its log at `places`.
+/// Asks `peer` for the newest incarnation of this node that it knows, and for the outline of its log at `places`.
 async fn visit(
     core: &Core,
     peer: NodeId,
     places: &[u64],
-) -> (NodeId, Option<(Memory, Option<Told>)>) {
-    let (greeted, told) = tokio::join!(ask(core, peer), core.consensus.outline_of(peer, places));
-    let answer = greeted.1.and_then(|memory| match told {
-        Ok(told) => Some((memory, told)),
+) -> (NodeId, Option<(IncarnationAnswer, Option<OutlineAnswer>)>) {
+    let (asked, told) = tokio::join!(ask(core, peer), core.consensus.outline_of(peer, places));
+    let answer = asked.1.and_then(|answer| match told {
+        Ok(told) => Some((answer, told)),
         Err(error) => {
             tracing::debug!(%peer, %error, "a node does not describe its log");
             None
@@ -151,12 +155,12 @@ async fn visit(
     (peer, answer)
 }
 
-async fn ask(core: &Core, peer: NodeId) -> (NodeId, Option<Memory>) {
-    let body = frame::encode(&Greeting { incarnation: core.incarnation });
-    match core.transport.call(peer, Method::Greet, body, DEADLINE).await {
+async fn ask(core: &Core, peer: NodeId) -> (NodeId, Option<IncarnationAnswer>) {
+    let body = frame::encode(&IncarnationQuery { incarnation: core.incarnation });
+    match core.transport.call(peer, Method::Incarnation, body, DEADLINE).await {
         Ok(answer) => (peer, frame::decode(&answer).ok()),
         Err(error) => {
-            tracing::debug!(%peer, %error, "a node did not answer the greeting");
+            tracing::debug!(%peer, %error, "a node does not say which incarnation of this one it knows");
             (peer, None)
         }
     }
@@ -171,10 +175,10 @@ async fn pass(core: &Core, known: u64) {
 }
 
 /// Compares the log of a peer with this one.
-async fn history_of(core: &Core, told: Option<&Told>) -> History {
-    let Some(Told { outline, .. }) = told else { return History::Same };
+async fn history_of(core: &Core, told: Option<&OutlineAnswer>) -> History {
+    let Some(OutlineAnswer { outline, .. }) = told else { return History::Same };
     match core.consensus.outline(&outline.ends()).await {
-        Ok(mine) if matches!(mine.relate(outline), Relation::Parted(_)) => History::Other,
+        Ok(mine) if matches!(mine.relate(outline), Relation::Diverged(_)) => History::Other,
         Ok(mine) if mine.conflicts(outline) => History::Unclear,
         Ok(_) | Err(_) => History::Same,
     }
@@ -199,7 +203,8 @@ fn is_alone(me: NodeId, status: &Status) -> bool {
     status.voters.len() == 1 && status.voters.contains(&me)
 }
 
-/// Whether enough voters have answered, the first one at `first`, and nothing speaks against taking part.
+/// Whether enough voters have answered, the first one at `first`, and nothing prevents this node from
+/// participating.
 fn may_begin(
     me: NodeId,
     status: &Status,
@@ -223,8 +228,8 @@ fn is_enough(me: NodeId, status: &Status, heard: &BTreeSet<NodeId>) -> bool {
 }
 
 /// Why this incarnation, whose replica has the state `status`, cannot be the newest one of its node. Pure.
-fn contradiction(me: Incarnation, status: &Status, memory: Memory) -> Option<String> {
-    if let Some(life) = memory.life
+fn contradiction(me: Incarnation, status: &Status, answer: IncarnationAnswer) -> Option<String> {
+    if let Some(life) = answer.life
         && start_count::counted(life.boot()).is_some_and(|boot| boot >= me.boot())
     {
         return Some(format!(
@@ -234,7 +239,7 @@ fn contradiction(me: Incarnation, status: &Status, memory: Memory) -> Option<Str
             life.boot()
         ));
     }
-    let (term, had) = memory.had?;
+    let (term, had) = answer.had?;
     let older = status.term < term || (status.term == term && status.last_log < had);
     older.then(|| {
         format!(
@@ -247,27 +252,32 @@ fn contradiction(me: Incarnation, status: &Status, memory: Memory) -> Option<Str
 
 /// The newest incarnation of `node` that this node knows, except for `but`.
 pub(crate) fn known(core: &Core, node: NodeId, but: Incarnation) -> Option<Incarnation> {
-    let greeted = core.peer_incarnations.newest(node);
+    let reported = core.peer_incarnations.newest(node);
     let recorded = core.consensus.view().nodes.get(&node).map(|node| node.status.incarnation);
-    let lives = [greeted, recorded].into_iter().flatten();
+    let lives = [reported, recorded].into_iter().flatten();
     let counted = lives.filter(|life| *life != but && start_count::counted(life.boot()).is_some());
     counted.max_by_key(|life| life.boot())
 }
 
-/// Answers [`Method::Greet`].
+/// Answers [`Method::Incarnation`].
 ///
 /// # Errors
 /// When the request is invalid.
 pub(crate) fn serve(core: &Core, from: Peer, body: &[u8]) -> Result<Bytes, Refusal> {
-    let greeting: Greeting = frame::decode(body)
+    let query: IncarnationQuery = frame::decode(body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
-    let (node, life) = (from.node_id, greeting.incarnation);
-    let memory = Memory { life: known(core, node, life), had: had(core, node) };
+    let (node, life) = (from.node_id, query.incarnation);
+    let returning = core.peer_incarnations.returning(node);
+    let answer = IncarnationAnswer {
+        life: known(core, node, life),
+        had: had(core, node),
+        successor_waits: returning.is_some_and(|other| is_later(other, life.boot())),
+    };
     // Only members are recorded, so the size is limited by that of the cluster.
     if core.consensus.view().nodes.contains_key(&node) {
         core.peer_incarnations.note(node, life);
     }
-    Ok(frame::encode(&memory))
+    Ok(frame::encode(&answer))
 }
 
 /// On the leader: the newest record that `node` has reported in this term.
@@ -287,8 +297,8 @@ pub(crate) async fn watch_for_a_double(core: Arc<Core>) {
     };
     let at = addr.map(|addr| format!(", at {addr}")).unwrap_or_default();
     let reason = format!(
-        "another process runs as this node{at}: its data directory is a copy of this one, or this \
-         one of it"
+        "another process runs as this node{at}: one of the two data directories is a copy \
+         of the other"
     );
     quarantine::supersede(&core, &reason).await;
 }
@@ -309,10 +319,10 @@ async fn recorded_double(core: &Core) -> Option<String> {
     }
 }
 
-/// Waits until another node knows a newer incarnation of this one. While a leader sends records to this process,
-/// the replicated state is sufficient: it would send them to a newer process instead. A leading process gets no
-/// records, and the newer process finds no leader to report to, because the others follow this one. So the others
-/// are asked.
+/// Waits until another node knows a newer incarnation of this one. A process that receives records from a leader
+/// can rely on the replicated state: the leader would send the records to a newer process instead. A leader
+/// receives no records, and a newer process of its node finds no other leader to which it could report. So this
+/// process asks the other nodes.
 async fn remembered_double(core: &Core) {
     loop {
         tokio::time::sleep(LOOK_AROUND).await;
@@ -323,8 +333,10 @@ async fn remembered_double(core: &Core) {
         }
         let others = status.voters.into_iter().filter(|id| *id != core.id);
         let mut calls: FuturesUnordered<_> = others.map(|peer| ask(core, peer)).collect();
-        while let Some((peer, memory)) = calls.next().await {
-            let life = memory.and_then(|memory| memory.life);
+        let mut successor_waits = false;
+        while let Some((peer, answer)) = calls.next().await {
+            successor_waits |= answer.is_some_and(|answer| answer.successor_waits);
+            let life = answer.and_then(|answer| answer.life);
             if !life.is_some_and(|life| is_later(life, core.incarnation.boot())) {
                 continue;
             }
@@ -334,6 +346,20 @@ async fn remembered_double(core: &Core) {
                 return;
             }
         }
+        if successor_waits && core.consensus.status_now().is_leader() {
+            hand_over(core).await;
+        }
+    }
+}
+
+/// Lets another node lead. Only a leader readmits a node, and it cannot readmit its own. This process continues
+/// until the later one is back, because the others may have no majority without it.
+async fn hand_over(core: &Core) {
+    tracing::warn!(
+        "another process of this node started later and needs a new replica: another node has to lead"
+    );
+    if let Err(error) = core.consensus.transfer_leadership(None).await {
+        tracing::debug!(%error, "no other node leads yet");
     }
 }
 
@@ -346,17 +372,22 @@ pub(crate) mod fuzz {
     use swarm_model::fuzz::Target;
     use swarm_net::fuzz::message;
 
-    use super::{Greeting, Incarnation, Memory, Revision, Term, frame};
+    use super::{Incarnation, IncarnationAnswer, IncarnationQuery, Revision, Term, frame};
 
     /// A node's first message.
-    pub(crate) const GREETING: Target = Target::new("node.greeting", message::<Greeting>, || {
-        vec![frame::encode(&Greeting { incarnation: Incarnation::of_boot(7, 1) }).to_vec()]
-    });
+    pub(crate) const QUERY: Target =
+        Target::new("node.incarnation-query", message::<IncarnationQuery>, || {
+            vec![
+                frame::encode(&IncarnationQuery { incarnation: Incarnation::of_boot(7, 1) })
+                    .to_vec(),
+            ]
+        });
     /// The answer to it.
-    pub(crate) const MEMORY: Target =
-        Target::new("node.greeting-answer", message::<Memory>, || {
+    pub(crate) const ANSWER: Target =
+        Target::new("node.incarnation-answer", message::<IncarnationAnswer>, || {
             let had = Some((Term(3), Revision(40)));
-            vec![frame::encode(&Memory { life: Some(Incarnation::of_boot(7, 1)), had }).to_vec()]
+            let life = Some(Incarnation::of_boot(7, 1));
+            vec![frame::encode(&IncarnationAnswer { life, had, successor_waits: false }).to_vec()]
         });
 }
 
@@ -386,12 +417,13 @@ mod tests {
     fn an_old_copy_is_detected_by_its_start_number_or_its_records() {
         let me = Incarnation::of_boot(6, 1);
         let check = |boot: Option<u64>, had: Option<(u64, u64)>, old: bool| {
-            let memory = Memory {
+            let answer = IncarnationAnswer {
                 life: boot.map(|boot| Incarnation::of_boot(boot, 2)),
                 had: had.map(|(term, at)| (Term(term), Revision(at))),
+                successor_waits: false,
             };
-            let found = contradiction(me, &status(3, 100, &[1, 2, 3]), memory);
-            assert_eq!(found.is_some(), old, "{memory:?}: {found:?}");
+            let found = contradiction(me, &status(3, 100, &[1, 2, 3]), answer);
+            assert_eq!(found.is_some(), old, "{answer:?}: {found:?}");
         };
         check(None, None, false);
         check(Some(5), None, false);
@@ -401,19 +433,39 @@ mod tests {
         check(Some(1 << 60), None, false);
         check(None, Some((3, 100)), false);
         check(None, Some((3, 101)), true);
-        // It has heard of a newer term, in which its records may have been cut off.
+        // This node knows a newer term, in which its records may have been truncated.
         check(None, Some((2, 101)), false);
         check(None, Some((4, 1)), true);
     }
 
     #[test]
-    fn worker_is_believed_only_where_no_other_manager_remembers() {
+    fn a_worker_is_believed_only_if_no_other_manager_can_answer() {
         assert!(is_believed(false, false) && is_believed(false, true) && is_believed(true, true));
         assert!(!is_believed(true, false));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_conflicting_log_makes_a_node_wait_longer_for_the_voters_that_are_silent() {
+        let (me, peer, silent) = (NodeId::from_raw(1), NodeId::from_raw(2), NodeId::from_raw(3));
+        let (status, first) = (status(1, 1, &[1, 2, 3]), Some(Instant::now()));
+        let begins = |heard: &[NodeId], history| {
+            let mut doubts = Doubts::default();
+            heard.iter().for_each(|peer| doubts.note(*peer, history, None));
+            may_begin(me, &status, &heard.iter().copied().collect(), &doubts, first)
+        };
+        let at_once = [begins(&[peer, silent], History::Unclear), begins(&[peer], History::Same)];
+        assert_eq!(at_once, [true, false], "all other voters have answered");
+        tokio::time::advance(ABSENT).await;
+        assert!(begins(&[peer], History::Same));
+        assert!(!begins(&[peer], History::Unclear), "the third voter could decide");
+        tokio::time::advance(CONFLICT - ABSENT - Duration::from_millis(1)).await;
+        assert!(!begins(&[peer], History::Unclear));
+        tokio::time::advance(Duration::from_millis(1)).await;
+        assert!(begins(&[peer], History::Unclear), "the third voter may be lost");
+    }
+
     #[test]
-    fn majority_of_the_voters_is_enough_and_nobody_is_not() {
+    fn a_majority_of_the_voters_has_to_answer() {
         let id = NodeId::from_raw;
         let check = |me: u128, voters: &[u128], heard: &[u128], enough: bool| {
             let heard = heard.iter().copied().map(id).collect();

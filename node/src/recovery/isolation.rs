@@ -9,7 +9,7 @@ use swarm_model::id::NodeId;
 use swarm_net::rpc::Method;
 use swarm_net::transport::{CallError, MessageStream, Transport};
 
-/// Reaches no node, and no node reaches it.
+/// A transport that reaches no node, and that no node reaches.
 #[derive(Debug)]
 pub(crate) struct Isolation;
 

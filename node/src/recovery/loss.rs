@@ -31,20 +31,20 @@ pub struct Loss {
 }
 
 impl Loss {
-    /// The message for people, for a limited time.
+    /// The message for users, for a limited time.
     pub(crate) fn shown(&self, now: Timestamp) -> Option<String> {
         (now.since(self.found_at) < SHOWN).then(|| self.reason())
     }
 
-    /// The message for people.
+    /// The message for users.
     pub fn reason(&self) -> String {
         let Self { from, to, made, found_at } = self;
         let made =
-            made.map_or_else(String::new, |(first, last)| format!(", made {first} to {last}"));
+            made.map_or_else(String::new, |(first, last)| format!(", made {first} to {last},"));
         format!(
-            "revisions {from} to {to} of this node{made}, are lost: found {found_at}, the majority of the \
-             managers had agreed on others in their place. Some node runs on an old copy of its disk, or on \
-             one of another cluster's"
+            "revisions {from} to {to} of this node{made} are lost: at {found_at}, the majority of the managers \
+             had other changes in their place. Some node probably runs on an old copy of its disk, or on a disk \
+             of another cluster"
         )
     }
 }

@@ -12,6 +12,6 @@ pub struct Order {
     pub lost: BTreeSet<NodeId>,
     /// When it was given.
     pub at: Timestamp,
-    /// Random bits.
+    /// Random bits for the new epoch.
     pub draw: u64,
 }

@@ -1,28 +1,52 @@
-//! The newest incarnations with which members greeted this node.
+//! The incarnations of other members with which this node had contact.
 //!
-//! Only in memory: the replicated state has the rest.
+//! They are only kept in memory. The replicated state has the incarnations that agents have
+//! reported to the leader.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use swarm_model::id::{Incarnation, NodeId};
+use tokio::time::Instant;
 
-/// The newest incarnation of each member that greeted this node.
+/// How long a request for readmission counts. It is repeated more often.
+const LATELY: Duration = Duration::from_secs(15);
+
+/// The incarnations of the members.
 #[derive(Debug, Default)]
-pub(crate) struct PeerIncarnations(Mutex<BTreeMap<NodeId, Incarnation>>);
+pub(crate) struct PeerIncarnations {
+    /// The newest one of each member that has reported it to this node.
+    newest: Mutex<BTreeMap<NodeId, Incarnation>>,
+    /// The last one of each member that asked for readmission, and when.
+    returning: Mutex<BTreeMap<NodeId, (Incarnation, Instant)>>,
+}
 
 impl PeerIncarnations {
     /// The newest one of `node`.
     pub(super) fn newest(&self, node: NodeId) -> Option<Incarnation> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
+        self.newest.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }
 
-    /// Records a greeting of `node`; an older incarnation changes nothing.
+    /// Records what `node` reports; an older incarnation changes nothing.
     pub(super) fn note(&self, node: NodeId, incarnation: Incarnation) {
-        let mut newest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         let newest = newest.entry(node).or_insert(incarnation);
         if incarnation.boot() > newest.boot() {
             *newest = incarnation;
         }
+    }
+
+    /// The incarnation of `node` that has lost its replica and asked for readmission lately.
+    pub(super) fn returning(&self, node: NodeId) -> Option<Incarnation> {
+        let returning = self.returning.lock().unwrap_or_else(PoisonError::into_inner);
+        let (incarnation, asked) = returning.get(&node)?;
+        (asked.elapsed() < LATELY).then_some(*incarnation)
+    }
+
+    /// Records that `node` has asked for readmission.
+    pub(super) fn note_returning(&self, node: NodeId, incarnation: Incarnation) {
+        let mut returning = self.returning.lock().unwrap_or_else(PoisonError::into_inner);
+        returning.insert(node, (incarnation, Instant::now()));
     }
 }

@@ -20,11 +20,11 @@ use crate::recovery::start_count;
 /// The marker file.
 pub const MARKER_FILE: &str = "quarantine.json";
 
-/// Why a node's replica takes no part in the group.
+/// Why a node's replica does not take part in the group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Quarantine {
-    /// The reason, for people.
+    /// The reason, for users.
     pub reason: String,
     /// The progress of replacing it.
     step: Step,
@@ -39,7 +39,7 @@ enum Step {
     Emptied,
     /// The node was readmitted: it receives records, and may vote when it has enough of them.
     Granted(Readmission),
-    /// Another process runs with this node's identity: only a person can decide which one should.
+    /// Another process runs with this node's identity: only a user can decide which one should.
     Superseded,
 }
 
@@ -64,7 +64,7 @@ pub trait Home {
     /// Moves the replica aside.
     ///
     /// # Errors
-    /// The same as for [`Store::set_aside`].
+    /// See [`Store::set_aside`].
     fn set_aside(&self) -> Result<(), store::Error>;
 }
 
@@ -123,8 +123,8 @@ pub enum OpenError {
 }
 
 /// Durably marks the replica in `dir` as unusable, because of `reason`. From its next start on, the node is in
-/// quarantine with its replica moved aside, until it is readmitted. May be repeated: the newest reason counts.
-/// Blocks on the disk.
+/// quarantine with its replica moved aside, until it is readmitted. May be repeated: the newest reason replaces
+/// earlier ones. Blocks on the disk.
 ///
 /// Reasons are damage that was found while opening or running, an old copy, and a higher epoch. For a running node
 /// use [`enter`].
@@ -141,7 +141,7 @@ pub async fn enter(core: &Core, reason: &str) {
     stop(core, reason, Step::Found).await;
 }
 
-/// Stops a node whose identity another process uses, until a person decides.
+/// Stops a node whose identity another process uses, until a user decides.
 pub(crate) async fn supersede(core: &Core, reason: &str) {
     stop(core, reason, Step::Superseded).await;
 }
@@ -151,7 +151,7 @@ async fn stop(core: &Core, reason: &str, step: Step) {
     tracing::error!(reason, "this node's replica takes no part in the cluster any more");
     let (dir, text) = (core.data_dir.clone(), reason.to_owned());
     if let Err(error) = core.work.run(move || save(&dir, &text, step)).await {
-        // Behind the shut gate it is harmless; the next start detects the same again.
+        // The replica no longer takes part in consensus, and the next start detects the same problem again.
         tracing::error!(%error, "cannot record the quarantine");
     }
     core.restart.cancel();
@@ -227,9 +227,9 @@ pub(crate) fn loss_in(error: &(dyn std::error::Error + 'static)) -> Option<Strin
     store::Error::find(error).filter(|error| is_lost(error)).map(ToString::to_string)
 }
 
-/// Whether the node ran before with tables that are gone.
+/// Whether the node ran before, but its tables are missing.
 fn emptied(dir: &Path, store: &Store) -> Result<bool, OpenError> {
-    // After its readmission, its vote and records count again.
+    // After a readmission, the node's vote and records count again, so their loss has to be detected.
     let trusted = read(dir)?.is_none_or(|quarantine| quarantine.grounds().is_some());
     Ok(trusted && start_count::last(dir)? > 0 && store.meta.identity()?.is_none())
 }
@@ -299,7 +299,7 @@ mod tests {
 
     fn claim(store: &Store) {
         let identity = Identity { cluster: ClusterId::from_raw(1), node: NodeId::from_raw(2) };
-        store.meta.claim(identity).expect("its own");
+        store.meta.claim(identity).expect("the store has no owner yet");
     }
 
     /// Flips a byte in the vote's file.
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn emptied_replica_is_no_new_node() {
+    fn a_node_that_has_lost_its_tables_is_not_a_new_node() {
         let (dir, home) = (tempfile::tempdir().expect("temp dir"), Simulated(MemDisk::new(2)));
         let dir = dir.path();
         ran_before(dir, &home);
@@ -341,7 +341,7 @@ mod tests {
         assert!(matches!(open(dir, false, &empty), Err(OpenError::Gone { .. })));
         let (_, quarantine) = open(dir, true, &empty).expect("an empty replica");
         assert!(quarantine.expect("noted").reason.contains("gone"));
-        // It was lost again after the readmission.
+        // The replica was lost again after the readmission.
         let grounds = Readmission { term: Term(3), record: Revision(9) };
         grant(dir, "gone", grounds).expect("written");
         let (_, quarantine) = open(dir, true, &empty).expect("an empty replica");
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn superseded_directory_waits_for_a_person() {
+    fn a_superseded_directory_waits_for_a_user() {
         let (dir, home) = (tempfile::tempdir().expect("temp dir"), Simulated(MemDisk::new(4)));
         let dir = dir.path();
         ran_before(dir, &home);

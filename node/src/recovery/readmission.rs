@@ -70,7 +70,7 @@ async fn begin(core: &Core, quarantine: Option<Quarantine>, peers: &Peers) -> Re
     let grounds = match &quarantine {
         Some(quarantine) => {
             announce(core, &quarantine.reason);
-            // Without records it knows no node that could tell whether it is an old copy.
+            // A node without records knows no other node that could tell whether it is an old copy.
             let fed = !core.consensus.status_now().voters.is_empty();
             match quarantine.grounds().filter(|_| fed) {
                 Some(grounds) => hello(core, peers, Some(grounds)).await,
@@ -85,7 +85,7 @@ async fn begin(core: &Core, quarantine: Option<Quarantine>, peers: &Peers) -> Re
         core.consensus.catch_up(grounds).await.map_err(|error| error.to_string())?;
         tracing::warn!(record = grounds.record.0, "this node has all its former records again");
     }
-    // This is also done without a proof: a grant may have arrived just before the voters answered.
+    // The marker is removed in any case: a grant may have been stored just before the voters answered.
     let dir = core.data_dir.clone();
     let lifted = core.work.run(move || quarantine::lift(&dir)).await;
     lifted.map_err(|error| error.to_string())?;
@@ -98,7 +98,7 @@ async fn begin(core: &Core, quarantine: Option<Quarantine>, peers: &Peers) -> Re
 fn announce(core: &Core, reason: &str) {
     let told: String = reason.chars().take(REASON_MAX).collect();
     if let Err(error) = core.gossip.publish(StatusKey::Quarantine, Bytes::from(told.into_bytes())) {
-        tracing::debug!(%error, "the quarantine is not gossiped");
+        tracing::debug!(%error, "cannot publish the quarantine by gossip");
     }
 }
 
@@ -116,7 +116,7 @@ async fn hello(core: &Core, peers: &Peers, known: Option<Readmission>) -> Option
     }
 }
 
-/// Asks until it is readmitted. `emptied`: whether its replica was replaced by an empty one.
+/// Asks until it is readmitted. `emptied` tells whether its replica was replaced by an empty one.
 async fn come_back(core: &Core, reason: &str, peers: &Peers, emptied: bool) -> Readmission {
     let ask = frame::encode(&Ask { incarnation: core.incarnation, reason: reason.to_owned() });
     let (mut asked, mut requests) = (BTreeSet::new(), FuturesUnordered::new());
@@ -128,7 +128,7 @@ async fn come_back(core: &Core, reason: &str, peers: &Peers, emptied: bool) -> R
             }
         }
         if asked.is_empty() {
-            tell(core, reason, "this node knows no other one");
+            tell(core, reason, "this node knows no other node");
         }
         tokio::select! {
             Some((leader, grant)) = requests.next() => {
@@ -193,8 +193,8 @@ async fn accept(
 ) -> Result<Readmission, String> {
     let Grant { grounds, boot } = grant;
     if start_count::counted(boot).is_some_and(|boot| boot >= core.incarnation.boot()) {
-        // With a number that others have already seen, this incarnation could not be distinguished from an older
-        // one.
+        // The start number of this process is not new to others, so they could not distinguish it from an older
+        // incarnation. The next start gets a higher number.
         let dir = core.data_dir.clone();
         let passed = core.work.run(move || start_count::pass(&dir, boot)).await;
         passed.map_err(|error| error.to_string())?;
@@ -207,7 +207,8 @@ async fn accept(
     }
     match core.consensus.adopt_vote(leader, grounds.term).await {
         Err(Error::Unknown { .. }) if !emptied => {
-            // A candidate that has its vote can no longer win with it, and the others have all its records.
+            // The node has voted in a newer term than the leader's. The candidate of that term can no longer win,
+            // and the others have all its records.
             quarantine::enter(
                 core,
                 "it had promised its vote to a consensus group that no longer \
@@ -229,12 +230,16 @@ async fn accept(
 /// Answers [`Method::Readmit`]: removes the caller, and only the caller, from the group.
 ///
 /// # Errors
-/// When this node does not lead (the detail names the leader), the caller is not a member, or the others are no
+/// When this node does not lead (the detail names the leader), the caller is not a member, or the others have no
 /// majority without it.
 pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<Bytes, Refusal> {
     let ask: Ask = frame::decode(&body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
     let node = from.node_id;
+    // Only members are recorded, so the size is limited by that of the cluster.
+    if core.consensus.view().nodes.contains_key(&node) {
+        core.peer_incarnations.note_returning(node, ask.incarnation);
+    }
     let Some(leadership) = core.leadership.borrow().clone() else {
         return Err(elsewhere(&core, node));
     };
@@ -259,7 +264,7 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
         Ok(Err(Error::NotLeader { .. })) | Err(_) => Err(elsewhere(&core, node)),
         Ok(Err(Error::NoQuorum { .. })) => Err(Refusal::new(
             RefusalCode::Unavailable,
-            "without this node the others are no majority: it comes back when one more of them does, \
+            "without this node the others have no majority: it comes back when another one of them does, \
              or with `swarm recover`",
         )),
         Ok(Err(error)) => Err(Refusal::new(RefusalCode::Unavailable, error.to_string())),
@@ -274,9 +279,13 @@ fn elsewhere(core: &Core, asker: NodeId) -> Refusal {
             Refusal::new(RefusalCode::NotLeader, format!("node {leader} leads"))
                 .with_detail(frame::encode(&leader))
         }
+        None if heard && core.leader() == Some(asker) => Refusal::new(
+            RefusalCode::NotLeader,
+            "an earlier process of this node leads: it comes back when another node does",
+        ),
         Some(_) | None => Refusal::new(
             RefusalCode::NotLeader,
-            "the others have no leader without this node: it comes back when they have one, or \
+            "without this node the others have no leader: it comes back when they have one, or \
              with `swarm recover`",
         ),
     }

@@ -213,10 +213,10 @@ pub fn perform(dir: &Path, order: &Order) -> Result<Epoch, RecoverError> {
     recover(tables, &replica, config.node_id, order, &failed)
 }
 
-/// The same on open tables, also for simulations.
+/// Like [`perform`], but on open tables, which may be simulated.
 ///
 /// # Errors
-/// The same as for [`perform`].
+/// See [`perform`].
 pub fn perform_on(tables: Tables, me: NodeId, order: &Order) -> Result<Epoch, RecoverError> {
     let failed = |source| RecoverError::Replica { dir: PathBuf::from("the simulation"), source };
     let replica = Replica::read(&tables).map_err(failed)?;
@@ -238,7 +238,7 @@ fn recover(
     let mut machine = replica.machine().clone();
     machine.recover(Revision(at.index), order.at, &recovery)?;
     found(&mut tables, &machine, at, me).map_err(failed)?;
-    tracing::warn!(%epoch, revision = at.index, "this node goes on as the cluster's only voter");
+    tracing::warn!(%epoch, revision = at.index, "this node continues as the cluster's only voter");
     Ok(epoch)
 }
 
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn silent_managers_are_lost_and_workers_are_kept_heard_or_not() {
+    fn unreachable_managers_are_lost_and_all_workers_are_kept() {
         let (view, voters) = (view(), ids(&[1, 2, 3]));
         let report = |heard: &[u128]| {
             let survivor = Survivor {

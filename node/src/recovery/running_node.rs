@@ -14,6 +14,8 @@ use crate::api::backend::ProposeError;
 use crate::api::types::RecoveryReport;
 use crate::backup::{self, Facts};
 use crate::core::Core;
+use crate::membership::authority;
+use crate::membership::keys::NO_KEY;
 use crate::recovery::order::Order;
 use crate::recovery::quarantine;
 use crate::recovery::recover::Survivor;
@@ -25,7 +27,8 @@ fn unfit(reason: impl Into<String>) -> ProposeError {
     ProposeError::Forbidden { reason: reason.into() }
 }
 
-/// Use the marker and not the published reason: a node that waits for its lost majority publishes one, too.
+/// Whether this node can be used for a recovery. The marker on the disk decides, not the published reason: a node
+/// that waits for its lost majority publishes a reason, too.
 async fn fit(core: &Core) -> Result<(), ProposeError> {
     if let Some(reason) = &core.fence {
         return Err(unfit(reason));
@@ -35,7 +38,7 @@ async fn fit(core: &Core) -> Result<(), ProposeError> {
     let marker = marker.map_err(|error| ProposeError::Unavailable { reason: error.to_string() })?;
     if let Some(quarantine) = marker {
         let reason = quarantine.reason;
-        return Err(unfit(format!("this node's replica is not to be trusted: {reason}")));
+        return Err(unfit(format!("this node's replica cannot be trusted: {reason}")));
     }
     if core.keys.keys().is_none() {
         return Err(unfit("this node holds no CA key: run the command on a manager"));
@@ -87,14 +90,14 @@ pub(crate) async fn order(core: &Core, lost: BTreeSet<NodeId>) -> Result<(), Pro
     let able = able(core.id, &voters, &heard);
     if able > voters.len() / 2 {
         let reason = format!(
-            "{able} of {} voters are heard, a majority: wait until they agree on a leader. If they \
-             never do, stop this node's daemon; `swarm init --force-new-cluster` asks nobody",
+            "{able} of {} voters are heard, which is a majority: wait until they elect a leader. If they \
+             never do, stop this node's daemon; `swarm init --force-new-cluster` works without the other nodes",
             voters.len()
         );
         return Err(ProposeError::Unavailable { reason });
     }
     if now != lost {
-        let reason = "other managers are heard now than were shown: look again, then decide";
+        let reason = "the reachable managers have changed since the report: check the new report, then decide";
         return Err(ProposeError::Unavailable { reason: reason.to_owned() });
     }
     let draw = u64::try_from(core.draw() >> 64).unwrap_or_default();
@@ -111,11 +114,20 @@ pub(crate) async fn order(core: &Core, lost: BTreeSet<NodeId>) -> Result<(), Pro
 /// Everything that is needed to restore the cluster.
 pub(crate) async fn backup(core: &Core, stale: bool) -> Result<Vec<u8>, ProposeError> {
     fit(core).await?;
-    let keys = core.keys.keys().ok_or_else(|| unfit("this node holds no CA key"))?;
     let unavailable = |error: &dyn std::fmt::Display| ProposeError::Unavailable {
         reason: format!("the state cannot be exported: {error}"),
     };
     let (machine, at) = core.consensus.export().await.map_err(|error| unavailable(&error))?;
+    // The CA may have been replaced while this manager was off.
+    if let Err(error) = authority::keep_key(core).await {
+        tracing::warn!(error, "the backup has the key of a former CA");
+    }
+    let keys = core.keys.keys().ok_or_else(|| unfit("this node holds no CA key"))?;
+    if let Some(cluster) = &machine.view().cluster
+        && keys.valid_ca(cluster).is_none()
+    {
+        return Err(ProposeError::Unavailable { reason: NO_KEY.to_owned() });
+    }
     let facts = Facts { node: core.id, at: core.clock.now(), stale };
     let made = core.work.run(move || backup::make(&machine, at, &keys, &facts)).await;
     made.map_err(|error| unavailable(&error))

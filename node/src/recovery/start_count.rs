@@ -64,7 +64,7 @@ mod tests {
         assert_eq!(last(dir.path()).expect("absent"), 0);
         assert_eq!(draw(dir.path()).expect("written"), 1);
         assert_eq!(draw(dir.path()).expect("written"), 2);
-        pass(dir.path(), 1).expect("nothing to do");
+        pass(dir.path(), 1).expect("the number is higher already");
         assert_eq!(last(dir.path()).expect("read"), 2);
         pass(dir.path(), 9).expect("written");
         assert_eq!(draw(dir.path()).expect("written"), 10);

@@ -1,7 +1,7 @@
 //! The lock of a data directory while `init`, `join` or `restore` prepares it. If the preparation fails, the
 //! directory is restored to its former state.
 //!
-//! `setup` decides what is written into it.
+//! `setup` decides what is written into the directory.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -15,8 +15,8 @@ use crate::setup::error::SetupError;
 
 /// Mode of a directory that is created here: it will contain keys.
 const MODE: u32 = 0o700;
-/// Marks a directory under preparation. Without a node beside it, the preparing process was killed, and the
-/// content can be removed.
+/// Marks a directory that is being prepared. If the directory has this mark but no node, the preparing process was
+/// killed, and the content can be removed.
 const PREPARING: &str = ".swarm-preparing";
 /// Name of the daemon's log in a data directory. It may be created before anything else.
 pub const DAEMON_LOG: &str = "daemon.log";
@@ -88,7 +88,7 @@ impl LockedDirectory {
             return Err(SetupError::NotEmpty { dir: dir.to_owned() });
         }
         let claim = Self { dir: dir.to_owned(), made, kept: false, lock };
-        // It is written before anything else, and must survive a power cut.
+        // The mark is written before anything else, and must survive a power cut.
         File::options()
             .write(true)
             .create(true)
@@ -109,7 +109,7 @@ impl LockedDirectory {
     /// The preparation is complete: the directory stays.
     pub(crate) fn keep(mut self) {
         self.kept = true;
-        // Beside a node the mark has no meaning, so it may stay.
+        // In a directory with a node, the mark has no meaning, so it may stay.
         fs::remove_file(self.dir.join(PREPARING)).ok();
     }
 }
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_claims_of_one_directory_exclude_each_other() {
+    fn a_directory_has_one_lock_at_a_time() {
         let home = tempfile::tempdir().expect("temp dir");
         let dir = home.path().join("a/b");
         let first = LockedDirectory::take(&dir).expect("free");
@@ -181,7 +181,7 @@ mod tests {
         assert!(matches!(LockedDirectory::take(&dir), Err(SetupError::Busy { .. })));
         first.keep();
         assert!(matches!(LockedDirectory::take(&dir), Err(SetupError::Occupied { .. })));
-        assert!(dir.join(CONFIG_FILE).exists(), "who was refused must not clean up");
+        assert!(dir.join(CONFIG_FILE).exists(), "a refused process deleted files");
     }
 
     #[test]
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_free_again_whoever_else_has_it_open() {
+    fn a_lock_ends_even_if_another_program_has_inherited_its_file() {
         let home = tempfile::tempdir().expect("temp dir");
         let claim = LockedDirectory::take(home.path()).expect("free");
         // This simulates a program that is being started, and has inherited the file.
@@ -224,7 +224,7 @@ mod tests {
         fs::write(dir.join("peers.json"), "{}").expect("written");
         assert!(matches!(LockedDirectory::take(&dir), Err(SetupError::NotEmpty { .. })));
         fs::write(dir.join(PREPARING), "").expect("written");
-        let claim = LockedDirectory::take(&dir).expect("nobody needs it");
+        let claim = LockedDirectory::take(&dir).expect("the content may be removed");
         assert!(!dir.join("peers.json").exists() && dir.join(PREPARING).exists());
         fs::write(dir.join(CONFIG_FILE), "{}").expect("written");
         claim.keep();
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_claims_at_once_one_wins() {
+    fn one_of_many_concurrent_locks_succeeds() {
         let home = tempfile::tempdir().expect("temp dir");
         let dir = home.path().join("d");
         let claims = std::thread::scope(|scope| {
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_made_directory_is_private_and_goes_again() {
+    fn a_created_directory_is_private_and_removed_after_a_failure() {
         let home = tempfile::tempdir().expect("temp dir");
         let dir = home.path().join("d");
         let claim = LockedDirectory::take(&dir).expect("free");

@@ -1,6 +1,6 @@
 //! Prepares a data directory: for the first node of a new cluster, or for a new node of an existing one.
 //!
-//! It starts nothing. Afterwards the directory has a complete node, or is unchanged.
+//! No daemon is started. If the preparation fails, the directory is unchanged.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -258,7 +258,7 @@ async fn ask_all(
     }
 }
 
-/// The result of all calls; `named` is the reported leader. Pure.
+/// The error after all calls have failed. `named` is the reported leader. Pure.
 fn in_vain(error: swarm_net::Error, named: Option<SocketAddr>) -> swarm_net::Error {
     match (&error, named) {
         (swarm_net::Error::NoAnswer { .. }, _) | (_, None) => error,
@@ -281,7 +281,7 @@ enum Next {
     GiveUp,
 }
 
-/// The reaction to a failed call; `redirected`: a manager had named the leader. Pure.
+/// The reaction to a failed call; `redirected` means that another manager had named this one as the leader. Pure.
 fn next_step(error: &swarm_net::Error, redirected: bool) -> Next {
     match error {
         swarm_net::Error::Refused(refusal) => match refusal.code {
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_redirect_is_followed_and_the_others_are_not_forgotten() {
+    async fn a_redirect_is_followed_and_the_other_managers_are_still_asked() {
         let dead = || swarm_net::Error::Unreachable { tried: String::new() };
         let answers = vec![Err(sent_to(addr(9))), Err(dead()), Err(sent_to(addr(2)))];
         let (asked, answer) = ask(answers.into_iter().chain([Ok(Bytes::new())]).collect()).await;
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_election_is_waited_for_and_not_for_ever() {
+    async fn a_join_waits_for_an_election_for_a_limited_time() {
         let busy = (0..20).map(|_| Err(refused(RefusalCode::Unavailable)));
         let (asked, answer) = ask(busy.chain([Ok(Bytes::new())]).collect()).await;
         answer.expect("let in");
@@ -368,7 +368,7 @@ mod tests {
         answer.expect_err("a wrong token");
         assert_eq!(asked.len(), 1);
         let dead = swarm_net::Error::Unreachable { tried: String::new() };
-        assert_eq!(ask(vec![Err(dead)]).await.0.len(), 1, "nobody is there");
+        assert_eq!(ask(vec![Err(dead)]).await.0.len(), 1, "no node answers");
     }
 
     #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use swarm_model::clock::Clock;
 use swarm_model::node::Availability;
 use swarm_net::frame;
-use swarm_net::quic::join_call;
+use swarm_net::quic::probe_call;
 use swarm_net::rpc::RefusalCode;
 
 use crate::membership::join::JoinRequest;
@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// The meaning of a manager's answer.
 #[derive(Debug, PartialEq, Eq)]
 enum Answer {
-    /// It leads, since only a leader checks the token, or knows a later state of the cluster.
+    /// It leads, since only a leader checks the token.
     Leads,
     /// Another node leads.
     Follows(SocketAddr),
@@ -28,10 +28,11 @@ enum Answer {
     Nothing,
 }
 
-/// The leader of the cluster whose CA has this digest, if one of `managers` leads or names it.
+/// The leader of a cluster, if one of `managers` leads or names it. `known` are the CAs (DER) of which the
+/// managers may have certificates; the cluster may have replaced them since.
 pub async fn leader(
     managers: &[SocketAddr],
-    ca_digest: [u8; 32],
+    known: &[Vec<u8>],
     clock: Arc<dyn Clock>,
 ) -> Option<SocketAddr> {
     let body = frame::encode(&JoinRequest {
@@ -46,7 +47,7 @@ pub async fn leader(
     let ask = |addr: SocketAddr| {
         let (body, clock) = (body.clone(), clock.clone());
         async move {
-            let answer = join_call(&[addr], ca_digest, body, PATIENCE, clock).await;
+            let answer = probe_call(&[addr], known, body, PATIENCE, clock).await;
             (addr, meaning(&answer))
         }
     };
@@ -55,7 +56,8 @@ pub async fn leader(
     if let Some(leader) = answers.iter().find_map(leads) {
         return Some(leader);
     }
-    // The leader may have joined after the caller's information. A failed leader is still named for a moment.
+    // The named leader may not be in `managers`. It is asked, too, because a failed leader is still named for a
+    // moment.
     let named = answers.into_iter().filter_map(|(_, answer)| match answer {
         Answer::Follows(leader) => Some(leader),
         Answer::Leads | Answer::Nothing => None,
@@ -73,8 +75,6 @@ fn meaning(answer: &Result<Bytes, swarm_net::Error>) -> Answer {
             code if code.is_temporary() => Answer::Nothing,
             _ => Answer::Leads,
         },
-        // The cluster goes on with another CA, which only an agreement of its managers can bring.
-        Err(swarm_net::Error::CaReplaced { .. }) => Answer::Leads,
         Err(_) => Answer::Nothing,
     }
 }
@@ -96,6 +96,5 @@ mod tests {
         assert_eq!(meaning(&named), Answer::Follows(addr));
         let silent = Err(swarm_net::Error::Unreachable { tried: String::new() });
         assert_eq!(meaning(&silent), Answer::Nothing);
-        assert_eq!(meaning(&Err(swarm_net::Error::CaReplaced { addr })), Answer::Leads);
     }
 }

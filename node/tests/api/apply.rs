@@ -66,12 +66,12 @@ async fn all_objects_are_changed_or_none() {
     let it = Fixture::new(1);
     let before = it.backend.view();
     let mut declared = shop(2, "YQ==");
-    let mut circle = spec("a", json!({"Global": {}}));
-    circle["DependsOn"] = json!(["b"]);
+    let mut cycle = spec("a", json!({"Global": {}}));
+    cycle["DependsOn"] = json!(["b"]);
     let mut other = spec("b", json!({"Global": {}}));
     other["DependsOn"] = json!(["a"]);
     let services = declared["Services"].as_array_mut().expect("a list");
-    services.extend([circle, other]);
+    services.extend([cycle, other]);
     let refused = it.client.post("/v1/apply", &declared).await;
     assert_eq!(refused.code(), "invalid", "{refused:?}");
     let message = refused.body["Message"].as_str().expect("a text");
@@ -116,6 +116,29 @@ async fn an_object_belongs_to_one_set() {
     apply(&it, "", &shop(3, "YQ==")).await;
     let service = it.client.get("/v1/services/web").await.body;
     assert_eq!(service["Spec"]["Labels"], json!({"swarm.set": "shop"}));
+}
+
+#[tokio::test]
+async fn a_stack_is_a_set_with_the_label_of_docker() {
+    let it = Fixture::new(1);
+    let mine = json!({"Services": [spec("mine", json!({"Global": {}}))]});
+    apply(&it, "", &mine).await;
+    apply(&it, "?stack=shop", &shop(2, "YQ==")).await;
+    let service = it.client.get("/v1/services/web").await.body;
+    assert_eq!(service["Spec"]["Labels"], json!({"com.docker.stack.namespace": "shop"}));
+    for (query, declared, said) in [
+        ("set=shop&stack=shop", &mine, "either set or stack"),
+        ("set=shop", &shop(2, "YQ=="), "it belongs to the stack shop"),
+        ("stack=shop", &mine, "it exists already, outside of the stack shop"),
+    ] {
+        let refused = it.client.post(&format!("/v1/apply?{query}"), declared).await;
+        let message = refused.body["Message"].as_str().expect("a text");
+        assert!(message.contains(said), "{message}");
+    }
+    let done = apply(&it, "?set=shop&prune=true", &json!({})).await;
+    assert_eq!(done, [""; 0], "a set does not remove what belongs to a stack of the same name");
+    let done = apply(&it, "?stack=shop&prune=true", &json!({})).await;
+    assert_eq!(done, ["service web removed", "config conf removed"]);
 }
 
 #[tokio::test]

@@ -83,7 +83,7 @@ async fn filters_choose_by_type_action_service_and_node() {
 }
 
 #[tokio::test]
-async fn the_tasks_of_a_service_are_found_by_its_name_and_by_its_id_also_when_it_is_gone() {
+async fn the_tasks_of_a_service_are_found_by_its_name_and_id_even_after_its_removal() {
     let it = Fixture::new(1);
     let job = json!({"ReplicatedJob": {"TotalCompletions": 1}});
     let job = it.client.post("/v1/services/create", &spec("batch", job)).await;
@@ -109,8 +109,8 @@ async fn the_tasks_of_a_service_are_found_by_its_name_and_by_its_id_also_when_it
     let (own, other) = (whole, first.body["ID"].as_str().unwrap());
     let alike = own.bytes().zip(other.bytes()).take_while(|(a, b)| a == b).count();
     assert_eq!(created(&own[..=alike]).await, ["batch", "batch.run1.1"]);
-    assert_eq!(created("web").await, ["web", "web", "web.1"], "two had the name");
-    assert_eq!(created(other).await, ["web"], "the first of them");
+    assert_eq!(created("web").await, ["web", "web", "web.1"], "two services had this name");
+    assert_eq!(created(other).await, ["web"], "only the first service had this id");
 
     let filters = "%7B%22service%22:[%22later%22],%22type%22:[%22task%22]%7D";
     let mut live = it.client.stream(&format!("/v1/events?filters={filters}")).await;
@@ -149,7 +149,7 @@ async fn a_list_that_lacks_old_events_has_the_time_of_the_first_kept_one() {
         assert_eq!(answer.body["Name"], name);
         answer.header("swarm-events-from").map(str::to_owned)
     };
-    assert_eq!(kept_from("a", "00:01").await, None, "these are all that there ever were");
+    assert_eq!(kept_from("a", "00:01").await, None, "no event was dropped");
     it.backend.set_clock(2_000_000);
     flood(&it, EVENTS_KEPT);
     assert_eq!(kept_from("b", "00:01").await.as_deref(), Some("1970-01-01T00:33:20.000Z"));
@@ -176,7 +176,7 @@ async fn a_stream_with_few_events_still_gets_new_positions() {
     let mut again = it.client.stream(&format!("/v1/events?since={position}&{services}")).await;
     assert_eq!(again.column(1, "Name").await, ["web"]);
     let refused = it.client.get(&format!("/v1/events?since={first}&{services}")).await;
-    assert_eq!(refused.code(), "gone", "that of the last event would be too old");
+    assert_eq!(refused.code(), "gone", "the position of the last event would be too old");
 }
 
 #[tokio::test]

@@ -55,7 +55,7 @@ struct Core {
 
 /// The log lines on all nodes.
 #[derive(Debug, Default)]
-struct Rings {
+struct LogLines {
     lines: Vec<(NodeId, TaskLine)>,
     unreachable: BTreeSet<NodeId>,
 }
@@ -64,7 +64,7 @@ struct Rings {
 pub(crate) struct Fake {
     core: Mutex<Core>,
     views: watch::Sender<Arc<View>>,
-    rings: watch::Sender<Rings>,
+    log_lines: watch::Sender<LogLines>,
     nodes: BTreeSet<NodeId>,
     quorum: AtomicBool,
     /// Number of reads that found no quorum.
@@ -72,7 +72,7 @@ pub(crate) struct Fake {
     /// The presumed leader if there is no quorum.
     lost_leader: Mutex<Option<NodeId>>,
     silent_ms: AtomicU64,
-    /// The same while there is a quorum.
+    /// Time since the leader was last heard while there is a quorum, in milliseconds.
     leader_silent_ms: AtomicU64,
     drawn: AtomicU64,
     /// Milliseconds since the epoch.
@@ -86,7 +86,7 @@ impl Fake {
         let fake = Self {
             core: Mutex::default(),
             views: watch::Sender::new(Arc::default()),
-            rings: watch::Sender::default(),
+            log_lines: watch::Sender::default(),
             nodes: (1..=nodes).map(node_id).collect(),
             quorum: AtomicBool::new(true),
             barred: watch::Sender::default(),
@@ -162,7 +162,8 @@ impl Fake {
         self.silent_ms.store(u64::try_from(silence.as_millis()).unwrap(), SeqCst);
     }
 
-    /// A leader without other voters hears from nobody.
+    /// Sets how long the leader has been silent. A leader without other voters hears from no node, so it is
+    /// silent, too.
     pub(crate) fn set_leader_silence(&self, silence: Duration) {
         self.leader_silent_ms.store(u64::try_from(silence.as_millis()).unwrap(), SeqCst);
     }
@@ -284,7 +285,7 @@ impl Fake {
         self.write_to(LogStream::Stdout, task, at, text);
     }
 
-    /// The same on stderr.
+    /// Adds a line of a task on stderr.
     pub(crate) fn write_error(&self, task: TaskId, at: u64, text: &str) {
         self.write_to(LogStream::Stderr, task, at, text);
     }
@@ -297,15 +298,16 @@ impl Fake {
             partial: false,
             text: text.as_ref().to_vec().into(),
         };
-        self.rings.send_modify(|rings| rings.lines.push((node, TaskLine { task, line })));
+        self.log_lines
+            .send_modify(|log_lines| log_lines.lines.push((node, TaskLine { task, line })));
     }
 
     pub(crate) fn set_reachable(&self, node: NodeId, reachable: bool) {
-        self.rings.send_modify(|rings| {
+        self.log_lines.send_modify(|log_lines| {
             if reachable {
-                rings.unreachable.remove(&node);
+                log_lines.unreachable.remove(&node);
             } else {
-                rings.unreachable.insert(node);
+                log_lines.unreachable.insert(node);
             }
         });
     }
@@ -379,7 +381,7 @@ impl Backend for Fake {
 
     fn heard(&self) -> BTreeSet<NodeId> {
         if self.quorum.load(SeqCst) {
-            &self.nodes - &self.rings.borrow().unreachable
+            &self.nodes - &self.log_lines.borrow().unreachable
         } else {
             BTreeSet::from([node_id(1)])
         }
@@ -390,7 +392,7 @@ impl Backend for Fake {
     }
 
     fn port_obstacle(&self) -> BoxFuture<'_, Option<String>> {
-        async { Some("its kernel is old".to_owned()) }.boxed()
+        async { Some("the kernel is old".to_owned()) }.boxed()
     }
 
     fn propose_if(
@@ -486,19 +488,19 @@ impl Backend for Fake {
         query: LogQuery,
     ) -> BoxStream<'static, Result<TaskLine, LogsError>> {
         let tasks: BTreeSet<TaskId> = tasks.into_iter().collect();
-        let state = (self.rings.subscribe(), 0, tasks, false);
-        stream::unfold(state, move |(mut rings, mut at, tasks, over)| async move {
+        let state = (self.log_lines.subscribe(), 0, tasks, false);
+        stream::unfold(state, move |(mut log_lines, mut at, tasks, over)| async move {
             if over {
                 return None;
             }
             loop {
-                let next = rings.borrow_and_update().next(node, &tasks, query.since, &mut at);
+                let next = log_lines.borrow_and_update().next(node, &tasks, query.since, &mut at);
                 match next {
                     Some(line) => {
                         let over = line.is_err();
-                        return Some((line, (rings, at, tasks, over)));
+                        return Some((line, (log_lines, at, tasks, over)));
                     }
-                    None if !query.follow || rings.changed().await.is_err() => return None,
+                    None if !query.follow || log_lines.changed().await.is_err() => return None,
                     None => {}
                 }
             }
@@ -507,7 +509,7 @@ impl Backend for Fake {
     }
 }
 
-impl Rings {
+impl LogLines {
     fn next(
         &self,
         node: NodeId,

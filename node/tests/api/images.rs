@@ -83,7 +83,7 @@ async fn failed_requests_for_images_have_a_reason() {
         assert_eq!((unknown.status, unknown.code()), (404, "not_found"), "{unknown:?}");
     }
     let unnamed = it.upload("/v1/images/import", Vec::new()).await;
-    assert!(unnamed.message().contains("parameter name"), "{unnamed:?}");
+    assert!(unnamed.message().contains("parameter `name`"), "{unnamed:?}");
     let wrong = it.client.post("/v1/images/pull", &json!({"Name": "Nginx"})).await;
     assert!(wrong.message().contains("lower case"), "{wrong:?}");
     // A registry that does not exist: its address was free a moment ago.

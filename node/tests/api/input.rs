@@ -77,7 +77,7 @@ async fn invalid_bodies_are_refused_with_the_reason() {
     let reply = it.client.send(http::Method::POST, "/v1/configs/create", Some("xyz"), None).await;
     assert!(reply.message().contains("Idempotency-Key"), "{reply:?}");
     let reply = it.client.send(http::Method::POST, "/v1/configs/create", None, None).await;
-    assert!(reply.message().contains("needs a body"), "{reply:?}");
+    assert!(reply.message().contains("needs a JSON body"), "{reply:?}");
 }
 
 #[tokio::test]

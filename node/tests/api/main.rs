@@ -1,6 +1,6 @@
 //! The API from its clients' perspective: real HTTP over a real Unix socket, in front of the real state machine
 //! without peers.
-#![expect(clippy::unwrap_used, clippy::panic, reason = "tests end at the first surprise")]
+#![expect(clippy::unwrap_used, clippy::panic, reason = "a test ends with a panic")]
 
 mod apply;
 mod client;

@@ -63,7 +63,7 @@ async fn a_node_is_removed_when_down_or_by_force_and_never_by_itself() {
     let it = Fixture::new(3);
     let refused = it.client.delete("/v1/nodes/n2").await;
     assert_eq!((refused.status, refused.code()), (409, "conflict"));
-    assert!(refused.message().contains("not down"), "{refused:?}");
+    assert!(refused.message().contains("while it runs"), "{refused:?}");
     it.backend.must(Op::SetReachability {
         id: node_id(2),
         incarnation: Default::default(),
@@ -91,8 +91,13 @@ async fn after_a_new_ca_the_nodes_without_a_new_certificate_are_listed() {
     assert_eq!((begun.status, &begun.body["Number"]), (200, &json!(1)), "{begun:?}");
     assert_eq!(begun.body["IsBeingReplaced"], true);
     assert_ne!(begun.body["Certificate"], before["Certificate"]);
+    let mut progress = it.client.stream("/v1/ca/progress?number=1").await;
+    let waiting = progress.next().await.expect("a line");
+    assert_eq!(waiting["Message"], "new certificates: waiting for n1, n2");
     it.backend.must(Op::ReportCertificate { id: node_id(1), ca: 1 });
     it.backend.must(Op::RetireCa { ca: 1 });
+    let end = progress.all().await.pop().expect("an end");
+    assert_eq!((&end["State"], &end["Code"]), (&json!("done"), &json!("ca_replaced")));
     let after = it.client.get("/v1/ca").await.body;
     assert_eq!(after["IsBeingReplaced"], false);
     assert_eq!(after["Outdated"][0]["Hostname"], "n2");

@@ -122,7 +122,7 @@ async fn a_change_is_refused_after_its_plan_is_outdated() {
     );
     let guarded = format!("/v1/services/web/update?if-revision={}", again["Revision"]);
     let made = it.client.post(&guarded, &replicated(3)).await;
-    assert_eq!(made.status, 200, "what tasks do does not count: {made:?}");
+    assert_eq!(made.status, 200, "changes of tasks do not outdate a plan: {made:?}");
     assert_eq!(it.client.post(&guarded, &replicated(4)).await.code(), "revision_conflict");
 }
 
@@ -159,7 +159,11 @@ async fn every_change_of_a_spec_can_be_bound_to_a_plan() {
     assert_eq!((wrong.status, wrong.code()), (400, "invalid"));
     assert_eq!(wrong.message(), "parameter if-revision: \"new\" is not a revision");
     let unknown = it.client.post("/v1/tokens/worker/rotate?if-revision=1", &nothing).await;
-    assert_eq!((unknown.status, unknown.code()), (400, "invalid"), "it guards nothing there");
+    assert_eq!(
+        (unknown.status, unknown.code()),
+        (400, "invalid"),
+        "the route does not support if-revision"
+    );
 }
 
 #[tokio::test]

@@ -45,7 +45,7 @@ async fn each_change_is_a_line_until_all_tasks_run() {
     assert_eq!(state(&lines.next().await.unwrap()), ("done", "converged", 2, 2));
     assert_eq!(lines.next().await, None, "nothing follows");
     let again = watch(&it, &version).await.all().await;
-    assert_eq!(again.len(), 1, "who asks again learns the end at once: {again:?}");
+    assert_eq!(again.len(), 1, "a repeated request returns the final state at once: {again:?}");
 }
 
 #[tokio::test]

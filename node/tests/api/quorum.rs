@@ -50,7 +50,7 @@ async fn the_client_chooses_between_a_stale_answer_and_an_error() {
     it.backend.set_quorum(false);
     let began = Instant::now();
     let stale = it.client.get("/v1/nodes?stale=true").await;
-    assert!(began.elapsed() < Duration::from_secs(1), "it waited {:?}", began.elapsed());
+    assert!(began.elapsed() < Duration::from_secs(1), "the answer took {:?}", began.elapsed());
     assert_eq!((stale.status, stale.header("swarm-stale")), (200, Some("true")));
     let refused = it.client.get("/v1/nodes?stale=false").await;
     assert_eq!((refused.status, refused.code()), (503, "no_quorum"));
@@ -67,7 +67,11 @@ async fn a_failed_write_names_the_silent_voters_and_says_that_nothing_changed() 
     assert!(message.contains("n2") && message.contains("n3"), "{message}");
     assert!(message.contains("nothing was changed"), "{message}");
     let refused = it.client.delete("/v1/configs/a").await;
-    assert_eq!((refused.status, refused.code()), (503, "no_quorum"), "it may exist elsewhere");
+    assert_eq!(
+        (refused.status, refused.code()),
+        (503, "no_quorum"),
+        "the config may exist on other nodes"
+    );
 }
 
 #[tokio::test]
@@ -77,10 +81,10 @@ async fn the_status_shows_whether_there_is_a_quorum() {
     assert_eq!((&status["Quorum"], &status["VotersReachable"]), (&json!(true), &json!(3)));
     assert_eq!(status["Replicas"][2]["Lag"], 0);
     assert_eq!(status["Info"]["Leader"], status["Info"]["NodeID"]);
-    assert_eq!(status["DiskBytesPerDay"], json!(null), "the daemon is too young to tell");
+    assert_eq!(status["DiskBytesPerDay"], json!(null), "the daemon has not run long enough");
     it.backend.set_reachable(node_id(3), false);
     let status = it.client.get("/v1/status").await.body;
-    assert_eq!(status["Replicas"][2]["Lag"], json!(null), "of a silent one nobody knows");
+    assert_eq!(status["Replicas"][2]["Lag"], json!(null), "the lag of a silent node is unknown");
     it.backend.set_reachable(node_id(3), true);
     it.backend.set_quorum(false);
     let status = it.client.get("/v1/status").await.body;

@@ -28,8 +28,8 @@ async fn the_planned_moves_are_listed_and_then_requested() {
     let moves = dry.body["Moves"].as_array().unwrap();
     assert_eq!((moves.len(), &dry.body["Applied"]), (2, &json!(0)));
     assert!(moves.iter().all(|it| it["To"]["Hostname"] == "n2" && it["From"]["Hostname"] == "n1"));
-    assert_eq!(moves[0]["Reason"], "4 of its tasks on the one, 0 on the other");
-    assert_eq!(*it.backend.view(), *before, "nothing was changed");
+    assert_eq!(moves[0]["Reason"], "4 of its tasks on the old node, 0 on the new one");
+    assert_eq!(*it.backend.view(), *before, "a dry run changes nothing");
     let one = it.client.post("/v1/rebalance?dry-run=true&max-moves=1", &json!({})).await;
     assert_eq!(one.body["Moves"].as_array().unwrap().len(), 1);
     let made = it.client.post("/v1/rebalance", &json!({})).await;
@@ -38,7 +38,11 @@ async fn the_planned_moves_are_listed_and_then_requested() {
     let notes = it.client.get("/v1/tasks").await.column("/Note");
     assert_eq!(notes.iter().filter(|note| *note == "will move to n2").count(), 2, "{notes:?}");
     let again = it.client.post("/v1/rebalance", &json!({})).await;
-    assert_eq!((again.status, &again.body["Moves"]), (200, &json!([])), "they are on their way");
+    assert_eq!(
+        (again.status, &again.body["Moves"]),
+        (200, &json!([])),
+        "the tasks are moving already"
+    );
     let removed = it.client.delete("/v1/nodes/n2?force=true").await;
     assert_eq!(removed.status, 200, "{removed:?}");
     let notes = it.client.get("/v1/tasks").await.column("/Note");

@@ -30,7 +30,7 @@ async fn the_runs_of_a_job_show_their_progress() {
     let task = it.client.get("/v1/tasks/batch.run1.2").await;
     assert_eq!((task.status, &task.body["Name"]), (200, &json!("batch.run1.2")));
     let status = it.client.get("/v1/status").await.body;
-    assert_eq!(status["ServicesShort"], json!([]), "a job that goes on is short of nothing");
+    assert_eq!(status["ServicesShort"], json!([]), "an active job has no missing tasks");
     it.backend.report(TaskId::from_raw(2 << 64), ObservedState::Complete);
     let runs = it.client.get("/v1/services/batch/runs").await;
     assert_eq!(runs.column("/State"), ["complete"]);
@@ -54,7 +54,7 @@ async fn a_waiting_run_names_the_run_before_it() {
     let runs = it.client.get("/v1/services/batch/runs").await;
     let reasons = runs.column("/Reason");
     assert!(reasons[0].starts_with("waits for the end of batch.run1.1 on "), "{reasons:?}");
-    assert!(reasons[0].ends_with(" and 1 more, left of runs that are over"), "{reasons:?}");
+    assert!(reasons[0].ends_with(" and 1 more, from earlier runs"), "{reasons:?}");
     assert_eq!((runs.column("/Running"), reasons[1].as_str()), (vec!["0".into(), "2".into()], ""));
     it.backend.report(TaskId::from_raw(1 << 64), ObservedState::Shutdown);
     it.backend.report(TaskId::from_raw(2 << 64), ObservedState::Shutdown);
@@ -96,7 +96,7 @@ async fn runs_are_started_and_stopped_or_refused_with_the_reason() {
     it.client.post("/v1/services/create", &spec("web", json!({"Global": {}}))).await;
     let no_job = it.client.get("/v1/services/web/runs").await;
     assert_eq!((no_job.status, no_job.code()), (409, "conflict"));
-    assert!(no_job.message().contains("is no job"), "{no_job:?}");
+    assert!(no_job.message().contains("is not a job"), "{no_job:?}");
 }
 
 #[tokio::test]
@@ -131,7 +131,7 @@ async fn a_schedule_shows_its_next_time_and_an_invalid_one_is_refused() {
         spec
     };
     for (cron, zone, said) in [
-        ("0 0 31 2 *", "UTC", "Schedule.Cron: \"0 0 31 2 *\" never comes"),
+        ("0 0 31 2 *", "UTC", "Schedule.Cron: \"0 0 31 2 *\" is never due"),
         ("0 3 * *", "UTC", "it has 4 fields instead of five"),
         ("@daily", "Europe/Berln", "no time zone \"Europe/Berln\"; similar names: Europe/Berlin"),
     ] {

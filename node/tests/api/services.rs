@@ -86,7 +86,7 @@ async fn tasks_are_listed_by_slot_newest_first_and_filtered() {
     let bad = it.client.get("/v1/tasks?filters=%7B%22desired-state%22:[%22up%22]%7D").await;
     assert!(bad.message().contains("ready, running, shutdown, remove"), "{bad:?}");
     let in_slot = it.client.get("/v1/tasks/web.1").await.body;
-    assert_eq!(in_slot["ID"], newer.to_string().as_str(), "the one that is active");
+    assert_eq!(in_slot["ID"], newer.to_string().as_str(), "the active task of the slot");
 }
 
 #[tokio::test]
@@ -158,7 +158,7 @@ async fn a_minimum_above_the_number_of_tasks_causes_a_warning() {
         let made = it.client.post("/v1/services/create", &spec).await;
         assert_eq!(made.status, 201, "{made:?}");
         let warnings = made.body["Warnings"].to_string();
-        assert_eq!(warnings.contains("no task may ever be stopped"), warned, "{name}: {warnings}");
+        assert_eq!(warnings.contains("no task can ever be stopped"), warned, "{name}: {warnings}");
     }
 }
 
@@ -177,7 +177,7 @@ async fn a_container_is_pinned_to_a_digest_and_gets_its_port() {
         let made = it.client.post("/v1/services/create", &spec(&image, target)).await;
         assert_eq!(made.status, 201, "{made:?}");
         let warnings = made.body["Warnings"].to_string();
-        let why = "because its kernel is old: here the program has to listen at port 8080, not 80";
+        let why = "because the kernel is old: here the program has to listen at port 8080, not 80";
         assert_eq!(warnings.contains(why), warned, "{warnings}");
     }
     // This node has no images, so it cannot resolve a tag.
@@ -249,7 +249,7 @@ async fn constraints_accept_node_names_and_store_complete_ids() {
     assert_eq!(rules().await["Preferences"], json!([format!("affinity=node.id=={second}:7")]));
     let again = it.client.post("/v1/services/web/update", &placed(&[&whole, &short], &[])).await;
     assert_eq!(again.status, 200, "{again:?}");
-    assert_eq!(rules().await["Constraints"], json!([whole]), "it is one rule");
+    assert_eq!(rules().await["Constraints"], json!([whole]), "both forms are the same rule");
     for unclear in ["node.id==zzz", "node.id!=nobody", "node.id in n1,nobody"] {
         let update = placed(&[unclear], &[]);
         let planned = json!({"Changes": [{"UpdateService": {"Service": "web", "Spec": update}}]});

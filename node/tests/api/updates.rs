@@ -37,7 +37,7 @@ async fn an_update_shows_its_progress_and_can_be_stopped_and_rolled_back() {
     assert_eq!(state(&it).await, "paused");
     let twice = it.client.post(&pause(true), &json!({})).await;
     assert_eq!((twice.status, twice.code()), (409, "conflict"));
-    assert!(twice.message().contains("has no update that could stop: paused"), "{twice:?}");
+    assert!(twice.message().contains("has no update to pause: paused"), "{twice:?}");
     assert_eq!(it.client.post(&pause(false), &json!({})).await.status, 200);
     assert_eq!(state(&it).await, "updating");
     let stale = format!("/v1/services/web/rollback?version={second}");
@@ -57,7 +57,7 @@ async fn an_update_shows_its_progress_and_can_be_stopped_and_rolled_back() {
 }
 
 #[tokio::test]
-async fn the_history_has_the_author_of_each_version_and_of_the_service() {
+async fn the_history_shows_the_user_of_each_change() {
     let it = Fixture::new(1);
     let by = async || it.client.get("/v1/services/web/history").await.column("/By");
     it.client.post("/v1/services/create", &web("1")).await;

@@ -24,7 +24,7 @@ pub enum Error {
         /// The volume.
         name: String,
     },
-    /// Copying the image's files into the volume has not ended: that happens when the first task starts.
+    /// The image's files have not been copied completely. They are copied when the first task starts.
     #[error(
         "volume {name} has only a part of the image's files on this node: export it when its task runs"
     )]
@@ -64,7 +64,7 @@ pub enum Error {
     },
 }
 
-/// Most characters of a path that an error shows.
+/// Maximum number of characters of a path that an error shows.
 const SHOWN_MAX: usize = 300;
 
 /// A path without control characters, which could change the user's terminal.
@@ -74,7 +74,7 @@ pub(crate) fn plain(path: &Path) -> String {
 }
 
 impl Error {
-    /// Makes an error of a failed system call, which was to `what` the file at `path`.
+    /// The error for a system call that failed. `what` is the operation on the file at `path`.
     pub(crate) fn io(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |source| Self::Io { what, path, source }

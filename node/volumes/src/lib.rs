@@ -1,6 +1,6 @@
 //! The named volumes of one node: a directory each, made at first use, and their files as tar archives.
 //!
-//! Which tasks use a volume, and when it is removed, is decided elsewhere. Calls block on the disk.
+//! Other crates decide which tasks use a volume, and when it is removed. Calls block on the disk.
 
 mod error;
 mod pack;

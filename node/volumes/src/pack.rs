@@ -291,7 +291,7 @@ fn header(about: &Stat, kind: EntryType, size: u64) -> Header {
     header.set_mtime(u64::try_from(about.st_mtime).unwrap_or_default());
     header.set_size(size);
     if matches!(kind, EntryType::Char | EntryType::Block) {
-        // A header of this form has room for both.
+        // A header of this form has room for both numbers.
         header.set_device_major(major(about.st_rdev)).ok();
         header.set_device_minor(minor(about.st_rdev)).ok();
     }

@@ -1,7 +1,7 @@
 //! The directories of volumes in a node's data directory.
 //!
-//! `volumes/ID/` has `data`, which containers mount, `volume.json` with the name for people, and `filled` when the
-//! image's files were copied once. While a directory is being made or removed, it has another name, so that a
+//! `volumes/ID/` has `data`, which containers mount, `volume.json` with the name for people, and `filled` after
+//! the image's files were copied. While a directory is being made or removed, it has another name, so that a
 //! crash never leaves half a volume: [`Volumes::clean`] removes such directories.
 
 use std::collections::BTreeMap;
@@ -92,7 +92,8 @@ impl Volumes {
         self.dir.join(id.to_string())
     }
 
-    /// Removes what was being made or removed when the node crashed. Call this before any other method.
+    /// Removes directories that were being made or removed when the node crashed. Call this before any other
+    /// method.
     ///
     /// # Errors
     /// When the disk fails.
@@ -161,7 +162,7 @@ impl Volumes {
     /// Makes a volume's directory under a temporary name.
     fn begin(&self, prefix: &str, id: ObjectId, name: &str) -> Result<PathBuf, Error> {
         let new = self.nameless(prefix, id);
-        // It exists if [`Volumes::clean`] could not remove it.
+        // The directory exists if [`Volumes::clean`] could not remove it.
         swarm_runtime::remove_tree(&new).map_err(Error::io("remove", &new))?;
         let make = |path: &Path, mode| DirBuilder::new().mode(mode).recursive(true).create(path);
         // Volumes may contain set-user-ID programs, so other users must not get into the directory.
@@ -246,7 +247,7 @@ impl Volumes {
     /// Makes a volume from a tar archive, which may be compressed with gzip or zstd.
     ///
     /// # Errors
-    /// When the volume has data here, when a task was given it since `before`, or when the archive cannot be
+    /// When the volume has data here, when a task got the volume since `before`, or when the archive cannot be
     /// unpacked completely. The volume is unchanged then.
     pub fn import(
         &self,
@@ -261,8 +262,8 @@ impl Volumes {
             if given.get(&id).copied().unwrap_or_default() != before.given {
                 return Err(Error::InUse { name: name.to_owned() });
             }
-            // The directory is empty if it exists: a task has left it. If it exists again below, a new task made
-            // it.
+            // An existing directory is empty: an earlier task has left it. If it exists again below, a new task
+            // has made it.
             self.discard(id)?;
         }
         self.sweep(id)?;

@@ -1,4 +1,4 @@
-//! Volumes on a real disk, and their way to other nodes as archives.
+//! Volumes on a real disk, and copies of them on other nodes, made from archives.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write as _};

@@ -1,7 +1,7 @@
 //! Runs openraft's own storage suite on the real tables: on a simulated disk and on this machine's.
 //!
-//! Some of its cases begin a log at index 1, which Raft never does and the tables refuse. For them the missing
-//! records are filled in and hidden again.
+//! Some of its cases begin a log at index 1, which Raft never does and the tables refuse. For these cases, the
+//! missing records are added to the tables and hidden from the suite.
 
 use std::fmt::Debug;
 use std::io;
@@ -25,7 +25,7 @@ use crate::snapshot::Snapshots;
 use crate::types::{Entry, LogId, Payload, Types, Vote, log_id};
 use crate::work::{Work, users};
 
-/// The log with its filled-in records hidden.
+/// The log without the added records.
 struct Filled {
     store: LogStore,
     first: Arc<AtomicU64>,

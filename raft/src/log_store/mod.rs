@@ -18,7 +18,7 @@ use openraft::{LogState, OptionalSend};
 use swarm_net::frame;
 use swarm_state::mistake::{Mistake, plant};
 use swarm_state::store::{
-    Digest, Error, LogReader, LogTable, MetaTable, Position, Record, VoteTable,
+    Digest, Error, LogReader, LogTable, MetaTable, Position, Record, SyncHandle, VoteTable,
 };
 
 use writer::Writer;
@@ -41,6 +41,7 @@ pub(crate) struct LogStore {
 #[derive(Debug, Clone)]
 pub(crate) struct Reader {
     log: LogReader,
+    sync: SyncHandle,
     vote: Arc<Mutex<Option<Vote>>>,
     _user: User,
 }
@@ -59,7 +60,8 @@ impl LogStore {
             None => None,
         };
         let vote_known = Arc::new(Mutex::new(known));
-        let reader = Reader { log: log.reader(), vote: vote_known, _user: user.clone() };
+        let (records, sync) = (log.reader(), log.sync_handle());
+        let reader = Reader { log: records, sync, vote: vote_known, _user: user.clone() };
         let writer = Writer::start(log.sync_handle(), vote, work, user)?;
         Ok(Self { table: Arc::new(Mutex::new(log)), meta, writer, work, reader, agreed: 0 })
     }
@@ -69,7 +71,7 @@ impl LogStore {
         self.reader.vote()
     }
 
-    /// Reads the log beside openraft.
+    /// Reads the log independently of openraft.
     pub(crate) fn reader(&self) -> Reader {
         self.reader.clone()
     }
@@ -116,6 +118,11 @@ impl Reader {
     /// See [`LogReader::digests`].
     pub(crate) fn digests(&self, ends: &[u64]) -> Vec<Digest> {
         self.log.digests(ends)
+    }
+
+    /// Makes the position of the newest committed record durable, and with it all records.
+    pub(crate) fn save_position(&self) -> io::Result<()> {
+        Ok(self.sync.save_high_water()?)
     }
 
     /// The records of `range` that are here.
@@ -218,8 +225,8 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         if let Some(committed) = committed {
-            // This reaches the disk a moment later. A restart before that finds an older position and learns the
-            // rest from the leader.
+            // The position reaches the disk a moment later. A restart before that finds an older position, and the
+            // leader reports the current one.
             self.meta.note_committed(committed.index, &frame::encode(&LogAt::from(&committed)));
             self.agreed = committed.index.saturating_add(1);
         }
@@ -229,7 +236,7 @@ impl RaftLogStorage<Types> for LogStore {
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let Some(bytes) = self.meta.committed()? else { return Ok(None) };
         let committed = decode::<LogAt>(&bytes)?;
-        // Only damage can make the log shorter than that, and opening detects it.
+        // Only a damaged log is shorter, and damage is detected when the log is opened.
         self.agreed = committed.index.saturating_add(1);
         Ok(Some(committed.into()))
     }
@@ -258,8 +265,8 @@ impl RaftLogStorage<Types> for LogStore {
         if end < agreed {
             let lost = agreed - 1;
             return Err(io::Error::other(format!(
-                "records {end} to {lost} of this replica were agreed on, and the leader has others in their \
-                 place: they are not cut off"
+                "records {end} to {lost} are committed in this replica, but the leader has others in their \
+                 place: they are not removed"
             )));
         }
         self.with_table(move |table| table.truncate_after(last)).await

@@ -14,7 +14,7 @@ use swarm_net::task::TaskGroup;
 use swarm_state::mistake::{Mistake, planted};
 use swarm_state::store::{SyncHandle, VoteTable};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::types::Types;
 use crate::work::{User, Work};
@@ -25,11 +25,15 @@ const QUEUE: usize = 1024;
 const FULL_RETRY: Duration = Duration::from_millis(1);
 /// Idle time after which the high-water mark is saved, which needs an additional sync.
 const QUIET: Duration = Duration::from_secs(1);
-/// Idle time after which the commit position is written, without a sync: the other nodes have answered by then. A
-/// node that is killed right after it answered a client still knows that position.
+/// Idle time after which the commit position is written, without a sync. By then, the other nodes have
+/// acknowledged the newest records. So a node that is killed soon after it answered a client still knows that the
+/// client's command was committed.
 const ANSWERED: Duration = Duration::from_millis(20);
 /// Batches after which the commit position is written even without idle time.
 const BATCHES: u32 = 64;
+/// Time after which the high-water mark and the commit position are saved even if the disk is never idle: after a
+/// power cut, the node still knows what was committed before.
+const BUSY: Duration = Duration::from_secs(5);
 
 /// Duration of a simulated sync. It is longer than a round trip, so that a power cut exposes a majority that only
 /// pretends to have synced.
@@ -50,7 +54,7 @@ pub(super) enum Writer {
 
 /// Writes that are postponed until the disk is idle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Owed {
+enum Postponed {
     Nothing,
     /// The commit position, then the high-water mark.
     Note,
@@ -58,7 +62,13 @@ enum Owed {
     Mark,
 }
 
-impl Owed {
+impl Progress {
+    fn new() -> Self {
+        Self { postponed: Postponed::Nothing, batches: 0, marked: Instant::now() }
+    }
+}
+
+impl Postponed {
     fn quiet(self) -> Duration {
         match self {
             Self::Nothing => Duration::MAX,
@@ -66,6 +76,15 @@ impl Owed {
             Self::Mark => QUIET,
         }
     }
+}
+
+/// What the thread remembers from one batch to the next.
+#[derive(Debug)]
+struct Progress {
+    postponed: Postponed,
+    batches: u32,
+    /// When the high-water mark was saved, or the disk was idle.
+    marked: Instant,
 }
 
 /// The tables to which the thread writes.
@@ -141,58 +160,58 @@ impl Disk {
         Ok(())
     }
 
-    /// The thread: until the store is dropped.
+    /// Runs in the thread until the store is dropped.
     fn serve(self, jobs: &Receiver<Job>) {
-        let (mut owed, mut batches) = (Owed::Nothing, 0);
+        let mut progress = Progress::new();
         loop {
-            let first = match owed {
-                Owed::Nothing => jobs.recv().map_err(RecvTimeoutError::from),
-                Owed::Note | Owed::Mark => jobs.recv_timeout(owed.quiet()),
+            let first = match progress.postponed {
+                Postponed::Nothing => jobs.recv().map_err(RecvTimeoutError::from),
+                postponed @ (Postponed::Note | Postponed::Mark) => {
+                    jobs.recv_timeout(postponed.quiet())
+                }
             };
             match first {
                 Ok(first) => {
                     let waiting: Vec<_> = std::iter::once(first).chain(jobs.try_iter()).collect();
-                    self.work_off(waiting, &mut batches);
-                    owed = Owed::Note;
+                    self.work_off(waiting, &mut progress);
                 }
-                Err(RecvTimeoutError::Timeout) => owed = self.pay(owed),
+                Err(RecvTimeoutError::Timeout) => self.write_postponed(&mut progress),
                 Err(RecvTimeoutError::Disconnected) => break,
             }
         }
-        self.save_mark();
+        self.save_mark(&mut progress);
     }
 
-    /// The task that replaces the thread in simulations.
+    /// The same as [`Disk::serve`], for the task that replaces the thread in simulations.
     async fn serve_simulated(self, mut jobs: mpsc::Receiver<Job>) {
-        let (mut owed, mut batches) = (Owed::Nothing, 0);
+        let mut progress = Progress::new();
         loop {
             let mut waiting = Vec::new();
             let taken = jobs.recv_many(&mut waiting, QUEUE);
-            match timeout(owed.quiet(), taken).await {
+            match timeout(progress.postponed.quiet(), taken).await {
                 Ok(0) => break,
                 Ok(_) => {
                     sleep(SIMULATED_SYNC).await;
-                    self.work_off(waiting, &mut batches);
-                    owed = Owed::Note;
+                    self.work_off(waiting, &mut progress);
                 }
-                Err(_quiet) => owed = self.pay(owed),
+                Err(_quiet) => self.write_postponed(&mut progress),
             }
         }
-        self.save_mark();
+        self.save_mark(&mut progress);
     }
 
-    /// Does one postponed write, and returns the remaining ones.
-    fn pay(&self, owed: Owed) -> Owed {
-        match owed {
-            Owed::Note => {
+    /// Does one postponed write.
+    fn write_postponed(&self, progress: &mut Progress) {
+        progress.postponed = match progress.postponed {
+            Postponed::Note => {
                 self.note();
-                Owed::Mark
+                Postponed::Mark
             }
-            Owed::Mark | Owed::Nothing => {
-                self.save_mark();
-                Owed::Nothing
+            Postponed::Mark | Postponed::Nothing => {
+                self.save_mark(progress);
+                Postponed::Nothing
             }
-        }
+        };
     }
 
     fn note(&self) {
@@ -202,9 +221,9 @@ impl Disk {
     }
 
     /// Syncs once for all waiting jobs, then writes the votes.
-    fn work_off(&self, waiting: Vec<Job>, batches: &mut u32) {
-        *batches = (*batches + 1) % BATCHES;
-        if *batches == 0 {
+    fn work_off(&self, waiting: Vec<Job>, progress: &mut Progress) {
+        progress.batches = (progress.batches + 1) % BATCHES;
+        if progress.batches == 0 {
             self.note();
         }
         let synced = self.sync();
@@ -225,9 +244,18 @@ impl Disk {
         if voted && let Err(error) = self.vote.witness() {
             tracing::warn!(%error, "vote not recorded in the second file; the next vote does it and is slower");
         }
+        match progress.postponed {
+            Postponed::Nothing => progress.marked = Instant::now(),
+            Postponed::Note | Postponed::Mark if progress.marked.elapsed() >= BUSY => {
+                self.save_mark(progress)
+            }
+            Postponed::Note | Postponed::Mark => {}
+        }
+        progress.postponed = Postponed::Note;
     }
 
-    fn save_mark(&self) {
+    fn save_mark(&self, progress: &mut Progress) {
+        progress.marked = Instant::now();
         if let Err(error) = self.log.save_high_water() {
             tracing::warn!(%error, "high-water mark not saved; the older one stays valid");
         }
@@ -241,4 +269,45 @@ fn repeat(result: &io::Result<()>) -> io::Result<()> {
 
 fn ended() -> io::Error {
     io::Error::other("the thread that writes the log has ended")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use openraft::entry::RaftEntry as _;
+    use openraft::storage::RaftLogStorage as _;
+    use swarm_state::store::disk::MemDisk;
+    use swarm_state::store::{LogOptions, Store};
+
+    use super::*;
+    use crate::log_store::LogStore;
+    use crate::types::{Entry, Payload, log_id};
+    use crate::work::users;
+
+    fn open(disk: &Arc<MemDisk>) -> LogStore {
+        let store = Store::open_on(disk.clone(), Path::new("/data"), LogOptions::default());
+        let (store, (user, _)) = (store.expect("a sound disk"), users());
+        let opened = LogStore::open(store.log, store.vote, store.meta, Work::Inline, user);
+        opened.expect("readable")
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_power_cut_under_steady_load_only_the_last_commits_are_unknown() {
+        let (disk, pause) = (Arc::new(MemDisk::new(7)), Duration::from_millis(100));
+        let mut log = open(&disk);
+        for index in 0..200 {
+            let id = log_id(1, index);
+            let entry = Entry::new(id, Payload::Blank);
+            log.append([entry], IOFlushed::noop()).await.expect("room");
+            sleep(pause).await;
+            log.save_committed(Some(id)).await.expect("noted");
+        }
+        disk.crash();
+        drop(log);
+        let known = open(&disk).read_committed().await.expect("readable").expect("some").index;
+        let lost = pause * u32::try_from(200 - known).expect("few");
+        assert!(lost <= BUSY + pause * 2, "nothing is known of the last {lost:?}");
+    }
 }

@@ -39,7 +39,7 @@ pub(crate) struct Ask {
 
 /// Another node's answer about its replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Told {
+pub struct OutlineAnswer {
     /// The outline of its log.
     pub outline: Outline,
     /// Whether it leads a majority without the asking node.
@@ -72,7 +72,7 @@ impl Records {
 
     /// See [`crate::Consensus::outline`].
     pub(crate) async fn outline(&self, ends: &[u64]) -> Result<Outline, Error> {
-        // Read the status first: what it calls committed is then in the log.
+        // Read the status first: the log then contains everything that the status reports as committed.
         let status = Status::read(&self.raft.metrics().borrow_watched());
         // Records that a snapshot replaced may still be in the log, and may never have been committed.
         let purged = self.raft.with_raft_state(|state| state.log_ids.purged().copied());
@@ -90,7 +90,11 @@ impl Records {
     }
 
     /// See [`crate::Consensus::outline_of`].
-    pub(crate) async fn of(&self, peer: NodeId, ends: &[u64]) -> Result<Option<Told>, CallError> {
+    pub(crate) async fn of(
+        &self,
+        peer: NodeId,
+        ends: &[u64],
+    ) -> Result<Option<OutlineAnswer>, CallError> {
         let body = frame::encode(&Ask { ends: ends.to_vec() });
         match self.transport.call(peer, Method::RaftOutline, body, DEADLINE).await {
             Ok(answer) => Ok(Some(frame::decode(&answer)?)),
@@ -108,7 +112,7 @@ impl Records {
         let outline = self.outline(&ask.ends).await;
         let outline =
             outline.map_err(|error| Refusal::new(RefusalCode::Unavailable, error.to_string()))?;
-        Ok(frame::encode(&Told { outline, leads: self.leads_without(from) }))
+        Ok(frame::encode(&OutlineAnswer { outline, leads: self.leads_without(from) }))
     }
 
     /// Whether this node leads, and a majority of the voters without `node` has answered it recently.
@@ -134,6 +138,11 @@ impl Records {
         let end = index.checked_add(1)?;
         let digests = self.archive.digests(&[end]).ok()?;
         digests.into_iter().find(|digest| digest.end == end).map(|digest| digest.term)
+    }
+
+    /// See [`crate::Consensus::save_position`].
+    pub(crate) fn save_position(&self) -> Result<(), Error> {
+        self.archive.save_position().map_err(|error| unreadable(&error))
     }
 
     /// See [`crate::Consensus::made`].

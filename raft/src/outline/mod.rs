@@ -1,5 +1,5 @@
-//! Outlines of logs. With them two replicas find out that their records belong to different histories, even if the
-//! terms and indexes are equal.
+//! Outlines of logs: two replicas compare them to find out whether their records belong to different histories,
+//! even if the terms and indexes are equal.
 //!
 //! Two clones of a cluster each commit records of their own. Raft treats records of the same term and index as
 //! equal, so only the content shows that a disk of one clone was mixed with those of the other. The node decides
@@ -15,7 +15,7 @@ use swarm_model::meta::Revision;
 use swarm_model::view::View;
 use swarm_state::store::Digest;
 
-pub use exchange::Told;
+pub use exchange::OutlineAnswer;
 pub(crate) use exchange::{Ask, Records};
 
 /// Default number of log positions in an outline.
@@ -28,10 +28,9 @@ pub struct Outline {
     pub agreed: u64,
     /// The replica's term.
     term: u64,
-    /// Whether the replica was elected in that term: then it has everything that was committed before.
+    /// Whether the replica was elected in that term. If so, it has everything that was committed before.
     elected: bool,
-    /// By the index after the last record that is covered: the term of that record, and the digest of the log up
-    /// to there.
+    /// For some indexes: the term of the record before the index, and the digest of the log up to there.
     places: BTreeMap<u64, (u64, u64)>,
     /// The marks in the replica's state; `None` if there are none.
     #[serde(default)]
@@ -51,10 +50,10 @@ impl Marks {
         (!lineage.is_empty()).then_some(Self { revision, lineage })
     }
 
-    fn parting(&self, other: &Self) -> Option<Parting> {
+    fn divergence(&self, other: &Self) -> Option<Divergence> {
         let fork = self.lineage.fork(&other.lineage, self.revision.min(other.revision))?;
         let after = |revision: Revision| revision.0.saturating_add(1);
-        Some(Parting { same: after(fork.same), differ: after(fork.differ) })
+        Some(Divergence { same: after(fork.same), differ: after(fork.differ) })
     }
 }
 
@@ -66,15 +65,15 @@ pub enum Relation {
     /// The logs are equal up to this index. After it, one log ends or has uncommitted records.
     Same(u64),
     /// The logs belong to different histories: Raft never produces two such logs.
-    Parted(Parting),
+    Diverged(Divergence),
 }
 
 /// The position at which two histories diverge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Parting {
+pub struct Divergence {
     /// Records below this index are the same, as far as both still have them.
     pub same: u64,
-    /// The first record that differs is between there and this index.
+    /// The first record that differs is between `same` and this index.
     pub differ: u64,
 }
 
@@ -126,15 +125,16 @@ impl Outline {
 
     /// Where the other log has a record of another term in place of one that this replica knows to be committed.
     ///
-    /// A majority has every committed record. So if a majority has other ones, this log has another history.
-    pub fn overruled_by(&self, other: &Self) -> Option<Parting> {
+    /// Every committed record is on a majority of the voters. So if a majority has other records in its place,
+    /// this log belongs to another history.
+    pub fn overruled_by(&self, other: &Self) -> Option<Divergence> {
         let committed = self.places.range(..=self.agreed);
         let common =
             committed.filter_map(|(end, mine)| Some((*end, mine.0, other.places.get(end)?.0)));
         let mut same = 0;
         for (end, mine, theirs) in common {
             if mine != theirs {
-                return Some(Parting { same, differ: end });
+                return Some(Divergence { same, differ: end });
             }
             same = end;
         }
@@ -158,13 +158,13 @@ impl Outline {
             let first = (end.saturating_sub(1), mine.1, theirs.1);
             let (from, my_base, their_base) = same.unwrap_or(first);
             let alike = mine.1.wrapping_sub(my_base) == theirs.1.wrapping_sub(their_base);
-            // For one term and index there is one record, and one log before it. Different terms are a conflict
-            // that Raft resolves, unless both records are committed.
+            // In one history, a term and an index identify a record and the whole log before it. Different terms
+            // are a conflict that Raft resolves, unless both records are committed.
             let excluded = self.excludes(end, theirs.0) || other.excludes(end, mine.0);
             if mine.0 == theirs.0 && alike {
                 same = Some((end, mine.1, theirs.1));
             } else if mine.0 == theirs.0 || end <= agreed || excluded {
-                return Relation::Parted(Parting { same: from, differ: end });
+                return Relation::Diverged(Divergence { same: from, differ: end });
             } else {
                 break;
             }
@@ -174,24 +174,24 @@ impl Outline {
             two.places.iter().find(|(end, (term, _))| one.excludes(**end, *term))
         });
         if let Some((end, _)) = excluded {
-            return Relation::Parted(Parting { same: end.saturating_sub(1), differ: *end });
+            return Relation::Diverged(Divergence { same: end.saturating_sub(1), differ: *end });
         }
-        if let Some(parting) =
-            self.marks.as_ref().zip(other.marks.as_ref()).and_then(|(one, two)| one.parting(two))
+        if let Some(divergence) =
+            self.marks.as_ref().zip(other.marks.as_ref()).and_then(|(one, two)| one.divergence(two))
         {
-            return Relation::Parted(parting);
+            return Relation::Diverged(divergence);
         }
         same.map_or(Relation::Unknown, |(end, _, _)| Relation::Same(end))
     }
 }
 
-impl Parting {
+impl Divergence {
     /// Whether the first record that differs is known.
     pub fn is_exact(self) -> bool {
         self.differ <= self.same + 1
     }
 
-    /// The positions to ask for next, to find that record.
+    /// The positions to ask for next, to find the first record that differs.
     pub fn between(self) -> Vec<u64> {
         spread(self.same, self.differ)
     }
@@ -217,15 +217,15 @@ mod tests {
             (u64::from(term - b'0'), *content)
         });
         let mut outline = Outline { agreed, ..Outline::of_records(records) };
-        // Sums begin where the log does.
+        // The sums begin at the first record of the log.
         let (_, base) = outline.places[&from];
         outline.places.retain(|end, _| *end >= from);
         outline.places.values_mut().for_each(|(_, sum)| *sum -= base);
         outline
     }
 
-    fn parted(same: u64, differ: u64) -> Relation {
-        Relation::Parted(Parting { same, differ })
+    fn diverged(same: u64, differ: u64) -> Relation {
+        Relation::Diverged(Divergence { same, differ })
     }
 
     #[test]
@@ -237,21 +237,21 @@ mod tests {
         };
         let log = "1a 1b 2c 2d";
         check((log, 0, 4), (log, 0, 2), Relation::Same(4));
-        // A replica that holds a prefix only.
+        // A replica that holds only a prefix.
         check((log, 0, 4), ("1a 1b", 0, 2), Relation::Same(2));
         check((log, 0, 4), ("", 0, 0), Relation::Same(0));
         // The same numbers with other content, committed or not.
-        check((log, 0, 4), ("1a 1b 2x 2d", 0, 4), parted(2, 3));
-        check((log, 0, 0), ("1a 1b 2x 2d", 0, 0), parted(2, 3));
+        check((log, 0, 4), ("1a 1b 2x 2d", 0, 4), diverged(2, 3));
+        check((log, 0, 0), ("1a 1b 2x 2d", 0, 0), diverged(2, 3));
         // Other numbers: one log will lose its tail, unless both tails are committed.
         check((log, 0, 4), ("1a 1b 1x 1y", 0, 2), Relation::Same(2));
         assert!(outline(log, 0, 4).conflicts(&outline("1a 1b 1x 1y", 0, 2)));
         assert!(!outline(log, 0, 4).conflicts(&outline("1a 1b 2c", 0, 2)));
         let overruled = |agreed| outline(log, 0, agreed).overruled_by(&outline("1a 1b 1x", 0, 2));
-        assert_eq!((overruled(2), overruled(3)), (None, Some(Parting { same: 2, differ: 3 })));
-        check((log, 0, 4), ("1a 1b 1x 1y", 0, 3), parted(2, 3));
+        assert_eq!((overruled(2), overruled(3)), (None, Some(Divergence { same: 2, differ: 3 })));
+        check((log, 0, 4), ("1a 1b 1x 1y", 0, 3), diverged(2, 3));
         // A foreign history that begins inside the last uncommitted tail.
-        check(("1a 1b 1c 2d", 0, 4), ("1a 1b 3x 3y", 0, 4), parted(2, 3));
+        check(("1a 1b 1c 2d", 0, 4), ("1a 1b 3x 3y", 0, 4), diverged(2, 3));
     }
 
     #[test]
@@ -263,12 +263,12 @@ mod tests {
             assert_eq!(mine.relate(&other), expect, "{my_term} {term} {elected}");
             assert_eq!(other.relate(&mine), expect, "{my_term} {term} {elected}");
         };
-        check(3, 3, true, parted(2, 3));
+        check(3, 3, true, diverged(2, 3));
         // The leader of term 3 committed 1c, and removes 2x.
         check(3, 3, false, Relation::Same(2));
         check(3, 2, true, Relation::Same(2));
         // 1c was committed before term 2, so the leader of term 2 had it.
-        check(1, 2, false, parted(2, 3));
+        check(1, 2, false, diverged(2, 3));
     }
 
     #[test]
@@ -281,11 +281,11 @@ mod tests {
             assert_eq!(b.relate(&a), expect, "{other:?} {one:?}");
         };
         check(("1a 1b 1c 1d", 2), ("1a 1b 1c 1d 1e", 0), Relation::Same(4));
-        check(("1a 1x 1c 1x", 2), ("1a 1b 1c 1d 1e", 0), parted(3, 4));
-        check(("1a 1b 2c 2d", 3), ("1a 1b 1c 1d 1e", 1), parted(2, 3));
+        check(("1a 1x 1c 1x", 2), ("1a 1b 1c 1d 1e", 0), diverged(3, 4));
+        check(("1a 1b 2c 2d", 3), ("1a 1b 1c 1d 1e", 1), diverged(2, 3));
         check(("1a 1b", 0), ("1a 1b 1c 1d 1e", 4), Relation::Unknown);
         // No record of a later term can be where the other log is committed.
-        check(("1a 2b", 0), ("1a 1b 1c 1d 1e", 4), parted(1, 2));
+        check(("1a 2b", 0), ("1a 1b 1c 1d 1e", 4), diverged(1, 2));
     }
 
     #[test]
@@ -298,18 +298,18 @@ mod tests {
         };
         let ahead = with("1a 1b 1c 1d 1e", 4, &[(0, 7)]);
         assert_eq!(with("1a 1b", 0, &[(0, 7)]).relate(&ahead), Relation::Unknown);
-        assert_eq!(with("1a 1x", 0, &[(0, 7), (1, 8)]).relate(&ahead), parted(1, 2));
-        assert_eq!(ahead.relate(&with("1a 1x", 0, &[(0, 7), (1, 8)])), parted(1, 2));
+        assert_eq!(with("1a 1x", 0, &[(0, 7), (1, 8)]).relate(&ahead), diverged(1, 2));
+        assert_eq!(ahead.relate(&with("1a 1x", 0, &[(0, 7), (1, 8)])), diverged(1, 2));
         // A replica of an older version has no marks.
         assert_eq!(with("1a 1x", 0, &[]).relate(&ahead), Relation::Unknown);
     }
 
     #[test]
     fn first_record_that_differs_is_narrowed_down() {
-        let parting = Parting { same: 10, differ: 10_010 };
-        let places = parting.between();
+        let divergence = Divergence { same: 10, differ: 10_010 };
+        let places = divergence.between();
         assert!(places.len() < 40 && places[0] == 10 && places.last() == Some(&10_010));
-        assert!(!parting.is_exact() && Parting { same: 4, differ: 5 }.is_exact());
-        assert_eq!(Parting { same: 4, differ: 7 }.between(), [4, 5, 6, 7]);
+        assert!(!divergence.is_exact() && Divergence { same: 4, differ: 5 }.is_exact());
+        assert_eq!(Divergence { same: 4, differ: 7 }.between(), [4, 5, 6, 7]);
     }
 }

@@ -1,8 +1,8 @@
 //! Rejects data that contradicts the records that are committed here. A leader that lacks one of them was elected
-//! by replicas that went back in time, or belongs to another history.
+//! by replicas that were restored from old copies, or belongs to another history.
 //!
-//! openraft does not check this: it takes any record with the index of a committed record for that record. The
-//! node decides what to do about such a leader.
+//! openraft does not check this: it accepts any record that has the index of a committed record. The node decides
+//! what to do about such a leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -74,7 +74,7 @@ impl Guard {
         let Ok(mine) = self.records.outline(&[]).await else { return false };
         let Ok(Some(theirs)) = self.records.of(peer, &mine.ends()).await else { return false };
         let Ok(mine) = self.records.outline(&theirs.outline.ends()).await else { return false };
-        matches!(mine.relate(&theirs.outline), Relation::Parted(_))
+        matches!(mine.relate(&theirs.outline), Relation::Diverged(_))
     }
 
     /// Always false, except for a planted mistake.

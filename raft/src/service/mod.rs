@@ -5,20 +5,25 @@
 mod guard;
 mod snapshot;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesResponse, VoteRequest};
 use serde::de::DeserializeOwned;
+use swarm_model::node::Role;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream, Peer};
 use swarm_state::mistake::{Mistake, plant};
+use tokio::sync::RwLock;
 
 use crate::contact::Contact;
 use crate::gate::Gate;
 use crate::machine::Raft;
 use crate::outline::Records;
-use crate::tail::Teller;
+use crate::tail::TailServer;
 use crate::types::AppendRequest;
 use crate::wire::{
     Append, AppendAnswer, Ballot, TransferAnswer, TransferAsk, VoteAnswer, VoteAsk, log_at,
@@ -35,9 +40,11 @@ pub(crate) struct Service {
     contact: Contact,
     gate: Gate,
     work: Work,
-    teller: Teller,
+    tail_server: TailServer,
     records: Records,
     guard: Guard,
+    /// Each call holds this lock for reading while openraft works on the call.
+    calls: Arc<RwLock<()>>,
 }
 
 impl Service {
@@ -46,16 +53,21 @@ impl Service {
         contact: Contact,
         gate: Gate,
         work: Work,
-        teller: Teller,
+        tail_server: TailServer,
         records: Records,
         guard: Guard,
     ) -> Self {
-        Self { raft, contact, gate, work, teller, records, guard }
+        Self { raft, contact, gate, work, tail_server, records, guard, calls: Arc::default() }
+    }
+
+    /// Waits until openraft has answered all calls. No new ones begin once the gate is shut.
+    pub(crate) async fn idle(&self) {
+        drop(self.calls.write().await);
     }
 
     /// Releases the tables.
     pub(crate) fn close(&self) {
-        self.teller.close();
+        self.tail_server.close();
     }
 
     /// Answers one unary call.
@@ -65,6 +77,7 @@ impl Service {
         method: Method,
         body: Bytes,
     ) -> Result<Bytes, Refusal> {
+        let _under_way = self.calls.read().await;
         let passes = match method {
             // This call passes a closed gate: nodes compare their logs to decide whether the gate opens.
             Method::RaftOutline => true,
@@ -75,6 +88,12 @@ impl Service {
             let message = "this node's replica takes no part in the group at present";
             return Err(Refusal::new(RefusalCode::Unavailable, message));
         }
+        if matches!(method, Method::RaftHeartbeat | Method::RaftTransferLeader)
+            && !self.can_lead(from)
+        {
+            let message = "a worker does not lead: this node gets its records from managers";
+            return Err(Refusal::new(RefusalCode::NotAllowed, message));
+        }
         match method {
             Method::RaftHeartbeat => self.heartbeat(from, &body).await,
             Method::RaftVote => self.vote(from, &body).await,
@@ -82,7 +101,7 @@ impl Service {
             Method::RaftTransferLeader => self.transfer(from, &body).await,
             Method::RaftOutline => self.records.serve(from.node_id, &body).await,
             other => {
-                let message = format!("{other:?} is no call of the consensus group");
+                let message = format!("{other:?} does not belong to the consensus group");
                 Err(Refusal::new(RefusalCode::UnknownMethod, message))
             }
         }
@@ -99,14 +118,30 @@ impl Service {
         if !self.gate.lets_records_in() {
             return;
         }
+        if matches!(method, Method::RaftAppend | Method::RaftSnapshot) && !self.can_lead(from) {
+            tracing::warn!(peer = %from.node_id, "a worker pretends to lead: its records are refused");
+            return;
+        }
         match method {
             Method::RaftAppend => self.appends(from, stream).await,
             Method::RaftSnapshot => {
                 snapshot::receive(&self.raft, &self.guard, self.work, from, &hello, stream).await;
             }
-            Method::RaftTail => self.teller.serve(from, hello, stream).await,
-            other => tracing::warn!(peer = %from.node_id, ?other, "no stream of consensus"),
+            Method::RaftTail => self.tail_server.serve(from, hello, stream).await,
+            other => {
+                tracing::warn!(peer = %from.node_id, ?other, "not a stream of the consensus group")
+            }
         }
+    }
+
+    /// Whether `from` can be the leader, so that its records are accepted.
+    fn can_lead(&self, from: Peer) -> bool {
+        may_lead(from, || {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let mut voters = metrics.membership_config.membership().voter_ids();
+            voters.any(|voter| voter.0 == from.node_id)
+        })
     }
 
     async fn heartbeat(&self, from: Peer, body: &[u8]) -> Result<Bytes, Refusal> {
@@ -203,6 +238,12 @@ impl Service {
     }
 }
 
+/// A promoted node may lead before this replica knows of its promotion: then its new certificate proves it. A
+/// demoted leader is a voter until its successor leads. Pure.
+fn may_lead(from: Peer, votes: impl FnOnce() -> bool) -> bool {
+    from.role == Role::Manager || from.certified == Role::Manager || votes()
+}
+
 async fn next_append(
     from: Peer,
     mut receiver: MessageReceiver,
@@ -251,4 +292,24 @@ fn speaks_for_itself(from: Peer, vote: Ballot) -> Result<(), Refusal> {
     }
     let message = format!("node {} may not speak as node {}", from.node_id, vote.node);
     Err(Refusal::new(RefusalCode::NotAllowed, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use swarm_model::id::NodeId;
+
+    #[test]
+    fn a_worker_leads_only_while_it_is_being_promoted_or_demoted() {
+        let check = |role, certified, votes, expect| {
+            let addr = ([127, 0, 0, 1], 9).into();
+            let from = Peer { node_id: NodeId::from_raw(9), role, certified, addr, key: None };
+            assert_eq!(may_lead(from, || votes), expect, "{from:?}, votes: {votes}");
+        };
+        check(Role::Manager, Role::Manager, true, true);
+        check(Role::Worker, Role::Worker, false, false);
+        check(Role::Worker, Role::Manager, false, true);
+        check(Role::Manager, Role::Worker, false, true);
+        check(Role::Worker, Role::Worker, true, true);
+    }
 }

@@ -43,6 +43,11 @@ impl Archive {
         reader.ok_or_else(|| io::Error::other("consensus has stopped here"))
     }
 
+    /// See [`Reader::save_position`].
+    pub(crate) fn save_position(&self) -> io::Result<()> {
+        self.reader()?.save_position()
+    }
+
     /// Digests of the log up to each of `ends`.
     pub(crate) fn digests(&self, ends: &[u64]) -> io::Result<Vec<Digest>> {
         Ok(self.reader()?.digests(ends))
@@ -53,8 +58,8 @@ impl Archive {
         self.reader()?.read(first..u64::MAX, MESSAGE_BYTES)
     }
 
-    /// The records after `at`, as far as they are in `agreed`. These are the first and the last record that are
-    /// applied here and are in the log as they were applied, so none of them changes.
+    /// The records after `at`. Only records in the range `agreed` are returned: they are applied here and still in
+    /// the log, so none of them changes.
     pub(super) fn after(
         &self,
         at: Option<LogAt>,

@@ -1,4 +1,4 @@
-//! Tailing: a replica that the leader does not feed gets the records from another one.
+//! Tailing: a replica to which the leader sends no records gets them from another replica.
 //!
 //! It passes them to openraft as the leader would: the records are committed, and come with the vote of a leader
 //! whose log has them. It sends no answers, so it never counts for a majority. docs/design/raft.md explains why
@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use archive::Archive;
-pub(crate) use serve::Teller;
+pub(crate) use serve::TailServer;
 pub use sources::Sources;
 
 use crate::contact::Contact;
@@ -38,9 +38,9 @@ use crate::types::{AppendRequest, LogId};
 use crate::wire::{Append, Ballot, SnapshotAnswer, SnapshotHello, TailAsk, TailNews, log_at};
 use crate::work::Work;
 
-/// After this many leases of silence, a node assumes that the leader does not feed it.
+/// After this many leases of silence, a node assumes that the leader sends it no records.
 const UNFED: u32 = 2;
-/// The same for a node that is a member of the group by its own records: the leader may be slow, or there may
+/// The same for a node whose own records list it as a member of the group: the leader may be slow, or there may
 /// be an election.
 const UNFED_MEMBER: u32 = 10;
 /// A source that has had no leader for this many leases is dropped when it has no more records.
@@ -50,7 +50,7 @@ const SILENCE: u32 = 6;
 /// The first and the longest wait before another node is asked; it doubles.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 
-/// Keeps one node's replica up to date while the leader does not.
+/// Keeps one node's replica up to date while the leader sends it no records.
 pub(crate) struct Tail {
     pub(crate) node_id: NodeId,
     pub(crate) raft: Raft,
@@ -68,7 +68,7 @@ pub(crate) struct Tail {
 /// How tailing one replica ended.
 #[derive(Debug, PartialEq, Eq)]
 enum Ended {
-    /// The leader feeds this node itself.
+    /// The leader sends the records itself.
     Fed,
     /// A snapshot was installed: there are more records after it.
     Installed,
@@ -102,7 +102,7 @@ impl Tail {
     async fn follow(&mut self) {
         // Nodes that had no new records. Cleared after a successful request, and when all nodes have been asked.
         let mut tried = BTreeSet::new();
-        let mut vain = 0;
+        let mut failures = 0;
         loop {
             if self.unfed().await.is_err() {
                 return;
@@ -117,7 +117,7 @@ impl Tail {
                 let heard = self.contact.last();
                 match self.tail(source).await {
                     Ok(Ended::Fed | Ended::Installed) => {
-                        vain = 0;
+                        failures = 0;
                         sleep(PAUSE.0).await;
                         continue;
                     }
@@ -128,19 +128,19 @@ impl Tail {
                 // Latency changes the reported time of the last contact a little. Only an active leader moves that
                 // time by more than a lease.
                 if self.contact.last() > heard + self.timing.election_max {
-                    vain = 0;
+                    failures = 0;
                     tried.clear();
                 }
                 tried.insert(source);
             }
             let (first, longest) = PAUSE;
-            let pause = (first * 2u32.saturating_pow(vain)).min(longest);
-            vain = vain.saturating_add(1).min(u32::BITS / 2);
+            let pause = (first * 2u32.saturating_pow(failures)).min(longest);
+            failures = failures.saturating_add(1).min(u32::BITS / 2);
             sleep(pause + self.random.up_to(pause)).await;
         }
     }
 
-    /// Waits until the leader's silence shows that it does not feed this node.
+    /// Waits until the leader's silence shows that it sends no records to this node.
     async fn unfed(&self) -> Result<(), Error> {
         if !self.gate.lets_records_in() {
             self.gate.records_let_in().await;
@@ -181,7 +181,7 @@ impl Tail {
         let mut at = agreed.map_err(|_fatal| Error::Stopped)?;
         let ask = frame::encode(&TailAsk { after: log_at(at.as_ref()) });
         let mut stream = self.transport.open(source, Method::RaftTail, ask, OPEN_DEADLINE).await?;
-        tracing::debug!(peer = %source, "tailing a replica: the leader does not feed this one");
+        tracing::debug!(peer = %source, "tailing a replica: the leader sends no records to this one");
         let mut is_new = true;
         loop {
             let message = within(SILENCE * self.timing.election_max, stream.recv()).await?;
@@ -222,8 +222,8 @@ impl Tail {
         let request = AppendRequest::try_from(append).map_err(Error::Strange)?;
         let known = self.raft.with_raft_state(|state| Ballot::from(state.vote_ref())).await;
         if request.entries.is_empty() && known.map_err(|_fatal| Error::Stopped)? == vote {
-            // A heartbeat from another replica is no contact with the leader. Passing it on would renew the lease
-            // of a leader that may be gone.
+            // A heartbeat from another replica is no contact with the leader. If openraft got it, it would renew
+            // the lease of a leader that may be gone.
             return Ok(at);
         }
         if !request.entries.is_empty() && request.prev_log_id != at {

@@ -1,4 +1,4 @@
-//! Serves replicas that tail this one: sends the records that are applied here, as they come, and the leader.
+//! Serves replicas that tail this one: sends them each record when it is applied here, and the current leader.
 //!
 //! Every replica can serve this, because committed records never change. The node decides which callers are
 //! allowed.
@@ -28,14 +28,14 @@ use crate::wire::{Append, Ballot, LogAt, SnapshotHello, TailAsk, TailNews};
 const SEATS: usize = 64;
 /// Snapshots that are sent at the same time: each of them is in memory meanwhile.
 const SNAPSHOTS: usize = 2;
-/// A replica that lags by more records says so: other replicas are better to tail.
+/// A replica that lags by more records reports this, so that the others tail a better one.
 const BEHIND: u64 = 4096;
 /// How long one message may wait for a slow link.
 const SEND_DEADLINE: Duration = Duration::from_secs(20);
 
 /// Sends committed records to other replicas. Clones share the seats.
 #[derive(Clone)]
-pub(crate) struct Teller {
+pub(crate) struct TailServer {
     raft: Raft,
     contact: Contact,
     gate: Gate,
@@ -50,8 +50,8 @@ pub(crate) struct Teller {
 struct Known {
     /// The vote for the leader.
     vote: Vote,
-    /// The first record that is valid. Older records that are still in the log may never have been committed: a
-    /// snapshot replaced them, and it is shown as applied before the log is cut.
+    /// The first valid record. The log may still have older records that were never committed: a snapshot replaced
+    /// them, and the log is truncated only after the snapshot's state is published.
     kept: u64,
 }
 
@@ -68,9 +68,9 @@ enum Ended {
     Closed,
 }
 
-impl Teller {
-    /// Serves the records of the replica whose applied state appears in `views`. A stream without new records
-    /// reports every `beat` when the leader was last heard.
+impl TailServer {
+    /// Serves the records of the replica whose applied state appears in `views`. Each stream also reports, once
+    /// per `beat`, when this replica last heard from the leader.
     pub(crate) fn new(
         raft: Raft,
         contact: Contact,
@@ -84,7 +84,7 @@ impl Teller {
         Self { raft, contact, gate, archive, views, beat, seats, snapshots }
     }
 
-    /// Releases the log: tailing replicas find another source.
+    /// Releases the log. Replicas that tail this one then find another source.
     pub(crate) fn close(&self) {
         self.archive.close();
     }
@@ -124,7 +124,7 @@ impl Teller {
                         let request =
                             AppendRequest { vote, prev_log_id: prev, entries, leader_commit: last };
                         let news = frame::encode(&TailNews::Records(Append::from(&request)));
-                        // Free the request: while a slow link is waited for, only the message stays in memory.
+                        // Free the request, so that only the message is in memory while a slow link delays it.
                         drop(request);
                         send(stream, news).await?;
                         continue;
@@ -149,7 +149,7 @@ impl Teller {
         known.await.map_err(|_fatal| Ended::Closed)
     }
 
-    /// Milliseconds since the leader was heard; `None` if this replica lags far behind.
+    /// Milliseconds since this replica heard from the leader; `None` if it lags far behind.
     fn heard(&self) -> Option<u64> {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let agreed = metrics.cluster_committed.map_or(0, |last| last.index);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     /// A replica on `disk`, the server for tailing it, and the way to publish what is applied there.
-    async fn replica(disk: &MemDisk) -> (Raft, Teller, watch::Sender<Arc<View>>) {
+    async fn replica(disk: &MemDisk) -> (Raft, TailServer, watch::Sender<Arc<View>>) {
         let disk = Arc::new(disk.clone());
         let store = Store::open_on(disk, Path::new("/data"), LogOptions::default());
         let (store, (user, _)) = (store.expect("an empty disk"), users());
@@ -239,7 +239,7 @@ mod tests {
         let (shown, views) = watch::channel(Arc::new(View::default()));
         let (contact, gate) = (Contact::new(), Gate::open_from_the_start());
         let beat = Duration::from_secs(1);
-        (raft.clone(), Teller::new(raft, contact, gate, archive, views, beat), shown)
+        (raft.clone(), TailServer::new(raft, contact, gate, archive, views, beat), shown)
     }
 
     fn led(term: u64, entries: Vec<Entry>, agreed: Option<u64>) -> AppendRequest {
@@ -253,15 +253,20 @@ mod tests {
         shown.send_replace(Arc::new(View { revision, ..View::default() }));
     }
 
-    /// The first message, apart from beats, to a replica that has the records up to `after`.
-    async fn told(tasks: &TaskGroup, teller: &Teller, after: Option<LogAt>) -> (TailNews, usize) {
+    /// The first message with records for a replica that has the records up to `after`.
+    async fn told(
+        tasks: &TaskGroup,
+        tail_server: &TailServer,
+        after: Option<LogAt>,
+    ) -> (TailNews, usize) {
         let (mut near, far) = MessageStream::pair(8);
         let addr = ([127, 0, 0, 1], 9).into();
-        let from = Peer { node_id: Id::from(9).0, role: Role::Worker, addr, key: None };
+        let role = Role::Worker;
+        let from = Peer { node_id: Id::from(9).0, role, certified: role, addr, key: None };
         let ask = frame::encode(&TailAsk { after });
-        tasks.spawn("teller", teller.clone().serve(from, ask, far));
+        tasks.spawn("tail_server", tail_server.clone().serve(from, ask, far));
         loop {
-            let message = near.recv().await.expect("it goes on").expect("it goes on");
+            let message = near.recv().await.expect("no error").expect("the stream is open");
             match frame::decode(&message).expect("as it was sent") {
                 TailNews::Heard(_) => {}
                 news @ (TailNews::Records(_) | TailNews::Snapshot(_)) => {
@@ -274,12 +279,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_message_takes_little_memory_while_it_waits() {
         let (disk, tasks) = (MemDisk::new(1), TaskGroup::new());
-        let (raft, teller, shown) = replica(&disk).await;
+        let (raft, tail_server, shown) = replica(&disk).await;
         let command = || Encoded::from_payload(vec![COMMAND; 100 << 10].into());
         let records = (0..20).map(|index| Entry::new(log_id(1, index), Payload::Normal(command())));
         raft.append_entries(led(1, records.collect(), None)).await.expect("it runs");
         show(19, &shown);
-        let (told, length) = told(&tasks, &teller, None).await;
+        let (told, length) = told(&tasks, &tail_server, None).await;
         assert!(matches!(told, TailNews::Records(_)), "{told:?}");
         assert!((400 << 10..=513 << 10).contains(&length), "{length}");
     }
@@ -287,7 +292,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn records_that_a_snapshot_replaced_are_not_sent() {
         let (disk, tasks) = (MemDisk::new(1), TaskGroup::new());
-        let (raft, teller, shown) = replica(&disk).await;
+        let (raft, tail_server, shown) = replica(&disk).await;
         let records = (0..=80).map(|index| Entry::new(log_id(1, index), Payload::Blank));
         raft.append_entries(led(1, records.collect(), Some(49))).await.expect("it runs");
         raft.append_entries(led(2, Vec::new(), None)).await.expect("it runs");
@@ -314,7 +319,7 @@ mod tests {
             sleep(Duration::from_secs(5)).await;
             room.set_free(None);
         });
-        let (told, _) = told(&tasks, &teller, Some(LogAt { term: 1, index: 49 })).await;
+        let (told, _) = told(&tasks, &tail_server, Some(LogAt { term: 1, index: 49 })).await;
         assert!(matches!(told, TailNews::Snapshot(_)), "{told:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! The order in which a replica that the leader does not feed asks other replicas.
+//! The order in which a replica asks the others for records that the leader does not send.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -18,8 +18,8 @@ impl Sources {
         Self(Arc::new(nearest_first))
     }
 
-    /// All nodes except `me` in the order in which they are asked: first members of the group, which the
-    /// leader feeds; then other tailing nodes; last the leader itself.
+    /// All nodes except `me` in the order in which they are asked: first members of the group, which get records
+    /// from the leader; then other tailing nodes; last the leader itself.
     pub(super) fn in_order(&self, me: NodeId, group: &Status) -> Vec<NodeId> {
         let members = group.voters.iter().chain(&group.learners).copied();
         let mut seen = BTreeSet::from([me]);

@@ -1,5 +1,5 @@
-//! Appends: the payloads of a batch travel as one run of bytes, so that a batch costs one copy on the
-//! way out and one allocation on the way in, however many records it has.
+//! Messages with log records. The payloads of a batch are sent as one run of bytes. So a batch needs one copy when
+//! it is sent and one allocation when it is received, regardless of its number of records.
 
 use bytes::{Bytes, BytesMut};
 use openraft::entry::RaftEntry;

@@ -27,7 +27,7 @@ impl TryFrom<SnapshotHead> for SnapshotMeta {
     type Error = String;
 
     fn try_from(head: SnapshotHead) -> Result<Self, String> {
-        // A state machine that never saw a membership has the empty one, which has no valid form.
+        // Without a membership in the log, the snapshot has an empty one, which the conversion would refuse.
         let membership = if head.members == Members::default() {
             Membership::default()
         } else {

@@ -1,4 +1,4 @@
-//! Tailing: the messages between a replica that the leader does not feed and the replica that it follows
+//! Tailing: the messages between a replica to which the leader sends no records, and the replica that sends them
 //! instead.
 
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ pub(crate) struct TailAsk {
 /// The answers, until one of the two sides ends the stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum TailNews {
-    /// How many milliseconds ago the leader was heard; `None` from a replica that lags far behind itself.
+    /// Milliseconds since the sender heard from the leader; `None` if the sender lags far behind.
     Heard(Option<u64>),
     /// The leader, and committed records as that leader would send them.
     Records(Append),

@@ -98,13 +98,13 @@ async fn power_cuts_of_single_nodes_lose_nothing_acknowledged() {
 async fn data_directory_is_free_and_complete_after_a_clean_stop() {
     let dir = tempfile::tempdir().expect("a folder for temporary files");
     for round in 1..=3u128 {
-        let store = Store::open(dir.path()).expect("nobody has it");
+        let store = Store::open(dir.path()).expect("the directory is not locked");
         let (consensus, tasks) = alone(store).await;
         if round == 1 {
             consensus.bootstrap().await.expect("a fresh node");
         }
         let leads = consensus.wait_status("leading", PATIENCE, Status::is_leader);
-        leads.await.expect("nobody else votes");
+        leads.await.expect("it is the only voter");
         consensus.propose(&command(round)).await.expect("it leads");
         assert!((1..=round).all(|number| has(&consensus, number)), "round {round}");
         consensus.shutdown().await;

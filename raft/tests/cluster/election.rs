@@ -101,7 +101,7 @@ async fn replaced_leader_hears_of_it_from_any_follower() {
 #[tokio::test(start_paused = true)]
 async fn leader_that_nobody_answers_goes_silent_and_is_replaced() {
     let cluster = Cluster::of(3, 10).await;
-    // One-way links: the leader is heard, but hears nobody.
+    // One-way links: the leader's messages arrive, but it receives none.
     cluster.network.cut(id(2), id(1));
     cluster.network.cut(id(3), id(1));
     wait_until("a leader that is heard and hears", || {
@@ -113,7 +113,7 @@ async fn leader_that_nobody_answers_goes_silent_and_is_replaced() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_nodes_restart_and_go_on() {
+async fn all_nodes_restart_and_continue() {
     for power_cut in [false, true] {
         let mut cluster = Cluster::of(3, 11).await;
         for number in 1..=20 {

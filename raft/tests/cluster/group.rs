@@ -61,13 +61,13 @@ async fn leader_that_loses_its_vote_hands_over_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn removed_voter_is_out_and_the_rest_go_on() {
+async fn group_continues_without_a_removed_voter() {
     let cluster = Cluster::of(3, 43).await;
     cluster.node(1).remove(id(3)).await.expect("two of three agree");
     let status = cluster.node(1).status_now();
     assert_eq!((status.voters, status.learners), (ids(&[1, 2]), ids(&[])));
     cluster.write(&[1, 2], 1).await;
-    cluster.node(1).remove(id(3)).await.expect("again is no error");
+    cluster.node(1).remove(id(3)).await.expect("repeating it is no error");
     // Its campaigns have no effect.
     tokio::time::sleep(std::time::Duration::from_secs(30)).await;
     assert!(cluster.node(1).status_now().is_leader());

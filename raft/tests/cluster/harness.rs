@@ -106,7 +106,7 @@ pub(crate) fn ids(numbers: &[u128]) -> BTreeSet<NodeId> {
     numbers.iter().copied().map(id).collect()
 }
 
-/// A command whose effect can be looked for: config `number`.
+/// A command that creates config `number`, so that [`has`] can find its effect.
 pub(crate) fn command(number: u128) -> Command {
     config(number, 0)
 }
@@ -167,7 +167,7 @@ impl Cluster {
         }
     }
 
-    /// `size` voters; node 1 began.
+    /// `size` voters; node 1 founded the group.
     pub(crate) async fn of(size: u128, seed: u64) -> Self {
         Self::with_interval(size, seed, 10_000).await
     }
@@ -187,7 +187,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts node `number`, or starts it again on the disk it left.
+    /// Starts node `number`, on its old disk if it has one.
     pub(crate) async fn start(&mut self, number: u128) -> Consensus {
         self.start_behind(number, Gate::open_from_the_start()).await
     }
@@ -248,7 +248,7 @@ impl Cluster {
         consensus
     }
 
-    /// Kills node `number`; with `power_cut`, what it had not synced is lost.
+    /// Kills node `number`. With `power_cut`, its unsynced data is lost.
     pub(crate) async fn kill(&mut self, number: u128, power_cut: bool) {
         self.network.stop(id(number));
         let node = self.nodes.get_mut(&id(number)).expect("a known node");
@@ -330,7 +330,7 @@ pub(crate) async fn wait_until<T>(what: &str, mut look: impl FnMut() -> Option<T
         if let Some(found) = look() {
             return found;
         }
-        assert!(tokio::time::Instant::now() < deadline, "waited in vain for {what}");
+        assert!(tokio::time::Instant::now() < deadline, "timed out while waiting for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

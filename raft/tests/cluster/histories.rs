@@ -40,5 +40,5 @@ async fn leader_that_lacks_committed_records_truncates_no_log() {
     let mine = node.outline(&[]).await.expect("it runs");
     let theirs = node.outline_of(id(old), &mine.ends()).await.expect("it answers");
     let relation = mine.relate(&theirs.expect("it can tell").outline);
-    assert!(matches!(relation, Relation::Parted(_)), "{relation:?}");
+    assert!(matches!(relation, Relation::Diverged(_)), "{relation:?}");
 }

@@ -80,7 +80,7 @@ async fn garbage_is_refused_by_name() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn snapshot_that_is_not_what_was_announced_is_refused() {
+async fn snapshot_that_differs_from_its_announcement_is_refused() {
     /// `SnapshotAnswer::Damaged` and `Failed` on the wire: format, variant.
     const DAMAGED: [u8; 2] = [1, 1];
     const FAILED: [u8; 2] = [1, 2];
@@ -91,7 +91,7 @@ async fn snapshot_that_is_not_what_was_announced_is_refused() {
     let members = (vec![vec![1u128, 2, 3]], vec![1u128, 2, 3]);
     let head = (Some((term.0, 5000u64)), Some((term.0, 0u64)), members);
     let cases = [
-        // Another checksum; too few bytes; more than any snapshot has; right bytes that are no state.
+        // A wrong checksum; too few bytes; too many bytes; intact bytes that are not a valid state.
         (4u64, 0u32, DAMAGED),
         (9, 0, DAMAGED),
         (u64::MAX, 0, FAILED),

@@ -1,4 +1,4 @@
-//! A member whose replica is lost leaves the group, and comes back under a vote that is safe.
+//! A member whose replica is lost leaves the group, and returns without a risk for committed records.
 
 use std::time::Duration;
 
@@ -25,14 +25,14 @@ async fn emptied_voter_comes_back_as_a_learner_and_nothing_is_lost() {
     let status = cluster.node(leader).status_now();
     assert!(!status.voters.contains(&id(old)) && !status.learners.contains(&id(old)));
     assert_eq!(status.term, grounds.term);
-    // Repeating it is no error, and commits another record.
+    // Repeating it is not an error, and commits another record.
     let again = cluster.node(leader).expel(id(old)).await.expect("nothing to do");
     assert!(again.record > grounds.record, "{again:?} after {grounds:?}");
 
     lost.adopt_vote(id(leader), again.term).await.expect("nothing was promised before");
     assert_eq!(lost.status_now().term, again.term);
     cluster.node(leader).add_learner(id(old), None).await.expect("room for a learner");
-    lost.catch_up(again).await.expect("it is fed");
+    lost.catch_up(again).await.expect("the leader sends it records");
     assert!(lost.status_now().last_log >= again.record && !gate.is_open());
     gate.open();
     cluster.all_have(2).await;
@@ -55,7 +55,7 @@ async fn adopted_vote_survives_a_restart() {
     cluster.kill(lost, true).await;
     let node = cluster.start_behind(lost, Gate::shut_at_first()).await;
     assert_eq!(node.status_now().term, term);
-    // A request in the name of an older term gets nothing.
+    // A request with an older term gets no records.
     let older = swarm_model::meta::Term(term.0 - 1);
     assert!(matches!(node.adopt_vote(id(leader), older).await, Err(Error::Unknown { .. })));
 }
@@ -79,8 +79,8 @@ async fn no_member_is_expelled_without_a_majority_of_the_others() {
         .await;
 }
 
-/// Node 2 was cut off before the group changed, so by its own records it still votes with 1 and 3. Node 3 lost its
-/// replica. Together with node 2 it would be a majority of a group that no longer exists.
+/// Node 2 was cut off before the group changed, so it still knows the old group: nodes 1, 2 and 3. Node 3 lost its
+/// replica. Together, they would be a majority of a group that no longer exists.
 #[tokio::test(start_paused = true)]
 async fn readmitted_member_elects_no_leader_before_it_has_its_records_again() {
     let mut cluster = Cluster::of(3, 4).await;

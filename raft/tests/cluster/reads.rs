@@ -52,7 +52,7 @@ async fn concurrent_reads_are_all_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiting_for_the_future_ends_at_the_deadline() {
+async fn waiting_for_a_future_revision_ends_at_the_deadline() {
     let cluster = Cluster::of(1, 34).await;
     let node = cluster.node(1);
     let next = swarm_model::meta::Revision(node.view().revision.0 + 1);
@@ -102,6 +102,9 @@ async fn leader_is_settled_only_when_it_knows_the_outcome_of_its_proposals() {
     let early = tokio::time::timeout(moment, leader.settled()).await;
     assert!(early.is_err() && !has(&leader, 1));
     cluster.network.heal_all();
-    tokio::time::timeout(PATIENCE, leader.settled()).await.expect("it leads on").expect("it runs");
+    tokio::time::timeout(PATIENCE, leader.settled())
+        .await
+        .expect("it still leads")
+        .expect("it runs");
     assert!(has(&leader, 1));
 }

@@ -126,7 +126,11 @@ async fn events_since_the_snapshot_are_there_again_after_a_restart() {
         let again = node.events(None).expect("all that are kept");
         assert!(!again.is_empty() && before.ends_with(&again), "{} are left", again.len());
         assert_eq!(again.len() == before.len(), whole, "{} are left", again.len());
-        assert_eq!(node.events(Some(Revision(0))).is_ok(), whole, "what is not there is hidden");
+        assert_eq!(
+            node.events(Some(Revision(0))).is_ok(),
+            whole,
+            "missing events are not skipped silently"
+        );
     }
 }
 
@@ -156,7 +160,7 @@ async fn command_that_a_member_cannot_read_is_refused_until_its_upgrade() {
         if let Op::AddNode(new) = &mut op {
             new.token = None;
         }
-        propose(op).await.expect("is read by all").expect("is valid");
+        propose(op).await.expect("all members can read it").expect("is valid");
     }
     let last = node.status_now().last_log;
     let refused = propose(change()).await.expect_err("an old node is there");
@@ -168,7 +172,7 @@ async fn command_that_a_member_cannot_read_is_refused_until_its_upgrade() {
         let (incarnation, addr) = (Incarnation::from_raw(7), "10.0.0.1:2377".to_owned());
         let description = NodeDescription { version: "0.2.0".to_owned(), ..sample::description() };
         let described = Op::DescribeNode { id: *id, incarnation, description, addr };
-        propose(described).await.expect("is read by all").expect("is valid");
+        propose(described).await.expect("all members can read it").expect("is valid");
     }
     propose(change()).await.expect("all were upgraded").expect("is valid");
     assert_eq!(node.view().cluster.as_ref().map(|cluster| cluster.spec.clone()), Some(spec));

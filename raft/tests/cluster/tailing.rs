@@ -1,4 +1,4 @@
-//! Nodes that the leader does not feed: they get everything from other replicas.
+//! Nodes to which the leader sends no records: they get everything from other replicas.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ fn cut_off(cluster: &Cluster, number: u128, from: u128) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn node_without_a_place_follows_without_the_leader() {
+async fn node_that_gets_no_records_from_the_leader_tails_another() {
     let cluster = crowded(70, 10_000).await;
     let leader = cluster.leader_among(&[1, 2, 3]).await;
     cut_off(&cluster, 5, leader);
@@ -104,7 +104,11 @@ async fn learner_that_gives_up_its_place_still_follows_and_may_vote_later() {
     let status = cluster.node(4).status_now();
     assert_eq!((status.part, status.learners), (Part::Learner, ids(&[5])));
     let voters = ids(&[1, 2, 3, 5]);
-    cluster.node(leader).set_voters(voters.clone()).await.expect("node 5 is fed now");
+    cluster
+        .node(leader)
+        .set_voters(voters.clone())
+        .await
+        .expect("the leader sends records to node 5 now");
     cluster.write(&[1, 2, 3, 5], 2).await;
     cluster.all_have(2).await;
     assert_eq!(cluster.node(6).status_now().voters, voters);
@@ -128,7 +132,7 @@ async fn power_cut_of_all_nodes_loses_no_record() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn idle_node_without_a_place_writes_nothing() {
+async fn idle_tailing_node_writes_nothing() {
     let cluster = crowded(75, 10_000).await;
     cluster.write(&[1, 2, 3], 1).await;
     cluster.all_have(1).await;

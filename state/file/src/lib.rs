@@ -1,13 +1,13 @@
 //! Small files that must be read back exactly as written: keys, settings, counters.
 //!
 //! A file is replaced atomically and has a CRC32C. In text the checksum is a last line of white space, which JSON
-//! and PEM ignore, so programs without checksums can read the file, too. Binary files have no room for a checksum,
-//! so it is in a second file. A file without a checksum is accepted. One flipped bit is corrected; more damage is
-//! an error.
+//! and PEM ignore, so programs that do not check it can read the file, too. Binary files have no room for a
+//! checksum, so it is in a second file. A file without a checksum is accepted. One flipped bit is corrected; more
+//! damage is an error.
 //!
-//! [`Room`] keeps space on the disk free for them.
+//! [`DiskReserve`] keeps space on the disk free for these files.
 
-mod room;
+mod disk_reserve;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -16,13 +16,13 @@ use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
-pub use room::{RESERVE_BYTES, Room};
+pub use disk_reserve::{DiskReserve, FILES_SHARE, RESERVE_BYTES};
 
 /// Size limit, larger than any file that is written here.
 const BYTES_MAX: u64 = 4 << 20;
 /// Number of bits in the checksum, and of white-space characters in its line.
 const BITS: usize = 32;
-/// Length of that line with its two line feeds.
+/// Length of the checksum line with its two line feeds.
 const LINE: usize = BITS + 2;
 
 /// Bytes of a file; wiped from memory when dropped.
@@ -56,7 +56,7 @@ pub fn write(path: &Path, text: &[u8]) -> io::Result<()> {
     replace(path, &with_checksum(text))
 }
 
-/// `text`, JSON or PEM, with its checksum: for callers that write in another way a file that [`read()`] reads.
+/// `text`, JSON or PEM, with its checksum. For callers that write the file themselves and read it with [`read()`].
 pub fn with_checksum(text: &[u8]) -> Bytes {
     let mut all = Zeroizing::new(Vec::with_capacity(text.len() + LINE));
     all.extend_from_slice(text);
@@ -77,24 +77,26 @@ pub fn read_bytes(path: &Path) -> io::Result<Bytes> {
     let known = String::from_utf8_lossy(&known);
     let mut sums = known.lines().filter_map(|sum| u32::from_str_radix(sum, 16).ok());
     let corrected = sums.find_map(|sum| correct(&bytes, sum));
-    corrected.ok_or_else(|| damaged(path)).map(|(bytes, flipped)| said(path, bytes, flipped))
+    corrected
+        .ok_or_else(|| damaged(path))
+        .map(|(bytes, flipped)| log_correction(path, bytes, flipped))
 }
 
-/// Writes `bytes` to `path`, as [`write()`] does with text, and their checksum to a file beside it.
+/// Writes `bytes` to `path`, and their checksum to a second file beside it. Otherwise the same as [`write()`].
 ///
 /// # Errors
 /// The same as for [`write()`].
 pub fn write_bytes(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let sum = |bytes: &[u8]| format!("{:08x}\n", crc32c::crc32c(bytes));
-    // The checksum file is written first and has the old bytes' checksum, too: it is valid for both the old and
-    // the new bytes, if the power fails in between.
+    // The checksum file is written first, with the checksums of the new and of the old bytes. So it is also valid
+    // if the power fails before the bytes are replaced.
     let old = load(path).map_or_else(|_none| String::new(), |old| sum(&old));
     write(&beside(path), (sum(bytes) + &old).as_bytes())?;
     replace(path, bytes)
 }
 
-/// Adds a checksum to a text of an older program, and rewrites a text that was corrected. A missing file is no
-/// error.
+/// Adds a checksum to a text that an older program wrote, and rewrites a text that was corrected. A missing file
+/// is no error.
 ///
 /// # Errors
 /// The same as for [`read()`] and [`write()`].
@@ -108,8 +110,8 @@ pub fn renew(path: &Path) -> io::Result<()> {
     if !flipped && text.len() < length { Ok(()) } else { write(path, &text) }
 }
 
-/// Adds a checksum to bytes of an older program, and rewrites bytes that were corrected. A missing file is no
-/// error.
+/// Adds a checksum to bytes that an older program wrote, and rewrites bytes that were corrected. A missing file
+/// is no error.
 ///
 /// # Errors
 /// The same as for [`read_bytes`] and [`write_bytes`].
@@ -122,7 +124,7 @@ pub fn renew_bytes(path: &Path) -> io::Result<()> {
     if bytes == stored && beside(path).exists() { Ok(()) } else { write_bytes(path, &bytes) }
 }
 
-/// Removes a file and its checksum. A missing file is no error.
+/// Removes a file and its checksum. A missing file is not an error.
 ///
 /// # Errors
 /// Errors of the disk.
@@ -165,7 +167,7 @@ fn damaged(path: &Path) -> io::Error {
 }
 
 /// Returns the content, and logs a corrected bit.
-fn said(path: &Path, bytes: Bytes, flipped: Option<usize>) -> Bytes {
+fn log_correction(path: &Path, bytes: Bytes, flipped: Option<usize>) -> Bytes {
     if let Some(byte) = flipped {
         tracing::warn!(path = %path.display(), byte, "a flipped bit was corrected");
     }
@@ -185,7 +187,7 @@ fn checked(path: &Path, mut stored: Bytes) -> io::Result<(Bytes, bool)> {
         return if whole { Ok((stored, true)) } else { Err(damaged(path)) };
     }
     let (text, flipped) = correct(&stored, sum).ok_or_else(|| damaged(path))?;
-    Ok((said(path, text, flipped), flipped.is_some()))
+    Ok((log_correction(path, text, flipped), flipped.is_some()))
 }
 
 /// The checksum as a separate line: one white-space character per bit, where a tab is 1.
@@ -197,7 +199,7 @@ fn line(sum: u32) -> [u8; LINE] {
     line
 }
 
-/// The result of reading such a line.
+/// The result of reading a checksum line.
 struct Line {
     sum: u32,
     /// The bits of the checksum that could be read.
@@ -279,12 +281,12 @@ mod tests {
     }
 
     #[test]
-    fn programs_without_checksums_read_the_same() {
+    fn files_can_be_shared_with_programs_without_checksums() {
         let (_dir, text, bytes) = written();
         let stored = fs::read(&text).expect("readable");
         assert!(stored.starts_with(TEXT) && stored[TEXT.len()..].trim_ascii().is_empty());
         assert_eq!(fs::read(&bytes).expect("readable"), SECRET);
-        // Files of other programs have no checksum, and are read.
+        // Files that other programs wrote have no checksum. They are accepted.
         fs::write(&text, "5").expect("written");
         assert_eq!(**read(&text).expect("as it is"), *b"5");
         renew(&text).expect("written");

@@ -13,7 +13,7 @@ use crate::id::NodeId;
 pub struct Actor {
     /// The node that received or made the request.
     pub node: NodeId,
-    /// The user there; `None` for the cluster's own work.
+    /// The id of the user on that node; `None` if the cluster itself made the change.
     #[serde(rename = "UID")]
     pub uid: Option<u32>,
 }

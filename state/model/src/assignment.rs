@@ -1,5 +1,6 @@
 //! Assignments: the tasks that the leader gives to one node's agent.
 
+use core::net::Ipv4Addr;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,14 +13,15 @@ use crate::slot::Slot;
 use crate::task_state::DesiredState;
 use crate::task_template::TaskTemplate;
 
-/// The order of assignment messages: an agent ignores an older one.
+/// The position of a message in the order of all assignment messages. An agent ignores messages of a former
+/// leader.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 pub struct Generation {
     /// The term of the leader that sent it.
     pub term: Term,
-    /// Counts within the term.
+    /// The number of the message within the term.
     pub sequence: u64,
 }
 
@@ -45,6 +47,9 @@ pub struct Assignment {
     /// Versions of the configs that the template names. The contents come from the node's own
     /// replica.
     pub configs: BTreeMap<ObjectId, Version>,
+    /// The addresses of the task, by network.
+    #[serde(default)]
+    pub addresses: BTreeMap<ObjectId, Ipv4Addr>,
 }
 
 /// One version of a secret that a task of the node uses.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::LimitedToken;
 use crate::id::{NodeId, TokenId};
 
-/// What the cluster keeps of earlier CAs.
+/// The earlier CAs of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -21,23 +21,23 @@ pub struct Authority {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct FormerAuthority {
-    /// Its certificate (DER).
+    /// The CA's certificate (DER).
     pub certificate: Vec<u8>,
-    /// The certificate (DER) that it signed for its successor, or an earlier CA if the key of this one was lost. A
+    /// The successor's certificate (DER), signed by this CA. If this CA's key was lost, an earlier CA signed it. A
     /// node that was away can follow these certificates to the present CA.
     pub bridge: Vec<u8>,
-    /// Whether its certificates still count, because some members have one.
+    /// Whether its certificates are still accepted, because some members have one.
     pub trusted: bool,
 }
 
-/// A CA that replaces the present one. Only managers get its key, which is not part of this.
+/// A CA that replaces the present one. Its key is not included: only managers get it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewAuthority {
     /// The certificate (DER) of the CA that it replaces.
     pub former: Vec<u8>,
-    /// Its own certificate (DER).
+    /// Its own certificate (DER), signed by itself.
     pub certificate: Vec<u8>,
-    /// The same, signed by the CA that it replaces.
+    /// Its certificate (DER), signed by the CA that it replaces.
     pub bridge: Vec<u8>,
     /// The nodes that may have its key.
     pub holders: Vec<NodeId>,
@@ -46,7 +46,7 @@ pub struct NewAuthority {
 }
 
 impl Authority {
-    /// Whether earlier CAs still count: the replacement has not ended.
+    /// Whether certificates of earlier CAs are still accepted, because a replacement has not ended.
     pub fn is_being_replaced(&self) -> bool {
         self.former.iter().any(|former| former.trusted)
     }

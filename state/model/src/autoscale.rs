@@ -11,11 +11,11 @@ use crate::slot::REPLICAS_MAX;
 use crate::spec_error::SpecError;
 use crate::units::Timestamp;
 
-/// Default time for which fewer tasks must be sufficient before some are stopped.
+/// Default window: fewer tasks must be sufficient for this time before any are stopped.
 pub const DEFAULT_WINDOW_MS: u64 = 300_000;
-/// The longest such time.
+/// The longest window.
 pub const WINDOW_MAX_MS: u64 = 24 * 3600 * 1000;
-/// The highest CPU target, in percent of what a task is given.
+/// The highest CPU target, in percent.
 pub const CPU_PERCENT_MAX: u32 = 1000;
 /// Fewer tasks must be sufficient for this part of the window (1/4) before the state records it. Recording every
 /// short dip would fill the log.
@@ -34,7 +34,7 @@ pub struct Autoscale {
     /// limit; without a limit, of one CPU.
     #[serde(rename = "CPUPercent")]
     pub cpu_percent: u32,
-    /// Tasks are stopped only when fewer have been sufficient for this time.
+    /// Tasks are stopped only after fewer have been sufficient for this time.
     #[serde(default = "default_window")]
     pub window_ms: u64,
 }
@@ -68,7 +68,7 @@ impl Autoscale {
         }
         if !(self.min..=self.max).contains(&replicas) {
             let reason = format!(
-                "{replicas} is outside the limits of Autoscale, {} to {}: change them, too",
+                "{replicas} is outside the limits of Autoscale, {} to {}: change the limits, too",
                 self.min, self.max
             );
             return Err(SpecError::new("Mode.Replicated.Replicas", reason));
@@ -91,7 +91,7 @@ impl Autoscale {
         self.window() / UNRECORDED_PART
     }
 
-    /// When surplus tasks are stopped, if fewer have been sufficient since `low_since`.
+    /// When surplus tasks are stopped if no more are needed until then. `low_since` is that of [`ScaleState`].
     pub fn shrinks_at(&self, low_since: Timestamp) -> Timestamp {
         low_since.after(self.window() - self.unrecorded())
     }
@@ -102,7 +102,8 @@ impl Autoscale {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ScaleState {
-    /// Since when fewer tasks have been sufficient; `None` if all are needed, or if it is not recorded yet.
+    /// When the cluster recorded that fewer tasks are sufficient, which is after a quarter of the window. `None`
+    /// if all are needed, or if nothing is recorded yet.
     pub low_since: Option<Timestamp>,
     /// The largest number of tasks that was needed since then.
     pub low_most: u32,
@@ -144,12 +145,15 @@ mod tests {
             spec.autoscale = spec.autoscale.filter(|_| scaled);
             spec
         };
-        assert!(spec(2, true).is_but_scaled(&spec(7, true)));
-        assert!(spec(2, false).is_but_scaled(&spec(2, false)));
-        assert!(!spec(2, false).is_but_scaled(&spec(7, false)), "somebody said so");
-        assert!(!spec(2, true).is_but_scaled(&spec(2, false)));
+        assert!(spec(2, true).differs_only_in_scale(&spec(7, true)));
+        assert!(spec(2, false).differs_only_in_scale(&spec(2, false)));
+        assert!(
+            !spec(2, false).differs_only_in_scale(&spec(7, false)),
+            "without autoscaling, a user changed the number"
+        );
+        assert!(!spec(2, true).differs_only_in_scale(&spec(2, false)));
         let other = ServiceSpec { labels: Default::default(), ..spec(7, true) };
-        assert!(!spec(2, true).is_but_scaled(&other));
+        assert!(!spec(2, true).differs_only_in_scale(&other));
     }
 
     #[test]

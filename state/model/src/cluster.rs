@@ -14,15 +14,15 @@ use crate::spec_error::SpecError;
 use crate::units::Timestamp;
 use crate::word::UnknownWord;
 
-/// Whether users of workers may change services and configs.
+/// Whether users on workers may change services and configs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum WorkerChanges {
-    /// They may, as in clusters of version 0.1.0.
+    /// Users on workers may, as in clusters of version 0.1.0.
     #[default]
     Allow,
-    /// Only users of managers may.
+    /// Only users on managers may.
     Refuse,
 }
 
@@ -51,7 +51,7 @@ pub struct ClusterSpec {
     pub cert_expiry_ms: u64,
     /// Maximum number of voters: odd, at most 7.
     pub max_voters: u32,
-    /// Whether users of workers may change services and configs.
+    /// Whether users on workers may change services and configs.
     pub worker_changes: WorkerChanges,
 }
 

@@ -1,7 +1,7 @@
 //! Commands: everything that can change the replicated state. The proposer decides everything that replicas could
 //! decide differently (time, ids, choices) and puts it into the command.
 //!
-//! The binary form is stored for ever: variants and fields are only ever appended.
+//! The binary form is stored permanently, so variants and fields are only appended.
 
 use serde::{Deserialize, Serialize};
 
@@ -34,8 +34,8 @@ pub struct Command {
     pub actor: Actor,
     /// The change.
     pub op: Op,
-    /// The command is refused if a spec, a node or a config changed after this revision, because the caller
-    /// decided on outdated data. Changes of tasks do not count.
+    /// The command is refused if a spec, a node or a config changed after this revision: the caller then decided
+    /// on outdated data. Changes of tasks do not count.
     #[serde(default)]
     pub if_revision: Option<Revision>,
 }
@@ -157,7 +157,8 @@ pub enum Op {
         /// The new spec.
         spec: Box<ServiceSpec>,
         /// Whether a new template is rolled out by the update rules of the spec, and the old spec is kept in the
-        /// history. `false` in commands from before those rules existed: they are applied as they were then.
+        /// history. `false` in commands of old versions, which had neither update rules nor a history; replicas
+        /// then apply the command without them.
         #[serde(default)]
         steered: bool,
     },
@@ -290,7 +291,7 @@ pub enum Op {
     },
     /// Applies all of these changes, or none.
     EditAll {
-        /// The changes, each of another object; at most [`EDITS_MAX`].
+        /// The changes, each of a different object; at most [`EDITS_MAX`].
         ///
         /// [`EDITS_MAX`]: crate::edit::EDITS_MAX
         edits: Vec<Edit>,
@@ -311,7 +312,7 @@ pub enum Op {
         /// The number of the CA.
         ca: u64,
     },
-    /// Certificates of earlier CAs do not count any more. Ignored if there is a newer CA than this one.
+    /// Certificates of earlier CAs are no longer accepted. Ignored if there is a newer CA than number `ca`.
     RetireCa {
         /// The number of the present CA.
         ca: u64,

@@ -2,19 +2,25 @@
 //!
 //! Plain data and its validation. Image names are parsed and pinned to a digest before they are stored here.
 
-use core::net::IpAddr;
+use core::net::{AddrParseError, IpAddr, Ipv4Addr};
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::image_name::validate_image;
+use crate::labels::{validate_labels, weight};
 use crate::lifecycle::validate_command;
 use crate::mount::validate_mounts;
 use crate::runtime::Program;
 use crate::spec_error::SpecError;
 use crate::units::Bytes;
 
-/// A program in a container of its own.
+/// The address of its own node, for a container in networks of the cluster. It is the same on all nodes.
+pub const NODE_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 2);
+/// What people write for [`NODE_ADDRESS`], as in Docker.
+const GATEWAY: &str = "host-gateway";
+
+/// A program in its own container.
 ///
 /// Command, user, directory and environment come from the image unless the program sets them.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -60,6 +66,8 @@ pub struct ContainerSpec {
     pub network: Option<Network>,
     /// Whether the image's own health check is ignored.
     pub no_healthcheck: bool,
+    /// Labels of the containers, for other programs. Those of the service are separate.
+    pub labels: BTreeMap<String, String>,
 }
 
 /// The system call filter.
@@ -72,7 +80,7 @@ pub enum Seccomp {
     Profile(String),
 }
 
-/// A resource limit of processes; a number that is unset means unlimited.
+/// A resource limit of processes. An unset number means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -106,6 +114,20 @@ pub struct HostEntry {
     /// Its address.
     #[cfg_attr(feature = "schema", schema(value_type = String))]
     pub address: IpAddr,
+}
+
+impl HostEntry {
+    /// An entry with an address as people write it: also `[::1]`, or `host-gateway` for the node of the container.
+    ///
+    /// # Errors
+    /// When it is no address.
+    pub fn new(name: &str, address: &str) -> Result<Self, AddrParseError> {
+        let address = match address.trim() {
+            GATEWAY => NODE_ADDRESS.into(),
+            address => address.trim_matches(['[', ']']).parse()?,
+        };
+        Ok(Self { name: name.trim().to_owned(), address })
+    }
 }
 
 /// Name resolution.
@@ -150,6 +172,7 @@ impl ContainerSpec {
         self.image.len()
             + profile
             + self.ulimits.len() * 32
+            + weight(&self.labels)
             + counted.chain(dns.map(String::len)).sum::<usize>()
     }
 
@@ -169,6 +192,12 @@ impl ContainerSpec {
         }
         if let Some(entrypoint) = self.entrypoint.as_ref().filter(|words| !words.is_empty()) {
             validate_command("TaskTemplate.Runtime.Container.Entrypoint", entrypoint)?;
+        }
+        validate_labels("TaskTemplate.Runtime.Container.Labels", &self.labels)?;
+        if self.network.is_some() && !self.program.networks.is_empty() {
+            let reason =
+                "a container has the node's network, none, or networks of the cluster: choose one";
+            return refuse("Network", reason.to_owned());
         }
         let names = self.sysctls.keys().map(|name| ("Sysctls", name));
         let names = names.chain(self.ulimits.keys().map(|name| ("Ulimits", name)));

@@ -16,7 +16,7 @@ use crate::template::{self, Context};
 
 /// The longest host name that the kernel accepts for a task, in bytes.
 pub const TASK_HOSTNAME_MAX: usize = 64;
-/// Permission bits of the file of a config or secret unless said otherwise.
+/// Default permission bits of the file of a config or secret.
 pub const FILE_MODE: u32 = 0o444;
 
 impl ServiceSpec {
@@ -27,12 +27,14 @@ impl ServiceSpec {
     pub fn declared(mut self) -> Result<Self, SpecError> {
         texts(&mut self.task_template).for_each(|text| *text = template::stored(text));
         self.task_template.runtime.program_mut().references_mut().for_each(complete);
+        self.task_template.settle_ingress();
         self.validate()?;
         self.check_empty_values()?;
         Ok(self)
     }
 
-    /// Each replica chooses the nodes for a run of a global job, and version 0.1.0 does not support empty values.
+    /// Refuses global jobs with an empty value in a constraint: each replica chooses the nodes for their runs, and
+    /// version 0.1.0 does not support empty values.
     fn check_empty_values(&self) -> Result<(), SpecError> {
         let rules = &self.task_template.placement.constraints;
         match rules.iter().find(|rule| rule.asks_for_empty()) {
@@ -47,7 +49,7 @@ impl ServiceSpec {
     }
 }
 
-/// Fills in what a reference by name omits.
+/// Sets the default file name and permission bits of a reference that has a name but no id.
 fn complete(reference: Reference<'_>) {
     if *reference.id != ObjectId::default() {
         return;
@@ -60,7 +62,7 @@ fn complete(reference: Reference<'_>) {
     }
 }
 
-/// The texts of a template that are expanded.
+/// The texts of a task template in which fields such as `{{.Service.Name}}` are expanded.
 pub(crate) fn texts(template: &mut TaskTemplate) -> impl Iterator<Item = &mut String> {
     let (program, entrypoint) = match &mut template.runtime {
         RuntimeSpec::Process(program) => (program, None),
@@ -82,10 +84,10 @@ pub(crate) fn texts(template: &mut TaskTemplate) -> impl Iterator<Item = &mut St
     texts.chain(program.env.values_mut()).chain(&mut program.hostname)
 }
 
-/// Refuses a host name that is too long for every task, regardless of the values of its templates.
+/// Refuses a host name that is too long even if all its template fields are empty.
 ///
 /// # Errors
-/// The error names the minimum length.
+/// When it is too long. The error gives the minimum length.
 pub fn check_hostname(text: &str) -> Result<(), SpecError> {
     let least = template::expand(&template::stored(text), &Context::default());
     match least.map_or(0, |text| text.len()) {
@@ -121,7 +123,7 @@ mod tests {
         process.namespaces.clear();
         spec.task_template.health = Some(Probe::new(Check::Command(command())));
         spec.task_template.ready = Some(Probe::new(Check::Command(command())));
-        assert!(spec.validate().is_err(), "it is not stored as it was written");
+        assert!(spec.validate().is_err(), "the written syntax is not the stored form");
         let mut stored = spec.declared().expect("is valid");
         assert_eq!(texts(&mut stored.task_template).count(), 8);
         for text in texts(&mut stored.task_template) {

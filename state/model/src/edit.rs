@@ -11,10 +11,10 @@ use crate::service::ServiceSpec;
 /// Maximum number of changes in one command.
 pub const EDITS_MAX: usize = 1000;
 
-/// A change of one object, decided on one version of it.
+/// A change of one object. It is refused if the object has another version than at the decision.
 ///
-/// This type is separate from [`Op`]: so an edit contains neither further edits nor operations that the user may
-/// not request.
+/// This type is separate from [`Op`], so that an edit can contain neither further edits nor operations that the
+/// user may not request.
 ///
 /// [`Op`]: crate::command::Op
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::NodeId;
 use crate::node::NewNode;
 
-/// Marks are exactly representable as a JSON number.
+/// Marks have 53 bits, so that a JSON number represents them exactly.
 const MARK_MASK: u64 = (1 << 53) - 1;
 /// The lower bits of a mark identify the founder of the epoch; the others are random.
 const FOUNDER_BITS: u32 = 32;
@@ -68,7 +68,7 @@ impl Epoch {
     /// Whether `node` founded this epoch.
     ///
     /// Epochs of version 0.1.0 have random marks, so the answer is "no" for every node. For a wrong node the
-    /// answer is "yes" once in 4 billion cases. It is no proof: the hash needs no key.
+    /// answer is "yes" once in 4 billion cases. The answer proves nothing: anybody can compute the hash.
     pub fn is_founded_by(self, node: NodeId) -> bool {
         let founder = (1 << FOUNDER_BITS) - 1;
         self.mark & founder == self.tag_of(node)
@@ -146,7 +146,11 @@ mod tests {
     fn a_mark_identifies_the_founder_and_differs_between_recoveries() {
         let [one, other] = [5, 6].map(NodeId::from_raw);
         let second = Epoch::FIRST.founded(one, 7);
-        assert_eq!((second.number, second.mark), (2, 7 << 32 | 0x9394_428b), "others read this");
+        assert_eq!(
+            (second.number, second.mark),
+            (2, 7 << 32 | 0x9394_428b),
+            "nodes of other versions compare the mark"
+        );
         for draw in 0..1000 {
             let epoch = second.founded(one, draw);
             assert!(epoch.is_founded_by(one) && !epoch.is_founded_by(other), "{epoch:?}");

@@ -27,7 +27,7 @@ pub enum Subject {
         /// Its node.
         node: Option<NodeId>,
     },
-    /// A config, secret or volume.
+    /// A config, secret, volume or network.
     Object(Kind, ObjectId),
     /// A join token.
     Token(TokenId),

@@ -11,7 +11,7 @@ use crate::units::Timestamp;
 
 /// Maximum number of specs that are kept for one service.
 pub const HISTORY_MAX: usize = 10;
-/// Size limit for their texts in bytes; the newest two are always kept.
+/// Maximum size of the texts in these specs in bytes. The newest two specs are always kept.
 pub const HISTORY_BYTES_MAX: usize = 1 << 20;
 
 /// The reason why a service got a spec.
@@ -45,13 +45,14 @@ pub struct SpecRecord {
     pub by: Option<Actor>,
     /// The reason.
     pub cause: Cause,
-    /// Whether its template once ran in all slots, so that returning to it makes sense.
-    pub stood: bool,
+    /// Whether its template once ran in all slots, so that it is a target for rollbacks.
+    pub proven: bool,
 }
 
 impl SpecRecord {
-    /// The record for the creation of `service`, if it was never updated. Its version may have changed since then
-    /// through scaling, or through runs that a user started.
+    /// The record for the creation of `service`, which was never updated. The record has the version of the
+    /// template: that of the service may have changed since then, through scaling or through runs that a user
+    /// started.
     pub fn of_creation(service: &Service) -> Self {
         Self {
             version: service.template_version,
@@ -60,7 +61,7 @@ impl SpecRecord {
             at: service.meta.created_at,
             by: service.created_by.clone(),
             cause: Cause::Created,
-            stood: false,
+            proven: false,
         }
     }
 }
@@ -81,29 +82,34 @@ impl History {
         self.0.iter().find(|record| record.version == version)
     }
 
-    /// The newest record whose template ran in all slots and is not `current`: the target when an update fails.
+    /// The newest record whose template ran in all slots and is not `current`. A failed update returns to it.
     pub fn proven(&self, current: Version) -> Option<&SpecRecord> {
-        self.0.iter().rev().find(|record| record.stood && record.template_version != current)
+        self.0.iter().rev().find(|record| record.proven && record.template_version != current)
     }
 
-    /// The record whose template is used for new tasks in slots that the update has not reached: the one to which
-    /// a failed update returns. `None` if `service` is not being updated, or if the target of its update has
-    /// already run.
+    /// The record whose template is used for new tasks in slots that the update has not reached yet. A failed
+    /// update returns to the same record. `None` if `service` is not being updated, or if the new template once
+    /// ran in all slots.
     pub fn former(&self, service: &Service) -> Option<&SpecRecord> {
         let (current, open) = (service.template_version, service.update.as_ref()?.is_open());
-        let stood = |record: &SpecRecord| record.stood && record.template_version == current;
-        if open && !self.0.iter().any(stood) { self.proven(current) } else { None }
+        let proven = |record: &SpecRecord| record.proven && record.template_version == current;
+        if open && !self.0.iter().any(proven) { self.proven(current) } else { None }
     }
 
-    /// The target of a rollback without a version: the newest proven spec with another template. If only the
-    /// current template ever ran, it is the last other spec with that template, but never a version that failed.
-    /// If no template ran, it is the newest spec with another template, else the last but one.
+    /// The target of a rollback without a version.
+    ///
+    /// If any template ran in all slots, only such templates are possible, so that a version that failed is never
+    /// the target. The target is the newest spec with a proven template other than `current`. If only `current` is
+    /// proven, the target is the newest earlier spec with this template and other settings.
+    ///
+    /// If no template ran in all slots, the target is the newest earlier spec with another template, or else the
+    /// previous spec.
     pub fn before(&self, current: Version) -> Option<&SpecRecord> {
         let another = |record: &&SpecRecord| record.template_version != current;
         let earlier = || self.0.iter().rev().skip(1);
         let newest = self.0.last()?;
         let scaled = |record: &&SpecRecord| !another(record) && record.spec != newest.spec;
-        if self.0.iter().any(|record| record.stood) {
+        if self.0.iter().any(|record| record.proven) {
             return self.proven(current).or_else(|| earlier().find(scaled));
         }
         earlier().find(another).or_else(|| earlier().next())
@@ -129,9 +135,9 @@ impl History {
     }
 
     /// Records that the template of that version ran in all slots.
-    pub fn note_stood(&mut self, template_version: Version) {
+    pub fn note_proven(&mut self, template_version: Version) {
         for record in &mut self.0 {
-            record.stood |= record.template_version == template_version;
+            record.proven |= record.template_version == template_version;
         }
     }
 }
@@ -142,7 +148,7 @@ mod tests {
     use crate::fuzz::sample;
     use crate::service::ServiceMode;
 
-    fn record(number: u64, stood: bool) -> SpecRecord {
+    fn record(number: u64, proven: bool) -> SpecRecord {
         SpecRecord {
             version: Version(number),
             template_version: Version(number),
@@ -150,7 +156,7 @@ mod tests {
             at: Timestamp::default(),
             by: None,
             cause: Cause::Updated,
-            stood,
+            proven,
         }
     }
 
@@ -167,7 +173,7 @@ mod tests {
             assert_eq!(history.proven(Version(number)), Some(&record(1, true)));
         }
         assert_eq!(versions(&history), [1, 21, 22, 23, 24, 25, 26, 27, 28, 29]);
-        history.note_stood(Version(29));
+        history.note_proven(Version(29));
         history.push(record(30, false));
         assert_eq!(versions(&history), [21, 22, 23, 24, 25, 26, 27, 28, 29, 30]);
         assert_eq!(history.before(Version(30)).map(|record| record.version), Some(Version(29)));

@@ -124,7 +124,7 @@ ids! {
     ServiceId;
     /// A task: one run of a program on one node.
     TaskId;
-    /// A config, secret or volume.
+    /// A config, secret, volume or network.
     ObjectId;
     /// A client's request to change something; a retry has the same id.
     RequestId;
@@ -137,8 +137,8 @@ ids! {
 }
 
 impl Incarnation {
-    /// The incarnation for a node's start number `boot`. `drawn` distinguishes two processes with the same number,
-    /// which two copies of one data directory have.
+    /// The incarnation for a node's start number `boot`. Copies of one data directory have the same start number;
+    /// the random `drawn` distinguishes their processes.
     pub const fn of_boot(boot: u64, drawn: u64) -> Self {
         Self(((boot as u128) << 64) | drawn as u128)
     }

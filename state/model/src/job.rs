@@ -26,7 +26,8 @@ pub const RUN_REASON_MAX: usize = 8192;
 pub struct JobPolicy {
     /// A run that takes longer has failed; `None` is no limit.
     pub deadline_ms: Option<u64>,
-    /// Number of ended runs that are kept; the same number of skipped runs is kept. The newest run is always kept.
+    /// Number of ended runs that are kept. Skipped runs have a separate limit of the same size. The newest run is
+    /// always kept.
     pub keep_runs: u32,
 }
 

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::spec_error::SpecError;
 
+/// Docker's label with the name of the stack that an object belongs to.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// The longest label key or value, in bytes.
 pub const LABEL_MAX: usize = 4096;
 /// The most labels of one object.

@@ -1,10 +1,11 @@
 //! The data types of a cluster: ids, specs, states, commands, events and views.
 //!
-//! Pure: no I/O, no async, no clock, no randomness. ARCHITECTURE.md's glossary explains the types. Their JSON form
-//! (serde, `PascalCase`) is that of the API, their binary form is defined by [`encoding`]: no field may be
-//! skipped, flattened or internally tagged.
+//! Pure: no I/O, no async, no clock, no randomness. ARCHITECTURE.md's glossary explains the types. Their JSON
+//! form (serde, `PascalCase`) is that of the API. Their binary form is defined by [`encoding`], so no field may
+//! be skipped, flattened or internally tagged.
 
 pub mod actor;
+pub mod address;
 pub mod assignment;
 pub mod authority;
 pub mod autoscale;
@@ -15,12 +16,16 @@ pub mod container;
 pub mod declared;
 pub mod edit;
 pub mod encoding;
+pub mod endpoint;
 pub mod epoch;
 pub mod event;
+pub mod explanation;
+pub mod forecast;
 pub mod fuzz;
 pub mod history;
 pub mod id;
 pub mod image_name;
+pub mod ingress;
 pub mod job;
 pub mod kind;
 pub mod labels;
@@ -34,6 +39,7 @@ pub mod node;
 pub mod nodes;
 pub mod object;
 pub mod outcome;
+pub mod place;
 pub mod placement;
 pub mod plan;
 pub mod port;
@@ -52,6 +58,7 @@ pub mod share;
 pub mod similar;
 pub mod slot;
 pub mod spec_error;
+pub mod subnet;
 pub mod task;
 pub mod task_state;
 pub mod task_template;
@@ -62,4 +69,4 @@ pub mod view;
 pub mod volume_data;
 pub mod word;
 
-pub use kind::{config, secret, volume};
+pub use kind::{config, network, secret, volume};

@@ -56,14 +56,14 @@ pub struct Sidecar {
 }
 
 impl Sidecar {
-    /// A sidecar that runs from the task's image, or on the host if the task does.
+    /// A sidecar without an image of its own.
     pub fn new(name: Name, command: Vec<String>) -> Self {
         Self { name, command, image: None }
     }
 }
 
 impl Hook {
-    /// A hook that runs from the task's image, or on the host if the task does.
+    /// A hook without an image of its own.
     pub fn new(command: Vec<String>, timeout_ms: u64) -> Self {
         Self { command, timeout_ms, image: None }
     }

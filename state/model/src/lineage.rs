@@ -1,7 +1,8 @@
 //! Tells the histories of clones apart by random marks in the replicated state.
 //!
-//! Every leader adds a mark. Clones of a cluster elect leaders of their own, so the states of two clones have
-//! different marks, even where the log records that differ were deleted long ago.
+//! A clone is a copy of a cluster that runs separately, for example from copied disks. Every leader adds a mark,
+//! and each clone elects its own leaders. So the states of two clones have different marks, even if the log
+//! records that differ were deleted long ago.
 
 use std::sync::Arc;
 
@@ -19,9 +20,9 @@ pub struct Lineage(Arc<Vec<(Revision, u64)>>);
 /// Two revisions between which two histories diverge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fork {
-    /// Both have the same mark here, or no older mark is known.
+    /// Both histories have the same mark here, or no older mark is known.
     pub same: Revision,
-    /// Only one of them has a mark here, or it has another one.
+    /// Only one history has a mark here, or their marks differ.
     pub differ: Revision,
 }
 
@@ -31,7 +32,7 @@ impl Lineage {
         self.0.is_empty()
     }
 
-    /// Adds a mark; the oldest one may be dropped for it.
+    /// Adds a mark, and drops the oldest one if there are too many.
     pub fn push(&mut self, at: Revision, mark: u64) {
         let marks = Arc::make_mut(&mut self.0);
         if marks.len() >= KEPT {
@@ -40,8 +41,8 @@ impl Lineage {
         marks.push((at, mark));
     }
 
-    /// Compares the marks of two states up to the older one's revision `end`. `None`: nothing shows that they
-    /// belong to different histories.
+    /// Compares the marks of two states up to `end`, the revision of the older state. `None` if nothing shows that
+    /// they belong to different histories.
     pub fn fork(&self, other: &Self, end: Revision) -> Option<Fork> {
         let begin = self.complete_from().max(other.complete_from());
         let known = |lineage: &Self| -> Vec<(Revision, u64)> {
@@ -57,7 +58,7 @@ impl Lineage {
         Some(Fork { same, differ })
     }
 
-    /// Marks of earlier revisions may have been dropped.
+    /// The revision from which on no mark was dropped.
     fn complete_from(&self) -> Revision {
         let first = self.0.first().filter(|_| self.0.len() >= KEPT);
         first.map_or(Revision(0), |(at, _)| *at)

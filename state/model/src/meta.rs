@@ -53,7 +53,7 @@ pub struct Meta {
 }
 
 impl Meta {
-    /// The meta data of a new object.
+    /// Version and times of a new object.
     pub fn new(at: Revision, now: Timestamp) -> Self {
         Self { version: at.into(), created_at: now, updated_at: now }
     }

@@ -9,10 +9,10 @@ use crate::template::written;
 
 const CONFIGS: &str = "{{.Configs}}";
 const SECRETS: &str = "{{.Secrets}}";
-/// Characters behind a path, in a shell command for instance.
+/// Characters that end a path, for example in a shell command.
 const ENDS: &[char] =
     &[' ', '\t', '\n', '\'', '"', '`', ',', ';', ':', '|', '&', '<', '>', '(', ')', '{', '}'];
-/// Characters of a path that is only known when the task runs.
+/// A path with one of these characters is only known when the task runs.
 const UNKNOWN: &[char] = &['*', '?', '[', '$', '\\'];
 
 impl ServiceSpec {
@@ -31,7 +31,7 @@ impl ServiceSpec {
         paths
     }
 
-    /// Those of [`Self::file_paths`] where no task will find a file, with the kind that is missing.
+    /// The paths of [`Self::file_paths`] at which the service has no config or secret, with the missing kind.
     pub fn missing_files(&self) -> BTreeSet<(Kind, String)> {
         let program = self.task_template.runtime.program();
         let configs: Vec<_> = program.configs.iter().map(|it| it.target.as_str()).collect();

@@ -45,8 +45,10 @@ pub struct BindSource {
     pub path: String,
     /// Whether the program may only read it.
     pub read_only: bool,
-    /// Whether later mounts below it are visible on the other side; private when unset.
+    /// How later mounts below it are shared between node and container; not at all when unset.
     pub propagation: Option<Propagation>,
+    /// Whether the node creates a missing directory. Otherwise, it refuses the task.
+    pub create: bool,
 }
 
 /// The propagation of mounts below a bind mount.

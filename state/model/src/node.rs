@@ -214,7 +214,7 @@ pub struct Drain {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct CertificateRecord {
-    /// The node's public key, which never changes. The other members refuse certificates for another one. `None`
+    /// The node's public key, which never changes. The other members refuse certificates for another key. `None`
     /// until the node has shown its certificate to a leader that records keys.
     pub public_key: Option<PublicKey>,
     /// The number of the CA that has signed its certificate, from 0. See [`crate::authority::Authority`].

@@ -1,4 +1,5 @@
-//! Named objects, which services use: configs, secrets and volumes. [`kind`](crate::kind) has their specs.
+//! Named objects, which services use: configs, secrets, volumes and networks. [`kind`](crate::kind) has their
+//! specs.
 
 use serde::{Deserialize, Serialize};
 

@@ -7,7 +7,7 @@ pub use crate::kind::Kind;
 use crate::meta::{Revision, Version};
 use crate::spec_error::SpecError;
 
-/// The beginning of a user's name in [`Rejection::InUse`] if it is a task.
+/// Prefix of the tasks among the users in [`Rejection::InUse`].
 pub const TASK: &str = "task ";
 
 /// The answer to a command: what was done, or why nothing changed.
@@ -20,7 +20,7 @@ pub enum Done {
     Nothing,
     /// A service now has this version.
     Service(ServiceId, Version),
-    /// A config, secret or volume now has this version.
+    /// A config, secret, volume or network now has this version.
     #[serde(rename = "Config")]
     Object(ObjectId, Version),
     /// A node now has this version.
@@ -43,7 +43,7 @@ fn no_such(given: Option<Version>, kept: &[Version]) -> String {
         Some(given) => {
             format!("has no version {given} in its history: it keeps {}", kept.join(", "))
         }
-        None => "has no earlier version that ran: `swarm service rollback --to VERSION` goes to any one of \
+        None => "has no earlier version that ran: `swarm service rollback --to VERSION` returns to any version in \
                  `swarm service history`"
             .to_owned(),
     }
@@ -64,7 +64,19 @@ fn no_run(given: Option<u64>) -> String {
     }
 }
 
-/// What frees an object. Its users are tasks only if no service uses it any more, so these are stopping.
+/// The action that a user asked for, by the verb in [`Rejection::NoUpdate`]. The verbs are part of the replicated
+/// state, so they never change.
+fn action(verb: &str) -> &str {
+    match verb {
+        "stop" => "pause",
+        "go on" => "resume",
+        "be promoted" => "promote",
+        other => other,
+    }
+}
+
+/// The advice for an object in use. If all users are tasks, no service uses the object any more, and the tasks are
+/// stopping.
 fn freed_by(users: &[String]) -> &'static str {
     match users.iter().all(|user| user.starts_with(TASK)) {
         true => "try again when it has stopped",
@@ -106,14 +118,14 @@ pub enum Rejection {
         /// The version that was expected.
         given: Version,
     },
-    /// Services use the object.
+    /// Services or tasks use the object.
     #[error("{kind} {name} is in use by {}: {}", users.join(", "), freed_by(users))]
     InUse {
         /// Its kind.
         kind: Kind,
         /// Its name.
         name: String,
-        /// The services that use it.
+        /// The services that use it, or the tasks if no service does any more.
         users: Vec<String>,
     },
     /// The spec is invalid.
@@ -125,7 +137,7 @@ pub enum Rejection {
         error: SpecError,
     },
     /// The node is not down.
-    #[error("node {node} cannot be removed: it is not down; stop it, or use --force")]
+    #[error("node {node} cannot be removed while it runs: run `swarm leave` on it, or use --force")]
     NodeNotDown {
         /// The node.
         node: NodeId,
@@ -139,7 +151,7 @@ pub enum Rejection {
     /// The token is used up or has expired.
     #[error("the join token is no longer valid: get a new one with `swarm join-token`")]
     TokenExpired,
-    /// The cluster exists already, or does not exist yet.
+    /// The cluster exists already.
     #[error("the cluster is already initialised")]
     AlreadyInitialised,
     /// The plan comes from a former leader.
@@ -160,12 +172,12 @@ pub enum Rejection {
         /// The versions that are kept.
         kept: Vec<Version>,
     },
-    /// No update can be paused or resumed.
-    #[error("service {service} has no update that could {verb}: {state}; see `swarm service ps`")]
+    /// No update can be paused, resumed or promoted.
+    #[error("service {service} has no update to {}: {state}; see `swarm service ps`", action(verb))]
     NoUpdate {
         /// The service's name.
         service: String,
-        /// `stop` or `go on`.
+        /// `stop`, `go on` or `be promoted`.
         verb: String,
         /// The state of the newest update.
         state: String,
@@ -179,7 +191,9 @@ pub enum Rejection {
         given: Revision,
     },
     /// The service is not a job, so it has no runs.
-    #[error("service {service} is no job: only replicated-job and global-job services have runs")]
+    #[error(
+        "service {service} is not a job: only replicated-job and global-job services have runs"
+    )]
     NotAJob {
         /// The service's name.
         service: String,
@@ -217,4 +231,15 @@ pub enum Rejection {
     /// The secret was encrypted with a key that a former manager knows. Encrypt it again and repeat the request.
     #[error("the key for secrets was just replaced: try again")]
     KeyReplaced,
+    /// Another service has published the port, and one of both wants it on all nodes.
+    #[error(
+        "port {port} is in use by service {service}: choose another one, or first remove it there with `swarm \
+         service update --publish-rm {port} {service}`"
+    )]
+    PortTaken {
+        /// The port, like `80/tcp`.
+        port: String,
+        /// The name of the other service.
+        service: String,
+    },
 }

@@ -91,8 +91,8 @@ pub enum ParsePlacementError {
     NotANumber(String),
     /// The key is not an attribute of a node.
     #[error(
-        "\"{0}\" is not something a node can be asked for: use node.id, node.hostname, node.role, \
-         node.ip, node.platform.os, node.platform.arch, node.labels.KEY or engine.labels.KEY"
+        "\"{0}\" is not an attribute of a node: use node.id, node.hostname, node.role, node.ip, \
+         node.platform.os, node.platform.arch, node.labels.KEY or engine.labels.KEY"
     )]
     UnknownAttribute(String),
     /// The value is missing.
@@ -198,7 +198,7 @@ impl Comparison {
 }
 
 /// A rule that a node must meet at all times. Syntax: `KEY==VALUE`, `KEY!=VALUE`, `KEY in A,B`, or `>`, `<`, `>=`
-/// or `<=` with a number. The value `''` is the empty one.
+/// or `<=` with a number. `''` is the empty value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Constraint {
     /// The attribute that is compared.
@@ -210,7 +210,7 @@ pub struct Constraint {
 }
 
 impl Constraint {
-    /// Whether the first format lacks this operator, or would read it as another one.
+    /// Whether the first encoding format lacks this operator, or would read it as another one.
     fn is_new_word(&self) -> bool {
         match self.comparison {
             Comparison::Equal | Comparison::NotEqual => {
@@ -246,8 +246,8 @@ impl Constraint {
         quotes.unwrap_or_default()
     }
 
-    /// The same, but quotes are part of the value. Replicas of all versions must get the same result, and version
-    /// 0.1.0 does not support empty values.
+    /// The same as [`Self::allows_answer`], but quotes are part of the value. It is for decisions of replicas: all
+    /// versions must get the same result, and version 0.1.0 does not support empty values.
     pub fn allows_literally(&self, answer: Option<&str>) -> bool {
         answer.map_or(self.comparison == Comparison::NotEqual, |actual| {
             self.comparison.holds(&self.attribute, actual, &self.value)
@@ -388,7 +388,7 @@ fn split_weight(text: &str) -> Result<(&str, i16), ParsePlacementError> {
     }
 }
 
-/// The only or last address that a rule compares with: a weight after it could be a part of it.
+/// The last address that a rule compares with. A weight after it could be read as a part of the address.
 fn last_address(rule: &str) -> Option<String> {
     let rule: Constraint = rule.parse().ok()?;
     let address = rule.value.rsplit(',').next()?.to_owned();
@@ -407,7 +407,7 @@ impl fmt::Display for Affinity {
 }
 
 impl Preference {
-    /// Whether the first format lacks this strategy.
+    /// Whether the first encoding format lacks this strategy.
     fn is_new_word(&self) -> bool {
         match self {
             Self::Spread(_) => false,

@@ -4,7 +4,7 @@ use super::*;
 use crate::fuzz::sample;
 
 #[test]
-fn constraints_read_and_print_the_same() {
+fn constraints_are_parsed_and_printed_the_same() {
     for text in [
         "node.id==abc",
         "node.labels.zone!=a",
@@ -80,7 +80,7 @@ fn a_constraint_compares_words_lists_numbers_and_networks() {
 }
 
 #[test]
-fn an_ipv6_address_is_the_same_however_it_is_written() {
+fn ipv6_address_matches_in_any_notation() {
     let mut node = node();
     node.status.addr = "[fd00::1]:2377".to_owned();
     assert_eq!(NodeAttribute::Ip.of(&node).as_deref(), Some("fd00::1"));
@@ -121,7 +121,7 @@ fn each_attribute_is_the_nodes_own() {
 }
 
 #[test]
-fn preferences_read_and_print_the_same() {
+fn preferences_are_parsed_and_printed_the_same() {
     for text in [
         "spread=node.labels.zone",
         "binpack",
@@ -249,7 +249,7 @@ proptest::proptest! {
         ..Default::default()
     })]
 
-    /// The state stores this text: a replica must accept, and write, exactly what the others do.
+    /// The state stores this text, so all replicas must accept the same texts and write them in the same way.
     #[test]
     fn printed_rules_are_parsed_and_printed_the_same(text in text()) {
         if let Ok(constraint) = text.parse::<Constraint>() {

@@ -131,7 +131,7 @@ pub enum Change {
         /// Its final phase.
         phase: RunPhase,
     },
-    /// Decides which due times of a job start a run. Refused if one of them was decided before.
+    /// Decides which due times of a job start a run. Refused if due times have been handled since.
     Fire {
         /// The job.
         service: ServiceId,
@@ -160,8 +160,8 @@ pub struct Plan {
     pub changes: Vec<Change>,
     /// When to look at services again without an event: for each service, the end of its earliest delay.
     pub later: BTreeMap<ServiceId, Timestamp>,
-    /// Services that did not fit into this plan. The next round follows at once and handles them, besides the
-    /// objects that this plan changes.
+    /// Services that did not fit into this plan. The next round follows at once. It handles them and the objects
+    /// that this plan changes.
     pub left: BTreeSet<ServiceId>,
 }
 

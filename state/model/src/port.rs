@@ -1,6 +1,7 @@
-//! Ports that tasks publish on their nodes.
+//! Published ports.
 //!
-//! A node has each port once. So ports are counted as generic resources with names like `port/8080/tcp`. A port
+//! An *ingress* port belongs to a service: every node answers there. Other ports belong to the tasks on a node,
+//! which has each port once. So they are counted as generic resources with names like `port/8080/tcp`. A port
 //! without a number is [`ANY`]: the node chooses a free one when it gets the task, and reports it in the task's
 //! status.
 
@@ -15,7 +16,7 @@ use crate::word::UnknownWord;
 /// The most ports of one task.
 pub const PORTS_MAX: usize = 64;
 
-/// Published there, a port gets a free number of its node.
+/// The published port of a task whose node chooses a free port.
 pub const ANY: u16 = 0;
 
 /// The transport protocol of a port.
@@ -61,6 +62,8 @@ pub enum PublishMode {
     /// On the node of each task. The port is in use while the task may still have a process there.
     #[default]
     Host,
+    /// On all nodes. It leads to any ready task of the service.
+    Ingress,
 }
 
 /// A port of a node.
@@ -110,14 +113,30 @@ impl Port {
         HostPort { number: self.published, protocol: self.protocol }
     }
 
+    /// Whether all nodes answer there.
+    pub fn is_ingress(&self) -> bool {
+        self.mode == PublishMode::Ingress
+    }
+
+    /// Whether both cannot be published at the same time: one of them takes the port on every node.
+    pub fn excludes(&self, other: &Self) -> bool {
+        (self.is_ingress() || other.is_ingress()) && !self.is_free() && self.host() == other.host()
+    }
+
+    /// Whether it is counted as a resource of its node, which has each port once.
+    pub fn is_counted(&self) -> bool {
+        !self.is_free() && !self.is_ingress()
+    }
+
     /// Whether its node chooses the number.
     pub fn is_free(&self) -> bool {
         self.published == ANY
     }
 }
 
-/// Writes the port of a node. Older programs would take [`ANY`] for a number, so it is stored as a new variant:
-/// its bytes are those of the number 0, and formats that do not know it refuse it.
+/// Writes the port of a node. Older programs would take [`ANY`] for a port number. So [`ANY`] is stored as an
+/// enum variant that older formats do not have, and older programs refuse it. The bytes of the variant are those
+/// of the number 0.
 fn published<S: Serializer>(port: &u16, to: S) -> Result<S::Ok, S::Error> {
     if *port == ANY && !to.is_human_readable() {
         return to.serialize_unit_variant("PublishMode", 0, "free");
@@ -127,11 +146,11 @@ fn published<S: Serializer>(port: &u16, to: S) -> Result<S::Ok, S::Error> {
 
 /// The resources of a node that `ports` use.
 pub(crate) fn kinds(ports: &[Port]) -> impl Iterator<Item = (String, u64)> {
-    ports.iter().filter(|port| !port.is_free()).map(|port| (port.host().kind(), 1))
+    ports.iter().filter(|port| port.is_counted()).map(|port| (port.host().kind(), 1))
 }
 
-/// The ports whose targets have other numbers. If a target is published several times, only the first port leads
-/// to it.
+/// The ports that are published under another number than their target's. If a target is published several times,
+/// only its first port counts.
 pub fn translated(ports: &[Port]) -> Vec<Port> {
     let is_first = |(at, port): &(usize, &Port)| {
         let same = |other: &Port| (other.target, other.protocol) == (port.target, port.protocol);
@@ -203,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_free_port_is_stored_in_the_newest_format_only() {
+    fn a_free_port_needs_the_fifth_format() {
         let template = |published| TaskTemplate {
             ports: vec![port(published, 80, Protocol::Tcp)],
             ..TaskTemplate::default()
@@ -211,7 +230,7 @@ mod tests {
         let (fixed, free) = (template(8080), template(ANY));
         for format in Format::ALL.into_iter().skip(1) {
             assert_eq!(beyond(format, &fixed), None);
-            let part = (format < Format::NEWEST).then(|| "PublishMode.free".to_owned());
+            let part = (format < Format::Fifth).then(|| "PublishMode.free".to_owned());
             assert_eq!(beyond(format, &free), part, "{format:?}");
         }
         let bytes = encode(0, Format::First, &free).expect("plain data");
@@ -231,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_reads_as_docker_writes_it() {
+    fn a_port_has_the_text_forms_of_docker() {
         let text =
             r#"{"Protocol":"tcp","TargetPort":80,"PublishedPort":8080,"PublishMode":"host"}"#;
         let web = port(8080, 80, Protocol::Tcp);
@@ -244,6 +263,25 @@ mod tests {
         assert_eq!(serde_json::from_str::<Port>(r#"{"TargetPort":80}"#).ok(), Some(free));
         assert_eq!(free.to_string(), "*:free->80/tcp");
         let ingress = text.replace("host", "ingress");
-        assert!(serde_json::from_str::<Port>(&ingress).is_err());
+        let shared = Port { mode: PublishMode::Ingress, ..web };
+        assert_eq!(serde_json::from_str::<Port>(&ingress).ok(), Some(shared));
+        assert!(shared.excludes(&web) && web.excludes(&shared) && !web.excludes(&web));
+        assert!(!shared.excludes(&Port { protocol: Protocol::Udp, ..web }));
+    }
+
+    #[test]
+    fn an_ingress_port_needs_the_sixth_format_and_no_resource() {
+        let mut template =
+            TaskTemplate { ports: vec![port(8080, 80, Protocol::Tcp)], ..TaskTemplate::default() };
+        template.ports[0].mode = PublishMode::Ingress;
+        assert!(template.needs().generic.is_empty());
+        for format in Format::ALL {
+            let part = (format < Format::Sixth).then(|| "PublishMode.ingress".to_owned());
+            if format > Format::First {
+                assert_eq!(beyond(format, &template), part, "{format:?}");
+            }
+        }
+        let bytes = encode(0, Format::First, &template).expect("plain data");
+        assert_eq!(decode(Format::NEWEST, &bytes[1..]), Ok((template, 0)));
     }
 }

@@ -1,6 +1,5 @@
-//! Sets of numbers from 1, stored as ranges: the size of a job's progress depends only on the number of gaps.
-//!
-//! Independent of jobs.
+//! Sets of numbers from 1, stored as ranges. The progress of a job is such a set, so its size depends only on the
+//! number of gaps.
 
 use serde::{Deserialize, Serialize};
 
@@ -70,7 +69,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn ranges_hold_what_a_plain_set_holds(numbers in prop::collection::vec(1u32..40, 0..60)) {
+        fn ranges_contain_the_same_numbers_as_a_plain_set(numbers in prop::collection::vec(1u32..40, 0..60)) {
             let (mut ranges, mut plain) = (Ranges::default(), BTreeSet::new());
             for number in numbers {
                 prop_assert_eq!(ranges.insert(number), plain.insert(number));

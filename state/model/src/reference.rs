@@ -1,16 +1,89 @@
-//! References from programs to configs and secrets, which differ in their kind alone.
+//! References from programs to configs, secrets and networks.
+
+use serde::{Deserialize, Serialize};
 
 use crate::id::ObjectId;
 use crate::kind::Kind;
 use crate::meta::Version;
-use crate::runtime::{ConfigReference, Program, SecretReference};
+use crate::name::Name;
 
-/// A reference, to change it.
+/// A config that is provided to the task as a file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct ConfigReference {
+    /// The config. A declaration may give only the name.
+    #[serde(rename = "ConfigID", default)]
+    pub config: ObjectId,
+    /// Its name when the service was created or updated; for people.
+    pub name: String,
+    /// File name below the task's directory for configs. In a container, that directory is `/`, and the name may
+    /// begin with `/`.
+    #[serde(default)]
+    pub target: String,
+    /// Numeric owner. When unset, it is the task's user, or root in a container.
+    pub uid: Option<u32>,
+    /// Numeric group.
+    pub gid: Option<u32>,
+    /// Permission bits.
+    #[serde(default)]
+    pub mode: u32,
+    /// The version of the config. The cluster sets it, so that the file stays the same until the service is
+    /// updated.
+    #[serde(default)]
+    pub version: Option<Version>,
+}
+
+/// A secret that is provided to the task as a file in memory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct SecretReference {
+    /// The secret. A declaration may give only the name.
+    #[serde(rename = "SecretID", default)]
+    pub secret: ObjectId,
+    /// Its name when the service was created or updated; for people.
+    pub name: String,
+    /// File name below the task's directory for secrets. In a container, an absolute path is possible, too.
+    #[serde(default)]
+    pub target: String,
+    /// Numeric owner. When unset, it is the task's user, or root in a container.
+    pub uid: Option<u32>,
+    /// Numeric group.
+    pub gid: Option<u32>,
+    /// Permission bits.
+    #[serde(default)]
+    pub mode: u32,
+    /// The version of the secret. The cluster sets it, so that the file stays the same until the service is
+    /// updated.
+    #[serde(default)]
+    pub version: Option<Version>,
+}
+
+/// A network that a task is in.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct NetworkReference {
+    /// The network. A declaration may give the name alone.
+    #[serde(rename = "NetworkID", default)]
+    pub network: ObjectId,
+    /// Its name; for people.
+    pub name: String,
+    /// Other names of the service in this network.
+    #[serde(default)]
+    pub aliases: Vec<Name>,
+}
+
+/// The most networks of one task.
+pub const NETWORKS_MAX: usize = 16;
+
+/// The fields of a reference, mutable.
 #[derive(Debug)]
 pub struct Reference<'a> {
     /// Whether it is a config or a secret.
     pub kind: Kind,
-    /// The object; the default if the declaration gives the name alone.
+    /// The object; the default if the declaration only gives the name.
     pub id: &'a mut ObjectId,
     /// Its name when the service was created or updated.
     pub name: &'a str,
@@ -20,24 +93,4 @@ pub struct Reference<'a> {
     pub mode: &'a mut u32,
     /// The version of the object.
     pub version: &'a mut Option<Version>,
-}
-
-impl Program {
-    /// Its references to configs and secrets.
-    pub fn references_mut(&mut self) -> impl Iterator<Item = Reference<'_>> {
-        let configs = self.configs.iter_mut().map(|it| {
-            let ConfigReference { config: id, name, target, mode, version, .. } = it;
-            Reference { kind: Kind::Config, id, name, target, mode, version }
-        });
-        let secrets = self.secrets.iter_mut().map(|it| {
-            let SecretReference { secret: id, name, target, mode, version, .. } = it;
-            Reference { kind: Kind::Secret, id, name, target, mode, version }
-        });
-        configs.chain(secrets)
-    }
-
-    /// The versions to which it refers, by object.
-    pub fn versions_mut(&mut self) -> impl Iterator<Item = (ObjectId, &mut Option<Version>)> {
-        self.references_mut().map(|it| (*it.id, it.version))
-    }
 }

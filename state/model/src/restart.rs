@@ -20,16 +20,16 @@ pub const DELAY_MAX: Duration = Duration::from_secs(30);
 /// while it runs.
 pub const HEALTHY_AFTER: Duration = Duration::from_secs(60);
 
-/// After which ends a task is restarted.
+/// Which ended tasks are restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum RestartCondition {
-    /// Never.
+    /// None.
     None,
-    /// After a failure.
+    /// Those that failed.
     OnFailure,
-    /// Always.
+    /// All.
     #[default]
     Any,
 }
@@ -86,9 +86,10 @@ impl FromStr for Reschedule {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RestartPolicy {
-    /// After which ends a task is restarted.
+    /// Which ended tasks are restarted.
     pub condition: RestartCondition,
-    /// A fixed delay; `None`: at once, then 100 ms doubling to 30 s with jitter, reset after 60 s.
+    /// A fixed delay. `None`: the first restart has no delay, the next one 100 ms. Then the delay doubles up to
+    /// 30 s, with jitter. A task that was healthy for 60 s resets it.
     pub delay_ms: Option<u64>,
     /// Maximum number of restarts within `window_ms`; `None` is no limit.
     pub max_attempts: Option<u32>,

@@ -8,7 +8,7 @@ use crate::node::Node;
 use crate::placement::NodeAttribute;
 use crate::units::{Bytes, MilliCpu};
 
-/// Maximum number of cached attributes: more than a cluster uses, but limited.
+/// Maximum number of cached attributes. Clusters use fewer, so the limit only bounds the memory.
 const ATTRIBUTES_MAX: usize = 256;
 
 /// The scheduler's data about one node.

@@ -13,6 +13,9 @@ use crate::lifecycle::{Hook, Sidecar, validate_command, validate_sidecars};
 use crate::meta::Version;
 use crate::mount::{Mount, VolumeSource};
 use crate::object::Use;
+pub use crate::reference::{
+    ConfigReference, NETWORKS_MAX, NetworkReference, Reference, SecretReference,
+};
 use crate::spec_error::SpecError;
 use crate::template;
 
@@ -73,7 +76,7 @@ impl RuntimeSpec {
     }
 
     /// Whether the task has its own network, in which its node cannot reach it.
-    pub fn is_apart(&self) -> bool {
+    pub fn has_own_network(&self) -> bool {
         match self {
             Self::Process(program) => program.namespaces.contains(&Namespace::Net),
             Self::Container(container) => container.network == Some(Network::None),
@@ -113,6 +116,11 @@ impl RuntimeSpec {
                 if !program.mounts.is_empty() {
                     let reason = "only containers have mounts: a program of the host uses the node's directories";
                     return Err(SpecError::new(&format!("{FIELD}.Mounts"), reason));
+                }
+                if !program.networks.is_empty() && program.namespaces.contains(&Namespace::Net) {
+                    let reason = "a task in a network of the cluster has a network namespace of its own: \
+                                  leave out the private one";
+                    return Err(SpecError::new(&format!("{FIELD}.Namespaces"), reason));
                 }
                 if self.images().next().is_some() {
                     let reason = "only containers have images: remove those of hooks and sidecars";
@@ -171,7 +179,7 @@ pub struct Program {
     pub hostname: Option<String>,
     /// Configs that are provided as files.
     pub configs: Vec<ConfigReference>,
-    /// Namespaces of its own.
+    /// The program's own namespaces.
     pub namespaces: BTreeSet<Namespace>,
     /// Runs before the program starts. If it fails, the task fails.
     pub pre: Option<Hook>,
@@ -183,6 +191,8 @@ pub struct Program {
     pub mounts: Vec<Mount>,
     /// Secrets that are provided as files.
     pub secrets: Vec<SecretReference>,
+    /// The networks that its tasks are in.
+    pub networks: Vec<NetworkReference>,
 }
 
 /// A part of the system that a program can have for itself instead of sharing it with the host.
@@ -220,7 +230,7 @@ impl fmt::Display for Namespace {
 
 /// Why a text is not a namespace.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("\"{0}\" is no namespace: choose from mount, pid, net, ipc")]
+#[error("\"{0}\" is not a namespace: choose from mount, pid, net, ipc")]
 pub struct ParseNamespaceError(String);
 
 impl FromStr for Namespace {
@@ -230,58 +240,6 @@ impl FromStr for Namespace {
         let found = Self::ALL.into_iter().find(|one| one.to_string() == text);
         found.ok_or_else(|| ParseNamespaceError(text.to_owned()))
     }
-}
-
-/// A config that is provided to the task as a file.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[serde(rename_all = "PascalCase")]
-pub struct ConfigReference {
-    /// The config. A declaration may give the name alone.
-    #[serde(rename = "ConfigID", default)]
-    pub config: ObjectId,
-    /// Its name when the service was created or updated; for people.
-    pub name: String,
-    /// File name below the task's config directory, which is `/` in a container. It may begin with `/` there.
-    #[serde(default)]
-    pub target: String,
-    /// Numeric owner; the task's user when unset.
-    pub uid: Option<u32>,
-    /// Numeric group.
-    pub gid: Option<u32>,
-    /// Permission bits.
-    #[serde(default)]
-    pub mode: u32,
-    /// The version of the config. The cluster sets it, so that the file stays the same until the service is
-    /// updated.
-    #[serde(default)]
-    pub version: Option<Version>,
-}
-
-/// A secret that is provided to the task as a file in memory.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[serde(rename_all = "PascalCase")]
-pub struct SecretReference {
-    /// The secret. A declaration may give the name alone.
-    #[serde(rename = "SecretID", default)]
-    pub secret: ObjectId,
-    /// Its name when the service was created or updated; for people.
-    pub name: String,
-    /// File name below the task's directory for secrets. In a container, an absolute path is possible, too.
-    #[serde(default)]
-    pub target: String,
-    /// Numeric owner. When unset, it is the task's user, or root in a container.
-    pub uid: Option<u32>,
-    /// Numeric group.
-    pub gid: Option<u32>,
-    /// Permission bits.
-    #[serde(default)]
-    pub mode: u32,
-    /// The version of the secret. The cluster sets it, so that the file stays the same until the service is
-    /// updated.
-    #[serde(default)]
-    pub version: Option<Version>,
 }
 
 /// A signal by name.
@@ -408,7 +366,13 @@ impl Program {
         let volumes = self.volumes().filter_map(|it| {
             Some(Use { kind: Kind::Volume, id: it.volume?, name: &it.name, version: None })
         });
-        configs.chain(secrets).chain(volumes)
+        let networks = self.networks.iter().map(|it| Use {
+            kind: Kind::Network,
+            id: it.network,
+            name: &it.name,
+            version: None,
+        });
+        configs.chain(secrets).chain(volumes).chain(networks)
     }
 
     /// The volumes that it mounts by name.
@@ -456,6 +420,11 @@ impl Program {
                 return Err(SpecError::new(&field("Configs"), reason));
             }
         }
+        let networks: BTreeSet<&String> = self.networks.iter().map(|it| &it.name).collect();
+        if self.networks.len() > NETWORKS_MAX || networks.len() < self.networks.len() {
+            let reason = format!("a task is in at most {NETWORKS_MAX} networks, once in each");
+            return Err(SpecError::new(&field("Networks"), reason));
+        }
         let mut targets = BTreeSet::new();
         for secret in &self.secrets {
             let target = &secret.target;
@@ -471,6 +440,24 @@ impl Program {
             }
         }
         Ok(())
+    }
+
+    /// Its references to configs and secrets.
+    pub fn references_mut(&mut self) -> impl Iterator<Item = Reference<'_>> {
+        let configs = self.configs.iter_mut().map(|it| {
+            let ConfigReference { config: id, name, target, mode, version, .. } = it;
+            Reference { kind: Kind::Config, id, name, target, mode, version }
+        });
+        let secrets = self.secrets.iter_mut().map(|it| {
+            let SecretReference { secret: id, name, target, mode, version, .. } = it;
+            Reference { kind: Kind::Secret, id, name, target, mode, version }
+        });
+        configs.chain(secrets)
+    }
+
+    /// The versions to which it refers, by object.
+    pub fn versions_mut(&mut self) -> impl Iterator<Item = (ObjectId, &mut Option<Version>)> {
+        self.references_mut().map(|it| (*it.id, it.version))
     }
 }
 

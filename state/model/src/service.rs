@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::actor::Actor;
 use crate::autoscale::{Autoscale, ScaleState};
+use crate::endpoint::EndpointSpec;
 use crate::id::ServiceId;
 use crate::job::JobPolicy;
 use crate::labels::{validate_labels, weight};
@@ -125,6 +126,9 @@ pub struct ServiceSpec {
     /// Adjusts the number of tasks to their CPU use; `None` leaves it as declared.
     #[serde(default)]
     pub autoscale: Option<Autoscale>,
+    /// How clients reach the tasks.
+    #[serde(default, rename = "EndpointSpec")]
+    pub endpoint: EndpointSpec,
 }
 
 impl ServiceSpec {
@@ -143,6 +147,7 @@ impl ServiceSpec {
             schedule: None,
             depends_on: Vec::new(),
             autoscale: None,
+            endpoint: EndpointSpec::default(),
         }
     }
 
@@ -259,7 +264,7 @@ impl ServiceSpec {
     }
 
     /// Whether `other` is equal except for the number of tasks, which autoscaling sets.
-    pub fn is_but_scaled(&self, other: &Self) -> bool {
+    pub fn differs_only_in_scale(&self, other: &Self) -> bool {
         let follows = self.autoscale.is_some() && other.autoscale.is_some();
         self == other || follows && Self { mode: other.mode, ..self.clone() } == *other
     }

@@ -28,7 +28,7 @@ pub struct NoShare {
 }
 
 impl Share {
-    /// The number of tasks for `total` tasks; may be larger than `total`.
+    /// This share of `total` tasks as a number. A fixed number may be larger than `total`.
     pub fn of(self, total: usize) -> usize {
         match self {
             Self::Count(count) => usize::try_from(count).unwrap_or(usize::MAX),

@@ -33,7 +33,7 @@ pub struct ExitStatus {
 }
 
 impl ExitStatus {
-    /// Exit code 0.
+    /// Whether the program exited with code 0 and had enough memory.
     pub fn success(self) -> bool {
         self.code == Some(0) && !self.oom_killed
     }
@@ -248,7 +248,7 @@ mod tests {
     use crate::probe::HealthState;
 
     #[test]
-    fn a_long_status_is_refused_and_a_shortened_one_is_not() {
+    fn long_status_is_refused_until_it_is_shortened() {
         let text = "ä".repeat(STATUS_TEXT_MAX);
         let status = TaskStatus::new(ObservedState::Failed, Timestamp::default(), &text);
         assert_eq!(status.validate().expect_err("too long").field, "Status.Message");

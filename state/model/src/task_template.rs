@@ -14,7 +14,7 @@ use crate::port::{self, PORTS_MAX, Port};
 use crate::probe::{PROBE_TIME_MAX_MS, Probe};
 use crate::resources::{ResourceRequirements, Resources};
 use crate::restart::RestartPolicy;
-use crate::runtime::{Program, RuntimeSpec, Signal};
+use crate::runtime::{NetworkReference, Program, RuntimeSpec, Signal};
 use crate::spec_error::SpecError;
 use crate::word::UnknownWord;
 
@@ -131,7 +131,10 @@ impl TaskTemplate {
         let texts = texts.chain(&process.user).chain(&process.workdir).chain(&process.hostname);
         let configs = process.configs.iter().map(|file| 32 + file.name.len() + file.target.len());
         let secrets = process.secrets.iter().map(|file| 32 + file.name.len() + file.target.len());
-        let configs = configs.chain(secrets);
+        let aliases =
+            |it: &NetworkReference| it.aliases.iter().map(|it| it.as_str().len()).sum::<usize>();
+        let networks = process.networks.iter().map(|it| 32 + it.name.len() + aliases(it));
+        let configs = configs.chain(secrets).chain(networks);
         let placement = self.placement.constraints.iter().map(|one| one.to_string().len() + 1);
         let preferences = self.placement.preferences.iter().map(|one| one.to_string().len() + 1);
         let probes = self.health.iter().chain(&self.ready).map(Probe::weight);
@@ -173,7 +176,7 @@ impl TaskTemplate {
             }
         }
         self.validate_ports()?;
-        let is_alone = self.runtime.is_apart();
+        let is_alone = self.runtime.has_own_network();
         for (field, probe) in [("HealthCheck", &self.health), ("ReadyCheck", &self.ready)] {
             if is_alone && probe.as_ref().is_some_and(Probe::asks_the_network) {
                 let reason = "a task with its own network cannot be reached from its node: \
@@ -212,6 +215,11 @@ impl TaskTemplate {
             if port.target == 0 {
                 return refuse("the target of a port is a number from 1 to 65535".to_owned());
             }
+            if port.is_ingress()
+                && let Some(reason) = self.ingress_obstacle(port)
+            {
+                return refuse(reason);
+            }
             let (target, protocol) = (port.target, port.protocol);
             if port.is_free() && !free.insert((target, protocol)) {
                 return refuse(format!("port {target}/{protocol} is published twice"));
@@ -220,7 +228,7 @@ impl TaskTemplate {
                 return refuse(format!("port {} is published twice", port.host()));
             }
         }
-        if count > 0 && self.runtime.is_apart() {
+        if count > 0 && self.runtime.has_own_network() {
             let reason = "a task with its own network cannot publish ports: use the node's network";
             return refuse(reason.to_owned());
         }

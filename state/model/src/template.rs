@@ -5,6 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::id::{ServiceId, TaskId};
+use crate::slot::Slot;
+
 /// The syntax for two literal opening braces.
 const BRACES: &str = r#"{{"{{"}}"#;
 /// The stored form of that syntax. Version 0.1.0 takes it for a label, but no label key contains a space.
@@ -58,6 +61,22 @@ pub enum Error {
 }
 
 impl Context {
+    /// The values of a task and its service. The others are empty.
+    pub fn of(service: ServiceId, service_name: &str, task: TaskId, slot: Slot) -> Self {
+        Self {
+            service_id: service.to_string(),
+            service_name: service_name.to_owned(),
+            task_id: task.to_string(),
+            task_name: format!("{service_name}.{slot}.{task}"),
+            task_slot: match slot {
+                Slot::Job { index, .. } => index.to_string(),
+                Slot::JobNode { node, .. } => node.to_string(),
+                Slot::Replica(_) | Slot::Node(_) => slot.to_string(),
+            },
+            ..Self::default()
+        }
+    }
+
     fn lookup(&self, field: &str) -> Option<String> {
         let label = |labels: &BTreeMap<String, String>, key: &str| {
             Some(labels.get(key).cloned().unwrap_or_default())

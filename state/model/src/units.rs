@@ -51,7 +51,7 @@ impl Timestamp {
 
 /// Why a text is not a timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a time reads like 2026-01-31T12:00:00Z (RFC 3339)")]
+#[error("a time is written like 2026-01-31T12:00:00Z (RFC 3339)")]
 pub struct ParseTimestampError;
 
 impl fmt::Display for Timestamp {
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn quantities_read_well() {
+    fn quantities_are_printed_with_their_unit() {
         assert_eq!(Bytes(512).to_string(), "512B");
         assert_eq!(Bytes(1536).to_string(), "1.5KiB");
         assert_eq!(Bytes(64 << 20).to_string(), "64MiB");

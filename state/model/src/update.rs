@@ -253,8 +253,8 @@ impl UpdateState {
         self.phase == UpdatePhase::Rolling && self.canary == Some(Canary::Waiting)
     }
 
-    /// Whether it waits for a user's decision. Until then some tasks have the previous version.
-    pub fn stands(&self) -> bool {
+    /// Whether it waits for a user's decision. Until then, some tasks have the previous version.
+    pub fn awaits_user(&self) -> bool {
         self.phase == UpdatePhase::Paused || self.awaits_promotion()
     }
 
@@ -272,7 +272,7 @@ impl UpdateState {
     }
 }
 
-/// One step of an update that the leader found due.
+/// One step of an update, as decided by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpdateStep {
     /// Too many slots failed: the update pauses.

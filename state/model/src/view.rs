@@ -1,9 +1,11 @@
 //! Views: the whole state of the cluster at one revision. Immutable and cheap to clone.
 
+use core::net::Ipv4Addr;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use crate::address::Holder;
 use crate::cluster::Cluster;
 use crate::history::History;
 use crate::id::{NodeId, ObjectId, ServiceId, TaskId};
@@ -46,7 +48,7 @@ pub struct View {
     pub services: OrdMap<ServiceId, Arc<Service>>,
     /// By id.
     pub tasks: OrdMap<TaskId, Arc<Task>>,
-    /// Configs, secrets and volumes, by id.
+    /// Configs, secrets, volumes and networks, by id.
     pub objects: OrdMap<ObjectId, Arc<Object>>,
     /// Earlier specs of objects, by version, if services still refer to them.
     pub former_objects: OrdMap<(ObjectId, Version), Arc<ObjectSpec>>,
@@ -60,8 +62,12 @@ pub struct View {
     pub runs: OrdMap<(ServiceId, u64), Arc<Run>>,
     /// The marks of the newest leaders.
     pub lineage: Lineage,
+    /// The addresses in networks.
+    pub addresses: OrdMap<(ObjectId, Holder), Ipv4Addr>,
     /// Ids of removed nodes, which can never join again.
     pub removed_nodes: OrdSet<NodeId>,
+    /// Index: the addresses that are in use, by network.
+    pub taken: OrdSet<(ObjectId, Ipv4Addr)>,
     /// Index: services by name, without those that are being removed.
     pub service_names: OrdMap<Name, ServiceId>,
     /// Index: the services that depend on a name, without those that are being removed.
@@ -70,8 +76,7 @@ pub struct View {
     pub object_names: OrdMap<(Kind, Name), ObjectId>,
     /// Index: tasks of a service by slot.
     pub service_tasks: OrdSet<(ServiceId, Slot, TaskId)>,
-    /// Index: tasks of a node that may still have a process there (see [`Task::holds_node`]), or whose desired
-    /// state is not ended yet.
+    /// Index: the tasks that may still have a process on a node (see [`Task::holds_node`]).
     pub node_tasks: OrdSet<(NodeId, TaskId)>,
     /// Index: the used resources of each node that has tasks.
     pub usage: OrdMap<NodeId, NodeUsage>,
@@ -91,7 +96,8 @@ impl View {
             .filter_map(|(_, _, task)| self.tasks.get(task))
     }
 
-    /// The template of that version, shared with the tasks that use it; otherwise a copy of `same`.
+    /// The template of that version, shared with the tasks that use it. If no task uses it, a copy of `same`,
+    /// which must be the same template.
     pub fn shared_template(
         &self,
         service: ServiceId,
@@ -103,8 +109,8 @@ impl View {
         shared.map_or_else(|| Arc::new(same.clone()), |task| task.template.clone())
     }
 
-    /// `service` with the template for new tasks in slots that its update has not reached yet; `None` if that is
-    /// its current template.
+    /// `service` with its former template, which is used for new tasks in slots that the update has not reached
+    /// yet. `None` if such tasks get the current template.
     pub fn former(&self, service: &Service) -> Option<Service> {
         let record = self.histories.get(&service.id)?.former(service)?;
         let template_version = record.template_version;
@@ -117,7 +123,7 @@ impl View {
     /// target for rollbacks, even if the history does not record it yet.
     pub fn is_proven(&self, service: &Service) -> bool {
         if service.spec.mode.is_job() {
-            // Later runs record their proof when they complete.
+            // The history records the success of later runs when they complete.
             let first = !self.histories.contains_key(&service.id);
             return first && self.runs_of(service.id).any(|run| run.phase == RunPhase::Complete);
         }
@@ -158,7 +164,7 @@ impl View {
             .filter_map(|(_, _, task)| self.tasks.get(task))
     }
 
-    /// The tasks on `node`, without ended ones whose desired state is also ended.
+    /// The tasks that may still have a process on `node`.
     pub fn tasks_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
         self.node_tasks
             .range((node, TaskId::from_raw(0))..)
@@ -213,7 +219,7 @@ impl View {
     /// Stores a task and updates the indexes.
     pub fn put_task(&mut self, task: Task) {
         if let Some(node) = task.node {
-            if task.holds_node() || task.is_active() {
+            if task.holds_node() {
                 self.node_tasks.insert((node, task.id));
             } else {
                 self.node_tasks.remove(&(node, task.id));

@@ -1,4 +1,4 @@
-//! Where the data of volumes are.
+//! The location of the data of volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

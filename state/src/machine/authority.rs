@@ -1,5 +1,5 @@
-//! Commands that replace the cluster's certificate authority (CA). Until every member has a certificate of the new
-//! one, both count.
+//! Commands that replace the cluster's certificate authority (CA). Both CAs are trusted until every member has a
+//! certificate of the new one.
 
 use std::sync::Arc;
 
@@ -26,10 +26,11 @@ impl Change<'_> {
             self.view.nodes.get(node).is_some_and(|node| node.spec.role == Role::Manager)
         };
         if !new.holders.iter().all(is_manager) {
-            let why = "a node that may have the new key is no manager any more: try again";
+            let why = "a node that may have the new key is not a manager any more: try again";
             return Err(refused("Holders", why));
         }
-        // Otherwise, the owner of the former CA's key could get a certificate of the new one in this node's name.
+        // If a node's key is not recorded, the owner of the former CA's key could get a certificate of the new CA
+        // in the node's name.
         let lacks_key = |node: &&Arc<Node>| {
             node.status.reachability == Reachability::Ready && node.certificate.public_key.is_none()
         };

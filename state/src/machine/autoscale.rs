@@ -1,5 +1,5 @@
-//! Steps of autoscaling: the leader's measurements of a service's CPU use, and the resulting number of tasks. That
-//! number is independent of the specs: neither an update nor a rollback restores an older one.
+//! Steps of autoscaling: the leader's measurements of a service's CPU use, and the resulting number of tasks.
+//! Updates and rollbacks never restore an older number.
 
 use std::sync::Arc;
 
@@ -65,8 +65,8 @@ impl Change<'_> {
     }
 }
 
-/// The spec for a return of `service` to `spec`: the autoscaled number of tasks stays, within the limits of
-/// `spec`. Otherwise a failed version could also cost tasks under full load.
+/// The spec for a rollback of `service` to `spec`. It keeps the autoscaled number of tasks, within the limits of
+/// `spec`. Otherwise a rollback under full load could stop tasks that are needed.
 pub(super) fn keep_scale(service: &Service, spec: &Arc<ServiceSpec>) -> Arc<ServiceSpec> {
     let ServiceMode::Replicated { replicas: now } = service.spec.mode else { return spec.clone() };
     let replicas = match (&spec.autoscale, &service.spec.autoscale) {

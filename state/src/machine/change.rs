@@ -13,15 +13,15 @@ use swarm_model::task::{Eviction, Task, TaskStatus};
 use swarm_model::task_state::{DesiredState, ObservedState};
 
 use super::Change;
-use super::seats::Busy;
+use super::run_limit::Busy;
 use crate::mistake::{Mistake, plant};
 
 impl Change<'_> {
     pub(super) fn apply_plan(&mut self, base: Revision, changes: &[Decision]) -> Done {
         let (mut applied, mut refused) = (0, 0);
-        let mut restless = Restless::new(base);
+        let mut plan = PlanState::new(base);
         for decision in changes {
-            match self.decide(&mut restless, decision) {
+            match self.decide(&mut plan, decision) {
                 Some(()) => applied += 1,
                 None => refused += 1,
             }
@@ -29,10 +29,11 @@ impl Change<'_> {
         Done::Plan { applied, refused }
     }
 
-    /// Applies one change; `None` if its object has changed since the decision.
-    fn decide(&mut self, restless: &mut Restless, decision: &Decision) -> Option<()> {
+    /// Applies one change. Returns `None` if its object has changed since the decision, or if the change is not
+    /// possible any more.
+    fn decide(&mut self, plan: &mut PlanState, decision: &Decision) -> Option<()> {
         match decision {
-            Decision::CreateTask(new) => self.fill(restless, new),
+            Decision::CreateTask(new) => self.fill(plan, new),
             Decision::Assign { task, version, node } => {
                 let mut task = self.task_at(*task, *version)?;
                 if task.node.is_some() || !self.has_room(*node, task.service, &task.template) {
@@ -51,8 +52,8 @@ impl Change<'_> {
             }
             Decision::SetDesired { task, version, desired } => {
                 let task = self.task_at(*task, *version)?;
-                // Its replacement was refused, so the task's end still has to be handled.
-                let unfilled = restless.unfilled.contains(&(task.service, task.slot));
+                // If the replacement of an ended task was refused, the next plan must still handle the task's end.
+                let unfilled = plan.unfilled.contains(&(task.service, task.slot));
                 if unfilled && task.status.state.is_terminal() {
                     return None;
                 }
@@ -73,14 +74,15 @@ impl Change<'_> {
             Decision::RemoveTask { task, version } => {
                 let task = self.task_at(*task, *version)?;
                 self.view.remove_task(task.id);
+                self.forget_task_addresses(&task);
                 self.emit_task(&task, Action::Remove);
                 Some(())
             }
             Decision::DeleteService { service, version } => self.delete_service(*service, *version),
-            Decision::Preempt { task, version, by } => self.preempt(restless, *task, *version, *by),
+            Decision::Preempt { task, version, by } => self.preempt(plan, *task, *version, *by),
             Decision::Yield { task, version } => {
                 let task = self.task_at(*task, *version)?;
-                let refused = self.moved_on(restless, task.service);
+                let refused = self.moved_on(plan, task.service);
                 if refused { None } else { self.give_way(task) }
             }
             Decision::Update { service, version, step } => {
@@ -89,9 +91,10 @@ impl Change<'_> {
             Decision::Fire { service, cursor_was, cursor, due } => {
                 self.fire(*service, *cursor_was, *cursor, due)
             }
-            // A task that ended by itself in the meantime is such a change, too.
+            // Tasks are only stopped if no task of the service has changed since. A task that ended by itself
+            // counts, too.
             Decision::Scale { service, step, .. }
-                if self.shrinks(*service, step) && self.moved_on(restless, *service) =>
+                if self.shrinks(*service, step) && self.moved_on(plan, *service) =>
             {
                 None
             }
@@ -99,7 +102,7 @@ impl Change<'_> {
                 self.step_scaling(*service, *version, step)
             }
             Decision::EndRun { service, run, phase } => {
-                self.end_run(restless.base, *service, *run, phase)
+                self.end_run(plan.base, *service, *run, phase)
             }
         }
     }
@@ -113,6 +116,7 @@ impl Change<'_> {
         }
         let name = found.spec.name.to_string();
         self.view.remove_service(service);
+        self.forget_service_addresses(service);
         self.forget_former_objects();
         let more = [("deleted", "true".to_owned())];
         self.emit(Subject::Service(service), Action::Remove, &name, &more);
@@ -125,7 +129,7 @@ impl Change<'_> {
         }
         task.desired = desired;
         if task.node.is_none() && desired >= DesiredState::Shutdown {
-            // No other event will report its end.
+            // A task without a node has no agent that would report its end.
             task.status.state = ObservedState::Shutdown;
             task.status.since = self.now;
         }
@@ -145,18 +149,18 @@ impl Change<'_> {
         Some(())
     }
 
-    /// Whether another log entry changed `service` or one of its tasks after the plan's base. Otherwise two plans
-    /// from one view could both use the update's parallelism, or continue an update that was just paused.
-    fn moved_on(&self, restless: &mut Restless, service: ServiceId) -> bool {
-        let base = restless.base;
-        *restless.known.entry(service).or_insert_with(|| {
+    /// Whether another log entry changed `service` or one of its tasks after the plan's base. This check prevents
+    /// that two plans from one view both use the update's parallelism, or continue an update that was just paused.
+    fn moved_on(&self, plan: &mut PlanState, service: ServiceId) -> bool {
+        let base = plan.base;
+        *plan.changed.entry(service).or_insert_with(|| {
             let itself = self.view.services.get(&service);
             itself.is_some_and(|it| self.is_later(it.meta, base))
                 || self.view.tasks_of(service).any(|task| self.is_later(task.meta, base))
         })
     }
 
-    /// Whether the object with `meta` changed after `base`, through another entry than this one.
+    /// Whether the object with `meta` changed after `base` through another log entry.
     pub(super) fn is_later(&self, meta: Meta, base: Revision) -> bool {
         meta.version > base.into() && meta.version != self.at.into()
     }
@@ -164,24 +168,24 @@ impl Change<'_> {
     /// Stops a task to make room for `by`, which must still need a node and have the higher priority.
     fn preempt(
         &mut self,
-        restless: &mut Restless,
+        plan: &mut PlanState,
         task: TaskId,
         version: Version,
         by: TaskId,
     ) -> Option<()> {
-        let base = restless.base;
+        let base = plan.base;
         let mut task = self.task_at(task, version)?;
         let waiting = self.view.tasks.get(&by).filter(|_| self.view.waiting.contains(&by))?;
         let priority = |task: &Task| {
             let service = self.view.services.get(&task.service);
             service.map_or(Priority::default(), |service| service.spec.priority)
         };
-        // Two plans from one view would stop twice as many tasks as needed.
+        // Without this check, two plans from one view would stop twice as many tasks as needed.
         let moved_on = self.view.makers_of_room(by).any(|other| self.is_later(other.meta, base));
         let lesser = priority(&task) < priority(waiting);
         let bounded = self.view.services.get(&task.service);
         let bounded = bounded.is_some_and(|service| service.spec.min_available.is_some());
-        let moved_on = moved_on || bounded && self.moved_on(restless, task.service);
+        let moved_on = moved_on || bounded && self.moved_on(plan, task.service);
         if !task.is_active() || task.node.is_none() || !lesser || moved_on {
             return None;
         }
@@ -198,18 +202,18 @@ impl Change<'_> {
         is_current.then(|| Task::clone(task))
     }
 
-    /// Creates a task, and records if that is refused.
-    fn fill(&mut self, restless: &mut Restless, new: &NewTask) -> Option<()> {
-        let moved_on = new.voluntary && self.moved_on(restless, new.service);
-        let created = if moved_on { None } else { self.create_task(restless, new) };
+    /// Creates a task. If that is refused, records its slot as unfilled.
+    fn fill(&mut self, plan: &mut PlanState, new: &NewTask) -> Option<()> {
+        let moved_on = new.voluntary && self.moved_on(plan, new.service);
+        let created = if moved_on { None } else { self.create_task(plan, new) };
         if created.is_none() {
-            restless.unfilled.insert((new.service, new.slot));
+            plan.unfilled.insert((new.service, new.slot));
         }
         created
     }
 
-    fn create_task(&mut self, restless: &mut Restless, new: &NewTask) -> Option<()> {
-        let base = restless.base;
+    fn create_task(&mut self, plan: &mut PlanState, new: &NewTask) -> Option<()> {
+        let base = plan.base;
         let service = self.view.services.get(&new.service)?;
         let current = service.template_version == new.template_version;
         let template = if current {
@@ -220,7 +224,8 @@ impl Change<'_> {
         };
         let known = self.view.tasks.contains_key(&new.id);
         let lost = new.node.is_some_and(|node| !self.has_room(node, new.service, &template));
-        // Two plans from one view would fill the slot twice, if the leader gave up the first one too early.
+        // Without this check, two plans from one view would fill the slot twice if the leader gave up the first
+        // plan too early.
         let mut moved_on =
             self.view.tasks_in(new.service, new.slot).any(|task| self.is_later(task.meta, base));
         plant(Mistake::FillSlotTwice, &mut moved_on, false);
@@ -228,7 +233,7 @@ impl Change<'_> {
             return None;
         }
         let fits_mode = new.slot.run().is_some() == service.spec.mode.is_job();
-        if !fits_mode || !self.run_takes(&mut restless.busy, new) {
+        if !fits_mode || !self.run_takes(&mut plan.busy, new) {
             return None;
         }
         // A task from the previous template is not part of the update.
@@ -261,18 +266,19 @@ impl Change<'_> {
     }
 }
 
-/// Data that is computed once per plan: the services that changed since the decision, and the refused changes.
-struct Restless {
+/// The state of a plan while its changes are applied.
+struct PlanState {
     base: Revision,
-    known: BTreeMap<ServiceId, bool>,
+    /// Whether each service has changed since the decision.
+    changed: BTreeMap<ServiceId, bool>,
     busy: Busy,
     /// Slots whose new task was refused.
     unfilled: BTreeSet<(ServiceId, Slot)>,
 }
 
-impl Restless {
+impl PlanState {
     fn new(base: Revision) -> Self {
-        Self { base, known: BTreeMap::new(), busy: Busy::default(), unfilled: BTreeSet::new() }
+        Self { base, changed: BTreeMap::new(), busy: Busy::default(), unfilled: BTreeSet::new() }
     }
 }
 

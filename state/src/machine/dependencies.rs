@@ -15,14 +15,14 @@ impl Change<'_> {
     ///
     /// # Errors
     /// The error names the shortest cycle.
-    pub(super) fn check_circle(&self, spec: &ServiceSpec) -> Result<(), SpecError> {
+    pub(super) fn check_cycle(&self, spec: &ServiceSpec) -> Result<(), SpecError> {
         // The service through which each service was found.
         let mut by_way_of: BTreeMap<&Name, &Name> = BTreeMap::new();
         let mut next = VecDeque::from([spec]);
         while let Some(waiting) = next.pop_front() {
             for name in &waiting.depends_on {
                 if *name == spec.name {
-                    return Err(circle(&spec.name, &waiting.name, &by_way_of));
+                    return Err(cycle(&spec.name, &waiting.name, &by_way_of));
                 }
                 if by_way_of.insert(name, &waiting.name).is_none() {
                     next.extend(self.view.service_named(name).map(|service| &*service.spec));
@@ -34,7 +34,7 @@ impl Change<'_> {
 }
 
 /// Describes the cycle that begins with `first` and is closed by `last`.
-fn circle(first: &Name, last: &Name, by_way_of: &BTreeMap<&Name, &Name>) -> SpecError {
+fn cycle(first: &Name, last: &Name, by_way_of: &BTreeMap<&Name, &Name>) -> SpecError {
     let mut names = vec![first.as_str(), last.as_str()];
     let mut at = last;
     while let Some(before) = by_way_of.get(at) {

@@ -33,8 +33,8 @@ impl Change<'_> {
         active.map(|run| run.number).nth(most - 1)
     }
 
-    /// Starts a run for each due time; `None` if one of them was handled before. The service keeps its version, so
-    /// that this never conflicts with a user's change.
+    /// Starts or skips a run for each due time. Returns `None` if due times have been handled since the leader's
+    /// decision. The service keeps its version, so that this never conflicts with a user's change.
     pub(super) fn fire(
         &mut self,
         id: ServiceId,
@@ -52,15 +52,15 @@ impl Change<'_> {
         }
         state.cursor = cursor;
         self.view.put_service(service.clone());
-        // The schedule may return to times before the cursor if a wrong clock had advanced it: a time with a run
-        // was handled before.
+        // If a wrong clock had advanced the cursor, the leader reports earlier times again. Times that have a run
+        // were handled before.
         let undecided: Vec<Timestamp> =
             due.iter().copied().filter(|due| !self.has_run(id, *due)).collect();
         if undecided.is_empty() {
             // The event makes the leader look at the job again.
             let why =
-                if due.is_empty() { "the clock was ahead" } else { "what was due had its run" };
-            let more = [("schedule", format!("goes on from {cursor}, {why}"))];
+                if due.is_empty() { "the clock was ahead" } else { "each due time had its run" };
+            let more = [("schedule", format!("continues from {cursor}: {why}"))];
             let name = service.spec.name.to_string();
             self.emit(Subject::Service(id), Action::Update, &name, &more);
         }

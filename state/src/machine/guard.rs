@@ -1,9 +1,12 @@
 //! `if_revision`: refuses a change that was decided on an outdated view.
 //!
-//! These changes count: specs (also through autoscaling), nodes and configs, updates that were paused or rolled
-//! back, and job runs that a user started or stopped. Changes of tasks and scheduled runs do not count. The
-//! revision of the newest such change is only recorded from the first guarded command on. Otherwise replicas would
-//! diverge, because those that were restored from an older program's snapshot do not know it.
+//! These changes count: specs (also through autoscaling), nodes, configs and other objects, the cluster's
+//! settings, updates that were paused or rolled back, and job runs that a user started or stopped. Changes of
+//! tasks and scheduled runs do not count.
+//!
+//! The revision of the newest such change is recorded only from the first guarded command on. Snapshots of older
+//! programs do not contain it: if it was recorded earlier, a replica that was restored from such a snapshot would
+//! decide differently from the others.
 
 use swarm_model::autoscale::ScaleStep;
 use swarm_model::command::{Command, Op};
@@ -65,7 +68,7 @@ impl Change<'_> {
             | Op::StopRun { .. }
             | Op::PromoteUpdate { .. } => self.events.iter().any(is_of_object),
             Op::ApplyPlan { changes, .. } => {
-                changes.iter().any(|change| self.stops_an_update(change))
+                changes.iter().any(|change| self.shows_intent_of_plan(change))
             }
             Op::RotateToken { .. }
             | Op::CreateToken { .. }
@@ -81,8 +84,9 @@ impl Change<'_> {
         }
     }
 
-    /// Whether `change` was applied and ended an update early.
-    fn stops_an_update(&self, change: &Decision) -> bool {
+    /// Whether `change` was applied and counts: it paused or rolled back an update, or changed the number of
+    /// tasks.
+    fn shows_intent_of_plan(&self, change: &Decision) -> bool {
         match change {
             Decision::Update {
                 service,

@@ -13,12 +13,13 @@ mod dependencies;
 mod due;
 mod edit;
 mod guard;
+mod network;
 mod node;
 mod object;
 mod recover;
 mod requests;
 mod run;
-mod seats;
+mod run_limit;
 mod service;
 mod snapshot;
 mod task;
@@ -81,7 +82,7 @@ impl Machine {
         let mut change = Change { view: &mut self.view, at, now, actor, events };
         let outcome = change.guarded(term, command);
         let events = change.events;
-        // The same request comes again with the new key.
+        // The node repeats the same request with the new key, so this answer is not final.
         let is_final = !matches!(outcome, Err(Rejection::KeyReplaced));
         if let Some(request) = command.request.filter(|_request| is_final) {
             self.requests.remember(request, command.at, at, outcome.clone());
@@ -89,8 +90,7 @@ impl Machine {
         (outcome, events)
     }
 
-    /// The revision at which a repeated command was first applied, however often it was repeated. `None` if it is
-    /// not remembered.
+    /// The revision at which a repeated command was first applied. `None` if its answer is no longer stored.
     pub fn applied_at(&self, command: &Command) -> Option<Revision> {
         command.request.and_then(|request| self.requests.revision(request))
     }
@@ -101,7 +101,7 @@ impl Machine {
         Self { view, requests: Requests::default() }
     }
 
-    /// Records an entry without a command, so that the view's revision keeps up.
+    /// Sets the view's revision for a log entry without a command.
     pub fn advance(&mut self, at: Revision) {
         self.view.revision = self.view.revision.max(at);
     }
@@ -177,7 +177,7 @@ impl Change<'_> {
         }
     }
 
-    /// The meta data of an object that is being created.
+    /// Version and times of an object that is being created.
     fn new_meta(&self) -> Meta {
         Meta::new(self.at, self.now)
     }

@@ -180,7 +180,7 @@ impl Change<'_> {
             Some(_) => Err(invalid(SpecError::new("PublicKey", "the node has another key"))),
             None if self.view.cluster.as_ref().is_some_and(|it| it.authority.number > 0) => {
                 let why =
-                    "the CA was replaced, and the owner of the former one's key could show any key";
+                    "the CA was replaced, so the owner of the former CA's key could show any key";
                 Err(invalid(SpecError::new("PublicKey", why)))
             }
             None => {

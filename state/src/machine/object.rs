@@ -1,10 +1,11 @@
-//! Commands about configs, secrets and volumes, and the versions of them that services keep using.
+//! Commands about configs, secrets, volumes and networks, and the versions of them that services keep using.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use swarm_model::event::{Action, Subject};
 use swarm_model::id::ObjectId;
+use swarm_model::ingress::INGRESS_ID;
 use swarm_model::meta::Version;
 use swarm_model::object::{NEWEST, Object, ObjectSpec};
 use swarm_model::outcome::{Done, Kind, Outcome, Rejection};
@@ -22,6 +23,7 @@ impl Change<'_> {
         if known || self.view.object_named(kind, spec.name()).is_some() {
             return Err(Rejection::NameTaken { kind, name: spec.name().to_string() });
         }
+        self.lay_out(id, spec)?;
         let object = Object { id, meta: self.new_meta(), spec: spec.clone() };
         Ok(self.put_object(object, Action::Create))
     }
@@ -73,6 +75,7 @@ impl Change<'_> {
             )));
         }
         spec.validate().map_err(invalid)?;
+        self.keep_subnet(id, spec)?;
         if object.spec == *spec {
             return Ok(Done::Object(id, have));
         }
@@ -117,12 +120,13 @@ impl Change<'_> {
             .filter(|service| service.template.runtime.program().uses().any(|it| it.id == id))
             .map(|service| format!("service {}", service.spec.name))
             .collect();
-        if kind == Kind::Volume && users.is_empty() {
+        if matches!(kind, Kind::Volume | Kind::Network) && users.is_empty() {
             users = self.tasks_using(id);
         }
         if !users.is_empty() {
             return Err(Rejection::InUse { kind, name, users });
         }
+        self.clear_network(id);
         self.view.remove_object(id);
         if kind == Kind::Volume {
             self.delete_data(object.clone());
@@ -135,7 +139,8 @@ impl Change<'_> {
 
     /// Checks that all objects that a program uses exist.
     pub(super) fn check_uses(&self, template: &TaskTemplate) -> Result<(), SpecError> {
-        let mut uses = template.runtime.program().uses();
+        // The cluster creates the network for ingress ports.
+        let mut uses = template.runtime.program().uses().filter(|it| it.id != INGRESS_ID);
         let Some(missing) = uses.find(|it| self.view.used(it).is_none()) else { return Ok(()) };
         let (kind, name) = (missing.kind, missing.name);
         let reason = match missing.version {
@@ -151,7 +156,7 @@ impl Change<'_> {
     }
 
     /// Replaces [`NEWEST`] by the current newest versions. A template uses one version of an object. With
-    /// [`OnChange::Signal`] it names none, which means the newest one at any time.
+    /// [`OnChange::Signal`] it names no version, and always uses the newest one.
     pub(super) fn settle_versions(&self, spec: &mut ServiceSpec) {
         if spec.task_template.on_change == OnChange::Signal {
             let program = spec.task_template.runtime.program_mut();

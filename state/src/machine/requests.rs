@@ -1,8 +1,7 @@
 //! Answers to earlier requests: a retried request gets its first answer, and is not applied again.
 //!
-//! The number of answers is the main criterion for how long one is kept. Time comes from the leader's wall clock:
-//! a node whose clock is wrong by days would, as leader for a moment, drop all of them. So time only matters when
-//! there are very many.
+//! Answers are dropped mainly by their number. Their age comes from the wall clocks of leaders, and a leader whose
+//! clock is wrong by days would drop all of them. So the age only matters when there are very many answers.
 
 use std::time::Duration;
 
@@ -27,7 +26,7 @@ const DROPPED_MOST: usize = 2;
 struct Given {
     /// By the clock of the leader at that time.
     at: Timestamp,
-    /// The revision of the change: the entry that repeats the request is a later one.
+    /// The revision of the change. Log entries that repeat the request have later revisions.
     revision: Revision,
     outcome: Outcome,
 }
@@ -120,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn minimum_number_of_answers_is_kept_whatever_clocks_say() {
+    fn minimum_number_of_answers_is_kept_with_wrong_clocks() {
         let mut requests = Requests::default();
         answer(&mut requests, KEPT_LEAST - 2, 0);
         answer(&mut requests, 1, u64::MAX);

@@ -187,7 +187,7 @@ impl Change<'_> {
         Some(())
     }
 
-    /// Counts the end of a task, which was just recorded, for its run.
+    /// Counts a task in its run, when the end of the task is recorded.
     pub(super) fn count_end(&mut self, task: &Task) {
         let Some(number) = task.slot.run() else { return };
         let Some(found) = self.view.runs.get(&(task.service, number)) else { return };
@@ -237,7 +237,7 @@ impl Change<'_> {
         // prove the new template.
         let proves = service.as_ref().is_some_and(|service| service.template_version == version);
         if run.phase == RunPhase::Complete && proves && self.view.histories.contains_key(&id) {
-            self.history(id).note_stood(version);
+            self.history(id).note_proven(version);
         }
         self.emit_run(&run);
         self.view.runs.insert((id, run.number), Arc::new(run));

@@ -7,6 +7,7 @@ use swarm_model::event::{Action, Subject};
 use swarm_model::id::ServiceId;
 use swarm_model::meta::Version;
 use swarm_model::outcome::{Done, Kind, Outcome, Rejection};
+use swarm_model::port::Port;
 use swarm_model::schedule::ScheduleState;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::spec_error::SpecError;
@@ -22,10 +23,27 @@ fn same_kind(a: ServiceMode, b: ServiceMode) -> bool {
 }
 
 impl Change<'_> {
-    pub(super) fn check_spec(&self, spec: &ServiceSpec) -> Result<(), Rejection> {
+    pub(super) fn check_spec(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Rejection> {
         spec.validate().map_err(invalid)?;
-        self.check_circle(spec).map_err(invalid)?;
-        self.check_uses(&spec.task_template).map_err(invalid)
+        self.check_cycle(spec).map_err(invalid)?;
+        self.check_uses(&spec.task_template).map_err(invalid)?;
+        self.check_ports(id, &spec.task_template.ports)
+    }
+
+    /// Refuses ports that another service needs on the same nodes.
+    fn check_ports(&self, id: ServiceId, ports: &[Port]) -> Result<(), Rejection> {
+        if ports.is_empty() {
+            return Ok(());
+        }
+        let others = self.view.services.values().filter(|it| it.id != id && !it.removing);
+        for other in others {
+            let taken = &other.spec.task_template.ports;
+            if let Some(port) = ports.iter().find(|port| taken.iter().any(|it| port.excludes(it))) {
+                let (port, service) = (port.host().to_string(), other.spec.name.to_string());
+                return Err(Rejection::PortTaken { port, service });
+            }
+        }
+        Ok(())
     }
 
     fn service(&self, id: ServiceId) -> Result<Service, Rejection> {
@@ -37,12 +55,13 @@ impl Change<'_> {
     pub(super) fn create_service(&mut self, id: ServiceId, spec: &ServiceSpec) -> Outcome {
         let mut spec = spec.clone();
         self.settle_versions(&mut spec);
-        self.check_spec(&spec)?;
+        self.check_spec(id, &spec)?;
         let known = self.view.services.contains_key(&id);
         if known || self.view.service_names.contains_key(&spec.name) {
             let name = spec.name.to_string();
             return Err(Rejection::NameTaken { kind: Kind::Service, name });
         }
+        self.declare_ingress(&spec.task_template)?;
         self.declare_volumes(id, &mut spec);
         let service = Service {
             id,
@@ -109,6 +128,7 @@ impl Change<'_> {
         {
             attributes.push(("reason", scaling.reason.clone()));
         }
+        self.address_service(service.id, &service.template);
         self.emit(Subject::Service(service.id), action, &name, &attributes);
         let done = Done::Service(service.id, service.meta.version);
         self.view.put_service(service);
@@ -131,7 +151,8 @@ impl Change<'_> {
         }
         let mut spec = spec.clone();
         self.settle_versions(&mut spec);
-        self.check_spec(&spec)?;
+        self.check_spec(id, &spec)?;
+        self.declare_ingress(&spec.task_template)?;
         self.declare_volumes(id, &mut spec);
         if *service.spec == spec {
             let have = service.meta.version;

@@ -1,9 +1,11 @@
 //! Encodes and restores the whole state.
 
+use core::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use swarm_model::address::Holder;
 use swarm_model::cluster::Cluster;
 use swarm_model::config::{Config, ConfigSpec};
 use swarm_model::encoding::Format;
@@ -68,6 +70,8 @@ struct Stored {
     volume_data: Vec<(ObjectId, Arc<VolumeData>)>,
     #[serde(default)]
     lineage: Lineage,
+    #[serde(default)]
+    addresses: Vec<((ObjectId, Holder), Ipv4Addr)>,
 }
 
 /// `object` as a config, if it is one.
@@ -169,12 +173,15 @@ impl Machine {
             former_objects: view.former_objects.iter().map(|(k, v)| (*k, v.clone())).collect(),
             volume_data: view.volume_data.iter().map(|(k, v)| (*k, v.clone())).collect(),
             lineage: view.lineage.clone(),
+            addresses: view.addresses.iter().map(|(key, address)| (*key, *address)).collect(),
         };
-        // Older formats do not know these fields. They come last, so trying an older format would write everything
-        // else in vain.
+        // The oldest format that knows all of these fields is chosen here. `encode_snapshot` would find it, too,
+        // but only after it has written everything else in each older format.
         let is_first = stored.histories.is_empty() && stored.runs.is_empty();
         let has_objects = !stored.objects.is_empty() || !stored.former_objects.is_empty();
-        let oldest = if !stored.lineage.is_empty() {
+        let oldest = if !stored.addresses.is_empty() {
+            Format::Sixth
+        } else if !stored.lineage.is_empty() {
             Format::Fifth
         } else if has_objects || !stored.volume_data.is_empty() {
             Format::Fourth
@@ -221,6 +228,9 @@ impl Machine {
         }
         for object in stored.objects {
             view.put_object(Arc::unwrap_or_clone(object));
+        }
+        for ((network, holder), address) in stored.addresses {
+            view.set_address(network, holder, Some(address));
         }
         for task in stored.tasks {
             let template = templates.get(&(task.service, task.template_version));

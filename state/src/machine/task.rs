@@ -52,7 +52,7 @@ impl Change<'_> {
         DONE
     }
 
-    /// Requests the replacement of running tasks on other nodes.
+    /// Requests that running tasks are replaced by tasks on other nodes.
     pub(super) fn evict(&mut self, moves: &[Relocation]) -> Outcome {
         if moves.len() > RELOCATIONS_MAX {
             let reason = format!(
@@ -95,6 +95,7 @@ impl Change<'_> {
             Action::Create => {}
             Action::Update | Action::Remove => task.meta.touch(self.at, self.now),
         }
+        self.address_task(&task);
         self.emit_task(&task, action);
         self.view.put_task(task);
     }

@@ -26,17 +26,18 @@ use super::*;
 mod authority;
 mod dependencies;
 mod edits;
+mod event_details;
 mod evict;
 mod guard;
 mod histories;
 mod jobs;
 mod node_keys;
 mod objects;
+mod ports;
 mod room;
 mod runs;
 mod scaling;
 mod sealing;
-mod telling;
 mod updates;
 mod volumes;
 
@@ -115,6 +116,7 @@ fn spec(name: &str, replicas: u32) -> Box<ServiceSpec> {
         schedule: None,
         depends_on: Vec::new(),
         autoscale: None,
+        endpoint: Default::default(),
         rollback: Default::default(),
         min_available: None,
     })
@@ -177,7 +179,7 @@ fn issue_3_a_repeated_request_is_answered_with_the_revision_of_its_change() {
 }
 
 #[test]
-fn issue_3_a_retry_is_known_whatever_the_leaders_clocks_say() {
+fn issue_3_retry_is_recognized_with_wrong_clocks() {
     let mut log = Log::with_cluster();
     let (request, day) = (Some(RequestId::from_raw(5)), 24 * 3600 * 1000);
     let first = log.command(request, create(7, "web"));
@@ -209,7 +211,7 @@ fn names_are_unique_and_free_again_after_removal() {
 }
 
 #[test]
-fn of_two_updates_on_one_version_the_second_is_refused() {
+fn second_update_based_on_the_same_version_is_refused() {
     let mut log = Log::with_cluster();
     log.apply(create(7, "web")).expect("new");
     let update = |replicas| Op::UpdateService {
@@ -440,7 +442,8 @@ fn a_task_makes_room_only_for_one_that_waits() {
         version,
         by: TaskId::from_raw(by),
     };
-    // Refused: by a task that has a node, by the task itself, by a task of the same priority. Then a valid one.
+    // The first three are refused: the other task has a node, is the same task, or has the same priority. The last
+    // one is valid.
     let changes = vec![preempt(1, 3), preempt(2, 2), preempt(1, 4), preempt(1, 2)];
     let base = Revision(log.next);
     let done = log.apply(Op::ApplyPlan { term: TERM, base, changes });

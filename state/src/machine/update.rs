@@ -21,7 +21,7 @@ impl Change<'_> {
     /// Changes the spec of `service` by the rules of updates: a new template starts an update, and the old spec is
     /// kept in the history.
     pub(super) fn steer(&mut self, service: &mut Service, spec: &ServiceSpec) {
-        self.note_standing(service);
+        self.note_proven_template(service);
         if service.spec.task_template != spec.task_template {
             let (to, template) = self.known_template(service.id, &spec.task_template);
             let canary = spec.update.canary.map(|_share| Canary::Trying);
@@ -67,11 +67,12 @@ impl Change<'_> {
                 kept: kept.iter().map(|record| record.version).collect(),
             });
         };
-        self.check_spec(&record.spec)?;
+        self.check_spec(id, &record.spec)?;
+        self.declare_ingress(&record.spec.task_template)?;
         if keep_scale(&service, &record.spec) == service.spec {
             return Ok(self.resume(service));
         }
-        self.note_standing(&service);
+        self.note_proven_template(&service);
         self.go_back(&mut service, record, String::new());
         Ok(self.put_renewed(service))
     }
@@ -116,7 +117,8 @@ impl Change<'_> {
         Ok(self.put_service(service, Action::Update))
     }
 
-    /// Takes the update one step further; `None` if another update is running than at the time of the decision.
+    /// Takes the update one step further. Returns `None` if the service has changed since the leader decided on
+    /// the step, or if the step is not possible.
     pub(super) fn step_update(
         &mut self,
         id: ServiceId,
@@ -136,7 +138,7 @@ impl Change<'_> {
                 update.ended_at = Some(self.now);
                 if reason.is_empty() {
                     let stands = update.to;
-                    self.history(id).note_stood(stands);
+                    self.history(id).note_proven(stands);
                 } else {
                     let before = if update.reason.is_empty() { "" } else { "; " };
                     update.reason = format!("{}{before}{reason}", update.reason);
@@ -151,7 +153,7 @@ impl Change<'_> {
             UpdateStep::RollBack { reason } => {
                 let proven = self.view.histories.get(&id);
                 let proven = proven.and_then(|history| history.proven(service.template_version));
-                match proven.cloned().map(|record| (self.check_spec(&record.spec), record)) {
+                match proven.cloned().map(|record| (self.check_spec(id, &record.spec), record)) {
                     Some((Ok(()), mut record)) => {
                         self.keep_number(id, &mut record);
                         self.go_back(&mut service, record, reason.clone());
@@ -185,8 +187,8 @@ impl Change<'_> {
         self.renew(service, spec, Cause::RolledBack { to: record.version });
     }
 
-    /// Adjusts the spec of an automatic rollback. If only the number of tasks was changed since then, that number
-    /// stays, because it is not related to the failed version.
+    /// Adjusts the spec of an automatic rollback. If the number of tasks was last changed without a new template,
+    /// that number stays: it is not related to the failed version.
     fn keep_number(&self, id: ServiceId, back: &mut SpecRecord) {
         let records = self.view.histories.get(&id).map(|history| history.records());
         let since = records.unwrap_or_default().iter().filter(|it| it.version >= back.version);
@@ -240,7 +242,8 @@ impl Change<'_> {
         service.template = template;
     }
 
-    /// The version under which `template` is already known, if any, and the shared template.
+    /// The version of `template` and its shared copy. If the history already has the same template, it keeps its
+    /// version; otherwise, the version is new.
     fn known_template(
         &self,
         id: ServiceId,
@@ -263,8 +266,8 @@ impl Change<'_> {
         service.schedule = match (&service.spec.schedule, before) {
             (None, _) => None,
             (Some(now), Some(before)) if now.is_at(before) => service.schedule,
-            // Due times that the previous schedule did not have were not missed. Neither were times that were
-            // handled by another clock.
+            // A new schedule starts now, so that earlier times do not count as missed. If a wrong clock had
+            // advanced the cursor further, it stays there.
             (Some(_), _) => {
                 let before = service.schedule.map(|schedule| schedule.cursor);
                 Some(ScheduleState { cursor: before.map_or(self.now, |it| it.max(self.now)) })
@@ -276,20 +279,20 @@ impl Change<'_> {
         let (version, at) = (service.meta.version, self.now);
         let history = self.history(service.id);
         let mut records = history.records().iter();
-        let stood =
-            records.any(|record| record.stood && record.template_version == template_version);
-        history.push(SpecRecord { version, template_version, spec, at, by, cause, stood });
+        let proven =
+            records.any(|record| record.proven && record.template_version == template_version);
+        history.push(SpecRecord { version, template_version, spec, at, by, cause, proven });
     }
 
     /// Called before the spec changes: starts the history with the current spec, and marks a template that runs
     /// without an update as a target for rollbacks.
-    fn note_standing(&mut self, service: &Service) {
+    fn note_proven_template(&mut self, service: &Service) {
         let runs = self.view.is_proven(service);
         if !self.view.histories.contains_key(&service.id) {
             self.history(service.id).push(SpecRecord::of_creation(service));
         }
         if runs {
-            self.history(service.id).note_stood(service.template_version);
+            self.history(service.id).note_proven(service.template_version);
         }
     }
 

@@ -101,7 +101,8 @@ impl Change<'_> {
         done
     }
 
-    /// Removes the record that `node` has data of `volume`. A removed volume is forgotten with its last data.
+    /// Removes the record that `node` has data of `volume`. A removed volume is forgotten when no node has data
+    /// of it any more.
     fn drop_data(&mut self, volume: ObjectId, node: NodeId) {
         let Some(data) = self.view.volume_data.get(&volume) else { return };
         let mut data = VolumeData::clone(data);
@@ -137,11 +138,10 @@ impl Change<'_> {
         ids.into_iter().for_each(|id| self.drop_data(id, node));
     }
 
-    /// Tasks that may still use a volume although their service no longer does.
+    /// Tasks that may still use a volume or a network although their service no longer does.
     pub(super) fn tasks_using(&self, id: ObjectId) -> Vec<String> {
         let uses = |task: &&Arc<Task>| {
-            task.holds_node()
-                && task.template.runtime.program().volumes().any(|it| it.volume == Some(id))
+            task.holds_node() && task.template.runtime.program().uses().any(|it| it.id == id)
         };
         let tasks = self.view.tasks.values().filter(uses);
         tasks.map(|task| format!("{TASK}{}", self.task_name(task))).collect()

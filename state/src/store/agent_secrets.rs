@@ -18,7 +18,7 @@ pub type SecretVersion = (ObjectId, Version);
 pub enum SecretWrite {
     /// Sets the value of a version.
     Put(SecretVersion, Vec<u8>),
-    /// Removes a version; a missing one is no error.
+    /// Removes a version; a missing one is not an error.
     Remove(SecretVersion),
 }
 

@@ -14,7 +14,7 @@ pub(super) const PREFIX: u8 = b'a';
 pub enum AgentWrite {
     /// Sets a task's record.
     Put(TaskId, Vec<u8>),
-    /// Removes a task; a missing one is no error.
+    /// Removes a task; a missing one is not an error.
     Remove(TaskId),
 }
 

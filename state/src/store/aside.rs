@@ -1,7 +1,7 @@
 //! Sets damaged tables aside, so that a node can start again without them. Keeps one copy.
 //!
-//! The caller decides, and has recorded the decision durably, because a replica that starts again has forgotten
-//! its votes.
+//! The caller decides this, and must first record the decision durably, because a replica that starts again has
+//! forgotten its votes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,13 +11,14 @@ use super::impact::Impact;
 use super::kv::{self, Kv};
 use super::{Error, FOLDER, Store, Table, migrate, rollback_counter};
 
-/// The folders of Raft's tables. The map comes first, because without it the others are refused.
+/// The folders of Raft's tables. The map (`kv`) is moved first: if a crash follows, the next start refuses the
+/// other tables without it.
 const REPLICA: [&str; 3] = ["kv", "log", "snapshots"];
 
 impl Store {
     /// Moves the table `lost`, and every table that is lost with it ([`Table::impact`]), to
     /// `store/replica.damaged` or `store/agent.damaged`, and replaces an earlier copy there. An empty table takes
-    /// its place. It can be repeated after a crash. Returns the folder.
+    /// its place. The call can be repeated after a crash. Returns the folder.
     ///
     /// A node without its replica must neither vote nor campaign before it is readmitted: record that durably
     /// *before* this call.
@@ -60,7 +61,8 @@ impl Store {
     }
 }
 
-/// The counter, and the write count of the lost map, as recorded in the other map; 0 if that is lost, too.
+/// Reads the counter, and the write count of the lost map, from the other map. Both are 0 if the other map is
+/// lost, too.
 fn known_to(disk: &Arc<dyn Disk>, dir: &Path, table: Table) -> Result<(u64, u64), Error> {
     if is_empty(&**disk, dir) {
         return Ok((0, 0));

@@ -1,4 +1,4 @@
-//! Errors of the tables on disk: one enum, with variants by what the caller can do.
+//! Errors of the tables on disk, as one enum. The variants differ in what the caller can do.
 //!
 //! The messages are for people: what failed, on which file, why, and the next step.
 
@@ -12,7 +12,7 @@ use super::impact::{Impact, Table};
 /// An error of a table. Unless a variant says otherwise, nothing changed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The operating system failed an operation other than a sync. May be retried.
+    /// An operation other than a sync failed. It may be retried.
     #[error("cannot {what} {path}")]
     Io {
         /// The operation, as a verb.
@@ -29,8 +29,8 @@ pub enum Error {
         /// The file that could not grow.
         path: PathBuf,
     },
-    /// A sync failed, now or earlier. Later writes may be lost, so this table refuses all calls until the process
-    /// is restarted. Never retry.
+    /// A sync failed, now or earlier. Later writes may be lost, so all tables of the store refuse writes until
+    /// the process is restarted. Never retry.
     #[error("a sync of {path} failed ({why}): replace or check the disk, then restart the node")]
     Poisoned {
         /// The file whose sync failed.
@@ -53,8 +53,8 @@ pub enum Error {
     /// A table is older than the other tables know: it is an old copy, or the disk did not keep what it had
     /// synced. Nothing was changed.
     #[error(
-        "{file} ({table}) ends at {found}, but {expected} was durable here once: it is an old copy \
-         or the disk lost writes; {}", table.advice()
+        "{file} ({table}) has {found}, but {expected} was durable here once: it is an old copy or the disk \
+         lost writes; {}", table.advice()
     )]
     RolledBack {
         /// The table that is too old.
@@ -109,7 +109,7 @@ pub enum Error {
         limit: usize,
     },
     /// The caller left a gap in the log, or tried to overwrite it.
-    #[error("log record {found} offered where {expected} comes next")]
+    #[error("log record {found} cannot be appended: {expected} comes next")]
     NotNext {
         /// The index that comes next.
         expected: u64,

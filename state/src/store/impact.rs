@@ -49,11 +49,11 @@ impl Table {
     pub(super) fn advice(self) -> &'static str {
         match self {
             Self::Log | Self::Votes | Self::Snapshots => {
-                "nothing was changed. A node whose peers hold the state gets it again from them; a \
-                 node alone needs a backup"
+                "nothing was changed. A node gets the state again from the other nodes; a cluster of one node \
+                 needs a backup"
             }
             Self::Agent => "nothing was changed. The leader sends this node its assignments again",
-            Self::Images => "the images themselves are whole and only need their tags again",
+            Self::Images => "the images themselves are intact and only need their tags again",
         }
     }
 }

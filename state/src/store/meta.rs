@@ -101,7 +101,7 @@ impl MetaTable {
         Ok(Some(Identity { cluster, node }))
     }
 
-    /// Assigns the directory to `identity`, durably. Repeating it is no error.
+    /// Assigns the directory to `identity`, durably. Repeating it is not an error.
     ///
     /// # Errors
     /// [`Error::OtherCluster`] or [`Error::OtherNode`] if it belongs to another one.
@@ -190,7 +190,7 @@ impl MetaTable {
         self.position(PURGED_KEY)
     }
 
-    /// Sets that position durably.
+    /// Sets the newest purged record durably.
     pub(super) fn set_last_purged(&self, last: Position) -> Result<(), Error> {
         self.kv.apply_durably(&[Self::put(PURGED_KEY, &last.to_bytes())])
     }

@@ -1,8 +1,8 @@
 //! Remembers a failed sync. After one, the kernel may have dropped the pages and report success the next time, so
 //! no later result can be trusted ("fsyncgate", `PostgreSQL` 2018).
 //!
-//! All tables of a store share it: after a failure in one table, no other is written, and the node is told at
-//! once.
+//! All tables of a store share this memory: after a failure in one table, no table is written any more, and the
+//! node is notified at once.
 
 use std::fmt;
 use std::io;
@@ -41,9 +41,9 @@ impl DiskFault {
         }
     }
 
-    /// Calls `tell` with the disk's error as soon as a sync fails, or now if one has failed.
+    /// Calls `tell` with the disk's error as soon as a sync fails, or at once if one has already failed.
     ///
-    /// It runs on the thread that synced and must not block.
+    /// `tell` runs on the thread that synced and must not block.
     pub fn on_failure(&self, tell: impl FnOnce(String) + Send + 'static) {
         self.0.tell.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(tell));
         if self.check().is_err() {

@@ -1,6 +1,9 @@
 //! The store as a whole: ownership of the directory, its lock, and detection of wrong tables.
 
+use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
+use std::thread;
 
 use bytes::Bytes;
 use swarm_model::id::{ClusterId, NodeId, TaskId};
@@ -76,6 +79,24 @@ fn directory_in_use_is_refused_until_the_last_table_is_dropped() {
 }
 
 #[test]
+fn directory_of_a_killed_process_can_be_opened_at_once() {
+    let dir = tempfile::tempdir().expect("a temporary folder");
+    let path = dir.path().join("lock");
+    let hold = "exec 9>\"$0\"; flock 9; echo $$ >&9; exec sleep 1000";
+    for _ in 0..10 {
+        let mut holder = Command::new("sh").args(["-c", hold]).arg(&path).spawn().expect("sh");
+        while !fs::read(&path).is_ok_and(|pid| pid.ends_with(b"\n")) {
+            thread::yield_now();
+        }
+        holder.kill().expect("it runs");
+        // It may still be exiting, with the lock.
+        Store::open(dir.path()).expect("free soon");
+        holder.wait().expect("the child");
+        fs::remove_file(&path).expect("the lock file");
+    }
+}
+
+#[test]
 fn directory_of_another_cluster_or_node_is_refused() {
     let disk = MemDisk::new(1);
     let store = open(&disk).expect("new");
@@ -101,7 +122,7 @@ fn directory_of_a_newer_format_is_refused() {
 fn wiped_directory_can_be_used_again_and_keeps_other_files() {
     let dir = tempfile::tempdir().expect("a temporary folder");
     fill(&mut Store::open(dir.path()).expect("new"));
-    std::fs::write(dir.path().join("mine"), b"x").expect("room");
+    fs::write(dir.path().join("mine"), b"x").expect("room");
     Store::wipe(dir.path()).expect("wiped");
     Store::wipe(dir.path()).expect("again");
     assert!(dir.path().join("mine").exists());
@@ -185,7 +206,7 @@ fn idle_store_writes_nothing() {
 }
 
 #[test]
-fn effect_of_an_error_on_the_node_is_known_however_it_is_wrapped() {
+fn impact_of_a_wrapped_error_is_known() {
     let file = Path::new("/data/store/x");
     let harm = |error: Error| {
         let wrapped = io::Error::other(io::Error::from(error));

@@ -1,5 +1,5 @@
-//! Damages single files of a real file system. Each damage has no effect or is refused with the file's name, at
-//! every start; intact tables stay; nothing changes silently.
+//! Damages single files of a real file system. Each start either refuses the damaged file by name, or is not
+//! affected. Intact tables stay, and nothing changes silently.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use swarm_state::store::{Error, Impact, Store, Table};
 use crate::ledger::{Content, Ledger, Random};
 use crate::{open, seeds};
 
-/// Number of damages per table and seed.
+/// Number of damaged copies per table and seed.
 const TRIALS: u64 = 60;
 
 /// Every file of a data directory, and the content of the store.
@@ -67,7 +67,7 @@ impl Original {
 fn damage(random: &mut Random, bytes: &[u8]) -> (String, Option<Vec<u8>>) {
     let used = bytes.iter().rposition(|&byte| byte != 0).map_or(1, |last| last + 1);
     let mut bytes = bytes.to_vec();
-    // Half of the damages are near the end, where they look most like an incomplete write.
+    // Half of the damage is near the end, where it looks most like an incomplete write.
     let near = if random.below(2) == 0 { used.min(120) } else { used };
     let back = usize::try_from(random.below(near.try_into().expect("small"))).expect("small");
     let at = used - 1 - back;
@@ -106,11 +106,11 @@ fn is_refused(dir: &Path, original: &Content, table: Table, folder: &str, what: 
     for start_again in 0..2 {
         match start(dir).and_then(|store| Content::read(&store)) {
             Ok(found) => {
-                assert!(!refused, "{what}: refused once only");
+                assert!(!refused, "{what}: refused only once");
                 assert!(&found == original, "{what}: changed silently");
             }
             Err(error) => {
-                assert!(refused || start_again == 0, "{what}: refused at the second start only");
+                assert!(refused || start_again == 0, "{what}: refused only at the second start");
                 refused = true;
                 assert_eq!(error.impact(), table.impact(), "{what}: {error}");
                 let text = error.to_string();
@@ -133,7 +133,7 @@ fn check_rest(dir: &Path, original: &Content, table: Table, what: &str) {
         Impact::Replica => Content { agent: original.agent.clone(), ..Content::default() },
         _agent => Content { agent: Content::default().agent, ..original.clone() },
     };
-    assert!(found == expected, "{what}: not what must be left");
+    assert!(found == expected, "{what}: the rest of the store differs");
 }
 
 #[test]
@@ -170,6 +170,6 @@ fn damaged_file_is_named_or_has_no_effect() {
                 }
             }
         }
-        assert!(found >= 200, "only {found} damages had an effect");
+        assert!(found >= 200, "only {found} damaged files had an effect");
     }
 }

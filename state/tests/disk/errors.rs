@@ -1,5 +1,5 @@
-//! A disk whose k-th write, sync or read fails, or that is full: no acknowledged data is lost, the error names the
-//! failure, and unaffected parts continue.
+//! A disk that is full, or on which one write, sync or read fails. No acknowledged data is lost, the error names
+//! the failure, and unaffected parts continue.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -71,8 +71,8 @@ fn check(seed: u64, kind: FaultKind, after: u32) {
     }
 }
 
-/// Seeds 28 and 266 have the following case. A sync of the vote's table fails. The next start must not rely on the
-/// bytes that the kernel still returns, because a power cut removes them and the table would then be refused.
+/// Seeds 28 and 266 cover this case: a sync of the vote's table fails. The next start must not rely on the bytes
+/// that the kernel still returns. A power cut removes them, and the table would then be refused.
 #[test]
 fn failed_sync_is_followed_by_neither_a_promise_nor_a_loss() {
     for seed in seeds(2) {

@@ -1,6 +1,7 @@
 //! A random script for a store, and a ledger of its answers, which decides what a restart must find.
 //!
-//! Acknowledged data must be there; data in progress may be there, complete; nothing else may be.
+//! After a restart, acknowledged data must exist. Data in progress may exist, but only completely. There must be
+//! no other data.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 //! `chaos`: injects faults into real clusters of the `swarm` binary, and checks what must always hold.
-#![expect(clippy::print_stdout, reason = "its output is what it is for")]
+#![expect(clippy::print_stdout, reason = "this program prints its results")]
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -113,13 +113,10 @@ fn list() {
             Run::Real(_) => {}
             Run::Elsewhere(places) => {
                 for place in places {
-                    println!("{:25}not here: {place}", "");
+                    println!("{:25}tested elsewhere: {place}", "");
                 }
             }
         }
-    }
-    for (number, why) in catalogue::OPEN {
-        println!("{number:>3} {:20} {why}", "not tested");
     }
 }
 

@@ -1,6 +1,6 @@
 //! `decoders`: feeds hostile bytes to every decoder, reproducibly by seed. Prints their cost, and saves the
 //! inputs that broke something.
-#![expect(clippy::print_stdout, reason = "its output is what it is for")]
+#![expect(clippy::print_stdout, reason = "this program prints its results")]
 
 use std::num::NonZeroU64;
 use std::panic;

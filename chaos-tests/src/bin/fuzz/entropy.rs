@@ -1,15 +1,15 @@
 //! Makes the randomness of this process reproducible. tokio's choice among ready branches and the order of hash
 //! maps depend on the system's `getrandom`, which std allows a program to replace.
 //!
-//! Only this program does so. Nothing in it communicates with the outside.
+//! Only this program does so. It communicates with nothing outside, so predictable random numbers are safe.
 
 use std::ffi::{c_uint, c_void};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 static STATE: AtomicU64 = AtomicU64::new(0x5eed);
 
-/// Runs something without influence on the simulated run, like the start of logging. The random numbers that `act`
-/// draws do not change those that the run draws.
+/// Runs `act` in a thread of its own, so that its random numbers do not change those of the simulated run. This is
+/// used for the start of logging.
 ///
 /// # Errors
 /// When no thread can be started.

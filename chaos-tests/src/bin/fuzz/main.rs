@@ -1,6 +1,6 @@
 //! `fuzz`: simulates clusters under random faults. Each seed runs in its own process, so that it can be replayed
 //! exactly.
-#![expect(clippy::print_stdout, reason = "its output is what it is for")]
+#![expect(clippy::print_stdout, reason = "this program prints its results")]
 
 mod entropy;
 mod many;

@@ -89,7 +89,7 @@ fn one(seed: u64, runs: &Runs<'_>, sum: &Mutex<Sum>) -> anyhow::Result<()> {
         if text.lines().last() != other.lines().last() {
             held = false;
             println!(
-                "seed {seed} went two ways:\n{}\n{}",
+                "seed {seed} had two different results:\n{}\n{}",
                 text.lines().last().unwrap_or_default(),
                 other.lines().last().unwrap_or_default()
             );

@@ -19,13 +19,13 @@ pub(super) fn check(key: &str, operations: &[Floored<'_>]) -> Result<(), String>
     }
     placed.sort_by_key(|(revision, read, _)| (*revision, *read));
     let mut holds = None;
-    let mut stood_at = None;
+    let mut held_since = None;
     for (revision, _, operation) in placed {
         if operation.value != holds && operation.f == F::Read {
             let write = open.remove(&operation.value);
             let possible = write.is_some_and(|(write, floor)| {
                 write.invoked < operation.ended() && floor < revision
-            }) && stood_at.is_none_or(|stood_at| stood_at < revision);
+            }) && held_since.is_none_or(|held_since| held_since < revision);
             if !possible {
                 let held = holds.map_or("nothing".to_owned(), |value: u64| value.to_string());
                 let why = explain(operation, operations);
@@ -34,7 +34,7 @@ pub(super) fn check(key: &str, operations: &[Floored<'_>]) -> Result<(), String>
         }
         // The replaced value cannot come back, since its write is either known or was used already.
         holds = operation.value;
-        stood_at = Some(revision);
+        held_since = Some(revision);
     }
     Ok(())
 }

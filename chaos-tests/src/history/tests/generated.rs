@@ -36,16 +36,16 @@ struct Service {
 
 impl Service {
     /// Takes a random step for one client.
-    fn step(&mut self, seat: u32, choice: u8, key: usize) {
+    fn step(&mut self, client: u32, choice: u8, key: usize) {
         self.now += 1;
         let key = KEYS[key % KEYS.len()];
-        let Some(mut pending) = self.pending.remove(&seat) else {
-            return self.begin(seat, choice, key);
+        let Some(mut pending) = self.pending.remove(&client) else {
+            return self.begin(client, choice, key);
         };
         match (pending.answer, choice % 8) {
             (None, 0..=4) => {
                 pending.answer = Some(self.apply(&pending.begin));
-                self.pending.insert(seat, pending);
+                self.pending.insert(client, pending);
             }
             (None, 5) if pending.begin.f == F::Write => {
                 self.records.push(pending.begin.ended(self.now, Kind::Fail));
@@ -61,7 +61,7 @@ impl Service {
         }
     }
 
-    fn begin(&mut self, seat: u32, choice: u8, key: &str) {
+    fn begin(&mut self, client: u32, choice: u8, key: &str) {
         if choice.is_multiple_of(5) && !self.stray.is_empty() {
             let late = self.stray.remove(usize::from(choice) % self.stray.len());
             self.apply(&late);
@@ -75,7 +75,7 @@ impl Service {
             Record::write(self.now, self.next_process, key, Some(self.values))
         };
         self.records.push(begin.clone());
-        self.pending.insert(seat, Pending { begin, answer: None });
+        self.pending.insert(client, Pending { begin, answer: None });
     }
 
     fn apply(&mut self, begin: &Record) -> (Option<u64>, u64) {
@@ -92,8 +92,8 @@ impl Service {
 fn service() -> impl Strategy<Value = Service> {
     prop::collection::vec((0..5_u32, any::<u8>(), 0..3_usize), 60..200).prop_map(|steps| {
         let mut service = Service::default();
-        for (seat, choice, key) in steps {
-            service.step(seat, choice, key);
+        for (client, choice, key) in steps {
+            service.step(client, choice, key);
         }
         service
     })

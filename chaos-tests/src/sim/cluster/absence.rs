@@ -20,7 +20,8 @@ impl Cluster {
     /// When there is no such machine, or its settings cannot be written.
     pub fn move_machine(&self, number: u32) -> anyhow::Result<()> {
         let machine = self.machine(number)?;
-        let addr = self.network.readdress(machine.id).context("it is on the network")?;
+        let addr =
+            self.network.readdress(machine.id).context("the machine is not on the network")?;
         self.world.count("fault: address changed");
         self.world.note(&format!("n{number} moves to {addr}"));
         if let Ok(node) = self.node(number) {
@@ -40,7 +41,7 @@ impl Cluster {
         self.world.note(&format!("n{number}: room for {free} bytes"));
         self.disk(number)?.set_free(Some(free));
         let Err(error) = self.boot(number).await else { return Ok(true) };
-        // Its source is that of the store's error, which itself says that the disk is full.
+        // Check the store's error itself: an `OpenError` passes on the source of that error, but not the error.
         let reason: &(dyn std::error::Error + 'static) = match error.downcast_ref() {
             Some(OpenError::Store(error)) => error,
             Some(_) | None => error.as_ref(),

@@ -38,7 +38,7 @@ impl Cluster {
         let machine = self.machine(number)?;
         let mut files = BTreeMap::new();
         for path in files_of(&machine.dir)? {
-            let name = path.file_name().context("a file has a name")?;
+            let name = path.file_name().context("a file has no name")?;
             files.insert(name.to_owned(), std::fs::read(&path)?);
         }
         Ok(Copy { files, disk: machine.disk.copy(self.seed) })
@@ -57,8 +57,8 @@ impl Cluster {
     /// # Errors
     /// When the machine does not exist, or its files cannot be written.
     pub fn restore(&mut self, number: u32, copy: Copy) -> anyhow::Result<()> {
-        self.world.note(&format!("n{number}: a copy in place of its data directory"));
-        let machine = self.machines.get_mut(&number).context("a known machine")?;
+        self.world.note(&format!("n{number}: its data directory is replaced by a copy"));
+        let machine = self.machines.get_mut(&number).context("the machine does not exist")?;
         for path in files_of(&machine.dir)? {
             std::fs::remove_file(path)?;
         }
@@ -110,7 +110,7 @@ impl Cluster {
         apart.kill_together(&all).await?;
         let copies = apart.copy_all();
         apart.stop().await;
-        self.world.count("fault: copies ran by themselves");
+        self.world.count("fault: copies ran as a separate cluster");
         copies
     }
 }

@@ -1,4 +1,4 @@
-//! Somebody with the key of the cluster's CA, who signs certificates for any node.
+//! An attacker who has the key of the cluster's CA, and signs certificates for any node.
 
 use std::sync::Arc;
 use std::time::Duration;

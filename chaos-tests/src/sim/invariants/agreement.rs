@@ -1,4 +1,4 @@
-//! H: nodes that have applied the same records have the same state.
+//! Invariant H: nodes that have applied the same records have the same state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

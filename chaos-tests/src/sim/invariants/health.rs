@@ -1,4 +1,4 @@
-//! P: a task with a health probe only counts as running after it was reported as healthy.
+//! Invariant P: a task with a health probe only counts as running after it was reported as healthy.
 
 use swarm_model::id::TaskId;
 use swarm_model::task_state::ObservedState;
@@ -14,7 +14,7 @@ pub fn runs_only_when_well(view: &View, was_well: impl Fn(TaskId) -> bool) -> Ve
     let probed = view.tasks.values().filter(|task| task.template.health.is_some());
     let mut runs = probed.filter(|task| task.status.state == ObservedState::Running);
     match runs.find(|task| !was_well(task.id)) {
-        Some(task) => Err(format!("P: task {} runs and never was well", task.id.short())),
+        Some(task) => Err(format!("P: task {} runs, but was never healthy", task.id.short())),
         None => Ok(()),
     }
 }

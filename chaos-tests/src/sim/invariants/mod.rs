@@ -1,5 +1,5 @@
 //! Invariants that hold at every moment of a run, one per file. They are pure: they receive observations and
-//! return violations. The letters are those of the invariants in the fault catalogue.
+//! return violations. Their letters are explained in docs/design/simulation.md.
 
 mod agreement;
 mod health;

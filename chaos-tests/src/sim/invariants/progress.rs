@@ -1,9 +1,9 @@
-//! M: the term and the log of a node never go back, not even after a power cut. The applied revision never goes
-//! back within an incarnation.
+//! Invariant M: the term and the log of a node never go back, not even after a power cut. The applied revision
+//! never goes back within an incarnation.
 //!
-//! A node may show a term or record shortly before it is on its own disk. It has not told anyone yet, or a
-//! majority of other nodes has it. After a power cut, the node is therefore compared with its state a few polls
-//! earlier.
+//! A node may show a term or record shortly before that is on its own disk. At that moment, the node has not told
+//! any other node about it, or a majority of the others has stored it. After a power cut, the node is therefore
+//! compared with its state a few polls earlier.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_forgotten_term_or_record_is_found_once_it_must_be_on_disk() {
-        assert_eq!(after(1).see(1, seen(2, 2, 5, 5)), Ok(()), "it was shown too shortly");
+        assert_eq!(after(1).see(1, seen(2, 2, 5, 5)), Ok(()), "the state was only just shown");
         assert_eq!(after(9).see(1, seen(2, 3, 5, 7)), Ok(()), "un-applied records may go");
         assert!(after(9).see(1, seen(2, 2, 5, 7)).is_err(), "a vote was forgotten");
         assert!(after(9).see(1, seen(2, 3, 3, 6)).is_err(), "a committed record was lost");

@@ -1,5 +1,5 @@
-//! O: at most one task runs per slot on nodes that the leader reaches, except for the time in which the older one
-//! is told to stop. A leader without a majority cannot stop tasks, so it is not checked.
+//! Invariant O: at most one task runs per slot on nodes that the leader reaches, except for the time in which the
+//! older one is told to stop. A leader without a majority cannot stop tasks, so it is not checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 

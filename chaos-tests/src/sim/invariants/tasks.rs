@@ -1,5 +1,5 @@
-//! T: the observed state of a task only moves forward, its node never changes, and a deleted task never comes
-//! back.
+//! Invariant T: the observed state of a task only moves forward, its node never changes, and a deleted task never
+//! comes back.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ impl Tasks {
                 Some(before) if Arc::ptr_eq(before, task) => {}
                 Some(before) => step(before, task)?,
                 None if self.gone.contains(id) => {
-                    return Err(format!("T: task {id} was forgotten and is back"));
+                    return Err(format!("T: task {id} was deleted and is back"));
                 }
                 None => {}
             }
@@ -51,15 +51,18 @@ impl Tasks {
 fn step(before: &Task, now: &Task) -> Verdict {
     let id = now.id;
     if before.node.is_some() && before.node != now.node {
-        return Err(format!("T: task {id} moved from {:?} to {:?}", before.node, now.node));
+        return Err(format!(
+            "T: the node of task {id} changed from {:?} to {:?}",
+            before.node, now.node
+        ));
     }
     let (was, is) = (before.status.state, now.status.state);
     if is < was || (was.is_terminal() && is != was) {
-        return Err(format!("T: task {id} went from {was} to {is}"));
+        return Err(format!("T: the observed state of task {id} changed from {was} to {is}"));
     }
     if now.desired < before.desired {
         return Err(format!(
-            "T: task {id} is wanted {} again after {}",
+            "T: the desired state of task {id} is {} again after {}",
             now.desired, before.desired
         ));
     }

@@ -16,14 +16,14 @@ use tokio::time::{Instant, sleep};
 
 use super::impostors::{PRIZES, call, is_served};
 use super::recovery::followed;
-use super::{create, goes_on, leader_of, others, until_exact, until_settled};
+use super::{create, goes_on, leader_of, new_leader, others, until_exact, until_settled};
 use crate::sim::cluster::Kill;
 use crate::sim::converge::wait_until;
 use crate::sim::run::Run;
 
 /// Time limit for all nodes to have certificates of the new CA.
 const REPLACED_WITHIN: Duration = Duration::from_secs(60);
-/// How long the owner of the first CA's key bothers a node that comes back.
+/// How long the owner of the first CA's key tries to reach a node that comes back.
 const BOTHERED: Duration = Duration::from_secs(8);
 /// Days until the worker comes back. The others renew their certificates after the first of them.
 const ABSENCE: [i64; 2] = [60, 100];
@@ -39,7 +39,8 @@ pub(super) fn replaced_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow:
         let first = run.cluster.steal_ca(1)?;
         let leading = leader_of(run)?;
         let present = others(run, &[1, leading]);
-        let (manager, worker) = present.first().zip(present.last()).context("six nodes")?;
+        let (manager, worker) =
+            present.first().zip(present.last()).context("there is no other node")?;
         let absent = [*manager, *worker];
         run.cluster.kill_together(&absent.map(|number| (number, Kill::Process))).await?;
 
@@ -67,7 +68,8 @@ pub(super) fn replaced_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow:
         until_replaced(run, &[worker]).await?;
         for number in others(run, &[worker]) {
             let to = run.cluster.id(number)?;
-            let answer = transport.call(to, Method::Greet, bytes::Bytes::new(), BOTHERED).await;
+            let answer =
+                transport.call(to, Method::Incarnation, bytes::Bytes::new(), BOTHERED).await;
             ensure!(answer.as_ref().is_err_and(|it| !it.may_have_executed()), "{answer:?}");
             let refused = format!("{answer:?}");
             ensure!(refused.contains("certificate"), "n{number}: {refused}");
@@ -82,6 +84,58 @@ pub(super) fn replaced_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow:
         }
         run.cluster.boot(worker).await?;
         until_replaced(run, &[]).await?;
+        until_settled(run, 30).await?;
+        goes_on(run, 5, 20, "with the new CA").await?;
+        run.settle().await
+    }
+    .boxed()
+}
+
+/// Scenario 58 of the catalogue: the CA is replaced while the leader and another manager, perhaps with the worker,
+/// are cut off from the majority. They cannot replace it themselves, and get new certificates after the heal.
+pub(super) fn replaced_during_a_partition(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
+    async move {
+        create(run, "web", 12).await?;
+        until_exact(run, 10).await?;
+        run.start_clients(3);
+        let first = run.cluster.steal_ca(1)?;
+        let mut wanted = 1;
+        if run.chance.percent(50) {
+            // The partition comes in the middle of another replacement.
+            begin(run, wanted).await?;
+            wanted += 1;
+            sleep(run.chance.millis(0, 400)).await;
+        }
+        let old = leader_of(run)?;
+        let worker = *run.cluster.numbers().last().context("there is no other node")?;
+        let mut minority =
+            vec![old, *others(run, &[old, worker]).first().context("there is no other node")?];
+        if run.chance.percent(50) {
+            minority.push(worker);
+        }
+        let majority = others(run, &minority);
+        run.cluster.partition(&minority, &majority)?;
+        run.cluster.world.count("fault: partition");
+        let cut_off = run.cluster.node(old)?;
+        let caller = Actor { node: cut_off.core().id, uid: Some(0) };
+        let refused = cut_off.replace_ca(caller, RequestId::from_raw(run.chance.wide())).await;
+        ensure!(refused.is_err(), "a minority replaced the CA: {refused:?}");
+        drop(cut_off);
+        new_leader(run, &majority, old, 5).await?;
+        begin(run, wanted).await?;
+        until_replaced(run, &minority).await?;
+        sleep(run.chance.millis(0, 40_000)).await;
+
+        run.cluster.heal();
+        until_replaced(run, &[]).await?;
+        ensure!(number(run)? == wanted, "the minority's attempt took effect");
+        let thief = NodeId::from_raw(run.chance.wide());
+        let transport = run.cluster.impersonate(&first, thief)?;
+        for to in run.cluster.numbers() {
+            let answer = call(&*transport, run.cluster.id(to)?, Method::Incarnation).await;
+            ensure!(!is_served(&answer), "the first CA's key opens n{to}: {answer:?}");
+        }
+        run.cluster.network.stop(thief);
         until_settled(run, 30).await?;
         goes_on(run, 5, 20, "with the new CA").await?;
         run.settle().await
@@ -132,7 +186,7 @@ async fn leader_dies(run: &mut Run) -> anyhow::Result<()> {
 /// How often the CA was replaced, according to the leader.
 fn number(run: &Run) -> anyhow::Result<u64> {
     let view = run.cluster.node(leader_of(run)?)?.view();
-    Ok(view.cluster.as_ref().context("a cluster")?.authority.number)
+    Ok(view.cluster.as_ref().context("the view has no cluster")?.authority.number)
 }
 
 /// Begins replacement `wanted`, unless that has happened.
@@ -160,14 +214,14 @@ async fn until_replaced(run: &Run, absent: &[u32]) -> anyhow::Result<()> {
 }
 
 /// Whether all nodes but `absent` have certificates of the present CA, all managers have its key, and no earlier
-/// CA counts.
+/// CA is valid.
 fn replaced(run: &Run, absent: &[u32]) -> Result<(), String> {
     let text = |error: anyhow::Error| error.to_string();
     let view = run.cluster.node(leader_of(run).map_err(text)?).map_err(text)?.view();
     let cluster = view.cluster.as_ref().ok_or("no cluster")?;
     let number = cluster.authority.number;
     if cluster.authority.is_being_replaced() {
-        return Err(format!("replacement {number} goes on"));
+        return Err(format!("replacement {number} is not complete"));
     }
     for node in others(run, absent) {
         let id = run.cluster.id(node).map_err(text)?;
@@ -177,7 +231,7 @@ fn replaced(run: &Run, absent: &[u32]) -> Result<(), String> {
         }
         let is_key = |ca: Root| ca.cert_der() == cluster.ca_certificate;
         if member.spec.role == Role::Manager && !run.cluster.steal_ca(node).is_ok_and(is_key) {
-            return Err(format!("n{node} has not got the key of CA {number}"));
+            return Err(format!("n{node} does not have the key of CA {number}"));
         }
     }
     Ok(())
@@ -187,7 +241,7 @@ fn replaced(run: &Run, absent: &[u32]) -> Result<(), String> {
 async fn bother(run: &Run, thief: &dyn Transport, number: u32) -> anyhow::Result<()> {
     let (to, end) = (run.cluster.id(number)?, Instant::now() + BOTHERED);
     while Instant::now() < end {
-        for method in PRIZES.into_iter().chain([Method::Greet, Method::RaftVote]) {
+        for method in PRIZES.into_iter().chain([Method::Incarnation, Method::RaftVote]) {
             let answer = call(thief, to, method).await;
             ensure!(!is_served(&answer), "{method:?} on n{number}: {answer:?}");
         }

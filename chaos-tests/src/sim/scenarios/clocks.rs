@@ -1,5 +1,5 @@
-//! Wall clocks that differ by days or jump. Monotonic clocks (55 of the catalogue) always differ: no instant is
-//! sent to another node, and each incarnation starts with a new clock.
+//! Wall clocks that differ by days or jump. Different monotonic clocks (scenario 55 of the catalogue) need no test
+//! here: nodes never exchange monotonic times, and in every simulation each incarnation starts with a new clock.
 
 use std::time::Duration;
 
@@ -25,9 +25,9 @@ const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 async fn change_leaders(run: &mut Run, times: u32) -> anyhow::Result<()> {
     for _ in 0..times {
         sleep(run.chance.millis(1000, 4000)).await;
-        for seat in run.cluster.world.seats().values() {
-            if let Some(task) = seat.runtime.running().into_iter().next() {
-                seat.runtime.crash(task, 1);
+        for machine in run.cluster.world.machines().values() {
+            if let Some(task) = machine.runtime.running().into_iter().next() {
+                machine.runtime.crash(task, 1);
                 run.cluster.world.count("fault: task crashed");
             }
         }
@@ -112,8 +112,11 @@ pub(super) fn retried(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
             until_settled(run, 30).await?;
         }
         let view = run.cluster.node(leader_of(run)?)?.view();
-        let service = view.services.get(&id).context("the service")?;
-        ensure!(service.meta.version.0 == first.revision.0, "it was changed again");
+        let service = view.services.get(&id).context("the service does not exist")?;
+        ensure!(
+            service.meta.version.0 == first.revision.0,
+            "the retried request changed the service again"
+        );
         run.settle().await
     }
     .boxed()

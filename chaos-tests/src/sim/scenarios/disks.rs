@@ -25,7 +25,7 @@ pub(super) fn failing(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         run.start_clients(4);
         for _ in 0..8 {
             let numbers = run.cluster.numbers();
-            let number = *run.chance.pick(&numbers).context("a machine")?;
+            let number = *run.chance.pick(&numbers).context("there is no machine")?;
             let kind = if run.chance.percent(50) { FaultKind::Sync } else { FaultKind::Write };
             let fault = Fault { kind, after: run.chance.between(0, 30) };
             run.cluster.world.count("fault: disk error");
@@ -55,11 +55,11 @@ async fn until_ended(run: &mut Run, number: u32) -> anyhow::Result<()> {
     let extra = run.chance.wide();
     create(run, &format!("extra-{extra:x}"), 5).await?;
     let node = run.cluster.node(number)?;
-    wait_until(&run.cluster, "a daemon that ends with its disk", ENDS_WITHIN, || {
+    wait_until(&run.cluster, "the daemon ends after a disk error", ENDS_WITHIN, || {
         let core = node.core();
         match core.broken_disk.is_cancelled() || core.consensus.status_now().fault.is_some() {
             true => Ok(()),
-            false => Err(format!("n{number} goes on")),
+            false => Err(format!("the daemon of n{number} still runs")),
         }
     })
     .await

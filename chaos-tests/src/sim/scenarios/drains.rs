@@ -17,10 +17,14 @@ use super::{agree, busy_follower, create, leader_of, running, until_exact};
 /// Time for which no task may change while no node accepts tasks.
 const STAY: Duration = Duration::from_secs(70);
 
-async fn set(run: &mut Run, number: u32, availability: Availability) -> anyhow::Result<()> {
+pub(super) async fn set(
+    run: &mut Run,
+    number: u32,
+    availability: Availability,
+) -> anyhow::Result<()> {
     let id = run.cluster.id(number)?;
     let view = run.cluster.node(leader_of(run)?)?.view();
-    let mut spec = view.nodes.get(&id).context("a member")?.spec.clone();
+    let mut spec = view.nodes.get(&id).context("the node is not a member")?.spec.clone();
     spec.availability = availability;
     agree(run, Op::UpdateNode { id, version: None, spec, drain_deadline: None }).await?;
     Ok(())
@@ -33,9 +37,9 @@ pub(super) fn one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         until_exact(run, 10).await?;
         let number = busy_follower(run)?;
         set(run, number, Availability::Drain).await?;
-        wait_until(&run.cluster, "an empty node", Duration::from_secs(30), || {
+        wait_until(&run.cluster, "no tasks on the drained node", Duration::from_secs(30), || {
             let left = running(run).iter().filter(|(machine, _)| *machine == number).count();
-            if left == 0 { Ok(()) } else { Err(format!("{left} still run")) }
+            if left == 0 { Ok(()) } else { Err(format!("{left} tasks still run there")) }
         })
         .await?;
         until_exact(run, 10).await?;
@@ -62,20 +66,28 @@ pub(super) fn all(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         // Tasks that were being moved when the last node was drained still start.
         sleep(Duration::from_secs(5)).await;
         let before = running(run);
-        ensure!(before.len() == 6, "{} of 6 run on when all nodes are drained", before.len());
+        ensure!(
+            before.len() == 6,
+            "only {} of 6 tasks still run after all nodes were drained",
+            before.len()
+        );
         sleep(STAY).await;
-        ensure!(running(run) == before, "tasks changed although there is nowhere to go");
-        let (number, task) = *run.chance.pick(&before.iter().collect::<Vec<_>>()).context("six")?;
+        ensure!(running(run) == before, "tasks changed although no node accepts tasks");
+        let (number, task) =
+            *run.chance.pick(&before.iter().collect::<Vec<_>>()).context("no task runs")?;
         run.cluster.runtime(*number)?.crash(*task, 1);
         run.cluster.world.count("fault: task crashed");
         sleep(STAY).await;
         let left = running(run);
-        ensure!(left.len() == 5 && left.is_subset(&before), "{left:?} run, not the other five");
-        let open = *run.chance.pick(&numbers).context("three nodes")?;
+        ensure!(
+            left.len() == 5 && left.is_subset(&before),
+            "the running tasks are {left:?}, not the other five"
+        );
+        let open = *run.chance.pick(&numbers).context("there is no other node")?;
         set(run, open, Availability::Active).await?;
         until_exact(run, 30).await?;
         let elsewhere = running(run).iter().filter(|(machine, _)| *machine != open).count();
-        ensure!(elsewhere == 0, "{elsewhere} still run on drained nodes");
+        ensure!(elsewhere == 0, "{elsewhere} tasks still run on drained nodes");
         run.settle().await
     }
     .boxed()

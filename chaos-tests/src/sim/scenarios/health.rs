@@ -38,8 +38,8 @@ fn spec(program: &str) -> Box<ServiceSpec> {
 
 /// Sets the health of the tasks of `program` on a machine, or on all machines if `number` is `None`.
 fn condition(run: &Run, number: Option<u32>, program: &str, condition: &Condition) {
-    for (seat, machine) in run.cluster.world.seats() {
-        if number.is_none_or(|only| only == seat) {
+    for (at, machine) in run.cluster.world.machines() {
+        if number.is_none_or(|only| only == at) {
             machine.runtime.condition(program, condition.clone());
         }
     }
@@ -47,20 +47,26 @@ fn condition(run: &Run, number: Option<u32>, program: &str, condition: &Conditio
 
 /// The tasks on a machine become unhealthy while its daemon is down, which notices it after its restart.
 async fn fall_ill_unseen(run: &mut Run, number: u32) -> anyhow::Result<()> {
-    let seat = |run: &Run| run.cluster.world.seats().get(&number).cloned().context("a machine");
+    let machine = |run: &Run| {
+        run.cluster.world.machines().get(&number).cloned().context("there is no machine")
+    };
     run.cluster.kill(number, Kill::Process).await?;
-    let before = seat(run)?.runtime.running();
+    let before = machine(run)?.runtime.running();
     ensure!(!before.is_empty(), "machine {number} has no tasks that could fall ill");
     condition(run, Some(number), SLOW, &Condition::Ill);
     sleep(run.chance.millis(100, 900)).await;
-    ensure!(seat(run)?.runtime.running() == before, "tasks ended without a daemon");
+    ensure!(
+        machine(run)?.runtime.running() == before,
+        "tasks ended although their daemon was down"
+    );
     run.cluster.boot(number).await?;
     wait_until(&run.cluster, "the end of unhealthy tasks", Duration::from_secs(30), || {
-        let left = run.cluster.world.seats().get(&number).map(|seat| seat.runtime.running());
+        let left =
+            run.cluster.world.machines().get(&number).map(|machine| machine.runtime.running());
         let left = left.unwrap_or_default().into_iter().filter(|task| before.contains(task));
         match left.count() {
             0 => Ok(()),
-            left => Err(format!("{left} of {} still run", before.len())),
+            left => Err(format!("{left} of {} unhealthy tasks still run", before.len())),
         }
     })
     .await
@@ -91,11 +97,11 @@ pub(super) fn under_faults(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
                 && task.status.state == ObservedState::Running
                 && task.status.is_ready()
         };
-        wait_until(&run.cluster, "all are ready", Duration::from_secs(30), || {
+        wait_until(&run.cluster, "all tasks are ready", Duration::from_secs(30), || {
             let view = leading_view(run).map_err(|error| error.to_string())?;
             match view.tasks_of(id).filter(ready).count() {
                 6 => Ok(()),
-                other => Err(format!("{other} of 6 are ready")),
+                other => Err(format!("{other} of 6 tasks are ready")),
             }
         })
         .await?;

@@ -33,7 +33,7 @@ pub(super) fn disk_of_a_clone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>
         let victim = take_disk_of_a_clone(run).await?;
         until_well(run).await?;
         let loss = run.cluster.node(victim)?.core().loss.clone();
-        ensure!(loss.is_some(), "n{victim} says nothing of the other history");
+        ensure!(loss.is_some(), "n{victim} does not report the other history");
         run.settle().await
     }
     .boxed()
@@ -56,7 +56,7 @@ pub(in crate::sim) async fn take_disk_of_a_clone(run: &mut Run) -> anyhow::Resul
     }
     let writes = run.chance.between(1, 30);
     let mut copies = run.cluster.run_apart(copies, writes).await?;
-    let victim = *run.chance.pick(&numbers).context("machines")?;
+    let victim = *run.chance.pick(&numbers).context("there is no machine")?;
     kill_replaceable(&mut run.cluster, victim).await?;
     // The machine starts while the others run, or all start together.
     let mut starting = vec![victim];
@@ -66,7 +66,8 @@ pub(in crate::sim) async fn take_disk_of_a_clone(run: &mut Run) -> anyhow::Resul
         starting.extend(rest.into_iter().map(|(number, _)| number));
         run.chance.shuffle(&mut starting);
     }
-    run.cluster.restore(victim, copies.remove(&victim).context("its copy")?)?;
+    run.cluster
+        .restore(victim, copies.remove(&victim).context("the machine has no copy of its disk")?)?;
     for number in starting {
         run.cluster.boot(number).await?;
     }
@@ -87,19 +88,28 @@ pub(super) fn one_against_one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>
         kill_replaceable(&mut run.cluster, foreign).await?;
         // After a power cut, the node would not know which of its last records were committed.
         run.cluster.kill_together(&[(original, Kill::Process), (late, Kill::Power)]).await?;
-        run.cluster.restore(foreign, copies.remove(&foreign).context("its copy")?)?;
+        run.cluster.restore(
+            foreign,
+            copies.remove(&foreign).context("the machine has no copy of its disk")?,
+        )?;
         run.cluster.boot(foreign).await?;
         run.cluster.boot(original).await?;
         sleep(run.chance.millis(10_000, 30_000)).await;
-        ensure!(leader(&run.cluster).is_none(), "one of two histories counts");
+        ensure!(
+            leader(&run.cluster).is_none(),
+            "a leader was elected although no history has a majority"
+        );
         let waiting = quarantined(&run.cluster);
         ensure!(
             waiting.len() == 2 && waiting.iter().all(|(_, why)| why.contains("swarm recover")),
-            "they do not say what they wait for: {waiting:?}"
+            "the nodes do not say what they wait for: {waiting:?}"
         );
         run.cluster.boot(late).await?;
         until_well(run).await?;
-        ensure!(run.cluster.node(foreign)?.core().loss.is_some(), "the majority gave way");
+        ensure!(
+            run.cluster.node(foreign)?.core().loss.is_some(),
+            "the node with the foreign history reports no lost records"
+        );
         run.settle().await
     }
     .boxed()
@@ -185,7 +195,7 @@ async fn until_told(run: &mut Run, number: u32) -> anyhow::Result<Loss> {
 }
 
 /// Restores all links. In most runs, the nodes' programs cannot compare their logs at first, as in version 0.1.0.
-/// Until they can, only the guard of committed records prevents that these are cut off.
+/// Until they can, the only protection is that a node refuses to truncate committed records.
 async fn heal_beside_older_programs(run: &mut Run) -> anyhow::Result<()> {
     let older = run.chance.percent(70);
     let numbers = run.cluster.numbers();
@@ -224,11 +234,11 @@ pub(in crate::sim) async fn kill_replaceable(
     };
     let had = newest(cluster);
     cluster.kill(number, Kill::Power).await?;
-    wait_until(cluster, "all records on the others", CAUGHT_UP_WITHIN, || {
+    wait_until(cluster, "all other nodes have the records", CAUGHT_UP_WITHIN, || {
         for (number, up) in cluster.world.up() {
             let status = up.node.core().consensus.status_now();
             if status.leader.is_none() || status.applied < had {
-                return Err(format!("n{number} is at {} of {had}", status.applied));
+                return Err(format!("n{number} has applied only {} of {had}", status.applied));
             }
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -54,11 +54,11 @@ pub(super) fn with_the_key_of_the_ca(run: &mut Run) -> BoxFuture<'_, anyhow::Res
         sleep(run.chance.millis(0, 2000)).await;
 
         let new = NodeId::from_raw(run.chance.wide());
-        for (id, allowed) in [(own, &[][..]), (other, &[]), (new, &[Method::Greet])] {
+        for (id, allowed) in [(own, &[][..]), (other, &[]), (new, &[Method::Incarnation])] {
             let transport = run.cluster.impersonate(&stolen, id)?;
             for number in others(run, &[victim]) {
                 let to = run.cluster.id(number)?;
-                for method in PRIZES.into_iter().chain([Method::Greet]) {
+                for method in PRIZES.into_iter().chain([Method::Incarnation]) {
                     let answer = call(&*transport, to, method).await;
                     let expected = allowed.contains(&method);
                     ensure!(
@@ -74,6 +74,30 @@ pub(super) fn with_the_key_of_the_ca(run: &mut Run) -> BoxFuture<'_, anyhow::Res
         let leading = leader_of(run)?;
         let view = run.cluster.node(leading)?.view();
         ensure!(view.nodes.len() == 4 && !view.nodes.contains_key(&new), "{:?}", view.nodes);
+        goes_on(run, 5, 20, "after the attempts").await?;
+        run.settle().await
+    }
+    .boxed()
+}
+
+/// A worker pretends to lead the group. The other nodes take records of managers only.
+pub(super) fn as_a_leading_worker(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
+    async move {
+        run.start_clients(3);
+        let worker = *run.cluster.numbers().last().context("there is no other node")?;
+        let leading = leader_of(run)?;
+        let manager = *others(run, &[leading, worker]).first().context("there is no other node")?;
+        for (from, expected) in [(manager, true), (worker, false)] {
+            let node = run.cluster.node(from)?;
+            for number in others(run, &[manager, worker]) {
+                let to = run.cluster.id(number)?;
+                for method in [Method::RaftHeartbeat, Method::RaftTransferLeader] {
+                    let answer = call(&*node.core().transport, to, method).await;
+                    let text = format!("{method:?} by n{from} on n{number}: {answer:?}");
+                    ensure!(is_served(&answer) == expected, text);
+                }
+            }
+        }
         goes_on(run, 5, 20, "after the attempts").await?;
         run.settle().await
     }

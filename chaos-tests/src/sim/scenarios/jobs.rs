@@ -26,7 +26,7 @@ use crate::sim::run::Run;
 use crate::sim::workload::service_spec;
 
 const COMPLETIONS: u32 = 20;
-const SEATS: u32 = 3;
+const MAX_CONCURRENT: u32 = 3;
 const LEADERS: u32 = 10;
 /// A program that succeeds after a while.
 const WORK: &str = "work";
@@ -44,8 +44,8 @@ pub(super) fn spec(name: &str, completions: u32, max_concurrent: u32) -> Box<Ser
 
 /// Sets the behaviour of the program on all machines.
 pub(super) fn program(run: &Run, after: Duration) {
-    for seat in run.cluster.world.seats().values() {
-        seat.runtime.program(WORK, Behaviour::Exits { after, code: 0 });
+    for machine in run.cluster.world.machines().values() {
+        machine.runtime.program(WORK, Behaviour::Exits { after, code: 0 });
     }
 }
 
@@ -53,7 +53,8 @@ pub(super) fn twenty_runs_ten_leaders(run: &mut Run) -> BoxFuture<'_, anyhow::Re
     async move {
         program(run, Duration::from_millis(700));
         let id = ServiceId::from_raw(run.chance.wide());
-        agree(run, Op::CreateService { id, spec: spec("batch", COMPLETIONS, SEATS) }).await?;
+        agree(run, Op::CreateService { id, spec: spec("batch", COMPLETIONS, MAX_CONCURRENT) })
+            .await?;
         let mut changes = 0;
         while changes < LEADERS {
             sleep(run.chance.millis(50, 600)).await;
@@ -94,13 +95,13 @@ pub(super) async fn until_complete(run: &Run, id: ServiceId, number: u64) -> any
     .await?;
     let at = leader(&run.cluster).context("there is no leader")?;
     let view = run.cluster.node(at)?.view();
-    let found = view.runs.get(&(id, number)).context("there is a run")?;
+    let found = view.runs.get(&(id, number)).context("the run does not exist")?;
     ensure!(found.succeeded.count() == found.completions, "{found:?}");
     let ended = view.tasks_of(id).filter(|task| task.status.state == ObservedState::Complete);
     let slots: BTreeSet<Slot> =
         ended.map(|task| task.slot).filter(|slot| slot.run() == Some(number)).collect();
     let count = u32::try_from(slots.len()).unwrap_or(u32::MAX);
-    ensure!(count == found.completions, "{count} slots have a task that ended well");
+    ensure!(count == found.completions, "{count} slots have a successful task");
     Ok(())
 }
 
@@ -143,7 +144,7 @@ pub(super) fn schedule_day_without_quorum(run: &mut Run) -> BoxFuture<'_, anyhow
             run.cluster.boot(old).await?;
         }
         let limit = Duration::from_secs(120);
-        wait_until(&run.cluster, "what was missed", limit, || {
+        wait_until(&run.cluster, "the missed runs are caught up", limit, || {
             let at = leader(&run.cluster).ok_or("there is no leader")?;
             let view = run.cluster.node(at).map_err(|error| error.to_string())?.view();
             let counts: Vec<_> = ids
@@ -168,7 +169,9 @@ pub(super) fn schedule_day_without_quorum(run: &mut Run) -> BoxFuture<'_, anyhow
             match counts[..] {
                 // A regular run may be due just when the majority is restored.
                 [(0 | 1, 0, _), (1 | 2, 0, _), (24 | 25, 0, true)] => Ok(()),
-                _ => Err(format!("runs, open ones, hour by hour: {counts:?}")),
+                _ => Err(format!(
+                    "for each job: due runs, unfinished runs, whether they are hourly: {counts:?}"
+                )),
             }
         })
         .await?;

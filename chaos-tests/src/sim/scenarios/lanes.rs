@@ -24,13 +24,13 @@ pub(super) fn gossip(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         let leading = leader_of(run)?;
         let term = run.cluster.node(leading)?.core().consensus.status_now().term;
         let followers = others(run, &[leading]);
-        let number = run.chance.pick(&followers).copied().context("four followers")?;
+        let number = run.chance.pick(&followers).copied().context("there is no other node")?;
         let rest = others(run, &[number]);
         run.cluster.cut_lane(number, &rest, Lane::Gossip)?;
         goes_on(run, 12, LEAST_WRITES, CUT).await?;
         let id = run.cluster.node(number)?.core().id;
         let view = run.cluster.node(leading)?.view();
-        let member = view.nodes.get(&id).context("it is no member")?;
+        let member = view.nodes.get(&id).context("the node is not a member")?;
         ensure!(member.status.reachability == Reachability::Down, "the lane was not cut");
         let status = run.cluster.node(leading)?.core().consensus.status_now();
         ensure!(status.is_leader() && status.term == term, "the leader changed without need");
@@ -54,7 +54,7 @@ pub(super) fn raft(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         until_settled(run, 30).await?;
         let leading = leader_of(run)?;
         let followers = others(run, &[leading]);
-        let number = run.chance.pick(&followers).copied().context("four followers")?;
+        let number = run.chance.pick(&followers).copied().context("there is no other node")?;
         run.cluster.cut_lane(number, &others(run, &[number]), Lane::Raft)?;
         goes_on(run, 12, LEAST_WRITES, CUT).await?;
         heal_and_settle(run).await

@@ -60,7 +60,7 @@ pub(super) fn each_alone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Running machines get new addresses one after the other. Their records are updated, and no task is touched.
+/// Running machines get new addresses one after the other. Their records are updated, and all tasks continue.
 pub(super) fn readdressed(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 10).await?;
@@ -68,7 +68,8 @@ pub(super) fn readdressed(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         let before = running(run);
         for number in run.cluster.numbers() {
             let (id, node) = (run.cluster.id(number)?, run.cluster.node(number)?);
-            let addr = run.cluster.network.readdress(id).context("it is on the network")?;
+            let addr =
+                run.cluster.network.readdress(id).context("the machine is not on the network")?;
             node.core().relocate(addr);
             run.cluster.world.count("fault: address changed");
             sleep(run.chance.millis(0, 2000)).await;
@@ -80,17 +81,19 @@ pub(super) fn readdressed(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
             let moved = |id| network.address(id).map(|addr| addr.to_string());
             match view.nodes.values().find(|it| moved(it.id).as_ref() != Some(&it.status.addr)) {
                 None => Ok(()),
-                Some(stale) => Err(format!("{} is recorded at {}", stale.id, stale.status.addr)),
+                Some(stale) => {
+                    Err(format!("{} is recorded with the address {}", stale.id, stale.status.addr))
+                }
             }
         })
         .await?;
-        ensure!(running(run) == before, "tasks were touched");
+        ensure!(running(run) == before, "tasks were changed");
         run.settle().await
     }
     .boxed()
 }
 
-/// Scenario 13 of the catalogue: all machines are disconnected from each other for a while. No task is touched,
+/// Scenario 13 of the catalogue: all machines are disconnected from each other for a while. No task ends,
 /// not even after the heal, when a leader still considers all others down.
 pub(super) fn dark(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
@@ -106,7 +109,7 @@ pub(super) fn dark(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         run.cluster.heal();
         until_settled(run, 30).await?;
         sleep(Duration::from_secs(10)).await;
-        ensure!(running(run) == before, "tasks were touched");
+        ensure!(running(run) == before, "tasks were changed");
         run.settle().await
     }
     .boxed()
@@ -123,7 +126,7 @@ pub(super) fn bridge(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         run.cluster.partition(&[leading], &[far])?;
         run.cluster.world.count("fault: partition");
         sleep(Duration::from_secs(5)).await;
-        goes_on(run, 10, LEAST_WRITES + 1, "although a majority is whole").await?;
+        goes_on(run, 10, LEAST_WRITES + 1, "although a majority is connected").await?;
         heal_and_settle(run).await
     }
     .boxed()

@@ -35,12 +35,12 @@ fn damage_table(run: &mut Run, number: u32, table: &str) -> anyhow::Result<()> {
     let folder = Path::new("/data/store").join(table);
     let files: Vec<_> =
         disk.files().into_iter().filter(|(path, _)| path.starts_with(&folder)).collect();
-    let (path, _) = run.chance.pick(&files).context("a file")?.clone();
+    let (path, _) = run.chance.pick(&files).context("there is no file to damage")?.clone();
     // The position is in the first record, after the header of the file.
     let offset = usize::try_from(run.chance.between(66, 90))?;
     run.cluster.world.note(&format!("n{number}: byte {offset} of {} flips", path.display()));
     run.cluster.world.count("fault: byte flipped");
-    ensure!(disk.flip(&path, offset, 1 << run.chance.between(0, 7)), "no byte there");
+    ensure!(disk.flip(&path, offset, 1 << run.chance.between(0, 7)), "the file has no such byte");
     Ok(())
 }
 
@@ -54,7 +54,7 @@ pub(in crate::sim) async fn until_well(run: &mut Run) -> anyhow::Result<()> {
         let Err(wrong) = well(&run.cluster).and_then(|()| settled(&run.cluster)) else {
             return Ok(());
         };
-        ensure!(Instant::now() < end, "not well within {BACK_WITHIN:?}: {wrong}");
+        ensure!(Instant::now() < end, "the nodes did not recover within {BACK_WITHIN:?}: {wrong}");
         sleep(Duration::from_millis(50)).await;
     }
 }
@@ -67,7 +67,7 @@ fn well(cluster: &Cluster) -> Result<(), String> {
     let up = cluster.world.up();
     let shut = up.iter().find(|(_, up)| !up.node.core().consensus.gate().is_open());
     if let Some((number, _)) = shut {
-        return Err(format!("n{number} takes no part yet"));
+        return Err(format!("n{number} does not participate yet"));
     }
     let leader = leader(cluster).and_then(|number| cluster.node(number).ok());
     let leader = leader.ok_or("there is no leader")?;
@@ -89,7 +89,7 @@ pub(super) fn quarantined(cluster: &Cluster) -> Vec<(u32, String)> {
 /// A random manager, possibly the leader.
 fn victim(run: &mut Run) -> anyhow::Result<u32> {
     let managers: Vec<u32> = run.cluster.numbers().into_iter().take(3).collect();
-    run.chance.pick(&managers).copied().context("managers")
+    run.chance.pick(&managers).copied().context("there is no manager")
 }
 
 /// Scenarios 36 and 37 of the catalogue: a log is damaged while its node is down. The node recovers automatically,
@@ -151,9 +151,9 @@ pub(super) fn without_a_majority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
         let acknowledged = run.ledger.acknowledged();
         sleep(run.chance.millis(5000, 20_000)).await;
         let [(_, reason)] = &quarantined(&run.cluster)[..] else {
-            anyhow::bail!("it did not wait for a majority");
+            anyhow::bail!("the damaged node did not wait for a majority");
         };
-        ensure!(reason.contains("swarm recover"), "it names no way out: {reason}");
+        ensure!(reason.contains("swarm recover"), "the reason does not say what to do: {reason}");
         ensure!(run.ledger.acknowledged() == acknowledged, "acknowledged without a majority");
         run.cluster.boot(down).await?;
         until_well(run).await?;
@@ -172,7 +172,7 @@ pub(super) fn emptied(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         sleep(run.chance.millis(0, 3000)).await;
         run.cluster.empty(victim)?;
         run.cluster.boot(victim).await?;
-        ensure!(quarantined(&run.cluster).len() == 1, "an emptied node took part");
+        ensure!(quarantined(&run.cluster).len() == 1, "an emptied node participated");
         until_well(run).await?;
         run.settle().await
     }
@@ -204,10 +204,15 @@ pub(super) fn old_copy(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         run.cluster.restore(victim, copy)?;
         run.cluster.boot(victim).await?;
         let node = run.cluster.node(victim)?;
-        wait_until(&run.cluster, "an old copy that knows it", Duration::from_secs(10), || {
-            let knows = node.core().restart.is_cancelled();
-            if knows { Ok(()) } else { Err("it takes itself for the node".to_owned()) }
-        })
+        wait_until(
+            &run.cluster,
+            "the node detects that its disk is an old copy",
+            Duration::from_secs(10),
+            || {
+                let knows = node.core().restart.is_cancelled();
+                if knows { Ok(()) } else { Err("the node has not requested a restart".to_owned()) }
+            },
+        )
         .await?;
         until_well(run).await?;
         run.settle().await

@@ -1,5 +1,6 @@
 //! Scenario 45 of the catalogue: a cluster grows from one voter to seven, the maximum, and shrinks to one again.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -8,7 +9,7 @@ use futures::future::BoxFuture;
 use swarm_model::actor::Actor;
 use swarm_model::cluster::ClusterSpec;
 use swarm_model::command::Op;
-use swarm_model::node::Role;
+use swarm_model::node::{Availability, NodeSpec, Role};
 use swarm_node::api::backend::Backend;
 use tokio::time::sleep;
 
@@ -26,7 +27,7 @@ pub(super) fn one_seven_one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> 
     async move {
         run.start_clients(5);
         let view = run.cluster.node(1)?.view();
-        let spec = view.cluster.as_ref().context("a founded cluster")?.spec.clone();
+        let spec = view.cluster.as_ref().context("the cluster was not founded")?.spec.clone();
         agree(
             run,
             Op::UpdateCluster { version: None, spec: ClusterSpec { max_voters: MOST, ..spec } },
@@ -40,13 +41,45 @@ pub(super) fn one_seven_one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> 
         three_of_seven_die(run).await?;
         let mut leaving = run.cluster.numbers();
         run.chance.shuffle(&mut leaving);
-        let stays = leaving.pop().context("seven nodes")?;
+        let stays = leaving.pop().context("there is no other node")?;
         for (gone, number) in (1..).zip(leaving) {
             leave(run, number).await?;
             votes(run, MOST - gone).await?;
         }
-        ensure!(leader_of(run)? == stays, "n{stays} is alone and does not lead");
-        goes_on(run, 5, 20, "of the one that is left").await?;
+        ensure!(leader_of(run)? == stays, "n{stays} is the only node and does not lead");
+        goes_on(run, 5, 20, "with the last node").await?;
+        run.settle().await
+    }
+    .boxed()
+}
+
+/// Both workers of a manager are promoted, and it fails at once. One of them may lead before it has the managers'
+/// keys, and gets them from the first manager later.
+pub(super) fn promoted_and_alone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
+    async move {
+        run.start_clients(3);
+        let first = leader_of(run)?;
+        for number in others(run, &[first]) {
+            let (id, role) = (run.cluster.id(number)?, Role::Manager);
+            let (availability, labels) = (Availability::Active, BTreeMap::new());
+            let spec = NodeSpec { role, availability, labels };
+            agree(run, Op::UpdateNode { id, version: None, spec, drain_deadline: None }).await?;
+        }
+        sleep(run.chance.millis(0, 1500)).await;
+        run.cluster.kill(first, Kill::Process).await?;
+        sleep(run.chance.millis(500, 5000)).await;
+        run.cluster.boot(first).await?;
+        until_settled(run, 30).await?;
+        let limit = Duration::from_secs(30);
+        wait_until(&run.cluster, "keys on all managers", limit, || {
+            let lacks = |number: &u32| run.cluster.steal_ca(*number).is_err();
+            match run.cluster.numbers().into_iter().find(lacks) {
+                None => Ok(()),
+                Some(number) => Err(format!("n{number} has no keys")),
+            }
+        })
+        .await?;
+        goes_on(run, 5, 20, "with three managers").await?;
         run.settle().await
     }
     .boxed()
@@ -64,7 +97,7 @@ async fn votes(run: &Run, managers: u32) -> anyhow::Result<()> {
         if voters == wanted as usize { Ok(()) } else { Err(format!("{voters} vote")) }
     })
     .await?;
-    goes_on(run, 3, 5, &format!("of {wanted} voters")).await
+    goes_on(run, 3, 5, &format!("with {wanted} voters")).await
 }
 
 /// Three of seven voters fail, which leaves a majority of four. With fewer voters, the cluster would stop.
@@ -76,7 +109,7 @@ async fn three_of_seven_die(run: &mut Run) -> anyhow::Result<()> {
     run.cluster.world.count_many("fault: power cut", dead.len());
     let rest = others(run, &dead);
     new_leader(run, &rest, leading, 10).await?;
-    goes_on(run, 5, 5, "of four of seven voters").await?;
+    goes_on(run, 5, 5, "with four of seven voters").await?;
     for number in dead {
         run.cluster.boot(number).await?;
         sleep(run.chance.millis(0, 500)).await;

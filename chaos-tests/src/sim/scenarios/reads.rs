@@ -18,7 +18,7 @@ const UNTIL_DEPOSED: Duration = Duration::from_secs(3);
 pub(super) fn cut_off(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let leader = leader_of(run)?;
-        let follower = *others(run, &[leader]).first().context("five nodes")?;
+        let follower = *others(run, &[leader]).first().context("there is no other node")?;
         for (at, victim) in [follower, leader].into_iter().enumerate() {
             let rest = others(run, &[victim]);
             run.cluster.partition(&[victim], &rest)?;

@@ -46,7 +46,7 @@ pub(super) fn majority_lost(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> 
         let now = running(run);
         ensure!(
             before.is_subset(&now),
-            "a task that could go on was restarted: {before:?} {now:?}"
+            "a task on a surviving node was restarted: {before:?} {now:?}"
         );
         create(run, "later", 3).await?;
         until_exact(run, 30).await?;
@@ -65,7 +65,7 @@ pub(super) async fn followed(run: &mut Run, survivor: u32) -> anyhow::Result<()>
         let alone = leader(&run.cluster) == Some(survivor);
         match settled(&run.cluster) {
             Ok(()) if alone => return Ok(()),
-            found => ensure!(Instant::now() < end, "not followed by all: {found:?}"),
+            found => ensure!(Instant::now() < end, "not all nodes follow the survivor: {found:?}"),
         }
         sleep(Duration::from_millis(50)).await;
     }
@@ -79,7 +79,7 @@ async fn come_back(run: &mut Run, survivor: u32, lost: [u32; 2]) -> anyhow::Resu
         let end = Instant::now() + KNOWN_WITHIN;
         while epoch::fence(&dir)?.is_none() {
             run.cluster.world.check()?;
-            ensure!(Instant::now() < end, "n{number} does not know that it was left out");
+            ensure!(Instant::now() < end, "n{number} does not know that it was excluded");
             sleep(Duration::from_millis(50)).await;
         }
         run.cluster.restart_on_request().await?;
@@ -90,8 +90,11 @@ async fn come_back(run: &mut Run, survivor: u32, lost: [u32; 2]) -> anyhow::Resu
         let node = run.cluster.node(number)?;
         let core = node.core();
         let reason = core.fence.clone().context("fenced")?;
-        ensure!(reason.contains("leave --force"), "it names no way back: {reason}");
-        ensure!(!core.consensus.gate().lets_records_in(), "n{number} takes part behind its fence");
+        ensure!(reason.contains("leave --force"), "the fence does not say how to rejoin: {reason}");
+        ensure!(
+            !core.consensus.gate().lets_records_in(),
+            "n{number} participates although it is fenced"
+        );
         run.cluster.world.count("check: fenced");
         // The daemon of a fenced node stops its tasks. The simulation does it here.
         run.cluster.kill(number, Kill::Power).await?;

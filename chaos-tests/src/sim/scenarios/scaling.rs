@@ -26,14 +26,17 @@ const WINDOW: Duration = Duration::from_secs(6);
 
 /// Sets the CPU use of each task in thousandths of a CPU.
 fn busy(run: &Run, milli: u32) {
-    for seat in run.cluster.world.seats().values() {
-        seat.runtime.busy(WORK, milli);
+    for machine in run.cluster.world.machines().values() {
+        machine.runtime.busy(WORK, milli);
     }
 }
 
 fn service(run: &Run, id: ServiceId) -> anyhow::Result<Service> {
     let view = leading_view(run)?;
-    view.services.get(&id).map(|service| Service::clone(service)).context("there is the service")
+    view.services
+        .get(&id)
+        .map(|service| Service::clone(service))
+        .context("the service does not exist")
 }
 
 /// Waits until the service has `count` tasks and all of them run.
@@ -47,7 +50,7 @@ async fn until_tasks(run: &Run, id: ServiceId, count: u32) -> anyhow::Result<()>
         if mode == Some(ServiceMode::Replicated { replicas: count }) && running == count as usize {
             Ok(())
         } else {
-            Err(format!("{running} tasks run of {mode:?}, not {count}"))
+            Err(format!("{running} tasks run and the mode is {mode:?}, expected {count}"))
         }
     })
     .await
@@ -66,14 +69,14 @@ pub(super) fn survives_leaders(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()
         busy(run, 900);
         change_leaders(run).await?;
         until_tasks(run, id, MAX).await?;
-        let scaled = service(run, id)?.scaling.context("it was scaled")?;
-        ensure!(scaled.reason.contains("50% is the aim"), "it says {}", scaled.reason);
+        let scaled = service(run, id)?.scaling.context("the service was not scaled")?;
+        ensure!(scaled.reason.contains("the target is 50%"), "the reason is {}", scaled.reason);
         // A load at the target changes nothing, so nothing is written.
         busy(run, 500);
         sleep(2 * WINDOW).await;
         let before = service(run, id)?;
         sleep(2 * WINDOW).await;
-        ensure!(service(run, id)? == before, "it changed without a reason");
+        ensure!(service(run, id)? == before, "the service changed without a reason");
         busy(run, 10);
         change_leaders(run).await?;
         until_tasks(run, id, MIN).await?;

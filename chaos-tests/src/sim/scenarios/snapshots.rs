@@ -36,7 +36,7 @@ pub(super) fn cut_short(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         while kills < KILLS || amid == 0 {
             ensure!(kills < KILLS_MAX, "none of {kills} kills hit the writing of a snapshot");
             let numbers = run.cluster.numbers();
-            let number = *run.chance.pick(&numbers).context("a machine")?;
+            let number = *run.chance.pick(&numbers).context("there is no machine")?;
             // The disk fails from a random change on. Then the process is killed.
             let changes = run.chance.between(0, CHANGES);
             run.cluster.disk(number)?.cut_power_in(Path::new(SNAPSHOTS), changes.into());
@@ -61,7 +61,7 @@ pub(super) fn cut_short(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
 async fn in_a_snapshot(run: &Run, number: u32) -> anyhow::Result<()> {
     let (disk, limit) = (run.cluster.disk(number)?, Duration::from_secs(120));
     wait_until(&run.cluster, "a snapshot", limit, || {
-        if disk.is_cut() { Ok(()) } else { Err("none was begun".to_owned()) }
+        if disk.is_cut() { Ok(()) } else { Err("no snapshot was begun".to_owned()) }
     })
     .await
 }
@@ -82,7 +82,7 @@ pub(super) fn members_and_partitions(run: &mut Run) -> BoxFuture<'_, anyhow::Res
             // New members contact the first machine, and the number of the last one must not be reused.
             let numbers = run.cluster.numbers();
             let middle: Vec<u32> = numbers[1..numbers.len() - 1].to_vec();
-            let away = *run.chance.pick(&middle).context("three machines")?;
+            let away = *run.chance.pick(&middle).context("there is no other node")?;
             let rest = others(run, &[away]);
             run.cluster.partition(&[away], &rest)?;
             run.cluster.world.count("fault: partition");
@@ -99,7 +99,7 @@ pub(super) fn members_and_partitions(run: &mut Run) -> BoxFuture<'_, anyhow::Res
             sleep(run.chance.millis(500, 4000)).await;
             run.cluster.heal();
             let numbers = run.cluster.numbers();
-            let dead = *run.chance.pick(&numbers).context("a machine")?;
+            let dead = *run.chance.pick(&numbers).context("there is no machine")?;
             run.cluster.kill(dead, Kill::Power).await?;
             run.cluster.world.count("fault: power cut");
             sleep(run.chance.millis(0, 3000)).await;

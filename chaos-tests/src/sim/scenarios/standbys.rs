@@ -31,7 +31,7 @@ type Zones = BTreeMap<u32, &'static str>;
 pub(super) fn take_votes(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let view = run.cluster.node(1)?.view();
-        let spec = view.cluster.as_ref().context("a founded cluster")?.spec.clone();
+        let spec = view.cluster.as_ref().context("the cluster was not founded")?.spec.clone();
         agree(
             run,
             Op::UpdateCluster { version: None, spec: ClusterSpec { max_voters: 3, ..spec } },
@@ -48,7 +48,10 @@ pub(super) fn take_votes(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
             settle_in(run, number, zone, &mut zones).await?;
         }
         until_settled(run, 30).await?;
-        ensure!(voters(run)? == ids(run, &[1, 2, 3])?, "those that joined later vote");
+        ensure!(
+            voters(run)? == ids(run, &[1, 2, 3])?,
+            "managers vote that joined after the first three"
+        );
         run.start_clients(2);
         let dead = [one_is_replaced(run, &zones).await?, one_is_replaced(run, &zones).await?];
         let voting = voters(run)?;
@@ -56,8 +59,8 @@ pub(super) fn take_votes(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
             run.cluster.boot(number).await?;
         }
         until_settled(run, 30).await?;
-        goes_on(run, 5, 10, "with all of them back").await?;
-        ensure!(voters(run)? == voting, "a manager that returned took a vote away");
+        goes_on(run, 5, 10, "after all managers returned").await?;
+        ensure!(voters(run)? == voting, "a manager that returned replaced a voter");
         one_moves(run, &mut zones).await?;
         run.settle().await
     }
@@ -74,20 +77,24 @@ async fn one_moves(run: &mut Run, zones: &mut Zones) -> anyhow::Result<()> {
         }
     }
     run.chance.shuffle(&mut voting);
-    let [mover, other, ..] = voting[..] else { bail!("too few vote: {voting:?}") };
+    let [mover, other, ..] = voting[..] else { bail!("there are too few voters: {voting:?}") };
     let (left, entered) = (zones[&mover], zones[&other]);
     settle_in(run, mover, entered, zones).await?;
-    let what = format!("a vote in zone {left}, and one less in {entered}");
+    let what = format!("a voter in zone {left}, and one fewer in {entered}");
     wait_until(&run.cluster, &what, REPLACE_AFTER * 2, || {
         let number = leader(&run.cluster).ok_or("there is no leader")?;
         let node = run.cluster.node(number).map_err(|error| error.to_string())?;
         let (voters, view) = (node.core().consensus.status_now().voters, node.view());
         let zone = |id: &NodeId| view.nodes.get(id)?.spec.labels.get("zone").cloned();
         let zones: BTreeSet<_> = voters.iter().filter_map(zone).collect();
-        if zones.len() == 3 { Ok(()) } else { Err(format!("{voters:?} vote, in {zones:?}")) }
+        if zones.len() == 3 {
+            Ok(())
+        } else {
+            Err(format!("the voters are {voters:?}, in the zones {zones:?}"))
+        }
     })
     .await?;
-    goes_on(run, 3, 5, "with a vote in each zone").await
+    goes_on(run, 3, 5, "with a voter in each zone").await
 }
 
 /// Sets the zone of a machine.
@@ -128,16 +135,20 @@ async fn one_is_replaced(run: &mut Run, zones: &Zones) -> anyhow::Result<u32> {
     let how = if run.chance.percent(50) { Kill::Power } else { Kill::Process };
     run.cluster.kill(dead, how).await?;
     sleep(REPLACE_AFTER).await;
-    ensure!(voters(run)? == before, "n{dead} lost its vote before it was silent for so long");
+    ensure!(voters(run)? == before, "n{dead} lost its vote before the time limit");
     voting.retain(|number| *number != dead);
     voting.push(next);
     let wanted = ids(run, &voting)?;
-    let what = format!("n{next} to vote for n{dead}, which is in its zone");
+    let what = format!("n{next} replaces the voter n{dead} of its zone");
     wait_until(&run.cluster, &what, Duration::from_secs(15), || {
         let number = leader(&run.cluster).ok_or("there is no leader")?;
         let node = run.cluster.node(number).map_err(|error| error.to_string())?;
         let voters = node.core().consensus.status_now().voters;
-        if voters == wanted { Ok(()) } else { Err(format!("{voters:?} vote, not {wanted:?}")) }
+        if voters == wanted {
+            Ok(())
+        } else {
+            Err(format!("the voters are {voters:?}, not {wanted:?}"))
+        }
     })
     .await?;
     goes_on(run, 3, 5, &format!("without n{dead}")).await?;

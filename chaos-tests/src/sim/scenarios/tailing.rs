@@ -45,7 +45,7 @@ pub(super) fn sources_die(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         run.start_clients(3);
         until_settled(run, 30).await?;
         let tailing = apart(run)?;
-        ensure!(tailing.len() == 3, "{tailing:?} have no place");
+        ensure!(tailing.len() == 3, "the machines outside the group are {tailing:?}, not three");
         let mut group = others(run, &tailing);
         run.chance.shuffle(&mut group);
         for (round, number) in (1..).zip(group) {
@@ -56,7 +56,7 @@ pub(super) fn sources_die(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
             goes_on(run, 8, 10, &format!("without n{number}")).await?;
             run.cluster.boot(number).await?;
             until_settled(run, 30).await?;
-            ensure!(apart(run)? == tailing, "a place changed hands without need");
+            ensure!(apart(run)? == tailing, "the group changed without need");
         }
         run.settle().await
     }
@@ -75,7 +75,11 @@ async fn run_on(run: &Run, service: ServiceId, numbers: &[u32]) -> anyhow::Resul
             here.any(|(_, id)| view.tasks.get(id).is_some_and(|task| task.service == service))
         };
         let idle: Vec<_> = numbers.iter().filter(|number| !is_there(number)).collect();
-        if idle.is_empty() { Ok(()) } else { Err(format!("{idle:?} run none")) }
+        if idle.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("machines {idle:?} run no task of the service"))
+        }
     })
     .await
 }
@@ -88,18 +92,29 @@ pub(super) fn places_change_hands(run: &mut Run) -> BoxFuture<'_, anyhow::Result
         create(run, "web", 16).await?;
         until_settled(run, 30).await?;
         let tailing = apart(run)?;
-        let [promoted, away, ..] = tailing[..] else { anyhow::bail!("{tailing:?} have no place") };
+        let [promoted, away, ..] = tailing[..] else {
+            anyhow::bail!("too few machines are outside the group: {tailing:?}")
+        };
         run.cluster.kill(away, Kill::Power).await?;
         promote(run, promoted).await?;
-        wait_until(&run.cluster, "a place for the manager", Duration::from_secs(30), || {
-            let apart = apart(run).map_err(|error| error.to_string())?;
-            if apart.contains(&promoted) { Err(format!("{apart:?} have none")) } else { Ok(()) }
-        })
+        wait_until(
+            &run.cluster,
+            "the new manager is in the group",
+            Duration::from_secs(30),
+            || {
+                let apart = apart(run).map_err(|error| error.to_string())?;
+                if apart.contains(&promoted) {
+                    Err(format!("the machines outside the group are {apart:?}"))
+                } else {
+                    Ok(())
+                }
+            },
+        )
         .await?;
-        goes_on(run, 30, 100, "with a manager more").await?;
+        goes_on(run, 30, 100, "with one more manager").await?;
         run.cluster.boot(away).await?;
         until_settled(run, 30).await?;
-        ensure!(apart(run)?.len() == 3, "a worker made room for the manager");
+        ensure!(apart(run)?.len() == 3, "the returned worker took a place in the group");
 
         let leaving = worker_with_a_place(run)?;
         let node = run.cluster.node(leaving)?;
@@ -108,7 +123,7 @@ pub(super) fn places_change_hands(run: &mut Run) -> BoxFuture<'_, anyhow::Result
         left.with_context(|| format!("n{leaving} leaves"))?;
         run.cluster.bury(leaving).await?;
         until_settled(run, 30).await?;
-        ensure!(apart(run)?.len() == 2, "the place of the one that left is taken");
+        ensure!(apart(run)?.len() == 2, "no machine took the place of the one that left");
         sleep(run.chance.millis(0, 2000)).await;
         run.settle().await
     }
@@ -118,7 +133,7 @@ pub(super) fn places_change_hands(run: &mut Run) -> BoxFuture<'_, anyhow::Result
 async fn promote(run: &mut Run, number: u32) -> anyhow::Result<()> {
     let id = run.cluster.id(number)?;
     let view = run.cluster.node(leader_of(run)?)?.view();
-    let mut spec = view.nodes.get(&id).context("a member")?.spec.clone();
+    let mut spec = view.nodes.get(&id).context("the node is not a member")?.spec.clone();
     spec.role = Role::Manager;
     agree(run, Op::UpdateNode { id, version: None, spec, drain_deadline: None }).await?;
     Ok(())
@@ -131,5 +146,5 @@ fn worker_with_a_place(run: &Run) -> anyhow::Result<u32> {
     let mut found = numbers.filter(|number| {
         run.cluster.id(*number).is_ok_and(|id| fed.contains(&id) && is_worker(&id))
     });
-    found.next().context("a worker has the other place")
+    found.next().context("the group has no worker")
 }

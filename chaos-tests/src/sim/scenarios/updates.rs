@@ -8,18 +8,19 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use swarm_model::command::Op;
 use swarm_model::history::Cause;
-use swarm_model::id::ServiceId;
+use swarm_model::id::{ServiceId, TaskId};
+use swarm_model::node::Availability;
 use swarm_model::service::ServiceSpec;
 use swarm_model::share::Share;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
-use swarm_model::update::{UpdateKind, UpdatePhase, UpdatePolicy};
+use swarm_model::update::{FailureAction, UpdateKind, UpdatePhase, UpdatePolicy};
 use swarm_model::view::View;
 use swarm_node::api::backend::Backend;
 use swarm_runtime::Behaviour;
 use tokio::time::sleep;
 
-use super::{agree, until_exact, until_settled};
+use super::{agree, busy_follower, drains, running, until_exact, until_settled};
 use crate::sim::cluster::Kill;
 use crate::sim::converge::wait_until;
 use crate::sim::faults::leader;
@@ -27,7 +28,7 @@ use crate::sim::run::Run;
 use crate::sim::workload::service_spec;
 
 const REPLICAS: u32 = 6;
-const SEATS: u32 = 2;
+const PARALLELISM: u32 = 2;
 /// A program that exits too early.
 const BROKEN: &str = "broken";
 
@@ -35,7 +36,8 @@ pub(super) fn spec(program: &str) -> Box<ServiceSpec> {
     let mut spec = service_spec("web", REPLICAS, 0, 0);
     let process = spec.task_template.runtime.program_mut();
     process.command = vec![program.to_owned()];
-    spec.update = UpdatePolicy { parallelism: SEATS, monitor_ms: 800, ..UpdatePolicy::default() };
+    spec.update =
+        UpdatePolicy { parallelism: PARALLELISM, monitor_ms: 800, ..UpdatePolicy::default() };
     spec.rollback = spec.update;
     Box::new(spec)
 }
@@ -79,7 +81,7 @@ pub(super) async fn until_over(
         let update = view.services.get(&id).and_then(|service| service.update.clone());
         let update = update.ok_or("there is no update")?;
         if (update.kind, update.phase) != (kind, UpdatePhase::Completed) {
-            return Err(format!("it is {}: {}", update.word(), update.reason));
+            return Err(format!("the update is {}: {}", update.word(), update.reason));
         }
         let runs = |task: &&std::sync::Arc<Task>| {
             let runs = task.is_active() && task.status.state == ObservedState::Running;
@@ -87,7 +89,7 @@ pub(super) async fn until_over(
         };
         match view.tasks_of(id).filter(runs).count() {
             6 => Ok(()),
-            other => Err(format!("{other} of {REPLICAS} run {wanted}")),
+            other => Err(format!("{other} of {REPLICAS} tasks run {wanted}")),
         }
     })
     .await
@@ -100,9 +102,9 @@ pub(super) fn leading_view(run: &Run) -> anyhow::Result<std::sync::Arc<View>> {
 
 /// Starts the first version of a service. A broken version would exit soon after its start.
 async fn first_runs(run: &mut Run) -> anyhow::Result<ServiceId> {
-    for seat in run.cluster.world.seats().values() {
+    for machine in run.cluster.world.machines().values() {
         let after = Duration::from_millis(300);
-        seat.runtime.program(BROKEN, Behaviour::Exits { after, code: 1 });
+        machine.runtime.program(BROKEN, Behaviour::Exits { after, code: 1 });
     }
     let id = ServiceId::from_raw(run.chance.wide());
     agree(run, Op::CreateService { id, spec: spec("first") }).await?;
@@ -151,8 +153,48 @@ fn only_canary(run: &Run, id: ServiceId, tried: &str) -> anyhow::Result<()> {
     let view = leading_view(run)?;
     let tried = view.tasks_of(id).filter(|task| program(task) == tried);
     let slots: BTreeSet<_> = tried.map(|task| task.slot).collect();
-    ensure!((1..=2).contains(&slots.len()), "slots {slots:?} had the canary");
+    ensure!((1..=2).contains(&slots.len()), "the canary ran in the slots {slots:?}");
     Ok(())
+}
+
+/// A node is drained while a failed update is paused. The version that works replaces its tasks on other nodes.
+pub(super) fn drained_while_paused(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
+    async move {
+        let id = first_runs(run).await?;
+        let mut bad = spec(BROKEN);
+        (bad.update.parallelism, bad.update.failure_action) = (0, Some(FailureAction::Pause));
+        agree(run, Op::UpdateService { id, version: None, spec: bad, steered: true }).await?;
+        let limit = Duration::from_secs(60);
+        wait_until(&run.cluster, "a paused update", limit, || {
+            let view = leading_view(run).map_err(|error| error.to_string())?;
+            let update = view.services.get(&id).and_then(|service| service.update.clone());
+            let update = update.ok_or("there is no update")?;
+            if update.phase == UpdatePhase::Paused { Ok(()) } else { Err(format!("{update:?}")) }
+        })
+        .await?;
+        let drained = busy_follower(run)?;
+        drains::set(run, drained, Availability::Drain).await?;
+        change_leaders(run).await?;
+        wait_until(&run.cluster, "the working version on other nodes", limit, || {
+            let view = leading_view(run).map_err(|error| error.to_string())?;
+            let works = |(number, task): &(u32, TaskId)| {
+                *number != drained
+                    && view.tasks.get(task).is_some_and(|task| program(task) == "first")
+            };
+            let all = running(run);
+            match all.iter().filter(|it| works(it)).count() {
+                6 if all.len() == 6 => Ok(()),
+                other => Err(format!("{other} of {} tasks are good", all.len())),
+            }
+        })
+        .await?;
+        drains::set(run, drained, Availability::Active).await?;
+        // While the update is paused, the tasks do not have the declared version.
+        let good = spec("first");
+        agree(run, Op::UpdateService { id, version: None, spec: good, steered: true }).await?;
+        run.settle().await
+    }
+    .boxed()
 }
 
 pub(super) fn survive_leaders(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
@@ -171,12 +213,12 @@ pub(super) fn survive_leaders(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>
         let view = leading_view(run)?;
         let tried: Vec<_> = view.tasks_of(id).filter(|task| program(task) == BROKEN).collect();
         let slots: BTreeSet<_> = tried.iter().map(|task| task.slot).collect();
-        let most = usize::try_from(SEATS)?;
+        let most = usize::try_from(PARALLELISM)?;
         ensure!(slots.len() <= most, "{slots:?} tried the broken version: {tried:#?}");
-        let history = view.histories.get(&id).context("there is a history")?;
+        let history = view.histories.get(&id).context("the service has no history")?;
         let back = |cause: &Cause| matches!(cause, Cause::RolledBack { .. });
         let turns = history.records().iter().filter(|record| back(&record.cause)).count();
-        ensure!(turns == 1, "turned back {turns} times");
+        ensure!(turns == 1, "the service was rolled back {turns} times");
         until_exact(run, 30).await?;
         run.settle().await
     }

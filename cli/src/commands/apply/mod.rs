@@ -1,32 +1,34 @@
 //! `swarm apply`: creates and changes objects until they match a file.
 //!
-//! The node compares and changes them. This module reads the file, prints the result and waits for the services.
+//! The node compares and changes them. `change` sends the declared objects, prints the result and waits for the
+//! services.
 
+mod change;
 mod show;
 
 use std::path::PathBuf;
 
 use clap::Args;
-use serde_json::Value;
 use swarm_model::name::Name;
-use swarm_node::api::types::{ApplyAnswer, ApplyRequest, ObjectChange};
 
 use super::guard::Guard;
 use super::plan;
-use super::service::{Awaited, WaitOptions, shell_words, wait_for_all};
+use super::service::WaitOptions;
 use crate::args::Global;
 use crate::exit::Failure;
 use crate::manifest;
 use crate::output::format::Format;
-use crate::output::{self, inspect, line};
 
-/// Create and change what a file declares
+pub(crate) use change::Change;
+
+/// Create and change the objects that a file declares
 ///
-/// Creates what is missing and changes what differs, all at once or not at all, and waits until the
-/// services run. If everything is as the file says, it changes nothing.
+/// Creates missing objects and changes those that differ, either all or none, and waits until the services run.
+/// If nothing differs, it changes nothing.
 ///
-/// FILE is JSON, YAML or TOML with Configs, Secrets, Volumes and Services, each as `inspect` shows it in Spec. The
-/// content of a config is in File (a path relative to FILE), Content or Data (base64), that of a secret in File.
+/// FILE is JSON, YAML or TOML with Configs, Secrets, Volumes, Networks and Services, each as `inspect` shows it
+/// in Spec. The content of a config is in File (a path relative to FILE), Content or Data (base64), that of a
+/// secret in File.
 ///
 /// JSON fields: Revision Objects Warnings Plan.
 #[derive(Debug, Args)]
@@ -45,7 +47,7 @@ use crate::output::{self, inspect, line};
 pub(crate) struct Apply {
     /// The file; - is stdin
     file: PathBuf,
-    /// Set that new objects belong to
+    /// Name of the set that new objects belong to
     #[arg(long, value_name = "NAME")]
     set: Option<Name>,
     /// Remove the objects of the set that FILE no longer declares, except volumes
@@ -54,7 +56,7 @@ pub(crate) struct Apply {
     /// Look up the tags of images again
     #[arg(long)]
     pull: bool,
-    /// Show what would change and which tasks would start, move or stop, without doing it
+    /// Show what would change and which tasks would start, move or stop, but change nothing
     #[arg(long)]
     dry_run: bool,
     /// table, json (one line) or a template like '{{.Revision}}'
@@ -74,85 +76,20 @@ impl Apply {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
         let request = manifest::read(&self.file)?;
-        let object: Value = client.post("/v1/apply", &self.query(), &request).await?;
-        let answer: ApplyAnswer = serde_json::from_value(object.clone()).map_err(|error| {
-            Failure::failed(format!("the node's answer is not understood: {error}"))
-        })?;
-        warn(&request, &answer);
-        if let Some(forecast) = &answer.plan {
-            return self.show_plan(&answer, forecast, object);
-        }
-        match &self.format {
-            Format::Table => line(&show::text(&answer.objects))?,
-            Format::Json | Format::Template(_) | Format::TemplateTable(_) => {
-                inspect::one(&object, &self.format)?;
-            }
-        }
-        if self.wait.detach {
-            return Ok(());
-        }
-        wait_for_all(&client, global, &awaited(&request, &answer), &self.wait).await
-    }
-
-    fn query(&self) -> Vec<(&str, &str)> {
         let switches = [("prune", self.prune), ("pull", self.pull), ("dry-run", self.dry_run)];
         let switches = switches.into_iter().filter(|(_, is_set)| *is_set);
         let set = self.set.iter().map(|set| ("set", set.as_str()));
         let query: Vec<_> = switches.map(|(name, _)| (name, "true")).chain(set).collect();
-        self.guard.query(&query)
+        let change = Change {
+            request: &request,
+            query: &query,
+            guard: &self.guard,
+            format: &self.format,
+            wait: &self.wait,
+            again: plan::without_dry_run,
+        };
+        change.make(&client, global).await
     }
-
-    fn show_plan(
-        &self,
-        answer: &ApplyAnswer,
-        forecast: &plan::Forecast,
-        mut object: Value,
-    ) -> Result<(), Failure> {
-        let again = plan::without_dry_run(forecast.revision);
-        match &self.format {
-            Format::Table => {
-                line(&show::differences(&answer.objects))?;
-                if answer.objects.iter().any(|it| it.change != ObjectChange::Unchanged) {
-                    line(&format!("\n{}", plan::text(forecast, &again)))?;
-                }
-            }
-            Format::Json | Format::Template(_) | Format::TemplateTable(_) => {
-                if let Some(fields) = object.as_object_mut() {
-                    fields.insert("Apply".to_owned(), Value::String(again));
-                }
-                inspect::one(&object, &self.format)?;
-            }
-        }
-        plan::judge(forecast)
-    }
-}
-
-/// Prints the warnings of the node, and warns of arguments like `$PORT` that no shell expands.
-fn warn(request: &ApplyRequest, answer: &ApplyAnswer) {
-    answer.warnings.iter().for_each(|warning| output::warning(warning));
-    for spec in &request.services {
-        let changed = answer.objects.iter().any(|object| {
-            object.kind == "service"
-                && object.name == spec.name.as_str()
-                && object.change != ObjectChange::Unchanged
-        });
-        if let Some(warning) = shell_words::warning(spec).filter(|_| changed) {
-            output::warning(&format!("service {}: {warning}", spec.name));
-        }
-    }
-}
-
-/// The services to wait for. A job that did not change is left out, since its last run may have failed long ago.
-fn awaited(request: &ApplyRequest, answer: &ApplyAnswer) -> Vec<Awaited> {
-    let declared = request.services.iter().filter_map(|spec| {
-        let mut objects = answer.objects.iter().filter(|object| object.kind == "service");
-        let object = objects.find(|object| object.name == spec.name.as_str())?;
-        let is_changed = object.change != ObjectChange::Unchanged;
-        let update = object.version.filter(|_| object.change == ObjectChange::Updated);
-        let name = object.name.clone();
-        (is_changed || !spec.mode.is_job()).then(|| Awaited { id: object.id.clone(), name, update })
-    });
-    declared.collect()
 }
 
 #[cfg(test)]
@@ -192,6 +129,46 @@ mod tests {
         assert_eq!(node.run(&line).await, Ok(()));
         let changes = node.changes();
         assert_eq!(changes, ["POST /v1/apply?prune=true&pull=true&set=shop&if-revision=7"]);
+    }
+
+    #[tokio::test]
+    async fn services_that_depend_on_a_failed_one_are_not_waited_for() {
+        let node = FakeNode::new(|request| {
+            let object = |name: &str| {
+                json!({"Kind": "service", "Name": name, "ID": name, "Version": 11, "Change": "created",
+                    "Differences": []})
+            };
+            match request.split_once(' ') {
+                Some(("POST", _)) => json!({
+                    "Revision": 11, "Warnings": [], "Plan": null,
+                    "Objects": [object("web"), object("client")]
+                }),
+                Some((_, target)) if target.contains("/web/progress?") => {
+                    fake_node::progress("failed", "given_up", "service web does not run", &[])
+                }
+                Some((_, target)) if target.contains("/progress?") => {
+                    fake_node::progress("starting", "", "0 of 1 tasks of client run", &[])
+                }
+                _ => {
+                    let mut service = fake_node::service("Update", "Completed", "");
+                    service["ServiceStatus"]["RunningTasks"] = json!(0);
+                    service
+                }
+            }
+        });
+        let file = file();
+        let service = |name: &str, needs: &str| {
+            format!(
+                "{{Name: {name}, DependsOn: [{needs}], Mode: global, TaskTemplate: {{Runtime: {{Process: \
+                 {{Command: [x]}}}}}}}}"
+            )
+        };
+        let text = format!("Services: [{}, {}]", service("web", ""), service("client", "web"));
+        std::fs::write(file.path(), text).expect("written");
+        let failed = node.run(&format!("apply --timeout 30s {}", file.path().display())).await;
+        let failed = failed.expect_err("web does not run");
+        assert_eq!(failed.message, "service web does not run");
+        assert_eq!(failed.others, ["service client waits for service web"]);
     }
 
     #[tokio::test]

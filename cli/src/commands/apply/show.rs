@@ -10,6 +10,7 @@ fn word(change: ObjectChange) -> &'static str {
         ObjectChange::Updated => "updated",
         ObjectChange::Removed => "removed",
         ObjectChange::Unchanged => "unchanged",
+        ObjectChange::Ending => "ends with its tasks",
     }
 }
 
@@ -22,7 +23,7 @@ pub(super) fn text(objects: &[AppliedObject]) -> String {
     objects.iter().map(row).collect::<Vec<_>>().join("\n")
 }
 
-/// The same, with the fields of services that differ.
+/// A line for each object, followed by the fields that differ if it is a service.
 pub(super) fn differences(objects: &[AppliedObject]) -> String {
     let mut lines = Vec::new();
     for object in objects {

@@ -28,13 +28,13 @@ const EXTENSION: &str = "swarmbak";
 /// Save the cluster's state and keys to a file
 ///
 /// Run it on a manager. The file holds the whole replicated state and the keys of the certificate authority:
-/// anyone who can read it controls the cluster. So it is encrypted with a passphrase (Argon2id,
-/// ChaCha20-Poly1305), unless --plain is given, and only its owner can read it. The file gets its final name after
-/// it was verified.
+/// anyone who can read it controls the cluster. Therefore it is encrypted with a passphrase (Argon2id,
+/// ChaCha20-Poly1305), unless --plain is given, and only its owner can read it. The file gets its final name
+/// after it has been verified.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm backup create --passphrase-file ./secret cluster.swarmbak\n  \
-    swarm backup create --passphrase-file ./secret /mnt/usb/    # names it itself\n  \
+    swarm backup create --passphrase-file ./secret /mnt/usb/    # chooses the file name\n  \
     swarm backup create --plain --stale                         # not encrypted, without quorum")]
 pub(crate) struct Create {
     /// File to write, or a directory for a file named after cluster and revision [default: .]
@@ -66,27 +66,22 @@ impl Create {
                  --plain",
             ));
         }
+        if let Some(to) = &self.to {
+            check_place(to)?;
+        }
         let query: &[(&str, &str)] = if self.stale { &[("stale", "true")] } else { &[] };
         let empty = json!({});
         let answer: BackupAnswer =
             client.post_within("/v1/backup", query, &empty, DEADLINE).await?;
         let archive = answer.archive.as_slice().to_vec();
         let read = backup::read(&archive).map_err(|error| failed(&error))?;
-        let path = self.path(&read.manifest)?;
+        let to = self.to.clone().unwrap_or_else(|| PathBuf::from("."));
+        let path = place(&to, &read.manifest)?;
         let file =
             envelope::seal(archive, passphrase.as_deref()).map_err(|error| failed(&error))?;
         let verify = |at: &Path| verify(at, passphrase.as_deref(), &read.manifest);
         write(&path, &file, verify)?;
         self.show(&path, file.len(), &read.manifest)
-    }
-
-    fn path(&self, manifest: &Manifest) -> Result<PathBuf, Failure> {
-        let to = self.to.clone().unwrap_or_else(|| PathBuf::from("."));
-        let path = if to.is_dir() { to.join(name(manifest)) } else { to };
-        if path.exists() {
-            return Err(taken(&path));
-        }
-        Ok(path)
     }
 
     fn show(&self, path: &Path, bytes: usize, manifest: &Manifest) -> Result<(), Failure> {
@@ -116,8 +111,36 @@ fn failed(error: &backup::BackupError) -> Failure {
     Failure::failed(error.to_string())
 }
 
-fn name(manifest: &Manifest) -> String {
-    format!("swarm-{}-{}.{EXTENSION}", manifest.cluster_id.short(), manifest.revision)
+/// The path of the new file. In a directory, the file gets a name of its own.
+fn place(to: &Path, manifest: &Manifest) -> Result<PathBuf, Failure> {
+    // The revision stays the same while nothing changes, so there may be a backup of this revision.
+    let own = |number| to.join(name(manifest, number));
+    let free = match to.is_dir() {
+        true => (1..=u32::MAX).map(own).find(|path| !path.exists()),
+        false => Some(to.to_owned()).filter(|path| !path.exists()),
+    };
+    free.ok_or_else(|| taken(to))
+}
+
+/// The name of the backup with this number among those of the same revision.
+fn name(manifest: &Manifest, number: u32) -> String {
+    let more = if number > 1 { format!("-{number}") } else { String::new() };
+    format!("swarm-{}-{}{more}.{EXTENSION}", manifest.cluster_id.short(), manifest.revision)
+}
+
+/// Fails if there is no directory for the file `to`. A name that ends with a slash is that of a directory.
+fn check_place(to: &Path) -> Result<(), Failure> {
+    let is_dir_name = to.as_os_str().as_encoded_bytes().ends_with(b"/");
+    let dir = match to.parent().filter(|_| !is_dir_name) {
+        Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
+        Some(parent) => parent,
+        None => to,
+    };
+    if dir.is_dir() {
+        return Ok(());
+    }
+    let why = if dir.exists() { "is not a directory" } else { "does not exist" };
+    Err(Failure::failed(format!("cannot write the backup: the directory {} {why}", dir.display())))
 }
 
 fn taken(path: &Path) -> Failure {
@@ -133,7 +156,7 @@ fn write(
     let beside = beside(path);
     let failed = |at: &Path, error: &io::Error| match error.kind() {
         io::ErrorKind::AlreadyExists => taken(at),
-        _ => Failure::failed(format!("cannot write {}: {error}", at.display())),
+        _ => Failure::failed(format!("cannot write {}: {error}", path.display())),
     };
     let mut options = fs::OpenOptions::new();
     // An existing file is never used: others might be able to read it, or it could be a link.
@@ -198,6 +221,10 @@ fn verify(path: &Path, passphrase: Option<&str>, made: &Manifest) -> Result<(), 
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
+    use swarm_model::id::{ClusterId, NodeId};
+    use swarm_model::meta::{Revision, Term};
+    use swarm_model::units::Timestamp;
+
     use super::*;
 
     fn names(dir: &Path) -> Vec<String> {
@@ -227,11 +254,60 @@ mod tests {
     }
 
     #[test]
+    fn backups_of_one_revision_get_different_names() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let manifest = Manifest {
+            format: 1,
+            program: String::new(),
+            cluster_id: ClusterId::from_raw(0),
+            node_id: NodeId::from_raw(0),
+            epoch: 1,
+            revision: Revision(3),
+            index: 4,
+            term: Term(2),
+            created_at: Timestamp::default(),
+            stale: false,
+            services: 0,
+            nodes: 1,
+            parts: Vec::new(),
+        };
+        for end in ["-3.swarmbak", "-3-2.swarmbak", "-3-3.swarmbak"] {
+            let path = place(dir.path(), &manifest).expect("a free name");
+            assert!(path.to_string_lossy().ends_with(end), "{}", path.display());
+            fs::write(&path, "").expect("written");
+            let again = place(&path, &manifest).expect_err("the user chose this name");
+            assert_eq!(again.exit, Exit::Conflict);
+        }
+    }
+
+    #[test]
+    fn a_backup_needs_an_existing_directory() {
+        let home = tempfile::tempdir().expect("temp dir");
+        fs::write(home.path().join("file"), "x").expect("written");
+        let check = |to: &str, expect: Option<&str>| {
+            let to = format!("{}/{to}", home.path().display());
+            let refused = check_place(Path::new(&to)).err().map(|failure| failure.message);
+            match (&refused, expect) {
+                (None, None) => {}
+                (Some(said), Some(expect)) => assert!(said.ends_with(expect), "{said}"),
+                _ => panic!("{to}: {refused:?}"),
+            }
+        };
+        check("", None);
+        check("x.swarmbak", None);
+        check("usb", None);
+        check("usb/", Some("/usb/ does not exist"));
+        check("usb/x.swarmbak", Some("/usb does not exist"));
+        check("file/x.swarmbak", Some("/file is not a directory"));
+        assert_eq!(check_place(Path::new("x.swarmbak")), Ok(()));
+    }
+
+    #[test]
     fn a_taken_name_or_a_failed_verification_leaves_no_file() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("x.swarmbak");
         let wrong = |_: &Path| Err(Failure::failed("of no use"));
-        write(&path, b"keys", wrong).expect_err("it does not read back");
+        write(&path, b"keys", wrong).expect_err("the verification fails");
         assert_eq!(names(dir.path()), [""; 0]);
         let late = |_: &Path| {
             fs::write(&path, "theirs").expect("written");

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use swarm_node::backup::{BackupError, envelope};
+use swarm_options::encoding::MARK;
 
 use crate::commands::text_file;
 use crate::exit::Failure;
-use crate::parse::encoding::MARK;
 
 /// Options for the passphrase.
 #[derive(Debug, Clone, Args)]
@@ -40,8 +40,9 @@ pub(super) struct Passphrase {
 }
 
 impl Passphrase {
-    /// Version 0.1.0 treated a byte-order mark and a final `\r` as part of the passphrase. The backup may also
-    /// have been created with another file, so both variants are tried.
+    /// Version 0.1.0 treated a byte-order mark and a final `\r` as part of the passphrase, so the first line is
+    /// also tried exactly as the file has it. The passphrase is also tried with a mark, since the backup may have
+    /// been created with another file.
     fn new(words: &str, bytes: &[u8]) -> Self {
         let read = std::str::from_utf8(bytes).ok().and_then(|text| text.lines().next());
         let marked = format!("{MARK}{words}");

@@ -8,6 +8,7 @@ use swarm_model::node::Availability;
 use swarm_node::backup::restore::{RestoreOptions, Restored};
 use swarm_node::backup::{self, BackupError, envelope};
 use swarm_node::membership::interfaces;
+use swarm_options::address::{self, LocalAddress};
 
 use super::PassphraseFile;
 use crate::client::Client;
@@ -16,17 +17,15 @@ use crate::exit::{Exit, Failure};
 use crate::hosting::{addresses, backend, serving};
 use crate::output::format::Format;
 use crate::output::{inspect, line};
-use crate::parse::address::{self, LocalAddress};
 
 /// Restore a cluster from a backup
 ///
-/// This machine becomes a new node and the only manager. The cluster keeps its certificate
-/// authority, join tokens, services and workers; changes after the backup are lost. The data
-/// directory must be empty, and the whole file is verified before anything is written. Workers of
-/// the backup follow automatically and keep their tasks. Managers of the backup are excluded, and
-/// fenced when they come back. Managers that joined after the backup are unknown to it: make sure
-/// that they are off. Refused while the cluster of the backup runs, because the restored cluster
-/// would end it.
+/// This machine becomes a new node and the only manager. The cluster keeps its certificate authority, join
+/// tokens, services and workers; changes after the backup are lost. The data directory must be empty, and the
+/// whole file is verified before anything is written. Workers of the backup follow automatically and keep their
+/// tasks. Managers of the backup are excluded, and fenced when they come back. The backup does not list managers
+/// that joined after it: make sure that they are off. The command fails if the cluster of the backup still runs,
+/// because the restored cluster would end it.
 ///
 /// To try out a backup, restore it on a machine that cannot reach the managers.
 #[derive(Debug, Args)]
@@ -48,7 +47,7 @@ pub(crate) struct Restore {
     /// Whether the node accepts tasks: active, pause or drain
     #[arg(long, value_name = "WORD", default_value = "active")]
     availability: Availability,
-    /// Restore even if the cluster of the backup runs; this ends that cluster
+    /// Restore even if the cluster of the backup still runs; this ends that cluster
     #[arg(short, long)]
     force: bool,
     /// Run the node in this process
@@ -68,8 +67,8 @@ impl Restore {
     /// Checks the backup, restores it, and starts the node.
     ///
     /// # Errors
-    /// The reason of the failure. Nothing is left behind, unless the node was restored and only its daemon does
-    /// not start.
+    /// The reason of the failure. A restored node is kept if only its daemon does not start; other failures
+    /// leave nothing behind.
     pub(crate) async fn run(self, data_dir: &Path) -> Result<(), Failure> {
         let file = std::fs::read(&self.from).map_err(|error| {
             let exit = match error.kind() {
@@ -122,8 +121,8 @@ impl Restore {
             Some(_) | None => line(&format!(
                 "Restored: this node ({}) is the first manager of epoch {}, at revision {}.\n\
                  State verified: sha256 {}.\n\
-                 The {} former managers are excluded. To add one again: `swarm leave --force` there, \
-                 then `swarm join`.\n\
+                 The {} former managers are excluded. To add one again, run `swarm leave --force` \
+                 on it, then `swarm join`.\n\
                  Their tasks may still run beside the replacements here: `swarm leave --force` stops \
                  them.",
                 restored.prepared.node_id,

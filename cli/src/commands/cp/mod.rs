@@ -1,8 +1,8 @@
 //! `swarm cp`: decides the direction and transfers the archive between both ends.
 
-mod here;
+mod local;
+mod messages;
 mod pipes;
-mod said;
 
 use std::io::{self, BufWriter};
 
@@ -11,13 +11,12 @@ use swarm_runtime::archive::{LeftOut, Naming, Transfer, pack_as, unpack};
 use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
 use tokio::sync::mpsc;
 
-use self::here::{Source, Target};
-use self::pipes::{Arriving, Leaving, from_stdin};
-use self::said::Said;
-
-use crate::client::{Client, Session};
+use self::local::{Source, Target};
+use self::messages::Messages;
+use self::pipes::{ArchiveReader, ArchiveWriter, from_stdin};
+use crate::client::{Client, Session, lost};
 use crate::commands::only_task;
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::output;
 
 /// Number of buffered chunks between the network and the archive thread.
@@ -25,10 +24,9 @@ const PARTS: usize = 8;
 
 /// Copy files out of or into a running task
 ///
-/// Paths in a task are below its working directory: TASK:/a/b and TASK:a/b are the same. Instead of
-/// a task, name a service that runs one task. Files are read and written as the task's user. SRC/.
-/// copies the content of SRC. `-` is a tar archive on stdin or stdout; one from stdin is unpacked
-/// into a directory.
+/// Paths in a task are below its working directory: TASK:/a/b and TASK:a/b are the same. Instead of a task, name
+/// a service that runs one task. Files are read and written as the task's user. SRC/. copies the content of SRC.
+/// `-` is a tar archive on stdin or stdout. An archive from stdin is unpacked into a directory.
 ///
 /// Entries that lead out of the directory, entries that are neither files, directories nor links, and incomplete
 /// archives are refused.
@@ -50,7 +48,7 @@ pub(crate) struct Cp {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Place {
     Task { task: String, path: String },
-    Here(String),
+    Local(String),
     Pipe,
 }
 
@@ -62,7 +60,7 @@ impl Place {
             Some((task, path)) if !task.is_empty() && !task.contains('/') => {
                 Self::Task { task: task.to_owned(), path: path.to_owned() }
             }
-            Some(_) | None => Self::Here(text.to_owned()),
+            Some(_) | None => Self::Local(text.to_owned()),
         }
     }
 }
@@ -74,25 +72,25 @@ impl Cp {
     /// The first error. Later files are not copied.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match (Place::parse(&self.source), Place::parse(&self.target)) {
-            (Place::Task { task, path }, to @ (Place::Here(_) | Place::Pipe)) => {
+            (Place::Task { task, path }, to @ (Place::Local(_) | Place::Pipe)) => {
                 let session = open(client, &task, Transfer::Pack { path }).await?;
-                fetch(session, to).await
+                copy_from_task(session, to).await
             }
-            (from @ (Place::Here(_) | Place::Pipe), Place::Task { task, path }) => {
+            (from @ (Place::Local(_) | Place::Pipe), Place::Task { task, path }) => {
                 let naming = if from == Place::Pipe { Naming::Kept } else { Naming::Copied };
                 // A missing source is reported before the session starts.
                 let source = match &from {
-                    Place::Here(path) => Some(Source::find(path)?),
+                    Place::Local(path) => Some(Source::find(path)?),
                     Place::Pipe | Place::Task { .. } => None,
                 };
                 let session = open(client, &task, Transfer::Unpack { path, naming }).await?;
-                bring(session, source).await
+                copy_to_task(session, source).await
             }
             (Place::Task { .. }, Place::Task { .. }) => {
                 let hint = "swarm cp A:x - | swarm cp - B:y";
                 Err(Failure::usage(format!("both paths are in tasks: use `{hint}`")))
             }
-            (Place::Here(_) | Place::Pipe, Place::Here(_) | Place::Pipe) => Err(Failure::usage(
+            (Place::Local(_) | Place::Pipe, Place::Local(_) | Place::Pipe) => Err(Failure::usage(
                 "neither path is in a task: write one of them as TASK:PATH, like web.1:log",
             )),
         }
@@ -100,23 +98,23 @@ impl Cp {
 }
 
 async fn open(client: &Client, task: &str, transfer: Transfer) -> Result<Session, Failure> {
-    only_task::converse(client, task, "files", &transfer).await
+    only_task::open_session(client, task, "files", &transfer).await
 }
 
 /// Copies from the task to this machine.
-async fn fetch(session: Session, to: Place) -> Result<(), Failure> {
+async fn copy_from_task(session: Session, to: Place) -> Result<(), Failure> {
     // Dropping the writer would close the connection.
     let Session { mut reader, writer: _open } = session;
-    let (parts, arriving) = mpsc::channel(PARTS);
+    let (parts, received) = mpsc::channel(PARTS);
     let unpacking = match to {
-        Place::Here(path) => {
+        Place::Local(path) => {
             let Target { dir, name } = Target::find(&path)?;
-            let input = Arriving::from(arriving);
+            let input = ArchiveReader::from(received);
             Some(tokio::task::spawn_blocking(move || unpack(dir, &name, Naming::Copied, input)))
         }
         Place::Pipe | Place::Task { .. } => None,
     };
-    let mut said = Said::default();
+    let mut messages = Messages::default();
     let ended = loop {
         match reader.next().await {
             Ok(Some(Chunk::Output(data))) if unpacking.is_none() => output::raw(&data)?,
@@ -128,7 +126,7 @@ async fn fetch(session: Session, to: Place) -> Result<(), Failure> {
                     break Ended::default();
                 }
             }
-            Ok(Some(Chunk::Errors(text))) => said.hear(&text),
+            Ok(Some(Chunk::Errors(text))) => messages.push(&text),
             Ok(Some(Chunk::Ended(ended))) => break ended,
             Ok(Some(_)) => {}
             Ok(None) => return Err(lost("it ended early")),
@@ -141,17 +139,17 @@ async fn fetch(session: Session, to: Place) -> Result<(), Failure> {
         None => Ok(()),
     };
     // An error in the task comes first, since it explains an incomplete archive.
-    said.verdict(&ended)?;
+    messages.verdict(&ended)?;
     unpacked.map_err(|error| Failure::failed(error.to_string()))
 }
 
 /// Copies from this machine to the task.
-async fn bring(session: Session, source: Option<Source>) -> Result<(), Failure> {
+async fn copy_to_task(session: Session, source: Option<Source>) -> Result<(), Failure> {
     let Session { mut reader, writer } = session;
-    let (parts, mut leaving) = mpsc::channel(PARTS);
+    let (parts, mut packed_parts) = mpsc::channel(PARTS);
     let packing = source.map(|Source { dir, path, name }| {
         tokio::task::spawn_blocking(move || {
-            let out = BufWriter::with_capacity(DATA_MAX, Leaving::from(parts));
+            let out = BufWriter::with_capacity(DATA_MAX, ArchiveWriter::from(parts));
             pack_as(dir, &path, &name, out)
         })
     });
@@ -162,7 +160,7 @@ async fn bring(session: Session, source: Option<Source>) -> Result<(), Failure> 
             from_stdin(&mut writer).await?;
             return Ok(writer);
         }
-        while let Some(part) = leaving.recv().await {
+        while let Some(part) = packed_parts.recv().await {
             writer.send(&Chunk::Input(part)).await?;
         }
         // If packing fails, `InputEnd` is not sent, so the other end knows that the archive is incomplete.
@@ -174,38 +172,34 @@ async fn bring(session: Session, source: Option<Source>) -> Result<(), Failure> 
         writer.send(&Chunk::InputEnd).await?;
         Ok::<_, io::Error>(writer)
     };
-    let hear = async {
-        let mut said = Said::default();
+    let result = async {
+        let mut messages = Messages::default();
         loop {
             match reader.next().await {
-                Ok(Some(Chunk::Errors(text))) => said.hear(&text),
-                Ok(Some(Chunk::Ended(ended))) => return Ok((ended, said)),
+                Ok(Some(Chunk::Errors(text))) => messages.push(&text),
+                Ok(Some(Chunk::Ended(ended))) => return Ok((ended, messages)),
                 Ok(Some(_)) => {}
                 Ok(None) => return Err(lost("it ended early")),
                 Err(error) => return Err(lost(&error.to_string())),
             }
         }
     };
-    tokio::pin!(hear);
-    let (ended, said) = tokio::select! {
-        ended = &mut hear => ended?,
+    tokio::pin!(result);
+    let (ended, messages) = tokio::select! {
+        ended = &mut result => ended?,
         // The writer is kept, so that the connection stays open until the other end has finished.
         sent = send => match sent {
-            Ok(_writer) => hear.await?,
+            Ok(_writer) => result.await?,
             // The other end closed the connection and has sent the reason.
-            Err(error) if is_hung_up(&error) => hear.await?,
+            Err(error) if is_hung_up(&error) => result.await?,
             Err(error) => return Err(Failure::failed(error.to_string())),
         },
     };
-    said.verdict(&ended)
+    messages.verdict(&ended)
 }
 
 fn is_hung_up(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset)
-}
-
-fn lost(why: &str) -> Failure {
-    Failure::new(Exit::Unreachable, format!("the connection to the node was lost: {why}"))
 }
 
 #[cfg(test)]
@@ -219,10 +213,10 @@ mod tests {
             ("web.1:log", task("web.1", "log")),
             ("web.1:", task("web.1", "")),
             ("web.1:/a:b", task("web.1", "/a:b")),
-            ("./a:b", Place::Here("./a:b".into())),
-            ("/a:b", Place::Here("/a:b".into())),
-            (":a", Place::Here(":a".into())),
-            ("a", Place::Here("a".into())),
+            ("./a:b", Place::Local("./a:b".into())),
+            ("/a:b", Place::Local("/a:b".into())),
+            (":a", Place::Local(":a".into())),
+            ("a", Place::Local("a".into())),
             ("-", Place::Pipe),
         ] {
             assert_eq!(Place::parse(text), want, "{text}");

@@ -27,18 +27,18 @@ pub(super) async fn from_stdin<W: AsyncWrite + Unpin>(
 
 /// Received chunks as a blocking reader, for the thread that unpacks.
 #[derive(Debug)]
-pub(super) struct Arriving {
+pub(super) struct ArchiveReader {
     parts: mpsc::Receiver<Bytes>,
     part: Bytes,
 }
 
-impl From<mpsc::Receiver<Bytes>> for Arriving {
+impl From<mpsc::Receiver<Bytes>> for ArchiveReader {
     fn from(parts: mpsc::Receiver<Bytes>) -> Self {
         Self { parts, part: Bytes::new() }
     }
 }
 
-impl Read for Arriving {
+impl Read for ArchiveReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.part.is_empty() {
             match self.parts.blocking_recv() {
@@ -54,15 +54,15 @@ impl Read for Arriving {
 
 /// A blocking writer that sends chunks, for the thread that packs.
 #[derive(Debug)]
-pub(super) struct Leaving(mpsc::Sender<Bytes>);
+pub(super) struct ArchiveWriter(mpsc::Sender<Bytes>);
 
-impl From<mpsc::Sender<Bytes>> for Leaving {
+impl From<mpsc::Sender<Bytes>> for ArchiveWriter {
     fn from(parts: mpsc::Sender<Bytes>) -> Self {
         Self(parts)
     }
 }
 
-impl Write for Leaving {
+impl Write for ArchiveWriter {
     fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
         let count = buffer.len().min(DATA_MAX);
         let part = Bytes::copy_from_slice(&buffer[..count]);

@@ -10,6 +10,7 @@ use swarm_model::cluster::ClusterSpec;
 use swarm_model::node::Availability;
 use swarm_node::api::types::{Info, NodeEntry};
 use swarm_node::setup::{InitOptions, JoinOptions};
+use swarm_options::address::DEFAULT_PORT;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
@@ -20,7 +21,6 @@ use crate::hosting::{backend, serving};
 use crate::output;
 use crate::output::progress::Progress;
 use crate::output::table;
-use crate::parse::address::DEFAULT_PORT;
 
 /// Number of managers among the nodes.
 const MANAGERS: u16 = 3;
@@ -238,8 +238,10 @@ fn free_addresses(nodes: u16) -> Result<Vec<SocketAddr>, Failure> {
             return Ok(addresses);
         }
     }
-    let last = DEFAULT_PORT + PORT_TRIES;
-    let message = format!("no UDP port from {DEFAULT_PORT} to {last} is free on 127.0.0.1 and on");
+    let last = DEFAULT_PORT + PORT_TRIES - 1;
+    let message = format!(
+        "no UDP port from {DEFAULT_PORT} to {last} is free on the loopback addresses of all nodes"
+    );
     Err(Failure::failed(message))
 }
 
@@ -248,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn taken_ports_are_passed_over() {
+    fn used_ports_are_skipped() {
         let first = free_addresses(3).expect("a port is free");
         let _taken = UdpSocket::bind(first[1]).expect("is free");
         let second = free_addresses(3).expect("a port is free");

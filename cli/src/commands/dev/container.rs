@@ -1,4 +1,5 @@
-//! A container for the example of `swarm dev`, without the internet: its image is this program with its libraries.
+//! A container for the example of `swarm dev`. Its image contains this program and its libraries, so it needs no
+//! registry.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -80,7 +81,7 @@ fn pack(scratch: &Path) -> io::Result<PathBuf> {
         fs::copy(from, to).map(drop)
     };
     put(Path::new("/proc/self/exe"), "swarm")?;
-    // Other paths in it may be in an old encoding.
+    // The file also has paths that are not needed here and may not be UTF-8.
     let maps = fs::read("/proc/self/maps")?;
     for library in libraries(&String::from_utf8_lossy(&maps)) {
         put(&library, &library.to_string_lossy())?;

@@ -4,13 +4,13 @@ use clap::Args;
 use serde::Serialize;
 use swarm_model::units::{Bytes, Timestamp};
 use swarm_node::api::types::ImageEntry;
+use swarm_options::key_value;
 
 use crate::client::Client;
 use crate::clock::ago;
 use crate::commands::list_query;
 use crate::exit::Failure;
 use crate::output::list::{self, Column, Cut, Row, ShowOptions, filters_json};
-use crate::parse::key_value;
 
 /// Shown for an image without a name or tag.
 const NONE: &str = "<none>";
@@ -32,7 +32,7 @@ pub(crate) struct Ls {
     /// Show the digests
     #[arg(long)]
     digests: bool,
-    /// Accepted for scripts: there are no intermediate images
+    /// Has no effect, since there are no intermediate images; accepted for Docker scripts
     #[arg(short, long, hide = true)]
     all: bool,
     #[command(flatten)]

@@ -20,7 +20,7 @@ pub(crate) struct Prune {
     /// Also remove images with a name
     #[arg(short, long)]
     all: bool,
-    /// Accepted for scripts: this command never asks
+    /// Has no effect, since this command never asks; accepted for Docker scripts
     #[arg(short, long, hide = true)]
     force: bool,
 }

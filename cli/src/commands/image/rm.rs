@@ -9,7 +9,7 @@ use crate::exit::{Failure, for_each};
 
 /// Remove images from this node
 ///
-/// Removes a name, and the image with its last name. An id removes all names of an image.
+/// Removes a name. The image itself is removed with its last name. An id removes the image with all its names.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm image rm app:1")]
 pub(crate) struct Rm {

@@ -10,7 +10,7 @@ use crate::exit::Failure;
 
 /// Write images to an archive
 ///
-/// `swarm image load` and `docker load` read it.
+/// `swarm image load` and `docker load` can read the archive.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm image save -o app.tar app:1\n  \

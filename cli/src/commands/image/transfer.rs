@@ -32,7 +32,7 @@ pub(super) async fn registry(
             }
         }
     }
-    let message = format!("the node's daemon ended before {name} was there: run the command again");
+    let message = format!("the daemon stopped before {name} was complete: run the command again");
     Err(Failure::new(Exit::Unreachable, message))
 }
 

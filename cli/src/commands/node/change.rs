@@ -22,8 +22,8 @@ pub(super) struct Change {
     pub(super) changed: bool,
 }
 
-/// Changes a node and prints the warnings. Fails with a conflict if the node changes meanwhile. The guard moves on
-/// to the new revision.
+/// Changes a node and prints the warnings. Fails with a conflict if the node changes meanwhile. Sets `guard` to
+/// the new revision.
 pub(super) async fn change(
     client: &Client,
     reference: &str,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use swarm_manifest::duration;
 use swarm_model::node::Availability;
 use swarm_node::api::types::NodeUpdate;
 
@@ -14,11 +15,10 @@ use crate::exit::{Exit, Failure};
 use crate::interrupt;
 use crate::output::line;
 use crate::output::progress::Progress;
-use crate::parse::duration;
 
 /// Move all tasks off a node and wait until it has none
 ///
-/// Each replacement runs first on another node. Says which tasks cannot move, and why. The node
+/// Each task stops after its replacement runs on another node. Shows which tasks cannot move, and why. The node
 /// accepts no new tasks until `swarm node update --availability active`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
@@ -48,7 +48,7 @@ impl Drain {
     /// Drains the node, and waits until its last task has ended.
     ///
     /// # Errors
-    /// What the node refused, or the time-out with the tasks that are left.
+    /// The refusal of the node, or a time-out with the remaining tasks.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let update = NodeUpdate {
             availability: Some(Availability::Drain),
@@ -87,7 +87,7 @@ mod tests {
 
     const WHY: &str = "web.1 cannot move yet: no suitable node";
 
-    /// A node whose drain ends in this state, or never.
+    /// A node whose drain ends in the state `end`. With `None`, the drain never ends.
     fn node(end: Option<(&'static str, &'static str, &'static str)>) -> FakeNode {
         FakeNode::new(move |request| match request.split_once(' ') {
             Some(("POST", _)) => fake_node::written(11),

@@ -11,12 +11,12 @@ use crate::output::list::{self, Column, Cut, ListOptions, Row};
 
 /// List the nodes
 ///
-/// A star marks the node that answers. Filters: id, name, label (of both kinds), node.label,
+/// A star marks the node that answers. Filters: id, name, label (node and engine labels), node.label,
 /// engine.label, role, availability, membership (always accepted).
 ///
-/// MANAGER STATUS is Leader, Reachable (votes), Standby, Unreachable, or Quarantined (copies its
-/// replica from the others). A standby manager gets the vote of one that is gone for 30 s, or of
-/// one whose zone has at least two voters more.
+/// MANAGER STATUS is Leader, Reachable (votes), Standby, Unreachable, or Quarantined (copies its replica from
+/// the others). A standby manager replaces a voter that has been down for 30 s, or a voter whose zone has at
+/// least two more voters than the zone of the standby manager.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm node ls\n  \

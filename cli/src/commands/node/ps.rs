@@ -5,7 +5,7 @@ use swarm_node::api::types::{NodeEntry, TaskEntry};
 
 use super::path;
 use crate::client::Client;
-use crate::commands::{last_words, list_query, stale_query, tasks};
+use crate::commands::{last_line, list_query, stale_query, tasks};
 use crate::exit::Failure;
 use crate::output::list::{self, ListOptions, filters_json};
 
@@ -40,7 +40,7 @@ impl Ps {
         let query = list_query(filters.as_deref(), self.list.stale);
         let mut tasks: Vec<TaskEntry> = client.get("/v1/tasks", &query).await?;
         if self.list.show.is_for_people() {
-            last_words::list(client, &mut tasks).await;
+            last_line::list(client, &mut tasks).await;
         }
         let rows = tasks::rows(tasks);
         list::show(&rows, tasks::columns(&rows), &self.list.show)

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use swarm_manifest::duration;
 use swarm_model::node::{Availability, Role};
 use swarm_node::api::types::NodeUpdate;
 
@@ -12,11 +13,10 @@ use crate::commands::guard::Guard;
 use crate::commands::label_changes::LabelChanges;
 use crate::exit::Failure;
 use crate::output::{line, note};
-use crate::parse::duration;
 
 /// Change a node's availability, role or labels
 ///
-/// drain moves the node's tasks to other nodes, each replacement first; pause accepts no new tasks.
+/// drain moves the node's tasks to other nodes and starts each replacement first; pause only refuses new tasks.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm node update --availability drain --deadline 5m NODE\n  \
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_to_change_a_label_without_a_key_and_a_deadline_alone_are_refused() {
+    fn updates_without_a_change_or_with_an_invalid_option_are_refused() {
         for line in ["update self", "update --label-add =a self", "update --deadline 5s self"] {
             assert!(declared(line).is_err(), "{line}");
         }

@@ -1,15 +1,16 @@
 //! `swarm config`, `swarm secret`, and the commands of every other kind in the model's table of kinds.
 //!
-//! The texts are written for the word KIND, which each kind replaces with its name. Volumes have commands of their
-//! own.
+//! In the texts, KIND stands for the name of the kind. Volumes have commands of their own, and networks have
+//! another one.
 
 use clap::builder::{Resettable, StyledStr};
 use clap::error::ErrorKind;
-use clap::{ArgMatches, Command, Error, FromArgMatches, Subcommand};
+use clap::{ArgMatches, Args as _, Command, Error, FromArgMatches, Subcommand};
 use futures::future::LocalBoxFuture;
 use swarm_model::kind::{Declaration, Kind, SpecVisitor};
 
 use super::fields::{Fields, has_content};
+use super::network_status::NetworkStatus;
 use super::write::{Create, Update};
 use super::{Inspect, Rm, list};
 use crate::client::Client;
@@ -20,6 +21,9 @@ use crate::output::list::ListOptions;
 const CONTENT_EXAMPLES: &str = "Examples:\n  \
     swarm KIND create my-KIND ./my-KIND.txt\n  \
     openssl rand -base64 20 | swarm KIND create --label team=a my-KIND -";
+
+/// The command that only networks have.
+const STATUS: &str = "status";
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:\n  swarm KIND ls\n  swarm KIND inspect my-KIND")]
@@ -43,8 +47,8 @@ enum Verb {
     Rm(Rm),
     /// Store a new version of a KIND
     ///
-    /// Services keep the version that they have until they are updated with `--force`. Services with
-    /// `--on-change restart` are updated at once; with `--on-change signal`, running tasks get the new version.
+    /// Services keep their version of the KIND until they are updated with `--force`. Services with `--on-change
+    /// restart` are updated at once; with `--on-change signal`, running tasks get the new version.
     #[command(after_help = "Example:\n  swarm KIND update --label-add team=b my-KIND")]
     Update(Update),
 }
@@ -97,8 +101,19 @@ impl SpecVisitor for Describe {
                 let create = Fields::add_options::<S>(create, true);
                 if has_content::<S>() { create.after_help(CONTENT_EXAMPLES) } else { create }
             })
-            .mut_subcommand("update", |update| Fields::add_options::<S>(update, false));
-        with_name(command, S::KIND)
+            .mut_subcommand("update", |update| {
+                let update = Fields::add_options::<S>(update, false);
+                let about = "Change the labels and settings of a KIND";
+                if has_content::<S>() { update } else { update.about(about).long_about(about) }
+            });
+        let command = with_name(command, S::KIND);
+        match S::KIND {
+            Kind::Network => {
+                let status = NetworkStatus::augment_args(Command::new(STATUS));
+                command.visible_alias("net").subcommand(status)
+            }
+            _ => command,
+        }
     }
 }
 
@@ -121,9 +136,14 @@ impl SpecVisitor for Runner {
 
 /// A command about objects of one kind.
 #[derive(Debug)]
-pub(crate) struct ObjectCommand {
-    verb: Verb,
-    run: Run,
+pub(crate) struct ObjectCommand(Given);
+
+#[derive(Debug)]
+enum Given {
+    /// One that all kinds have.
+    Common(Verb, Run),
+    /// `swarm network status`.
+    NetworkStatus(NetworkStatus),
 }
 
 impl ObjectCommand {
@@ -132,7 +152,10 @@ impl ObjectCommand {
     /// # Errors
     /// When the node refuses or does not answer.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        (self.run)(self.verb, client).await
+        match self.0 {
+            Given::Common(verb, run) => run(verb, client).await,
+            Given::NetworkStatus(command) => command.run(client).await,
+        }
     }
 }
 
@@ -157,7 +180,11 @@ impl FromArgMatches for ObjectCommand {
             Some((kind.visit(Runner)?, matches))
         });
         let (run, matches) = given.ok_or_else(|| Error::new(ErrorKind::MissingSubcommand))?;
-        Ok(Self { verb: Verb::from_arg_matches(matches)?, run })
+        if let Some((STATUS, matches)) = matches.subcommand() {
+            let status = NetworkStatus::from_arg_matches(matches)?;
+            return Ok(Self(Given::NetworkStatus(status)));
+        }
+        Ok(Self(Given::Common(Verb::from_arg_matches(matches)?, run)))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {

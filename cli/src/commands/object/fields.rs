@@ -4,12 +4,12 @@
 
 use std::io::Read as _;
 
-use clap::builder::{StringValueParser, TypedValueParser as _};
+use clap::builder::{BoolValueParser, StringValueParser, TypedValueParser as _};
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
 use serde_json::{Value, json};
 use swarm_model::config::Data;
 use swarm_model::kind::Declaration;
-use swarm_node::api::types::Field;
+use swarm_node::api::types::{Field, Form};
 
 use crate::exit::Failure;
 
@@ -46,10 +46,15 @@ impl Fields {
                 .long(long_name(&field.name))
                 .help(field.about.trim_end_matches('.').to_owned())
                 .required(is_new && field.is_required);
-            if field.is_text {
-                option.value_name("TEXT").value_parser(text.map(Value::from))
-            } else {
-                option.value_name("JSON").value_parser(text.map(value))
+            match field.form {
+                Form::Text => option.value_name("TEXT").value_parser(text.map(Value::from)),
+                Form::Switch => option
+                    .value_name("BOOL")
+                    .num_args(0..=1)
+                    .require_equals(true)
+                    .default_missing_value("true")
+                    .value_parser(BoolValueParser::new().map(Value::from)),
+                Form::Json => option.value_name("JSON").value_parser(text.map(value)),
             }
         }))
     }
@@ -71,7 +76,7 @@ impl Fields {
             spec[field] = value;
         }
         let spec: S = serde_json::from_value(spec)
-            .map_err(|error| Failure::usage(format!("this is no valid {}: {error}", S::KIND)))?;
+            .map_err(|error| Failure::usage(format!("this is not a valid {}: {error}", S::KIND)))?;
         spec.validate().map_err(|error| Failure::usage(error.to_string()))?;
         Ok(spec)
     }
@@ -149,6 +154,7 @@ impl Args for Fields {
 
 #[cfg(test)]
 mod tests {
+    use swarm_model::network::NetworkSpec;
     use swarm_model::volume::VolumeSpec;
 
     use super::*;
@@ -161,6 +167,21 @@ mod tests {
         let fields = Fields::from_arg_matches(&matches).expect("are fields");
         let spec: VolumeSpec = fields.apply(json!({"Name": "x"})).expect("is valid");
         assert_eq!((spec.driver.as_str(), spec.options.len()), ("local", 0));
+        let command = Fields::add_options::<NetworkSpec>(Command::new("create"), true);
+        for (words, is_internal) in [
+            (["create", "--internal", "--subnet=10.0.1.0/24"], true),
+            (["create", "--internal=false", "--subnet=10.0.1.0/24"], false),
+        ] {
+            let matches = command.clone().try_get_matches_from(words).expect("are options");
+            let fields = Fields::from_arg_matches(&matches).expect("are fields");
+            let spec: NetworkSpec = fields.apply(json!({"Name": "x"})).expect("is valid");
+            assert_eq!((spec.internal, spec.subnet.is_some()), (is_internal, true));
+        }
+    }
+
+    #[test]
+    fn values_are_validated() {
+        let command = Fields::add_options::<VolumeSpec>(Command::new("create"), true);
         let words = ["create", "--driver", "tape"];
         let matches = command.try_get_matches_from(words).expect("is an option");
         let fields = Fields::from_arg_matches(&matches).expect("are fields");

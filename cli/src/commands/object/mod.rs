@@ -1,7 +1,8 @@
-//! The commands of named objects: configs, secrets and volumes.
+//! The commands of named objects: configs, secrets, volumes and networks.
 
 mod commands;
 mod fields;
+mod network_status;
 mod write;
 
 use std::collections::BTreeMap;

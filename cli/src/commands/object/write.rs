@@ -7,6 +7,7 @@ use serde_json::json;
 use swarm_model::kind::Declaration;
 use swarm_model::name::Name;
 use swarm_node::api::types::Written;
+use swarm_options::key_value;
 
 use super::{Entry, Fields, path};
 use crate::client::Client;
@@ -14,7 +15,6 @@ use crate::commands::guard::Guard;
 use crate::commands::label_changes::LabelChanges;
 use crate::exit::Failure;
 use crate::output;
-use crate::parse::key_value;
 
 // The arguments of `create`.
 #[derive(Debug, Args)]

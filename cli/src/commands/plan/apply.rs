@@ -15,7 +15,7 @@ pub(super) fn own_words() -> Vec<String> {
     std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
-/// The command that applies the plan made by `words`, provided that nothing changes after `revision`. For a new
+/// The command that applies the plan made by `words`. It fails if the state changed after `revision`. For a new
 /// service, `name` is added unless it was given, since it may have been generated.
 pub(super) fn command(words: &[String], revision: Revision, name: Option<&str>) -> String {
     let mut out = vec!["swarm".to_owned()];
@@ -51,8 +51,18 @@ pub(super) fn command(words: &[String], revision: Revision, name: Option<&str>) 
     quoted.join(" ")
 }
 
-/// The command that does what `words` with `--dry-run` only show, as long as `revision` holds.
-pub(super) fn without_dry_run(words: &[String], revision: Revision) -> String {
+/// The command of this process without `plan`. It fails if the state changed after `revision`.
+pub(crate) fn planned(revision: Revision) -> String {
+    command(&own_words(), revision, None)
+}
+
+/// The command of this process without `--dry-run`. It fails if the state changed after `revision`.
+pub(crate) fn without_dry_run(revision: Revision) -> String {
+    applied(&own_words(), revision)
+}
+
+/// The command `words` without `--dry-run`. It fails if the state changed after `revision`.
+fn applied(words: &[String], revision: Revision) -> String {
     let mut out = vec!["swarm".to_owned()];
     let mut is_named = false;
     let mut words = words.iter();
@@ -66,7 +76,7 @@ pub(super) fn without_dry_run(words: &[String], revision: Revision) -> String {
             }
             _ => {
                 out.push(word.clone());
-                if word == "apply" && !is_named {
+                if matches!(word.as_str(), "apply" | "deploy") && !is_named {
                     is_named = true;
                     out.extend(["--if-revision".to_owned(), revision.to_string()]);
                 }
@@ -105,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_is_the_plan_s_with_the_revision() {
+    fn a_plan_is_applied_by_its_own_command_with_the_revision() {
         check(
             &["plan", "service", "scale", "web=3"],
             None,
@@ -161,15 +171,15 @@ mod tests {
     }
 
     #[test]
-    fn the_command_of_a_file_is_the_same_without_dry_run() {
+    fn a_dry_run_is_applied_by_the_same_command_without_the_option() {
         let line = "--data-dir apply apply --dry-run --set shop --format json apply";
         let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
         let expect = "swarm --data-dir apply apply --if-revision 42 --set shop apply";
-        assert_eq!(without_dry_run(&words, Revision(42)), expect);
+        assert_eq!(applied(&words, Revision(42)), expect);
     }
 
     #[test]
-    fn a_name_that_was_given_is_not_given_twice() {
+    fn a_given_name_is_not_added_again() {
         check(
             &["plan", "service", "create", "--name=web", "--runtime", "process", "--", "x"],
             Some("web"),

@@ -7,11 +7,12 @@ mod show;
 
 use clap::{Args, Subcommand};
 use serde_json::Value;
-use swarm_model::meta::{Revision, Version};
+use swarm_model::meta::Version;
 pub(crate) use swarm_node::api::types::Forecast;
 use swarm_node::api::types::{PlanRequest, Planned};
 
-pub(crate) use show::text;
+pub(crate) use apply::{planned, without_dry_run};
+pub(crate) use show::{judge, text};
 
 use super::node::update::NodeChanges;
 use super::service::create::CreateOptions;
@@ -19,7 +20,9 @@ use super::service::rm::RmOptions;
 use super::service::rollback::RollbackOptions;
 use super::service::scale::{ScaleOptions, scaled};
 use super::service::update::ChangeOptions;
+use super::stack::DeployOptions;
 use super::stale_query;
+use crate::args::Global;
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::format::Format;
@@ -27,10 +30,10 @@ use crate::output::{inspect, line};
 
 /// Show what a change would do, without making it
 ///
-/// Runs the scheduler on a copy of the cluster's state and shows which tasks would start, move,
-/// stop or wait, and why. It assumes that tasks start at once and never end. The last line is the
-/// command that makes this change, unless a spec, node or config has changed meanwhile. Exit code 1
-/// if something would not run.
+/// Runs the scheduler on a copy of the cluster's state and shows which tasks would start, move, stop or wait,
+/// and why. It assumes that tasks start at once and never end. The last line is the command that makes this
+/// change; the command fails if a spec, node or config has changed meanwhile. Exit code 1 if something would not
+/// run.
 ///
 /// JSON fields: Revision Finished LastsMs LeftOut Services Steps Apply.
 #[derive(Debug, Subcommand)]
@@ -42,6 +45,8 @@ pub(crate) enum Plan {
     Service(Service),
     #[command(subcommand)]
     Node(Node),
+    #[command(subcommand)]
+    Stack(Stack),
 }
 
 /// Changes of services
@@ -51,19 +56,19 @@ pub(crate) enum Service {
     /// What `swarm service create` would do
     #[command(after_help = "Example:\n  \
         swarm plan service create --name web --replicas 3 --runtime process -- /usr/bin/web")]
-    Create(Box<Of<CreateOptions>>),
+    Create(Box<PlanOf<CreateOptions>>),
     /// What `swarm service update` would do
     #[command(after_help = "Example:\n  swarm plan service update --reserve-cpu 2 web")]
-    Update(Box<Of<ChangeOptions>>),
+    Update(Box<PlanOf<ChangeOptions>>),
     /// What `swarm service scale` would do
     #[command(after_help = "Example:\n  swarm plan service scale web=20 api=3")]
-    Scale(Of<ScaleOptions>),
+    Scale(PlanOf<ScaleOptions>),
     /// What `swarm service rollback` would do
     #[command(after_help = "Example:\n  swarm plan service rollback web")]
-    Rollback(Of<RollbackOptions>),
+    Rollback(PlanOf<RollbackOptions>),
     /// What `swarm service rm` would do
     #[command(visible_alias = "remove", after_help = "Example:\n  swarm plan service rm web")]
-    Rm(Of<RmOptions>),
+    Rm(PlanOf<RmOptions>),
 }
 
 /// Changes of nodes
@@ -74,12 +79,31 @@ pub(crate) enum Node {
     #[command(after_help = "Examples:\n  \
         swarm plan node update --availability drain NODE\n  \
         swarm plan node update --label-add zone=b NODE")]
-    Update(Of<NodeChanges>),
+    Update(PlanOf<NodeChanges>),
+}
+
+/// Changes of stacks
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Example:\n  swarm plan stack deploy -c compose.yaml shop")]
+pub(crate) enum Stack {
+    /// What `swarm stack deploy` would do
+    #[command(after_help = "Example:\n  swarm plan stack deploy --prune -c compose.yaml shop")]
+    Deploy(StackPlan),
+}
+
+// The options of `swarm stack deploy`, and the format of the plan.
+#[derive(Debug, Args)]
+pub(crate) struct StackPlan {
+    #[command(flatten)]
+    options: DeployOptions,
+    /// table, json (one line) or a template like '{{.Revision}}'
+    #[arg(long, value_name = "FORMAT", default_value = "table", hide_default_value = true)]
+    format: Format,
 }
 
 // The options of the planned command, and those of the plan itself.
 #[derive(Debug, Args)]
-pub(crate) struct Of<T: Args> {
+pub(crate) struct PlanOf<T: Args> {
     #[command(flatten)]
     options: T,
     #[command(flatten)]
@@ -102,10 +126,14 @@ impl Plan {
     ///
     /// # Errors
     /// When the change would be refused, or a task would not run.
-    pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
+    pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let client = &global.client()?;
         let (changes, show) = match self {
+            Self::Stack(Stack::Deploy(StackPlan { options, format })) => {
+                return options.plan(client, global, &format, planned).await;
+            }
             Self::Service(Service::Create(of)) => {
-                let Of { options, show } = *of;
+                let PlanOf { options, show } = *of;
                 let spec = Box::new(options.declared(client).await?);
                 (vec![Planned::CreateService { spec }], show)
             }
@@ -115,7 +143,7 @@ impl Plan {
                 let (version, spec) = (Some(version), Box::new(spec));
                 (vec![Planned::UpdateService { service, version, spec }], of.show)
             }
-            Self::Service(Service::Scale(Of { options, show })) => {
+            Self::Service(Service::Scale(PlanOf { options, show })) => {
                 let mut changes = Vec::new();
                 for (service, number) in options.targets()? {
                     let (entry, spec) = scaled(client, &service, number).await?;
@@ -124,15 +152,15 @@ impl Plan {
                 }
                 (changes, show)
             }
-            Self::Service(Service::Rollback(Of { options, show })) => {
+            Self::Service(Service::Rollback(PlanOf { options, show })) => {
                 let to = options.to.map(Version);
                 (vec![Planned::RollbackService { service: options.service, to }], show)
             }
-            Self::Service(Service::Rm(Of { options, show })) => {
+            Self::Service(Service::Rm(PlanOf { options, show })) => {
                 let each = |service| Planned::RemoveService { service };
                 (options.services.into_iter().map(each).collect(), show)
             }
-            Self::Node(Node::Update(Of { options, show })) => {
+            Self::Node(Node::Update(PlanOf { options, show })) => {
                 let (node, update) = (options.node.clone(), options.declared()?);
                 (vec![Planned::UpdateNode { node, update }], show)
             }
@@ -167,19 +195,6 @@ impl PlanOptions {
         }
         judge(&forecast)
     }
-}
-
-/// The command that does what this process with `--dry-run` only shows, as long as `revision` holds.
-pub(crate) fn without_dry_run(revision: Revision) -> String {
-    apply::without_dry_run(&apply::own_words(), revision)
-}
-
-/// Whether everything would be as asked.
-///
-/// # Errors
-/// What would not.
-pub(crate) fn judge(forecast: &Forecast) -> Result<(), Failure> {
-    if forecast.is_well() { Ok(()) } else { Err(Failure::failed(show::verdict(forecast))) }
 }
 
 #[cfg(test)]

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use swarm_manifest::duration;
 use swarm_node::api::types::{Forecast, Place, RunForecast, ServiceForecast, Step, StepKind};
 
+use crate::exit::Failure;
 use crate::output::escape::one_line;
 use crate::output::table;
-use crate::parse::duration;
 
 /// The word for a step in the table.
 fn word(kind: StepKind) -> &'static str {
@@ -112,7 +113,7 @@ fn row(step: &Step) -> Vec<String> {
 }
 
 /// The problems that the change would cause.
-pub(super) fn verdict(forecast: &Forecast) -> String {
+fn verdict(forecast: &Forecast) -> String {
     if !forecast.finished {
         return "the computation took too long to tell whether everything would run".to_owned();
     }
@@ -139,6 +140,14 @@ pub(super) fn verdict(forecast: &Forecast) -> String {
         }
     }
     format!("the change would not complete: {}", said.join("; "))
+}
+
+/// Checks that the change would complete.
+///
+/// # Errors
+/// The message names the problems that the change would cause.
+pub(crate) fn judge(forecast: &Forecast) -> Result<(), Failure> {
+    if forecast.is_well() { Ok(()) } else { Err(Failure::failed(verdict(forecast))) }
 }
 
 #[cfg(test)]

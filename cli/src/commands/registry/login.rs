@@ -1,4 +1,4 @@
-//! `swarm registry login`.
+//! `swarm registry login`: stores the login for a registry.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use swarm_model::name::Name;
 use swarm_model::secret::{REGISTRY_LABEL, SecretSpec};
 use swarm_node::api::types::{RegistryLogin, Written};
 
-use super::{host, secret_name};
+use super::{host, object_name};
 use crate::client::Client;
 use crate::commands::object::{self, Entry};
 use crate::commands::text_file;
@@ -61,7 +61,7 @@ impl Login {
             _stored => of_docker(registry).await?,
         };
         check(client, registry, &login).await?;
-        let name = secret_name(registry).parse::<Name>().map_err(|error| {
+        let name = object_name(registry).parse::<Name>().map_err(|error| {
             Failure::usage(format!("{registry} is not the name of a registry: {error}"))
         })?;
         let data = json!({"auths": {registry: entry(&login)}}).to_string().into_bytes().into();
@@ -137,7 +137,7 @@ mod tests {
             assert_eq!(Credentials::in_docker(&text, "host:5000"), Ok(Some(login)));
         }
         assert_eq!(
-            secret_name("host:5000").parse::<Name>().expect("valid").as_str(),
+            object_name("host:5000").parse::<Name>().expect("valid").as_str(),
             "registry-host-5000"
         );
     }

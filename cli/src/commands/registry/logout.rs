@@ -1,14 +1,14 @@
-//! `swarm registry logout`.
+//! `swarm registry logout`: removes the login for a registry.
 
 use clap::Args;
 use swarm_model::kind::Kind;
 
-use super::{host, secret_name};
+use super::{host, object_name};
 use crate::client::Client;
 use crate::commands::object;
 use crate::exit::{Exit, Failure};
 
-/// Remove the login of all nodes at a registry
+/// Remove the login that all nodes use for a registry
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm registry logout registry.example")]
 pub(crate) struct Logout {
@@ -24,7 +24,7 @@ impl Logout {
     /// When there is none.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let registry = host(&self.registry);
-        let path = object::path(Kind::Secret, &secret_name(registry));
+        let path = object::path(Kind::Secret, &object_name(registry));
         match client.delete(&path, &[]).await {
             Err(failure) if failure.is_not_found() => {
                 let message = format!("the cluster has no login for {registry}");

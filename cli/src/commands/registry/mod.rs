@@ -1,18 +1,19 @@
-//! `swarm registry`: logins at registries that all nodes use.
+//! `swarm registry`: the logins and mirrors of registries that all nodes use.
 
 mod login;
 mod logout;
+mod mirror;
 mod names;
 
 use clap::Subcommand;
 
 use crate::client::Client;
 use crate::exit::Failure;
-use names::{host, secret_name};
+use names::{host, object_name};
 
-/// Log all nodes in at image registries
+/// Manage the logins and mirrors of registries that all nodes use
 ///
-/// The cluster stores a login as a secret with the label swarm.registry.
+/// The cluster stores a login as a secret, and mirrors as a config, with the label swarm.registry.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:\n  \
     swarm registry login -u me --password-stdin registry.example <password.txt\n  \
@@ -20,6 +21,7 @@ use names::{host, secret_name};
 pub(crate) enum Registry {
     Login(login::Login),
     Logout(logout::Logout),
+    Mirror(mirror::Mirror),
 }
 
 impl Registry {
@@ -31,6 +33,7 @@ impl Registry {
         match self {
             Self::Login(command) => command.run(client).await,
             Self::Logout(command) => command.run(client).await,
+            Self::Mirror(command) => command.run(client).await,
         }
     }
 }

@@ -1,11 +1,11 @@
 //! The names of registries and of the secrets with their logins.
 
-/// The name of the secret with the login for a registry.
-pub(super) fn secret_name(registry: &str) -> String {
+/// The name of the secret with the login for a registry, and of the config with its mirrors.
+pub(super) fn object_name(registry: &str) -> String {
     format!("registry-{}", registry.replace(':', "-"))
 }
 
-/// The registry as images name it.
+/// The registry as it is written in image names.
 pub(super) fn host(registry: &str) -> &str {
     let rest = registry.trim_start_matches("https://").trim_start_matches("http://");
     match rest.split('/').next().unwrap_or(rest) {

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use clap::Args;
+use swarm_manifest::duration;
 use swarm_model::autoscale::{Autoscale, DEFAULT_WINDOW_MS};
 use swarm_model::service::{ServiceMode, ServiceSpec};
 
 use crate::exit::Failure;
-use crate::parse::duration;
 
 /// The default target for CPU use, in percent.
 const CPU_PERCENT: u32 = 70;
@@ -62,10 +62,11 @@ pub(super) struct AutoscaleOptions {
     /// Adjust the number of tasks to their CPU use, between min and max; none disables it
     #[arg(long, value_name = "min=N,max=N,cpu=N%,window=DURATION", value_parser = parse)]
     #[arg(
-        long_help = "Adjust the number of tasks to their CPU use. cpu is the use per task to aim \
-        at, 70% by default: the share of its CPU reservation, else of its limit, else of one CPU. \
-        min (default 1) and max limit the number of tasks. Tasks are added at once, and removed \
-        when they were not needed for the window (5m). none turns autoscaling off"
+        long_help = "Adjust the number of tasks to their CPU use. cpu is the target use per task, \
+        70% by default. It is a share of the CPU reservation, or else of the CPU limit, or else of \
+        one CPU. min (default 1) and max limit the number of tasks. Tasks are added at once, and \
+        removed after they were not needed for the time window (default 5m). none turns \
+        autoscaling off"
     )]
     autoscale: Option<Autoscaling>,
 }
@@ -120,7 +121,7 @@ impl Given {
 /// Refuses a number of replicas outside the bounds of autoscaling.
 ///
 /// # Errors
-/// Names the bounds and how to change them.
+/// When the number is outside. The message names the bounds and how to change them.
 pub(super) fn fits(spec: &ServiceSpec, replicas: u32) -> Result<(), Failure> {
     let leaves_out =
         |bounds: &Autoscale| bounds.min <= bounds.max && bounds.nearest(replicas) != replicas;

@@ -3,19 +3,21 @@
 use std::net::IpAddr;
 
 use clap::Args;
+use swarm_manifest::{quantity, words};
 use swarm_model::container::{
     ContainerSpec, DeviceMapping, Dns, HostEntry, Network, Seccomp, Ulimit,
 };
 use swarm_model::mount::Mount;
-use swarm_model::runtime::RuntimeSpec;
+use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::units::Bytes;
+use swarm_options::network::{self, Joined};
+use swarm_options::{key_value, mount};
 
 use super::lists::{add, remove, remove_keys, replace};
 use crate::commands::text_file;
 use crate::exit::Failure;
-use crate::parse::{key_value, mount, quantity, words};
 
-/// Options with a single value that `service create` and `service update` share. Absent ones change nothing.
+/// Options with a single value that `service create` and `service update` share. An absent option changes nothing.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 #[command(next_help_heading = "Container")]
 pub(super) struct ContainerOptions {
@@ -38,9 +40,9 @@ pub(super) struct ContainerOptions {
     #[arg(long, value_name = "true|false", num_args = 0..=1)]
     #[arg(require_equals = true, default_missing_value = "true")]
     privileged: Option<bool>,
-    /// Network of the tasks: host, none [default: host]
-    #[arg(long, value_name = "NETWORK", value_parser = network)]
-    network: Option<Network>,
+    /// Network of the tasks: host, none, or networks of the cluster; may be repeated [default: host]
+    #[arg(long = "network", value_name = "NAME|name=NAME,alias=NAME", value_parser = network::parse)]
+    networks: Vec<Joined>,
     /// Size of /dev/shm [default: 64m]
     #[arg(long, value_name = "SIZE", value_parser = quantity::bytes)]
     shm_size: Option<Bytes>,
@@ -69,6 +71,9 @@ pub(super) struct ContainerLists {
     /// Mount an empty directory in memory; may be repeated
     #[arg(long = "tmpfs", value_name = "PATH[:size=SIZE]", value_parser = mount::tmpfs)]
     tmpfs: Vec<Mount>,
+    /// Label the containers, for programs that read such labels; may be repeated
+    #[arg(long = "container-label", value_name = "KEY=VALUE", value_parser = key_value::label)]
+    container_labels: Vec<(String, String)>,
     /// Set a kernel parameter of the container, like net.core.somaxconn=1024; may be repeated
     #[arg(long = "sysctl", value_name = "NAME=VALUE", value_parser = key_value::label)]
     sysctls: Vec<(String, String)>,
@@ -78,7 +83,7 @@ pub(super) struct ContainerLists {
     /// Give access to a device of the node; may be repeated
     #[arg(long = "device", value_name = "PATH[:TARGET[:rwm]]", value_parser = device)]
     devices: Vec<DeviceMapping>,
-    /// Add a name to /etc/hosts; may be repeated
+    /// Add a name to /etc/hosts, like db:10.0.0.7, or node:host-gateway for the node of each task; may be repeated
     #[arg(long = "add-host", value_name = "NAME:ADDRESS", value_parser = host)]
     hosts: Vec<HostEntry>,
     /// Use a name server instead of the node's; may be repeated
@@ -92,13 +97,16 @@ pub(super) struct ContainerLists {
     dns_options: Vec<String>,
 }
 
-/// Items to remove; only in `service update`.
+/// Items to remove, and networks to join; only in `service update`.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 #[command(next_help_heading = "Container")]
 pub(super) struct RemovedFromContainer {
     /// Remove the mount at a path; may be repeated
     #[arg(long, value_name = "TARGET")]
     mount_rm: Vec<String>,
+    /// Remove a label of the containers; may be repeated
+    #[arg(long, value_name = "KEY")]
+    container_label_rm: Vec<String>,
     /// Remove a kernel parameter; may be repeated
     #[arg(long, value_name = "NAME")]
     sysctl_rm: Vec<String>,
@@ -120,6 +128,12 @@ pub(super) struct RemovedFromContainer {
     /// Remove an option of the resolver; may be repeated
     #[arg(long, value_name = "OPTION")]
     dns_option_rm: Vec<String>,
+    /// Join another network of the cluster; may be repeated
+    #[arg(long, value_name = "NAME|name=NAME,alias=NAME", value_parser = network::reference)]
+    network_add: Vec<NetworkReference>,
+    /// Leave a network of the cluster; may be repeated
+    #[arg(long, value_name = "NAME")]
+    network_rm: Vec<String>,
 }
 
 /// An option whose value is split into words.
@@ -130,12 +144,32 @@ fn command(text: &str) -> Result<Words, String> {
     words::split(text).map(Words)
 }
 
-fn network(text: &str) -> Result<Network, String> {
-    match text {
-        "host" => Ok(Network::Host),
-        "none" => Ok(Network::None),
-        _ => Err("choose host or none: cluster networks are not available yet".to_owned()),
+/// Replaces the networks of the tasks, if others are given.
+fn join(runtime: &mut RuntimeSpec, networks: Vec<Joined>) -> Result<(), Failure> {
+    if networks.is_empty() {
+        return Ok(());
     }
+    let (mut own, mut joined) = (None, Vec::new());
+    let count = networks.len();
+    for network in networks {
+        match network {
+            Joined::Cluster(reference) => joined.push(reference),
+            Joined::Own(network) if count == 1 => own = Some(network),
+            Joined::Own(_) => {
+                let message = "--network host and --network none stand alone: leave out the others";
+                return Err(Failure::usage(message));
+            }
+        }
+    }
+    match (&mut *runtime, own) {
+        (RuntimeSpec::Container(container), own) => container.network = own,
+        (RuntimeSpec::Process(_), Some(Network::None)) => {
+            return Err(Failure::usage("for a program of the host, choose --isolate net"));
+        }
+        (RuntimeSpec::Process(_), Some(Network::Host) | None) => {}
+    }
+    runtime.program_mut().networks = joined;
+    Ok(())
 }
 
 fn ulimit(text: &str) -> Result<(String, Ulimit), String> {
@@ -168,8 +202,7 @@ fn device(text: &str) -> Result<DeviceMapping, String> {
 fn host(text: &str) -> Result<HostEntry, String> {
     let form = || format!("\"{text}\" is not a host entry: write it like db:10.0.0.7");
     let (name, address) = text.split_once([':', '=']).ok_or_else(form)?;
-    let address = address.trim_matches(['[', ']']).parse().map_err(|_none| form())?;
-    Ok(HostEntry { name: name.to_owned(), address })
+    HostEntry::new(name, address).map_err(|_none| form())
 }
 
 /// The settings of the container that the service runs.
@@ -190,7 +223,8 @@ impl ContainerOptions {
     ///
     /// # Errors
     /// When the service runs no container, a security option is unknown, or a profile cannot be read.
-    pub(super) fn apply(self, runtime: &mut RuntimeSpec) -> Result<(), Failure> {
+    pub(super) fn apply(mut self, runtime: &mut RuntimeSpec) -> Result<(), Failure> {
+        join(runtime, std::mem::take(&mut self.networks))?;
         if self == Self::default() {
             return Ok(());
         }
@@ -204,9 +238,8 @@ impl ContainerOptions {
         ] {
             *field = given.unwrap_or(*field);
         }
-        spec.network = self.network.or(spec.network);
         spec.shm_size = self.shm_size.or(spec.shm_size);
-        // The last request wins, so the capability leaves the other set.
+        // The last option wins, so the capability is removed from the opposite list.
         for name in self.cap_add {
             spec.capability_drop.remove(&name);
             spec.capability_add.insert(name);
@@ -231,6 +264,7 @@ impl ContainerLists {
         let spec = container(runtime)?;
         let mounts = [self.mounts, self.volumes, self.tmpfs].concat();
         replace(&mut spec.program.mounts, mounts, |one, other| one.target == other.target);
+        spec.labels.extend(self.container_labels);
         spec.sysctls.extend(self.sysctls);
         spec.ulimits.extend(self.ulimits);
         add(&mut spec.devices, self.devices, DeviceMapping::eq);
@@ -245,17 +279,23 @@ impl ContainerLists {
 }
 
 impl RemovedFromContainer {
-    /// Removes the items from `runtime`. Warns of those that it does not have.
+    /// Removes the items from `runtime`. Prints a warning for each item that is not set.
     ///
     /// # Errors
     /// When the service runs no container.
-    pub(super) fn apply(self, runtime: &mut RuntimeSpec) -> Result<(), Failure> {
+    pub(super) fn apply(mut self, runtime: &mut RuntimeSpec) -> Result<(), Failure> {
+        let networks = &mut runtime.program_mut().networks;
+        let gone = std::mem::take(&mut self.network_rm);
+        remove("network", networks, &gone, |it, name| it.name == *name);
+        let added = std::mem::take(&mut self.network_add);
+        replace(networks, added, |one, other| one.name == other.name);
         if self == Self::default() {
             return Ok(());
         }
         let spec = container(runtime)?;
         let mounts = &mut spec.program.mounts;
         remove("mount", mounts, &self.mount_rm, |mount, target| mount.target == *target);
+        remove_keys("container label", &mut spec.labels, &self.container_label_rm);
         remove_keys("kernel parameter", &mut spec.sysctls, &self.sysctl_rm);
         remove_keys("resource limit", &mut spec.ulimits, &self.ulimit_rm);
         remove("device", &mut spec.devices, &self.device_rm, |device, path| device.path == *path);
@@ -328,11 +368,15 @@ mod tests {
     }
 
     #[test]
-    fn the_last_word_about_a_container_counts() {
+    fn later_options_of_a_container_override_earlier_ones() {
         let old = ContainerSpec { image: "web:1".to_owned(), ..ContainerSpec::default() };
-        let (one, _) = changed(&old, "--read-only --cap-add cap_net_admin --dns-add 10.0.0.1");
+        let (one, _) = changed(
+            &old,
+            "--read-only --cap-add cap_net_admin --dns-add 10.0.0.1 --container-label-add team=a",
+        );
+        assert_eq!(one.labels["team"], "a");
         assert!(one.read_only && one.capability_add.contains("NET_ADMIN"));
-        let line = "--read-only=false --cap-drop NET_ADMIN --dns-rm 10.0.0.1 --mount-rm /data";
+        let line = "--read-only=false --cap-drop NET_ADMIN --dns-rm 10.0.0.1 --mount-rm /data --container-label-rm team";
         let (two, warnings) = changed(&one, line);
         let drop = ["NET_ADMIN".to_owned()].into();
         assert_eq!(two, ContainerSpec { capability_drop: drop, ..old });
@@ -340,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mount_replaces_the_one_at_its_place() {
+    fn a_mount_replaces_the_one_with_the_same_target() {
         let (one, _) = changed(&ContainerSpec::default(), "--mount-add type=bind,src=/a,dst=/data");
         let (two, warnings) = changed(&one, "--tmpfs-add /data");
         assert_eq!((two.program.mounts.len(), warnings.len()), (1, 0));
@@ -364,7 +408,10 @@ mod tests {
             let mapping = device(text).expect(text);
             assert_eq!((&*mapping.target, &*mapping.permissions), (target, permissions), "{text}");
         }
-        let address = "::1".parse().expect("an address");
-        assert_eq!(host("db:[::1]"), Ok(HostEntry { name: "db".to_owned(), address }));
+        for (text, address) in [("db:[::1]", "::1"), ("db:host-gateway", "169.254.1.2")] {
+            let address = address.parse().expect("an address");
+            assert_eq!(host(text), Ok(HostEntry { name: "db".to_owned(), address }));
+        }
+        assert!(host("db:gateway").is_err());
     }
 }

@@ -29,7 +29,7 @@ enum Runtime {
 }
 
 impl Runtime {
-    /// Separates the image, if the runtime needs one, from the command.
+    /// Splits the words into the image, if the runtime needs one, and the command.
     fn split(self, words: Vec<String>) -> (Option<String>, Vec<String>) {
         match self {
             Self::Process => (None, words),
@@ -44,9 +44,9 @@ impl Runtime {
 /// The mode of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Mode {
-    /// As many as --replicas says
+    /// The number of tasks in --replicas
     Replicated,
-    /// One on each suitable node
+    /// One task on each suitable node
     Global,
     /// A job: --replicas tasks have to succeed in each run
     ReplicatedJob,
@@ -93,7 +93,7 @@ impl Mode {
 /// variables like SWARM_DEVICE_CAMERA, and in a job SWARM_TASK_RUN.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    swarm service create --name web --replicas 3 --publish mode=host,published=8080,target=80 nginx:1.27\n  \
+    swarm service create --name web --replicas 3 --publish 8080:80 nginx:1.27\n  \
     swarm service create --name db --mount type=bind,source=/srv/db,target=/var/lib/postgresql/data \\\n    \
     --env POSTGRES_PASSWORD_FILE=/run/password postgres:17\n  \
     swarm service create --name web --replicas 3 --runtime process -- /usr/bin/web --port 80\n  \
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn hooks_are_commands_with_time() {
+    fn hooks_are_commands_with_time_limits() {
         let line = "swarm service create --runtime process --pre-timeout 1h --post";
         let words =
             line.split_whitespace().chain(["tell 'it ended'", "--pre", "a && b", "--", "x"]);
@@ -560,7 +560,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_has_completions_seats_a_deadline_and_restarts_on_failure() {
+    fn the_options_of_a_job_become_its_settings() {
         let spec = spec(
             "--mode replicated-job --replicas 20 --max-concurrent 4 --job-deadline 1h --keep-runs 3 \
              --restart-max-attempts 2 --runtime process -- x",
@@ -586,7 +586,9 @@ mod tests {
             ("0 3 * * mon-fri".to_owned(), "Europe/Berlin")
         );
         assert_eq!((schedule.overlap, schedule.catch_up), (Overlap::Allow, CatchUp::None));
-        for (cron, said) in [("0 0 31 2 *", "never comes"), ("61 * * * *", "is no minute")] {
+        for (cron, said) in
+            [("0 0 31 2 *", "is never due"), ("61 * * * *", "is not a valid minute")]
+        {
             let words = line.split_whitespace().chain([cron, "--", "x"]);
             let error = crate::args::Cli::try_parse_from(words).expect_err(cron);
             assert!(error.to_string().contains(said), "{error}");
@@ -664,7 +666,7 @@ mod tests {
             "--runtime process --health-http healthz:80 -- x",
             "--runtime process --health-http /healthz -- x",
             "--runtime process --health-tcp 80 --health-retries 0 -- x",
-            "--runtime process --publish 8080:80 -- x",
+            "--runtime process --publish 80 -- x",
             "--runtime process --mode job -- x",
             "--runtime process --mode global-job --schedule @never -- x",
             "--runtime process --mode global-job --schedule @daily --overlap both -- x",

@@ -25,7 +25,7 @@ pub(crate) struct Diff {
     /// A version of `swarm service history`
     #[arg(value_name = "VERSION")]
     from: Option<u64>,
-    /// The version to compare it with [default: the current one]
+    /// Second version [default: the current one]
     #[arg(value_name = "VERSION")]
     to: Option<u64>,
     /// json (one line) or a template like '{{.Differences}}'

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use swarm_options::key_value;
+
 use crate::commands::text_file;
 use crate::exit::Failure;
-use crate::parse::key_value;
 
 /// The variables from files and options. Options take precedence over files, and later values over earlier ones.
 ///

@@ -1,10 +1,10 @@
 //! `swarm service explain`: shows why tasks wait, and how suitable each node is.
 
 use clap::Args;
-use serde::Deserialize;
 use serde_json::Value;
+use swarm_manifest::{duration, quantity};
+use swarm_model::explanation::{Explanation, NodeVerdict, PreferenceScore, Waiting};
 use swarm_model::placement::Preference;
-use swarm_model::units::{Bytes, MilliCpu, Timestamp};
 use swarm_node::api::types::ServiceEntry;
 
 use super::path;
@@ -17,16 +17,15 @@ use crate::exit::Failure;
 use crate::output::escape::one_line;
 use crate::output::format::Format;
 use crate::output::{inspect, line, table};
-use crate::parse::{duration, quantity};
 
-/// Show why tasks run on their nodes, or on none
+/// Show why tasks wait, and which nodes suit the service
 ///
 /// Shows waiting tasks and tasks with failing probes, each with the reason.
 ///
-/// Then ranks the nodes as the scheduler does for one more task, the best one first. Each has the
-/// reasons against it and its score for each placement preference. Of nodes with equal scores, the
-/// one with the fewest tasks of the service is first, then the one with the fewest tasks. With
-/// binpack, the fullest node is first.
+/// Then ranks the nodes as the scheduler does for one more task, the best one first. The table shows the reasons
+/// against each node and its score for each placement preference. Of nodes with equal scores, the one with the
+/// fewest tasks of the service is first, then the one with the fewest tasks in total. With binpack, the fullest
+/// node is first.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm service explain web\n  \
     swarm service explain web --format '{{.Refusal}}'")]
@@ -36,66 +35,6 @@ pub(crate) struct Explain {
     /// json (one line) or a template like '{{.Refusal}}'
     #[arg(long, value_name = "FORMAT")]
     format: Option<Format>,
-}
-
-/// The answer of the API.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Explanation {
-    service_name: String,
-    refusal: String,
-    #[serde(default)]
-    waits_for: String,
-    #[serde(default)]
-    preemption: String,
-    waiting: Vec<Waiting>,
-    #[serde(default)]
-    unready: Vec<Waiting>,
-    #[serde(default)]
-    bound: Vec<Waiting>,
-    nodes: Vec<NodeVerdict>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Waiting {
-    slot: swarm_model::slot::Slot,
-    since: Timestamp,
-    reason: String,
-    #[serde(default)]
-    until: Option<Timestamp>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct NodeVerdict {
-    #[serde(rename = "NodeID")]
-    node: swarm_model::id::NodeId,
-    hostname: String,
-    refusals: Vec<String>,
-    score: Score,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Score {
-    preferences: Vec<PreferenceScore>,
-    last_choice: bool,
-    service_tasks: u32,
-    tasks: u32,
-    #[serde(rename = "FreeCPUMilli")]
-    free_cpu: MilliCpu,
-    #[serde(rename = "FreeMemoryBytes")]
-    free_memory: Bytes,
-}
-
-/// How a node meets one placement preference.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct PreferenceScore {
-    preference: Preference,
-    tasks: u32,
-    value: String,
 }
 
 impl Explain {
@@ -118,115 +57,107 @@ impl Explain {
         let state = update_line(&entry).or_else(|| run_line(&entry));
         let state = state.into_iter().chain(scaling_line(&entry));
         let state: String = state.map(|state| format!("{}\n\n", one_line(&state))).collect();
-        line(&format!("{state}{}", explanation.text()))
+        line(&format!("{state}{}", text(&explanation)))
     }
 }
 
-impl Explanation {
-    /// The host name of a node, with its id if several nodes share the name.
-    fn name_of(&self, node: &NodeVerdict) -> String {
-        match self.nodes.iter().filter(|other| other.hostname == node.hostname).count() {
-            1 => node.hostname.clone(),
-            _ => format!("{} ({})", node.hostname, node.node.short()),
-        }
-    }
-
-    fn text(&self) -> String {
-        let name = &self.service_name;
-        let mut parts = Vec::new();
-        for (title, tasks) in [
-            ("WAITING TASK", &self.waiting),
-            ("UNREADY TASK", &self.unready),
-            ("BOUND TASK", &self.bound),
-        ] {
-            let row = |task: &Waiting| {
-                vec![format!("{name}.{}", task.slot), ago(task.since), task.reason()]
-            };
-            let rows: Vec<_> = tasks.iter().map(row).collect();
-            if !rows.is_empty() {
-                parts.push(table::render(&[title, "SINCE", "REASON"], &rows));
-            }
-        }
-        if !self.waits_for.is_empty() {
-            parts.push(one_line(&format!("One more task of {name} {}.", self.waits_for)));
-        }
-        let place = if self.refusal.is_empty() {
-            let first = self.nodes.iter().find(|node| node.refusals.is_empty());
-            let first = first.map_or_else(|| "no node".to_owned(), |node| self.name_of(node));
-            format!("One more task of {name} would run on {first}.")
-        } else {
-            format!("No node can run one more task of {name}: {}", self.refusal)
-        };
-        parts.push(one_line(&place));
-        if !self.preemption.is_empty() {
-            parts.push(one_line(&format!("Its priority makes room for it: {}.", self.preemption)));
-        }
-        let rows: Vec<_> = self.nodes.iter().map(NodeVerdict::row).collect();
-        let wishes = self.nodes.first().map(|node| node.score.preferences.as_slice());
-        let wishes: Vec<_> =
-            wishes.unwrap_or_default().iter().map(|it| it.preference.to_string()).collect();
-        let headers =
-            ["NODE", "HOSTNAME", "FITS", "OWN TASKS", "ALL TASKS", "FREE CPU", "FREE MEMORY"];
-        let headers = headers.into_iter().chain(wishes.iter().map(String::as_str));
-        let headers: Vec<_> = headers.chain(["REMARK"]).collect();
-        parts.push(table::render(&headers, &rows));
-        parts.join("\n\n")
+/// The host name of a node, with its id if several nodes share the name.
+fn name_of(nodes: &[NodeVerdict], node: &NodeVerdict) -> String {
+    match nodes.iter().filter(|other| other.hostname == node.hostname).count() {
+        1 => node.hostname.clone(),
+        _ => format!("{} ({})", node.hostname, node.node.short()),
     }
 }
 
-impl Waiting {
-    /// The reason and, if known, the time until the start.
-    fn reason(&self) -> String {
-        match self.until {
-            Some(until) => {
-                let span = duration::in_words(until.since(now())).to_lowercase();
-                format!("starts in {span}: {}", self.reason)
-            }
-            None => self.reason.clone(),
+/// The explanation as tables and sentences.
+fn text(explanation: &Explanation) -> String {
+    let name = &explanation.service_name;
+    let mut parts = Vec::new();
+    for (title, tasks) in [
+        ("WAITING TASK", &explanation.waiting),
+        ("UNREADY TASK", &explanation.unready),
+        ("BOUND TASK", &explanation.bound),
+    ] {
+        let row =
+            |task: &Waiting| vec![format!("{name}.{}", task.slot), ago(task.since), reason(task)];
+        let rows: Vec<_> = tasks.iter().map(row).collect();
+        if !rows.is_empty() {
+            parts.push(table::render(&[title, "SINCE", "REASON"], &rows));
         }
+    }
+    if !explanation.waits_for.is_empty() {
+        parts.push(one_line(&format!("One more task of {name} {}.", explanation.waits_for)));
+    }
+    let place = if explanation.refusal.is_empty() {
+        let first = explanation.nodes.iter().find(|node| node.refusals.is_empty());
+        let first =
+            first.map_or_else(|| "no node".to_owned(), |node| name_of(&explanation.nodes, node));
+        format!("One more task of {name} would run on {first}.")
+    } else {
+        format!("No node can run one more task of {name}: {}", explanation.refusal)
+    };
+    parts.push(one_line(&place));
+    if !explanation.preemption.is_empty() {
+        parts.push(one_line(&format!("It would preempt others: {}.", explanation.preemption)));
+    }
+    let rows: Vec<_> = explanation.nodes.iter().map(row).collect();
+    let wishes = explanation.nodes.first().map(|node| node.score.preferences.as_slice());
+    let wishes: Vec<_> =
+        wishes.unwrap_or_default().iter().map(|it| it.preference.to_string()).collect();
+    let headers = ["NODE", "HOSTNAME", "FITS", "OWN TASKS", "ALL TASKS", "FREE CPU", "FREE MEMORY"];
+    let headers = headers.into_iter().chain(wishes.iter().map(String::as_str));
+    let headers: Vec<_> = headers.chain(["REMARK"]).collect();
+    parts.push(table::render(&headers, &rows));
+    parts.join("\n\n")
+}
+
+/// Why a task does not run and, if known, the time until its start.
+fn reason(task: &Waiting) -> String {
+    match task.until {
+        Some(until) => {
+            let span = duration::in_words(until.since(now())).to_lowercase();
+            format!("starts in {span}: {}", task.reason)
+        }
+        None => task.reason.clone(),
     }
 }
 
-impl NodeVerdict {
-    fn row(&self) -> Vec<String> {
-        let remark = if !self.refusals.is_empty() {
-            self.refusals.join("; ")
-        } else if self.score.last_choice {
-            "last choice: tasks of the service failed there repeatedly".to_owned()
-        } else {
-            String::new()
-        };
-        let mut row = vec![
-            self.node.short(),
-            self.hostname.clone(),
-            if self.refusals.is_empty() { "yes" } else { "no" }.to_owned(),
-            self.score.service_tasks.to_string(),
-            self.score.tasks.to_string(),
-            quantity::cpus_text(self.score.free_cpu),
-            self.score.free_memory.to_string(),
-        ];
-        row.extend(self.score.preferences.iter().map(PreferenceScore::text));
-        row.push(remark);
-        row
-    }
+fn row(node: &NodeVerdict) -> Vec<String> {
+    let remark = if !node.refusals.is_empty() {
+        node.refusals.join("; ")
+    } else if node.score.last_choice {
+        "last choice: tasks of the service failed there repeatedly".to_owned()
+    } else {
+        String::new()
+    };
+    let mut row = vec![
+        node.node.short(),
+        node.hostname.clone(),
+        if node.refusals.is_empty() { "yes" } else { "no" }.to_owned(),
+        node.score.service_tasks.to_string(),
+        node.score.tasks.to_string(),
+        quantity::cpus_text(node.score.free_cpu),
+        node.score.free_memory.to_string(),
+    ];
+    row.extend(node.score.preferences.iter().map(preference_text));
+    row.push(remark);
+    row
 }
 
-impl PreferenceScore {
-    /// The value of the preference: few tasks, a full node or a high number, depending on its kind.
-    fn text(&self) -> String {
-        match &self.preference {
-            Preference::Spread(_) => {
-                let value = if self.value.is_empty() { "no value" } else { &self.value };
-                let plural = if self.tasks == 1 { "" } else { "s" };
-                format!("{value}: {} task{plural}", self.tasks)
-            }
-            // The sum of the CPU and memory shares, in thousandths.
-            Preference::Binpack => match self.value.parse::<u64>() {
-                Ok(fullness) => format!("{}% full", fullness / 20),
-                Err(_other_words) => self.value.clone(),
-            },
-            Preference::Affinity(_) => self.value.clone(),
+/// The value of the preference: few tasks, a full node or a high number, depending on its kind.
+fn preference_text(score: &PreferenceScore) -> String {
+    match &score.preference {
+        Preference::Spread(_) => {
+            let value = if score.value.is_empty() { "no value" } else { &score.value };
+            let plural = if score.tasks == 1 { "" } else { "s" };
+            format!("{value}: {} task{plural}", score.tasks)
         }
+        // The sum of the CPU and memory shares, in thousandths.
+        Preference::Binpack => match score.value.parse::<u64>() {
+            Ok(fullness) => format!("{}% full", fullness / 20),
+            Err(_other_words) => score.value.clone(),
+        },
+        Preference::Affinity(_) => score.value.clone(),
     }
 }
 
@@ -250,7 +181,7 @@ mod tests {
             "ServiceID": "0".repeat(25), "ServiceName": "web", "Refusal": "",
             "Waiting": [], "Nodes": nodes
         });
-        serde_json::from_value::<Explanation>(explanation).expect("is an explanation").text()
+        text(&serde_json::from_value(explanation).expect("is an explanation"))
     }
 
     #[test]
@@ -276,7 +207,7 @@ NODE           HOSTNAME   FITS   OWN TASKS   ALL TASKS   FREE CPU   FREE MEMORY 
             "WaitsFor": "waits for service db: it fails", "Waiting": [],
             "Nodes": [node(1, "alpha", &[], &json!([]))]
         });
-        let text = serde_json::from_value::<Explanation>(explanation).expect("is one").text();
+        let text = text(&serde_json::from_value(explanation).expect("is one"));
         let said =
             "One more task of web waits for service db: it fails.\n\nOne more task of web would";
         assert!(text.starts_with(said), "{text}");

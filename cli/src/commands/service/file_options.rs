@@ -6,12 +6,12 @@ use swarm_model::id::ObjectId;
 use swarm_model::kind::Declaration;
 use swarm_model::runtime::{ConfigReference, Program, SecretReference};
 use swarm_model::secret::SecretSpec;
+use swarm_options::config_mount::{self, ConfigMount};
 
 use super::lists::{remove, replace};
 use crate::client::Client;
 use crate::commands::object::{self, Entry};
 use crate::exit::Failure;
-use crate::parse::config_mount::{self, ConfigMount};
 
 fn secret(text: &str) -> Result<ConfigMount, String> {
     config_mount::read("secret", text)
@@ -21,15 +21,15 @@ fn secret(text: &str) -> Result<ConfigMount, String> {
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Process")]
 pub(super) struct Files {
-    /// Give tasks a config as a file in $SWARM_CONFIGS_DIR, in containers at any path, like target=/etc/app.conf;
-    /// may be repeated
+    /// Give tasks a config as a file in $SWARM_CONFIGS_DIR; containers can have it at any path, like
+    /// target=/etc/app.conf; may be repeated
     #[arg(
         long = "config",
         value_name = "NAME|source=NAME,target=FILE,uid=N,gid=N,mode=0444",
         value_parser = config_mount::parse
     )]
     configs: Vec<ConfigMount>,
-    /// Give tasks a secret as a file in $SWARM_SECRETS_DIR, in containers /run/secrets; may be repeated
+    /// Give tasks a secret as a file in $SWARM_SECRETS_DIR (/run/secrets in containers); may be repeated
     #[arg(
         long = "secret",
         value_name = "NAME|source=NAME,target=FILE,uid=N,gid=N,mode=0444",

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use clap::Args;
+use swarm_manifest::duration;
 use swarm_model::lifecycle::{DEFAULT_POST_TIMEOUT_MS, DEFAULT_PRE_TIMEOUT_MS, Hook, Sidecar};
 use swarm_model::name::Name;
 use swarm_model::runtime::Program;
 use swarm_model::task_template::TaskTemplate;
+use swarm_options::command;
 
 use crate::exit::Failure;
-use crate::parse::{command, duration};
 
 /// An option whose value is a program with its arguments.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,7 +33,7 @@ pub(super) fn sidecar(text: &str) -> Result<Sidecar, String> {
     Ok(Sidecar::new(name, command))
 }
 
-/// Options for hooks. Absent ones change nothing.
+/// Options for hooks. An absent option changes nothing.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Hooks")]
 pub(super) struct HookOptions {

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use clap::Args;
+use swarm_manifest::duration;
 use swarm_model::restart::RestartCondition;
 use swarm_model::schedule::{CatchUp, Cron, Overlap, ScheduleSpec};
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::update::UpdatePolicy;
 
 use crate::exit::Failure;
-use crate::parse::duration;
 
-/// Options for jobs. Absent ones change nothing.
+/// Options for jobs. An absent option changes nothing.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Job")]
 pub(super) struct JobOptions {
@@ -24,15 +24,15 @@ pub(super) struct JobOptions {
     /// Number of ended runs of a job that are kept [default: 10]
     #[arg(long, value_name = "N")]
     keep_runs: Option<u32>,
-    /// Run the job by a cron schedule, like '0 3 * * *' or @daily; with update, '' removes it
+    /// Run the job on a cron schedule, like '0 3 * * *' or @daily; with update, '' removes it
     #[arg(
         long,
         value_name = "CRON",
         value_parser = schedule,
         long_help = "Run the job at the times of a cron expression instead of now: minute, hour, \
-            day of the month, month and day of the week, like '30 2 * * mon-fri'. A sixth field in \
-            front is the second. Also @yearly, @monthly, @weekly, @daily and @hourly. In an \
-            update, '' removes the schedule"
+            day of the month, month and day of the week, like '30 2 * * mon-fri'. An optional \
+            field in front sets the second. @yearly, @monthly, @weekly, @daily and @hourly are \
+            accepted, too. In an update, '' removes the schedule"
     )]
     schedule: Option<Times>,
     /// The time zone of the schedule, like Europe/Berlin [default: UTC]
@@ -57,7 +57,7 @@ fn schedule(text: &str) -> Result<Times, String> {
     }
     let cron = text.parse::<Cron>().map_err(|error| error.to_string())?;
     if !cron.is_ever_due() {
-        return Err(format!("\"{cron}\" never comes: none of its months has such a day"));
+        return Err(format!("\"{cron}\" is never due: none of its months has such a day"));
     }
     Ok(Times(Some(cron)))
 }
@@ -66,7 +66,8 @@ impl JobOptions {
     /// Checks the options for a new service.
     ///
     /// # Errors
-    /// When the schedule is empty: an unset shell variable must not turn a nightly job into one that runs now.
+    /// When the schedule is empty. Otherwise, an unset shell variable would turn a nightly job into one that
+    /// runs now.
     pub(super) fn check_new(&self) -> Result<(), Failure> {
         match self.schedule {
             Some(Times(None)) => Err(Failure::usage(
@@ -145,7 +146,7 @@ impl JobOptions {
 /// Refuses options that do not apply to jobs. `restart` is the restart condition from the command line.
 ///
 /// # Errors
-/// Names the option that does not apply.
+/// When an option does not apply. The message names it.
 pub(super) fn check(spec: &ServiceSpec, restart: Option<RestartCondition>) -> Result<(), Failure> {
     if !spec.mode.is_job() {
         return Ok(());
@@ -158,8 +159,8 @@ pub(super) fn check(spec: &ServiceSpec, restart: Option<RestartCondition>) -> Re
     }
     if [spec.update, spec.rollback] != [UpdatePolicy::default(); 2] {
         return Err(Failure::usage(
-            "--update-... and --rollback-... do not go with a job: its tasks are not replaced, a \
-             new version is a new run",
+            "--update-... and --rollback-... do not go with a job: its tasks are not replaced, \
+             because a new version starts a new run",
         ));
     }
     Ok(())

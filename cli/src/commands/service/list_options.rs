@@ -12,6 +12,7 @@ use swarm_model::port::{HostPort, Port};
 use swarm_model::resources::DEVICE_PREFIX;
 use swarm_model::service::ServiceSpec;
 use swarm_node::api::types::NodeEntry;
+use swarm_options::{generic, key_value, publish};
 
 use super::container_options::{ContainerLists, RemovedFromContainer};
 use super::environment::environment;
@@ -21,7 +22,6 @@ use super::lists::{add, remove, remove_keys, replace};
 use crate::client::Client;
 use crate::commands::node;
 use crate::exit::Failure;
-use crate::parse::{generic, key_value, publish};
 
 /// Items to add. In `service update`, `-add` follows the names of the options.
 #[derive(Debug, Clone, Default, Args)]
@@ -43,23 +43,24 @@ pub(super) struct Lists {
     groups: Vec<String>,
     #[command(flatten)]
     pub(super) files: Files,
-    /// Run another program beside that of each task, and restart it whenever it ends; may be
-    /// repeated
+    /// Run an additional program in each task, and restart it whenever it ends; may be repeated
     #[arg(long = "sidecar", value_name = "NAME=COMMAND", value_parser = sidecar)]
     #[arg(help_heading = "Hooks")]
     sidecars: Vec<Sidecar>,
-    /// Publish a port on each task's node; the program listens on the target; may be repeated
+    /// Publish a port on every node; the program listens on the target; may be repeated
     #[arg(
         short = 'p',
         long = "publish",
-        value_name = "mode=host[,published=PORT],target=PORT",
+        value_name = "PUBLISHED:TARGET[/udp]",
         value_parser = publish::port,
         help_heading = "Network",
-        long_help = "Publish a port on each task's node; may be repeated. Two tasks that publish \
-            the same port never run on one node. Without published=, each task gets a free port \
-            of its node, which `service endpoints` shows. The program may listen on the target \
-            port, or on the published port, which it finds in $SWARM_PORT_80 (for target 80); \
-            $PORT is the first one. Add protocol=udp for UDP"
+        long_help = "Publish a port on every node; may be repeated. It leads to all ready tasks, \
+            which are containers and listen on the target port. The long form is \
+            published=8080,target=80,protocol=udp. With mode=host,published=8080,target=80, only \
+            the nodes of the tasks have the port, for programs of the host, too. Two such tasks \
+            never run on one node. Without published=, each of them gets a free port of its node, \
+            which `service endpoints` shows. They find the port in $SWARM_PORT_80 (for target 80), \
+            and the first one in $PORT"
     )]
     ports: Vec<Port>,
     /// Run only on nodes that match a rule like ATTRIBUTE==VALUE; may be repeated
@@ -80,10 +81,10 @@ pub(super) struct Lists {
         value_name = "PREFERENCE",
         help_heading = "Placement",
         long_help = "Prefer some of the suitable nodes; may be repeated, the first one is the most \
-            important. spread=ATTRIBUTE: evenly over its values. binpack: on few nodes instead of \
-            evenly over all. affinity=service:NAME:WEIGHT: beside tasks of that service. \
-            affinity=RULE:WEIGHT: on nodes that match a rule like in --constraint. \
-            anti-affinity=…: the opposite. WEIGHT is 1 to 100 and can be left out (50)"
+            important. spread=ATTRIBUTE: distribute the tasks evenly over its values. binpack: use \
+            few nodes instead of many. affinity=service:NAME:WEIGHT: prefer nodes with tasks of \
+            that service. affinity=RULE:WEIGHT: prefer nodes that match a rule as in --constraint. \
+            anti-affinity=…: avoid such nodes. WEIGHT is 1 to 100, by default 50"
     )]
     preferences: Vec<Preference>,
     /// Reserve a generic resource of the node for each task, like licence=1; may be repeated
@@ -188,8 +189,8 @@ async fn whole_ids(client: &Client, references: &str) -> Result<String, Failure>
 }
 
 impl Removed {
-    /// Replaces the nodes in rules to remove by their full ids, since services store those. Rules that `old`
-    /// contains literally are kept.
+    /// Replaces nodes in the rules to remove by their full ids, because services store full ids. Rules that
+    /// `old` contains literally are kept.
     ///
     /// # Errors
     /// When the node does not answer.
@@ -209,7 +210,7 @@ impl Removed {
         Ok(())
     }
 
-    /// Removes the items from `spec`. Warns of those that it does not have.
+    /// Removes the items from `spec`. Prints a warning for each item that is not set.
     ///
     /// # Errors
     /// When an option for containers is given and the service runs none.
@@ -269,8 +270,8 @@ impl Lists {
     }
 }
 
-/// Finds the port that a user means by `PORT[/PROTOCOL]`: its number on the nodes, or else its target port, as in
-/// Docker. If several ports lead to that target, only one whose number the nodes choose can be meant.
+/// Finds the port that a user means by `PORT[/PROTOCOL]`. As in Docker, this is its number on the nodes, or else
+/// its target port. If several ports have this target, the port whose number the nodes choose is meant.
 fn named(ports: &[Port], name: HostPort) -> Option<Port> {
     let fixed = ports.iter().find(|port| port.host() == name);
     let leads_there = |port: &&Port| (port.target, port.protocol) == (name.number, name.protocol);
@@ -282,10 +283,11 @@ fn named(ports: &[Port], name: HostPort) -> Option<Port> {
 
 #[cfg(test)]
 mod tests {
+    use swarm_options::publish;
+
     use super::named;
     use crate::commands::fake_node::{self, FakeNode};
     use crate::output;
-    use crate::parse::publish;
     use serde_json::json;
 
     #[tokio::test]

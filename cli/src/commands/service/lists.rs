@@ -6,7 +6,8 @@ use std::fmt::Display;
 use crate::commands::absent::absent;
 use crate::output;
 
-/// Removes the items that `removed` names. Warns of names that no item has. `kind` is the name of such an item.
+/// Removes the items in `removed`. Prints a warning for each item that is not there; `kind` is the word for an
+/// item.
 pub(super) fn remove<T, K: Display>(
     kind: &str,
     list: &mut Vec<T>,
@@ -17,7 +18,7 @@ pub(super) fn remove<T, K: Display>(
     list.retain(|item| !removed.iter().any(|name| is_called(item, name)));
 }
 
-/// The same for a map.
+/// Removes the keys in `removed` from a map. Prints a warning for each key that is not there.
 pub(super) fn remove_keys<T>(kind: &str, map: &mut BTreeMap<String, T>, removed: &[String]) {
     warn(absent(kind, removed, |key| map.contains_key(key)));
     map.retain(|key, _| !removed.contains(key));

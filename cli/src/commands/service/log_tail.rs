@@ -46,7 +46,7 @@ impl LogTail {
         self.last
     }
 
-    /// Whether `entry` is too old to be shown. Called when all lines are read a second time, followed by new ones.
+    /// Whether `entry` is too old to be shown. Used when all lines are read a second time, followed by new ones.
     pub(super) fn passes_over(&mut self, entry: &LogEntry) -> bool {
         let Some(seen) = self.tasks.get_mut(&entry.task) else { return false };
         // The API returns a fixed number of lines for each task, so a new line displaces an old one.
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_lines_are_those_of_all_tasks_and_stay_so_for_a_follower() {
+    fn the_last_lines_are_counted_over_all_tasks_even_for_a_follower() {
         let lines =
             [line(1, 5, "a"), line(1, 5, "b"), line(2, 5, "c"), line(1, 5, "d"), line(2, 6, "e")];
         let mut tail = LogTail::new(3);

@@ -7,6 +7,7 @@ use clap::Args;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use swarm_node::api::types::LogEntry;
+use swarm_options::moment;
 use swarm_runtime::logs::merge_by_time;
 
 use super::log_tail::LogTail;
@@ -15,9 +16,8 @@ use crate::client::{Client, Lines, Query, encode};
 use crate::clock::{now, zone};
 use crate::exit::Failure;
 use crate::output::{self, escape};
-use crate::parse::moment;
 
-/// Maximum time for which lines are held back, so that those of slower services can be sorted in.
+/// Maximum delay of a line. During this time, earlier lines of slower services can still be sorted in.
 const WINDOW: Duration = Duration::from_millis(300);
 
 /// Show the output of services or tasks
@@ -40,7 +40,7 @@ pub(crate) struct Logs {
     /// Show lines since a time: 2026-01-31T12:00 (local; or with Z or +01:00), or 10m (ago)
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Show lines up to a time; with --follow, stop then
+    /// Show lines up to a time; with --follow, the command ends at that time
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
     /// Show only the last N lines [default: all]
@@ -68,7 +68,7 @@ fn tail(text: &str) -> Result<Tail, String> {
     if text == "all" {
         return Ok(Tail::All);
     }
-    text.parse().map(Tail::Last).map_err(|_nan| format!("\"{text}\" is not a number, nor all"))
+    text.parse().map(Tail::Last).map_err(|_nan| format!("\"{text}\" is not a number or \"all\""))
 }
 
 /// The lines as they arrive.

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde::Serialize;
+use swarm_manifest::duration;
 use swarm_model::autoscale::Autoscale;
 use swarm_model::port::Port;
 use swarm_model::units::Timestamp;
@@ -13,12 +14,11 @@ use crate::commands::list_query;
 use crate::exit::Failure;
 use crate::output::list::{self, Column, Cut, ListOptions, Row};
 use crate::output::secret;
-use crate::parse::duration;
 
 /// List the services
 ///
-/// REPLICAS shows running and wanted tasks; for a job, the successes of its newest run; for a
-/// service with --autoscale, also its bounds. Filters: id, name, label, mode.
+/// REPLICAS shows running and wanted tasks; for a job, the successes of its newest run; for a service with
+/// --autoscale, also the minimum and maximum. Filters: id, name, label, mode.
 ///
 /// In JSON, a scheduled job has NextRunAt, and a service that is updated or scaled has Update and
 /// Autoscale.
@@ -28,7 +28,7 @@ use crate::parse::duration;
     swarm service ls --filter label=team=a --format '{{.Name}} {{.Replicas}}'")]
 pub(crate) struct Ls {
     #[command(flatten)]
-    list: ListOptions,
+    pub(crate) list: ListOptions,
 }
 
 const COLUMNS: [Column; 6] = [
@@ -94,7 +94,7 @@ impl From<ServiceEntry> for ServiceRow {
     }
 }
 
-/// The ports of a service. Those that nodes chose are listed for each target, with ranges for neighbours.
+/// The ports of a service. Ports that nodes chose are listed by target, and consecutive numbers as a range.
 fn published(ports: &[Port], chosen: &[Port]) -> Vec<String> {
     let text = |port: &Port| {
         let fixed = |number: u16| ports.iter().any(|it| it.published == number);
@@ -140,7 +140,7 @@ impl Ls {
     ///
     /// # Errors
     /// When no node answers or a filter is unknown.
-    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+    pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let filters = self.list.query();
         let query = list_query(filters.as_deref(), self.list.stale);
         let mut services: Vec<ServiceEntry> = client.get("/v1/services", &query).await?;
@@ -153,10 +153,10 @@ impl Ls {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use swarm_options::publish;
 
     use super::*;
     use crate::commands::fake_node;
-    use crate::parse::publish;
 
     #[test]
     fn ports_that_nodes_chose_are_shown_as_ranges() {

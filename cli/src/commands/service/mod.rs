@@ -5,6 +5,7 @@ mod autoscale_options;
 mod container_options;
 pub(crate) mod create;
 mod diff;
+mod endpoint_options;
 mod endpoints;
 mod environment;
 mod explain;
@@ -43,6 +44,9 @@ use crate::args::Global;
 use crate::exit::Failure;
 
 pub(crate) use diff::difference_lines;
+pub(crate) use ls::Ls;
+pub(crate) use options::with_registry_auth;
+pub(crate) use ps::Ps;
 pub(crate) use reference::path;
 use wait::{Expect, wait_for_update, wait_until_running};
 pub(crate) use wait::{WaitOptions, watch};
@@ -64,10 +68,10 @@ pub(crate) enum Service {
     Inspect(inspect::Inspect),
     Logs(logs::Logs),
     #[command(visible_alias = "list")]
-    Ls(ls::Ls),
+    Ls(Ls),
     Pause(pause::Pause),
     Promote(promote::Promote),
-    Ps(ps::Ps),
+    Ps(Ps),
     Resume(pause::Resume),
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),

@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, Args};
+use swarm_manifest::{duration, quantity};
 use swarm_model::declared::check_hostname;
 use swarm_model::restart::{Reschedule, RestartCondition};
 use swarm_model::runtime::{Namespace, Signal};
 use swarm_model::task_template::{OnChange, TaskTemplate};
 use swarm_model::units::{Bytes, MilliCpu};
-
-use crate::parse::{duration, quantity};
 
 /// The delay before a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,8 +40,8 @@ fn hostname(text: &str) -> Result<String, String> {
     check_hostname(text).map(|()| text.to_owned()).map_err(|error| error.reason)
 }
 
-/// An option without effect, which scripts for Docker need: there, it gives nodes the login at the registry.
-fn with_registry_auth() -> Arg {
+/// An option without effect, for Docker scripts. In Docker, it sends the login for the registry to the nodes.
+pub(crate) fn with_registry_auth() -> Arg {
     Arg::new("with_registry_auth")
         .long("with-registry-auth")
         .help("Accepted without effect: all nodes have the logins of `swarm registry login`")
@@ -50,7 +49,7 @@ fn with_registry_auth() -> Arg {
         .hide(true)
 }
 
-/// Options for single fields of the task template. Absent ones change nothing.
+/// Options for single fields of the task template. An absent option changes nothing.
 #[derive(Debug, Clone, Default, Args)]
 #[command(arg(with_registry_auth()))]
 pub(super) struct TemplateOptions {
@@ -63,7 +62,7 @@ pub(super) struct TemplateOptions {
     /// Host name of the task, at most 64 bytes; templates like web-{{.Task.Slot}} are expanded
     #[arg(long, value_name = "NAME", value_parser = hostname, help_heading = "Process")]
     hostname: Option<String>,
-    /// Namespaces that the task does not share with the machine: mount,pid,net,ipc; none shares all
+    /// Give each task its own namespaces, like mount,pid,net,ipc; none: share all of them with the machine
     #[arg(long, value_name = "WHAT", value_parser = isolation, help_heading = "Process")]
     isolate: Option<BTreeSet<Namespace>>,
     /// Signal that stops a task [default: SIGTERM]
@@ -72,10 +71,11 @@ pub(super) struct TemplateOptions {
     /// Time between the stop signal and SIGKILL [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, help_heading = "Process")]
     stop_grace_period: Option<Duration>,
-    /// What a new version of a config or secret does to running tasks: none, restart, signal [default: none]
+    /// What happens to running tasks when a config or secret has a new version: none, restart, signal [default:
+    /// none]
     #[arg(long, value_name = "WORD", help_heading = "Process")]
     on_change: Option<OnChange>,
-    /// Signal after new configs and secrets, with --on-change signal [default: SIGHUP]
+    /// Signal for new configs and secrets with --on-change signal [default: SIGHUP]
     #[arg(long, value_name = "SIGNAL", help_heading = "Process")]
     reload_signal: Option<Signal>,
     /// CPUs reserved for each task, like 0.5

@@ -1,11 +1,11 @@
-//! The service in `inspect --pretty`: short enough for one screen, without defaults and repetitions.
+//! The service in `inspect --pretty`: short enough for one screen, without default values and repeated fields.
 
 use std::sync::OnceLock;
 
 use serde_json::{Value, json};
 use swarm_model::service::ServiceSpec;
 
-/// Fields that repeat the spec, or contain an earlier one.
+/// Fields that repeat the spec or contain an earlier spec.
 const REPEATED: [&str; 2] = ["Template", "PreviousSpec"];
 /// Fields that are always shown, even with their default values.
 const SHOWN: [&str; 4] = ["Name", "Mode", "Command", "Image"];
@@ -41,7 +41,9 @@ fn defaults() -> &'static Value {
 fn subtract(value: &mut Value, other: &Value) {
     let Value::Object(fields) = value else { return };
     fields.retain(|field, value| {
-        if SHOWN.contains(&field.as_str()) && *value != json!([]) {
+        // The mode of an endpoint is a word, that of a service an object.
+        let is_empty = *value == json!([]) || field == "Mode" && value.is_string();
+        if SHOWN.contains(&field.as_str()) && !is_empty {
             return true;
         }
         let other = &other[field.as_str()];

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
+use swarm_manifest::duration;
 use swarm_model::probe::{Check, PROBE_RETRIES_MAX, Probe};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
 
 use crate::exit::Failure;
-use crate::parse::duration;
 
 /// The path and port of an HTTP probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +43,7 @@ fn retries() -> RangedU64ValueParser<u32> {
     RangedU64ValueParser::new().range(1..=u64::from(PROBE_RETRIES_MAX))
 }
 
-/// Options for probes. Absent ones change nothing.
+/// Options for probes. An absent option changes nothing.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Health")]
 pub(super) struct ProbeOptions {
@@ -101,8 +101,7 @@ pub(super) struct ProbeOptions {
     /// Longest time between readiness probes before the first success [default: 1s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     ready_start_interval: Option<Duration>,
-    /// Time for which a task that is to stop is marked as not ready before its stop signal
-    /// [default: 0s]
+    /// Time between marking a task as not ready and sending its stop signal [default: 0s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     drain_delay: Option<Duration>,
 }

@@ -12,8 +12,8 @@ use crate::output;
 
 /// Update all tasks to the version of the canary and wait until that is complete
 ///
-/// Continues an update with --canary once the canary has run for --update-monitor. `swarm service
-/// rollback` undoes the update instead.
+/// Use it after an update with --canary, once the canary has run for --update-monitor. `swarm service rollback`
+/// undoes the update instead.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm service promote web")]
 pub(crate) struct Promote {

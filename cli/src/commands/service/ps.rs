@@ -1,13 +1,13 @@
 //! `swarm service ps`: lists the tasks of services.
 
 use clap::Args;
-use swarm_node::api::types::{ServiceEntry, TaskEntry};
+use swarm_node::api::types::{PortConflict, ServiceEntry, TaskEntry};
 
 use super::path;
 use super::runs::run_line;
 use super::scaling::scaling_line;
 use crate::client::Client;
-use crate::commands::{last_words, list_query, stale_query, tasks};
+use crate::commands::{last_line, list_query, stale_query, tasks};
 use crate::exit::Failure;
 use crate::output;
 use crate::output::escape::one_line;
@@ -15,9 +15,9 @@ use crate::output::list::{self, ListOptions, filters_json};
 
 /// List the tasks of services
 ///
-/// Shows the current task of each slot and its predecessors below. ERROR says why a task waits or
-/// why it ended, with its last line on stderr; `swarm service logs` shows all lines. Filters: id,
-/// name, node, label, desired-state.
+/// Lists the current task of each slot, with its predecessors below it. ERROR says why a task waits or why it
+/// ended, with its last line on stderr; `swarm service logs` shows all lines. Filters: id, name, node, label,
+/// desired-state.
 ///
 /// JSON fields: ID Name Node NodeID Service DesiredState CurrentState State Since Error Health
 /// Outlook Note NextAttemptAt PID ExitCode Image Command Ports.
@@ -29,9 +29,9 @@ use crate::output::list::{self, ListOptions, filters_json};
 pub(crate) struct Ps {
     /// Names or ids
     #[arg(required = true, value_name = "SERVICE")]
-    services: Vec<String>,
+    pub(crate) services: Vec<String>,
     #[command(flatten)]
-    list: ListOptions,
+    pub(crate) list: ListOptions,
 }
 
 impl Ps {
@@ -39,7 +39,7 @@ impl Ps {
     ///
     /// # Errors
     /// When a service does not exist, or no node answers.
-    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+    pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut filters = self.list.filters.clone();
         let mut failed = None;
         let mut any = false;
@@ -51,6 +51,7 @@ impl Ps {
                     any = true;
                     updates.extend(update_line(&entry).or_else(|| run_line(&entry)));
                     updates.extend(scaling_line(&entry));
+                    updates.extend(conflict_lines(&entry));
                     filters.push(("service".to_owned(), entry.service.id.to_string()));
                 }
                 Err(failure) => {
@@ -63,7 +64,7 @@ impl Ps {
             let query = list_query(filters.as_deref(), self.list.stale);
             let mut tasks: Vec<TaskEntry> = client.get("/v1/tasks", &query).await?;
             if self.list.show.is_for_people() {
-                last_words::list(client, &mut tasks).await;
+                last_line::list(client, &mut tasks).await;
             }
             let rows = tasks::rows(tasks);
             list::show(&rows, tasks::columns(&rows), &self.list.show)?;
@@ -71,6 +72,14 @@ impl Ps {
         }
         failed.map_or(Ok(()), Err)
     }
+}
+
+/// The nodes that do not publish a port of the service.
+pub(super) fn conflict_lines(entry: &ServiceEntry) -> impl Iterator<Item = String> {
+    entry.port_conflicts.iter().map(|it| {
+        let PortConflict { port, node_hostname, program, .. } = it;
+        format!("{node_hostname} does not publish port {port}: {program} has it")
+    })
 }
 
 /// The progress of an update that is in progress, paused, or was rolled back.

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde::Serialize;
+use swarm_manifest::duration;
 use swarm_model::units::Timestamp;
 use swarm_node::api::types::{RunEntry, ServiceEntry, Written};
 
@@ -14,13 +15,12 @@ use crate::commands::list_query;
 use crate::exit::Failure;
 use crate::output;
 use crate::output::list::{self, Column, Cut, ListOptions, Row};
-use crate::parse::duration;
 
 /// List the runs of a job
 ///
-/// The newest first. STATE is active, complete, failed, replaced (by another run), stopped, or
-/// skipped (it was due while another run was active). REASON says why, or what an active run waits
-/// for. DUE is the scheduled time of the run. Filter: state.
+/// Lists the newest run first. STATE is active, complete, failed, replaced (by another run), stopped, or skipped
+/// (it was due while another run was active). REASON says why, or what an active run waits for. DUE is the
+/// scheduled time of the run. Filter: state.
 ///
 /// JSON fields: Run State Succeeded Running Failures Due Started StartedAt EndedAt Duration Reason.
 #[derive(Debug, Args)]
@@ -103,7 +103,7 @@ impl Runs {
 
 /// Start a run of a job and wait until it is complete
 ///
-/// Fails with exit code 4 while another run is active, unless --overlap allows it.
+/// Fails with exit code 4 if another run is active, unless --overlap allows it.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm service run batch\n  \

@@ -46,7 +46,7 @@ impl ScaleOptions {
         let mut seen = BTreeSet::new();
         match self.targets.iter().find(|(service, _)| !seen.insert(service)) {
             Some((service, _)) => {
-                Err(Failure::usage(format!("{service} is given twice: say one number")))
+                Err(Failure::usage(format!("{service} is given twice: give one number")))
             }
             None => Ok(self.targets),
         }
@@ -142,8 +142,8 @@ mod tests {
         let node = FakeNode::new(|_request| service("Update", "Completed", ""));
         for verb in ["service scale --detach", "plan service scale"] {
             let line = format!("{verb} web=3 web=5 api=2");
-            let failure = node.run(&line).await.expect_err("which is it?");
-            let message = "web is given twice: say one number".to_owned();
+            let failure = node.run(&line).await.expect_err("two numbers");
+            let message = "web is given twice: give one number".to_owned();
             assert_eq!(failure, Failure::new(Exit::Usage, message));
             assert!(node.changes().is_empty());
         }

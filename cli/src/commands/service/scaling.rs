@@ -1,10 +1,10 @@
 //! Describes the state of autoscaling, and repeats changes that conflicted with an autoscaling step.
 
+use swarm_manifest::duration;
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_node::api::types::ServiceEntry;
 
 use crate::clock::{ago, now};
-use crate::parse::duration;
 
 /// The bounds of autoscaling, the reason for the current number of tasks, and whether it is about to decrease.
 /// `None` without autoscaling.
@@ -27,19 +27,20 @@ pub(super) fn scaling_line(entry: &ServiceEntry) -> Option<String> {
     }
     let kept = spec.min_available.filter(|share| share.of(replicas as usize) >= replicas as usize);
     if let Some(share) = kept.filter(|_| replicas > min) {
-        line = format!("{line}; --min-available {share} lets none of them end");
+        line = format!("{line}; --min-available {share} allows no fewer tasks");
     }
     Some(line)
 }
 
-/// Moves a change from the spec `old` to the newer spec `new`, where `spec` is the changed `old`. Returns `None`
-/// unless an autoscaling step is the only difference between `old` and `new`.
+/// Repeats a user's change on a service that autoscaling has scaled meanwhile. The user changed `old` to `spec`;
+/// the service now has `new`. Returns `None` unless an autoscaling step is the only difference between `old` and
+/// `new`.
 pub(super) fn rebase(
     old: &ServiceSpec,
     new: &ServiceSpec,
     spec: &ServiceSpec,
 ) -> Option<ServiceSpec> {
-    if old == new || !old.is_but_scaled(new) {
+    if old == new || !old.differs_only_in_scale(new) {
         return None;
     }
     let mut spec = spec.clone();
@@ -102,7 +103,7 @@ mod tests {
             let spec = std::sync::Arc::make_mut(&mut entry.service.spec);
             spec.min_available = Some("100%".parse().expect("is a share"));
         };
-        assert_eq!(line(&kept), format!("{whole}; --min-available 100% lets none of them end"));
+        assert_eq!(line(&kept), format!("{whole}; --min-available 100% allows no fewer tasks"));
         let plain = fake_node::service("Update", "Completed", "");
         assert_eq!(scaling_line(&serde_json::from_value(plain).expect("is one")), None);
     }
@@ -195,12 +196,12 @@ mod tests {
             })
         };
         for line in ["service update --detach --priority 60 web", "service scale --detach web=3"] {
-            let calm = node(2, "version_conflict");
-            assert_eq!(calm.run(line).await, Ok(()));
-            assert_eq!(calm.changes().len(), 3);
-            let restless = node(99, "version_conflict");
-            assert_eq!(restless.run(line).await.expect_err("enough").exit, Exit::Conflict);
-            assert_eq!(restless.changes().len(), 6);
+            let updating = node(2, "version_conflict");
+            assert_eq!(updating.run(line).await, Ok(()));
+            assert_eq!(updating.changes().len(), 3);
+            let always_updating = node(99, "version_conflict");
+            assert_eq!(always_updating.run(line).await.expect_err("enough").exit, Exit::Conflict);
+            assert_eq!(always_updating.changes().len(), 6);
             let outdated = node(2, "revision_conflict");
             let refused = outdated.run(line).await.expect_err("as the guard says");
             assert_eq!((refused.exit.code(), outdated.changes().len()), (4, 1));

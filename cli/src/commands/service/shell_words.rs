@@ -9,7 +9,7 @@ const SHELLS: [&str; 8] = ["sh", "bash", "dash", "ash", "zsh", "ksh", "fish", "b
 /// Variables that every task has, besides those that begin with `SWARM_`.
 const ALWAYS: [&str; 5] = ["HOME", "HOSTNAME", "PATH", "PORT", "USER"];
 
-/// The warning if an argument contains a variable that the task has and nothing expands.
+/// The warning about an argument with a variable that the task has but no shell expands.
 pub(crate) fn warning(spec: &ServiceSpec) -> Option<String> {
     let process = spec.task_template.runtime.program();
     let (program, arguments) = process.command.split_first()?;

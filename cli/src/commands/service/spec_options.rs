@@ -5,6 +5,7 @@ use swarm_model::service::{PRIORITY_MAX, Priority, ServiceSpec};
 
 use super::autoscale_options::AutoscaleOptions;
 use super::container_options::ContainerOptions;
+use super::endpoint_options::EndpointOptions;
 use super::hook_options::HookOptions;
 use super::job_options::{self, JobOptions};
 use super::list_options::Lists;
@@ -13,7 +14,7 @@ use super::probe_options::ProbeOptions;
 use super::update_options::UpdateOptions;
 use crate::exit::Failure;
 
-/// Options for single values. Absent ones change nothing.
+/// Options for single values. An absent option changes nothing.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct SpecOptions {
     /// Number of tasks; for a replicated-job, the number that has to succeed [default: 1]
@@ -34,6 +35,8 @@ pub(super) struct SpecOptions {
     updates: UpdateOptions,
     #[command(flatten)]
     pub(super) jobs: JobOptions,
+    #[command(flatten)]
+    endpoint: EndpointOptions,
     #[command(flatten)]
     container: ContainerOptions,
 }
@@ -56,6 +59,7 @@ impl SpecOptions {
         spec.priority = self.priority.unwrap_or(spec.priority);
         // Before the hooks, whose options can set the image of a sidecar.
         lists.apply(spec)?;
+        self.endpoint.apply(&mut spec.endpoint);
         let (template, restart) = (&mut spec.task_template, self.template.restart_condition());
         self.template.apply(template);
         self.hooks.apply(template)?;

@@ -1,6 +1,7 @@
 //! `swarm service update`: changes a service.
 
 use clap::{Arg, Args};
+use swarm_manifest::words;
 use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use swarm_model::update::{UpdatePhase, UpdateState};
 use swarm_node::api::types::{ServiceEntry, Written};
@@ -17,19 +18,17 @@ use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::exit::{Exit, Failure};
 use crate::output;
-use crate::parse::words;
 
-/// How often a change is retried after steps of the service's update.
+/// Maximum number of retries of a change because the service's own update advanced meanwhile.
 const STEPS_MAX: u32 = 5;
 
 /// Change a service and wait until the change runs
 ///
-/// Replaces the tasks that the change concerns, one by one: each new task has to run for
-/// --update-monitor before the next one is replaced. The --update-... options change this. If new
-/// tasks fail, the service is rolled back or the update pauses, and the command fails with exit
-/// code 1 and the reason. A new version of a job starts a new run; other changes apply from its
-/// next run on. Name and mode cannot change. If another user changes the service at the same
-/// moment, the command changes nothing and exits with 4.
+/// Replaces the affected tasks one by one: each new task has to run for --update-monitor before the next one is
+/// replaced. The --update-... options change this. If new tasks fail, the service is rolled back or the update
+/// pauses, and the command fails with exit code 1 and the reason. A new version of a job starts a new run; other
+/// changes apply from its next run on. Name and mode cannot change. If another user changes the service at the
+/// same moment, the command changes nothing and exits with 4.
 ///
 /// An empty text or 0 removes a value. Repeating the same update continues a paused one.
 #[derive(Debug, Args)]
@@ -184,8 +183,8 @@ pub(super) fn set_replicas(spec: &mut ServiceSpec, number: u32) -> Result<(), Fa
     }
 }
 
-/// Writes the new spec of `entry`, prints the name, and waits. Fails if the service was changed meanwhile. The
-/// guard moves on to the new revision, regardless of the result of the wait.
+/// Writes the new spec of `entry`, prints the name, and waits. Fails if the service was changed meanwhile. Sets
+/// the guard to the new revision, regardless of the result of the wait.
 ///
 /// # Errors
 /// When the node refuses, or the timeout expires.
@@ -225,14 +224,14 @@ fn frees_a_canary(service: &Service, spec: &ServiceSpec) -> bool {
 
 /// Whether a user has started, paused or resumed an update since `before`.
 fn was_steered(before: &Service, now: &Service) -> bool {
-    let course = |service: &Service| {
+    let state = |service: &Service| {
         service.update.as_ref().map(|update| (update.id, update.phase == UpdatePhase::Paused))
     };
-    course(before) != course(now)
+    state(before) != state(now)
 }
 
-/// Writes the new spec of `entry`. Steps of its update or of autoscaling in the meantime do not conflict: they are
-/// kept, and the change is repeated on top of them.
+/// Writes the new spec of `entry`. If its update or autoscaling has advanced meanwhile, this is no conflict: the
+/// change is repeated on the new state.
 async fn post(
     client: &Client,
     entry: &ServiceEntry,
@@ -459,7 +458,7 @@ mod tests {
     #[test]
     fn ports_are_added_replaced_and_removed() {
         let mut with = old();
-        let port = |text: &str| crate::parse::publish::port(text).expect(text);
+        let port = |text: &str| swarm_options::publish::port(text).expect(text);
         let [web, dns] = ["80,target=80", "53,target=53,protocol=udp"]
             .map(|rest| port(&format!("mode=host,published={rest}")));
         with.task_template.ports = vec![web, dns];

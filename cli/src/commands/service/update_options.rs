@@ -3,21 +3,20 @@
 use std::time::Duration;
 
 use clap::Args;
+use swarm_manifest::duration;
 use swarm_model::service::ServiceSpec;
 use swarm_model::share::Share;
 use swarm_model::update::{FailureAction, Order, UpdatePolicy};
 
-use crate::parse::duration;
-
-/// The update order; `None` means automatic.
+/// The value of an option for the update order; `None` means automatic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Turn(Option<Order>);
+struct GivenOrder(Option<Order>);
 
-fn turn(text: &str) -> Result<Turn, String> {
+fn parse_order(text: &str) -> Result<GivenOrder, String> {
     if text == "auto" {
-        return Ok(Turn(None));
+        return Ok(GivenOrder(None));
     }
-    let order = text.parse().map(|order| Turn(Some(order)));
+    let order = text.parse().map(|order| GivenOrder(Some(order)));
     order.map_err(|_unknown| format!("\"{text}\" is not one of: start-first, stop-first, auto"))
 }
 
@@ -45,7 +44,7 @@ fn rollback_action(text: &str) -> Result<FailureAction, String> {
     }
 }
 
-/// Options for updates and rollbacks. Absent ones change nothing.
+/// Options for updates and rollbacks. An absent option changes nothing.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Update")]
 pub(super) struct UpdateOptions {
@@ -64,9 +63,10 @@ pub(super) struct UpdateOptions {
     /// Share of the tasks that may fail, from 0 to 1 [default: 0]
     #[arg(long, value_name = "RATIO", value_parser = ratio)]
     update_max_failure_ratio: Option<Ratio>,
-    /// start-first, stop-first, or auto: start-first where the node has room [default: auto]
-    #[arg(long, value_name = "ORDER", value_parser = turn)]
-    update_order: Option<Turn>,
+    /// Order of a replacement: start-first, stop-first, or auto (start-first if the node has room) [default:
+    /// auto]
+    #[arg(long, value_name = "ORDER", value_parser = parse_order)]
+    update_order: Option<GivenOrder>,
     /// Time in which a new task has to start running; after it, the task has failed [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     update_start_timeout: Option<Duration>,
@@ -98,8 +98,8 @@ pub(super) struct UpdateOptions {
     #[arg(long, value_name = "RATIO", value_parser = ratio)]
     rollback_max_failure_ratio: Option<Ratio>,
     /// Like --update-order, for rollbacks [default: auto]
-    #[arg(long, value_name = "ORDER", value_parser = turn)]
-    rollback_order: Option<Turn>,
+    #[arg(long, value_name = "ORDER", value_parser = parse_order)]
+    rollback_order: Option<GivenOrder>,
     /// Like --update-start-timeout, for rollbacks [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     rollback_start_timeout: Option<Duration>,
@@ -112,7 +112,7 @@ struct Given {
     monitor: Option<Duration>,
     failure_action: Option<FailureAction>,
     max_failure_ratio: Option<Ratio>,
-    order: Option<Turn>,
+    order: Option<GivenOrder>,
     start_timeout: Option<Duration>,
 }
 
@@ -127,7 +127,7 @@ impl Given {
             max_failure_permille: self
                 .max_failure_ratio
                 .map_or(old.max_failure_permille, |Ratio(permille)| permille),
-            order: self.order.map_or(old.order, |Turn(order)| order),
+            order: self.order.map_or(old.order, |GivenOrder(order)| order),
             start_timeout_ms: millis(self.start_timeout).unwrap_or(old.start_timeout_ms),
             ..old
         };
@@ -185,9 +185,9 @@ mod tests {
 
     #[test]
     fn orders_and_actions_are_words() {
-        assert_eq!(turn("auto"), Ok(Turn(None)));
-        assert_eq!(turn("stop-first"), Ok(Turn(Some(Order::StopFirst))));
-        assert!(turn("random").expect_err("is none").contains("start-first"));
+        assert_eq!(parse_order("auto"), Ok(GivenOrder(None)));
+        assert_eq!(parse_order("stop-first"), Ok(GivenOrder(Some(Order::StopFirst))));
+        assert!(parse_order("random").expect_err("is none").contains("start-first"));
         assert_eq!(rollback_action("pause"), Ok(FailureAction::Pause));
         let refused = rollback_action("rollback").expect_err("never");
         assert!(refused.contains("never rolled back"), "{refused}");

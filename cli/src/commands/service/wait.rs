@@ -1,9 +1,10 @@
-//! Waits until a service runs. The node decides whether it does; this module prints what it reports, and ends on
-//! Ctrl-C or after a timeout.
+//! Waits until a service runs. The node decides whether the service runs. This module prints the node's reports,
+//! and ends on Ctrl-C or after a timeout.
 
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
+use swarm_manifest::duration;
 use swarm_model::meta::Version;
 
 use super::path;
@@ -13,7 +14,6 @@ use crate::commands::progress_watch::{Late, Watch};
 use crate::exit::{Exit, Failure};
 use crate::interrupt;
 use crate::output::progress::Progress;
-use crate::parse::duration;
 
 /// Options of commands that wait until a service runs.
 #[derive(Debug, Clone, Args)]
@@ -52,12 +52,12 @@ impl Expect {
         Self { since: Some(version), back: false }
     }
 
-    /// The same for a rollback.
+    /// Waits for the rollback that the change to `version` started.
     pub(super) fn rollback(version: Version) -> Self {
         Self { since: Some(version), back: true }
     }
 
-    /// Waits for the update that was resumed. `back` tells whether that was a rollback already.
+    /// Waits for the update that was resumed. `back` tells whether this update is a rollback.
     pub(super) fn resumed(back: bool) -> Self {
         Self { since: Some(Version(0)), back }
     }
@@ -117,7 +117,7 @@ async fn watch_for(
     watch_beside(client, hint, service, options, expect, progress).await
 }
 
-/// The same, with the progress shown in `progress`.
+/// The same as [`wait_for_update`], without handling Ctrl-C. Shows the progress in `progress`.
 ///
 /// # Errors
 /// The same as for [`wait_for_update`].
@@ -144,11 +144,16 @@ pub(super) async fn watch_beside(
     Ok(())
 }
 
+impl Default for WaitOptions {
+    fn default() -> Self {
+        Self { detach: false, monitor: Duration::from_secs(1), timeout: None, quiet: false }
+    }
+}
+
 impl WaitOptions {
     /// Waits for at most `span`, with default settings otherwise.
     pub(crate) fn at_most(span: Duration) -> Self {
-        let monitor = Duration::from_secs(1);
-        Self { detach: false, monitor, timeout: Some(span), quiet: false }
+        Self { timeout: Some(span), ..Self::default() }
     }
 }
 

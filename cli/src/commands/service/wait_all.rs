@@ -1,10 +1,14 @@
 //! Waits for several services at the same time.
 
-use futures::future::join_all;
-use swarm_model::meta::Version;
+use std::collections::BTreeSet;
 
-use super::WaitOptions;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use swarm_model::meta::Version;
+use swarm_node::api::types::ServiceEntry;
+
 use super::wait::{Expect, watch_beside};
+use super::{WaitOptions, path};
 use crate::args::Global;
 use crate::client::Client;
 use crate::exit::Failure;
@@ -18,9 +22,12 @@ pub(crate) struct Awaited {
     pub(crate) name: String,
     /// The version that an update leads to; `None` when nothing was updated.
     pub(crate) update: Option<Version>,
+    /// The services that it depends on.
+    pub(crate) needs: Vec<String>,
 }
 
-/// Waits until all of them run. Ctrl-C ends only this command.
+/// Waits until all `services` run. Ctrl-C ends only this command. If one has failed, those that depend on it are
+/// not waited for.
 ///
 /// # Errors
 /// The first failure, together with the messages of the others.
@@ -31,16 +38,54 @@ pub(crate) async fn wait_for_all(
     options: &WaitOptions,
 ) -> Result<(), Failure> {
     let group = Group::default();
-    let each = services.iter().map(|Awaited { id, name, update }| {
+    let each = services.iter().enumerate().map(|(at, Awaited { id, name, update, .. })| {
         let progress = Progress::among(&group, options.quiet, format!("service {name}: "));
         let hint = format!("see `{} service ps {name}`", global.invocation());
         let expect = update.map_or(Expect::RUNNING, Expect::update);
-        async move { watch_beside(client, &hint, id, options, expect, progress).await }
+        async move { (at, watch_beside(client, &hint, id, options, expect, progress).await) }
     });
+    let work = all(client, services, each.collect());
     let rest = "the changes continue without this command: see `swarm service ls`";
-    let ended = interrupt::watch(Box::pin(join_all(each)), rest).await?;
-    let mut failed = ended.into_iter().filter_map(Result::err);
+    let mut failed = interrupt::watch(Box::pin(work), rest).await?.into_iter();
     let Some(mut first) = failed.next() else { return Ok(()) };
     first.others.extend(failed.map(|failure| failure.message));
     Err(first)
+}
+
+/// The failures of the services.
+async fn all<F: Future<Output = (usize, Result<(), Failure>)>>(
+    client: &Client,
+    services: &[Awaited],
+    mut running: FuturesUnordered<F>,
+) -> Vec<Failure> {
+    let mut open: BTreeSet<usize> = (0..services.len()).collect();
+    let mut failed = Vec::new();
+    while !open.is_empty()
+        && let Some((at, ended)) = running.next().await
+    {
+        let Err(failure) = ended else {
+            open.remove(&at);
+            continue;
+        };
+        if !open.remove(&at) {
+            continue;
+        }
+        failed.push(failure);
+        // After a failed update, the previous version may run.
+        let entry = client.get::<ServiceEntry>(&path(&services[at].id), &[]).await;
+        if entry.is_ok_and(|entry| entry.service_status.running_tasks > 0) {
+            continue;
+        }
+        let mut lost = vec![&services[at].name];
+        while let Some(name) = lost.pop() {
+            for (at, service) in services.iter().enumerate() {
+                if service.needs.contains(name) && open.remove(&at) {
+                    let message = format!("service {} waits for service {name}", service.name);
+                    failed.push(Failure::failed(message));
+                    lost.push(&service.name);
+                }
+            }
+        }
+    }
+    failed
 }

@@ -38,7 +38,8 @@ pub(crate) async fn write(
     let Some(file) = file else {
         if io::stdout().is_terminal() {
             return Err(Failure::usage(
-                "an archive is not for a terminal: name a file with --output, or redirect the output",
+                "an archive cannot be written to a terminal: name a file with \
+                 --output, or redirect the output",
             ));
         }
         return fill(&mut tokio::io::stdout()).await;

@@ -30,7 +30,7 @@ impl Guard {
         self.if_revision.is_some()
     }
 
-    /// Continues with the revision of the command's own change, for its next change.
+    /// After a change of this command, expects its revision for the next change.
     pub(crate) fn follow(&mut self, written: &Written) {
         self.if_revision.iter_mut().for_each(|seen| *seen = written.revision.to_string());
     }

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use swarm_options::key_value;
 
 use super::absent::absent;
-use crate::parse::key_value;
 
 /// Options that change labels. Labels are removed first, then set.
 #[derive(Debug, Clone, Default, Args)]

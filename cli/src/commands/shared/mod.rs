@@ -4,7 +4,7 @@ pub(crate) mod absent;
 pub(crate) mod archive_file;
 pub(crate) mod guard;
 pub(crate) mod label_changes;
-pub(crate) mod last_words;
+pub(crate) mod last_line;
 pub(crate) mod node_options;
 pub(crate) mod only_task;
 pub(crate) mod progress_watch;

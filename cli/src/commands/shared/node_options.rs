@@ -6,14 +6,13 @@ use clap::Args;
 use swarm_model::name::Name;
 use swarm_model::node::Availability;
 use swarm_node::agent::offers::Offers;
-
-use crate::parse::address::{self, LocalAddress};
-use crate::parse::{generic, key_value};
+use swarm_options::address::{self, LocalAddress};
+use swarm_options::{generic, key_value};
 
 /// Options for the addresses of a new node, and for its tasks.
 #[derive(Debug, Args)]
 pub(crate) struct NodeOptions {
-    /// Address at which other nodes reach this one [default: that of the network route to them]
+    /// Address at which other nodes reach this one [default: the address of the network route to them]
     #[arg(long, value_name = "IP|IFACE[:PORT]", value_parser = address::local)]
     pub(crate) advertise_addr: Option<LocalAddress>,
     /// UDP address to listen on for all traffic between nodes [default: 0.0.0.0:2377]

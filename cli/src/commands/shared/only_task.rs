@@ -15,17 +15,17 @@ const NAMED: usize = 5;
 ///
 /// # Errors
 /// When the API refuses, nothing has this name, or the service runs no task or several.
-pub(crate) async fn converse<B: Serialize + Sync>(
+pub(crate) async fn open_session<B: Serialize + Sync>(
     client: &Client,
     reference: &str,
     kind: &str,
     body: &B,
 ) -> Result<Session, Failure> {
     let path = |task: &str| format!("/v1/tasks/{}/{kind}", encode(task));
-    match client.converse(&path(reference), &[], body).await {
+    match client.open_session(&path(reference), &[], body).await {
         Err(failure) if failure.is_not_found() => {
             let task = of_service(client, reference, failure).await?;
-            client.converse(&path(&task), &[], body).await
+            client.open_session(&path(&task), &[], body).await
         }
         other => other,
     }

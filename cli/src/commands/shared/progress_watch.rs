@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use serde::de::IgnoredAny;
+use swarm_manifest::duration;
 use swarm_node::api::types::{ProgressEntry, ProgressState};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -11,7 +12,6 @@ use crate::client::Client;
 use crate::clock::now;
 use crate::exit::{Exit, Failure};
 use crate::output::progress::Progress;
-use crate::parse::duration;
 
 /// Pause before the node is asked again after a lost connection.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

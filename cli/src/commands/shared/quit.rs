@@ -1,4 +1,5 @@
-//! The signals that end a command which has to tidy up first: to restore the terminal, or to remove a file.
+//! The signals that end a command, for commands that have to restore the terminal or remove a file before they
+//! exit.
 
 use std::io;
 

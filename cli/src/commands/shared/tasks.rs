@@ -1,7 +1,9 @@
 //! The list of tasks in `service ps` and `node ps`.
 
 use serde::Serialize;
-use swarm_model::lifecycle::{POST_FAILED, PRE_RUNS};
+use std::borrow::Cow;
+use swarm_manifest::duration;
+use swarm_model::lifecycle::{POST_FAILED, PRE_RUNS, PULLS};
 use swarm_model::probe::{Health, HealthState};
 use swarm_model::slot::Slot;
 use swarm_model::task_state::ObservedState;
@@ -11,7 +13,6 @@ use swarm_node::api::types::{Outlook, TaskEntry};
 use crate::clock::{ago, now};
 use crate::output::list::{Column, Cut, Row};
 use crate::output::secret;
-use crate::parse::duration;
 
 /// The columns of task lists.
 const COLUMNS: [Column; 7] = [
@@ -24,7 +25,7 @@ const COLUMNS: [Column; 7] = [
     ("Error", "ERROR", Cut::Text),
 ];
 
-/// The same for tasks with published ports.
+/// The columns if a task has published ports.
 const WITH_PORTS: [Column; 8] = {
     let [id, name, command, node, desired, current, error] = COLUMNS;
     [id, name, command, node, desired, current, ("Ports", "PORTS", Cut::No), error]
@@ -123,7 +124,7 @@ fn row(entry: TaskEntry, is_history: bool) -> TaskRow {
         node_id: entry.task.node.map(|node| node.to_string()).unwrap_or_default(),
         service: entry.service_name.clone(),
         desired_state: entry.task.desired.to_string(),
-        current_state: format!("{} {}{}", status.state, ago(status.since), health_text(&entry)),
+        current_state: format!("{} {}{}", status.state, ago(status.since), detail_text(&entry)),
         state: status.state.to_string(),
         since: status.since,
         error,
@@ -175,22 +176,27 @@ fn error_text(entry: &TaskEntry) -> String {
     }
 }
 
-/// The result of the probes for a task that has not ended, or a note that its pre hook still runs.
-fn health_text(entry: &TaskEntry) -> &'static str {
+/// For a task that has not ended: the progress of its image, a note that its pre hook still runs, or the result of
+/// its probes.
+fn detail_text(entry: &TaskEntry) -> Cow<'static, str> {
     let status = &entry.task.status;
+    if status.state == ObservedState::Preparing && status.message.starts_with(PULLS) {
+        return format!(" ({})", status.message).into();
+    }
     if status.state == ObservedState::Starting && status.message == PRE_RUNS {
-        return " (its pre hook runs)";
+        return " (its pre hook runs)".into();
     }
     let Some(health) = status.health.as_ref().filter(|_| !status.state.is_terminal()) else {
-        return "";
+        return "".into();
     };
-    match (health.status, health.ready) {
+    let text = match (health.status, health.ready) {
         (HealthState::Starting, _) => "",
         (HealthState::Unhealthy, _) => " (unhealthy)",
         (HealthState::Healthy, true) => " (healthy)",
         (HealthState::None, true) => " (ready)",
         (HealthState::None | HealthState::Healthy, false) => " (not ready)",
-    }
+    };
+    text.into()
 }
 
 /// The exit code or signal of a failed task, if no error contains it. Tasks that were stopped on purpose have not
@@ -299,14 +305,24 @@ mod tests {
         entry.task.status.state = ObservedState::Failed;
         entry.task.status.error = "unhealthy: exit code 1 (3 times in a row)".to_owned();
         assert_eq!(error_text(&entry), entry.task.status.error);
-        assert_eq!(health_text(&entry), "", "it is over");
+        assert_eq!(detail_text(&entry), "", "it is over");
+    }
+
+    #[test]
+    fn the_progress_of_an_image_is_shown_beside_the_state() {
+        let mut entry = task(1, 1, 1, "Preparing", "Running");
+        entry.task.status.message = "pulling nginx:1: 3 of 70 MiB".to_owned();
+        let row = rows(vec![entry.clone()]).remove(0);
+        assert!(row.current_state.ends_with(" (pulling nginx:1: 3 of 70 MiB)"));
+        entry.task.status.state = ObservedState::Running;
+        assert_eq!(detail_text(&entry), "");
     }
 
     #[test]
     fn hooks_are_shown_beside_state_and_error() {
         let mut entry = task(1, 1, 1, "Starting", "Running");
         entry.task.status.message = "its pre hook runs".to_owned();
-        assert_eq!(health_text(&entry), " (its pre hook runs)");
+        assert_eq!(detail_text(&entry), " (its pre hook runs)");
         let mut ended = task(1, 1, 1, "Complete", "Shutdown");
         ended.task.status.message = "ended by itself; its post hook failed: exit code 2".to_owned();
         assert_eq!(error_text(&ended), "exit code 3; its post hook failed: exit code 2");
@@ -330,7 +346,7 @@ mod tests {
         let mut preempted = task(1, 1, 1, "Shutdown", "Shutdown");
         preempted.task.eviction =
             Some(swarm_model::task::Eviction::Preempted { by: preempted.task.id });
-        preempted.note = "made room for db.1, which is more important".to_owned();
+        preempted.note = "made room for db.1, which has a higher priority".to_owned();
         assert_eq!(error_text(&preempted), preempted.note);
     }
 }

@@ -6,8 +6,9 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
+use swarm_options::encoding;
+
 use crate::exit::Failure;
-use crate::parse::encoding;
 
 /// Maximum size of a text file in bytes.
 const BYTES_MAX: u64 = 64 << 20;
@@ -15,7 +16,7 @@ const BYTES_MAX: u64 = 64 << 20;
 /// The text of a file in any supported encoding; `-` means stdin.
 ///
 /// # Errors
-/// Names the file, and the line that is not text.
+/// The message names the file, and the line that is not text.
 pub(crate) fn read(path: &Path) -> Result<String, Failure> {
     decode(path, &bytes(path)?)
 }

@@ -1,13 +1,14 @@
 //! `swarm upgrade --all`: sends the new program over the mesh to one node after the other.
 //!
-//! Workers come first, so that a program that does not work costs no manager. The leader comes last, so that the
-//! leadership moves only once. Each node has to be ready again before the next one is upgraded, and a failure ends
-//! the upgrade.
+//! Workers come first, so that a broken program does not reach a manager. The leader comes last, so that the
+//! leadership moves only once. Each node has to be ready again before the next one is upgraded, and a failure
+//! ends the upgrade.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use swarm_manifest::duration;
 use swarm_model::id::{NodeId, RequestId};
 use swarm_model::node::{Reachability, Role};
 use swarm_model::release::Release;
@@ -23,12 +24,11 @@ use crate::exit::{Exit, Failure};
 use crate::hosting::upgrade::{LEEWAY, danger};
 use crate::output::progress::Progress;
 use crate::output::{self, line};
-use crate::parse::duration;
 
 /// Pause between two checks.
 const LOOK_PAUSE: Duration = Duration::from_millis(300);
 
-/// The first version that takes a program from another node.
+/// The first version that can receive a program from another node.
 const FIRST: Release = Release(0, 4);
 
 /// An upgrade of all nodes.
@@ -59,7 +59,8 @@ impl<'a> Rollout<'a> {
     /// Upgrades all nodes that are ready.
     ///
     /// # Errors
-    /// Which node failed, why, and which nodes have not been upgraded. That node runs its old program.
+    /// The message names the node that failed, the reason, and the nodes that have not been upgraded. The failed
+    /// node runs its old program.
     pub(super) async fn run(mut self) -> Result<(), Failure> {
         let nodes = self.nodes().await?;
         check_versions(&nodes)?;
@@ -126,7 +127,7 @@ impl<'a> Rollout<'a> {
     async fn upgrade(&self, node: &NodeEntry) -> Result<(), Failure> {
         let name = name(node);
         let progress = Progress::new(false);
-        progress.show(&format!("{name}: waiting until the cluster can do without it"));
+        progress.show(&format!("{name}: waiting until the cluster can spare this node"));
         self.wait_until_spare(node).await?;
         let arch = &node.node.description.arch;
         let binary = Binary::choose(&self.binaries, arch)
@@ -156,7 +157,7 @@ impl<'a> Rollout<'a> {
         }
     }
 
-    /// Waits until the other voters are a majority, as far as that is possible.
+    /// Waits until the cluster keeps its majority without the node. Fails if that takes too long.
     async fn wait_until_spare(&self, node: &NodeEntry) -> Result<(), Failure> {
         let end = Instant::now() + self.within;
         loop {
@@ -196,7 +197,7 @@ impl<'a> Rollout<'a> {
         let program = Some(binary.file.clone());
         let ask = UpgradeAsk { request, program, timeout_ms: duration::millis(self.within) };
         let input = Source::open(&binary.path).await?;
-        let session = self.client.converse(&route(node), &[], &ask).await?;
+        let session = self.client.open_session(&route(node), &[], &ask).await?;
         Ok(session.feed(Some(input)).await.ok().as_ref().and_then(state))
     }
 
@@ -212,7 +213,7 @@ impl<'a> Rollout<'a> {
         let mut last = None;
         while Instant::now() < end {
             sleep(LOOK_PAUSE).await;
-            let answer = match self.client.converse(&route(node), &[], &ask).await {
+            let answer = match self.client.open_session(&route(node), &[], &ask).await {
                 Ok(session) => session.feed(None).await,
                 Err(failure) => Err(failure),
             };
@@ -254,7 +255,7 @@ impl<'a> Rollout<'a> {
     }
 }
 
-/// Refuses before anything changes if a node runs a version that takes no program from others.
+/// Refuses before anything changes if a node runs a version that cannot receive a program from others.
 fn check_versions(nodes: &[NodeEntry]) -> Result<(), Failure> {
     let is_old = |node: &&NodeEntry| Release::of(&node.node.description.version) < FIRST;
     let old: Vec<_> = nodes.iter().filter(|node| is_ready(node)).filter(is_old).map(name).collect();
@@ -263,7 +264,7 @@ fn check_versions(nodes: &[NodeEntry]) -> Result<(), Failure> {
         false => Err(Failure::new(
             Exit::Conflict,
             format!(
-                "too old to take a program from another node: {}. Run `swarm upgrade BINARY` on each of these \
+                "too old to receive a program from another node: {}. Run `swarm upgrade BINARY` on each of these \
                  machines; nothing was changed",
                 old.join(", ")
             ),

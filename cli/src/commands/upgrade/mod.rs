@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use swarm_manifest::duration;
 use swarm_node::api::types::NodeEntry;
 use swarm_node::setup::directory_lock::DAEMON_LOG;
 use tokio::time::{Instant, sleep};
@@ -18,11 +19,10 @@ use crate::hosting::upgrade::{self, Begun, LEEWAY, Record, Step};
 use crate::interrupt;
 use crate::output::line;
 use crate::output::progress::Progress;
-use crate::parse::duration;
 
-/// What continues after Ctrl-C.
+/// Printed after Ctrl-C: what continues without this command.
 const REST: &str = "the upgrade continues without this command: `swarm version` shows how it ended";
-/// The same with --all.
+/// Printed after Ctrl-C with `--all`.
 const REST_OF_ALL: &str = "the node that is being upgraded continues, and the others keep their \
                            program: repeat the command for them";
 /// Pause between two checks of the progress.
@@ -30,19 +30,19 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 /// Replace the program of this node or of all nodes, with automatic rollback
 ///
-/// Puts BINARY in place of the program that the node's daemon runs, and restarts the daemon. Tasks
-/// continue. The old program stays beside the new one, as PROGRAM.old.
+/// Replaces the program of the node's daemon with BINARY, and restarts the daemon. Tasks continue. The old program
+/// stays beside the new one, as PROGRAM.old.
 ///
 /// If the node is not back in its cluster within --timeout, the old program is restored and the command fails.
 /// This is automatic: it also happens if the command is interrupted, and under systemd after a power cut.
 ///
-/// With --all, a manager sends the program to one node after the other: workers first, the leader
-/// last. The first failure ends the upgrade. Without it, upgrade one node after the other yourself.
-/// Both refuse while too many other managers are down.
+/// With --all, a manager sends the program to one node after the other: workers first, the leader last. The
+/// first failure ends the upgrade. Without --all, upgrade the machines one after the other yourself. The command
+/// fails if too many other managers are down.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    swarm upgrade ./swarm-0.4.0\n  \
-    swarm upgrade --all swarm-0.4.0-x86_64 swarm-0.4.0-arm64\n  \
+    swarm upgrade ./swarm-0.5.0\n  \
+    swarm upgrade --all swarm-0.5.0-x86_64 swarm-0.5.0-arm64\n  \
     swarm upgrade /usr/local/bin/swarm.old     # back to the version before")]
 pub(crate) struct Upgrade {
     /// File of the new program; with --all one for each architecture
@@ -78,7 +78,8 @@ impl Upgrade {
             return interrupt::watch(rollout.run(), REST_OF_ALL).await?;
         }
         if global.names_host() {
-            let message = "the program is replaced on this machine: name its node with --data-dir";
+            let message = "the program is replaced on this machine: select its node with \
+                           --data-dir, not --host";
             return Err(Failure::usage(message));
         }
         let data_dir = global.data_dir()?;
@@ -89,7 +90,7 @@ impl Upgrade {
                 return conclude(&upgrade::run(&data_dir).await?);
             }
             [binary] => binary,
-            _ => return Err(Failure::usage("one node has one program: --all upgrades all nodes")),
+            _ => return Err(Failure::usage("give one program; only --all takes several")),
         };
         upgrade::check_idle(&data_dir, &global.invocation())?;
         let progress = Progress::new(false);
@@ -137,7 +138,7 @@ fn conclude(record: &Record) -> Result<(), Failure> {
     }
 }
 
-/// The nodes that run another version, with it.
+/// The nodes that run another version, each with its version.
 fn others(nodes: &[NodeEntry], version: &str) -> String {
     let others = nodes.iter().map(|entry| &entry.node.description);
     let others = others.filter(|node| node.version != version);

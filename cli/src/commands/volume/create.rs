@@ -1,16 +1,16 @@
-//! `swarm volume create`.
+//! `swarm volume create`: declares a volume.
 
 use clap::Args;
 use swarm_model::kind::Named as _;
 use swarm_model::name::Name;
 use swarm_model::volume::VolumeSpec;
 use swarm_node::api::types::Written;
+use swarm_options::key_value;
 
 use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::exit::Failure;
 use crate::output::line;
-use crate::parse::key_value;
 
 /// Declare a volume
 ///

@@ -1,4 +1,4 @@
-//! `swarm volume export`.
+//! `swarm volume export`: writes the files of a volume to an archive.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `swarm volume import`.
+//! `swarm volume import`: creates a volume from an archive.
 
 use std::path::PathBuf;
 
@@ -49,20 +49,20 @@ impl Import {
             None => (self.declare(client).await?, true),
         };
         let asked = VolumeCopy { transfer: VolumeTransfer::Import, node: self.node };
-        let brought = tokio::select! {
-            brought = async { bring(copy(client, &volume, &asked).await?, input).await } => brought,
+        let sent = tokio::select! {
+            sent = async { send(copy(client, &volume, &asked).await?, input).await } => sent,
             signal = quit.asked() => Err(Failure::new(Exit::Program(128 + signal), "")),
         };
         // If the import failed, for example on an unknown node, the new volume is removed again. After a lost
         // connection it is kept, since it may have data.
-        if is_new && brought.as_ref().is_err_and(|failure| failure.exit != Exit::Unreachable) {
+        if is_new && sent.as_ref().is_err_and(|failure| failure.exit != Exit::Unreachable) {
             let path = object::path(Kind::Volume, &volume);
             tokio::select! {
                 _undone = client.delete(&path, &[]) => {}
                 _again = quit.asked() => {}
             }
         }
-        brought?;
+        sent?;
         line(self.volume.as_str())
     }
 
@@ -89,7 +89,7 @@ impl Import {
 }
 
 /// Sends the archive and waits for the result that the node reports.
-async fn bring(session: Session, input: Source) -> Result<(), Failure> {
+async fn send(session: Session, input: Source) -> Result<(), Failure> {
     let Ended { code, message } = session.feed(Some(input)).await?;
     if code != 0 {
         return Err(Failure::failed(message));

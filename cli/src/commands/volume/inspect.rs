@@ -1,4 +1,4 @@
-//! `swarm volume inspect`.
+//! `swarm volume inspect`: shows volumes as JSON.
 
 use clap::Args;
 use swarm_model::kind::Kind;
@@ -12,7 +12,7 @@ use crate::output::inspect::InspectOptions;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm volume inspect pgdata\n  \
-    swarm volume inspect --format '{{range .Status.Nodes}}{{.Hostname}}{{end}}' pgdata")]
+    swarm volume inspect --format '{{json .Status.Nodes}}' pgdata")]
 pub(crate) struct Inspect {
     /// Names or ids
     #[arg(required = true, value_name = "VOLUME")]

@@ -1,4 +1,4 @@
-//! `swarm volume ls`.
+//! `swarm volume ls`: lists volumes.
 
 use std::collections::BTreeMap;
 

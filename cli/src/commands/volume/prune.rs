@@ -1,4 +1,4 @@
-//! `swarm volume prune`.
+//! `swarm volume prune`: removes unused volumes with their data.
 
 use std::io::{BufRead as _, IsTerminal as _};
 
@@ -19,7 +19,7 @@ use crate::output::{line, raw};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm volume prune\n  swarm volume prune --force")]
 pub(crate) struct Prune {
-    /// Accepted for scripts: volumes with names always count
+    /// Has no effect, since named volumes are always included; accepted for Docker scripts
     #[arg(short, long, hide = true)]
     all: bool,
     /// Do not ask

@@ -1,4 +1,4 @@
-//! `swarm volume rm`.
+//! `swarm volume rm`: removes volumes with their data.
 
 use clap::Args;
 use swarm_model::kind::Kind;
@@ -17,7 +17,7 @@ pub(crate) struct Rm {
     /// Names or ids
     #[arg(required = true, value_name = "VOLUME")]
     volumes: Vec<String>,
-    /// Accepted for scripts: a volume that is in use is never removed
+    /// Has no effect, since a volume in use is never removed; accepted for Docker scripts
     #[arg(short, long, hide = true)]
     force: bool,
     #[command(flatten)]

@@ -14,5 +14,5 @@ pub(super) async fn copy(
     copy: &VolumeCopy,
 ) -> Result<Session, Failure> {
     let path = format!("{}/data", object::path(Kind::Volume, volume));
-    client.converse(&path, &[], copy).await
+    client.open_session(&path, &[], copy).await
 }

@@ -1,5 +1,5 @@
-//! The files of an upgrade: the program, and in the same directory the old one and, until the replacement, the new
-//! one.
+//! The files of an upgrade, all in one directory: the program, the old program and, until the replacement, the
+//! new program.
 //!
 //! The program's path always leads to a complete program, even after a power cut.
 
@@ -20,7 +20,7 @@ pub(crate) struct Programs {
     pub(crate) old: PathBuf,
     /// The next program, until it replaces the current one.
     pub(crate) new: PathBuf,
-    /// A copy of the program that performs the upgrade, if it is neither of these.
+    /// A copy of the program that performs the upgrade, if that is neither the old nor the new program.
     pub(crate) helper: PathBuf,
     /// A program that is being received from a manager.
     pub(crate) received: PathBuf,
@@ -34,7 +34,7 @@ impl Programs {
             name.push(end);
             PathBuf::from(name)
         };
-        // People call their downloads PROGRAM.new.
+        // Users often call their own downloads PROGRAM.new, so this name is not used.
         let (old, new, helper) = (beside(".old"), beside(".upgrading"), beside(".helper"));
         Self { program: program.to_owned(), old, new, helper, received: beside(".received") }
     }
@@ -42,7 +42,7 @@ impl Programs {
     /// Copies the next program, and the one at `running`, into the directory of the program.
     ///
     /// # Errors
-    /// From the disk; the program is as it was.
+    /// Disk errors. The program is unchanged then.
     pub(crate) fn prepare(&self, next: &Path, running: &Path) -> io::Result<()> {
         let copied = copy(next, &self.new).and_then(|()| self.keep(running));
         if copied.is_err() {
@@ -68,7 +68,7 @@ impl Programs {
     /// Replaces the program by the next one, unless that has been done already.
     ///
     /// # Errors
-    /// From the disk; the program is as it was.
+    /// Disk errors. The program is unchanged then.
     pub(crate) fn replace(&self) -> io::Result<()> {
         if self.new.exists() { rename(&self.new, &self.program) } else { Ok(()) }
     }
@@ -76,7 +76,7 @@ impl Programs {
     /// Restores the old program.
     ///
     /// # Errors
-    /// From the disk; the program is as it was.
+    /// Disk errors. The program is unchanged then.
     pub(crate) fn restore(&self) -> io::Result<()> {
         remove(&self.new)?;
         if is_same(&self.old, &self.program) {
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_was_replaced_by_hand_is_kept_as_it_runs() {
+    fn the_running_program_is_kept_if_its_file_was_replaced_by_hand() {
         let machine = machine();
         let running = File::open(&machine.programs.program).unwrap();
         let running = format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&running));

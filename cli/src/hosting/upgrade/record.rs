@@ -104,7 +104,7 @@ impl Lock {
     /// Takes the lock; `None` if another process has it.
     ///
     /// # Errors
-    /// From the disk.
+    /// Disk errors.
     pub(crate) fn take(data_dir: &Path) -> Result<Option<Self>, Failure> {
         let path = data_dir.join(LOCK);
         let failed =

@@ -8,7 +8,7 @@ use swarm_node::api::types::{ClusterStatus, Info};
 
 use super::probe::{program, version};
 use super::record::Record;
-use super::trial::{Wish, begin};
+use super::trial::{Request, begin};
 use crate::client::{Client, Endpoint};
 use crate::exit::{Exit, Failure};
 
@@ -60,7 +60,7 @@ pub(crate) async fn start(
     if let Some(reason) = danger(&status, status.info.voter) {
         return Err(Failure::new(Exit::Conflict, format!("{reason}; nothing was changed")));
     }
-    let wish = Wish {
+    let asked = Request {
         data_dir: data_dir.to_owned(),
         program,
         running,
@@ -71,7 +71,7 @@ pub(crate) async fn start(
         request,
     };
     // Copying the programs blocks the thread, which a daemon must not do.
-    let begun = tokio::task::spawn_blocking(move || begin(wish)).await;
+    let begun = tokio::task::spawn_blocking(move || begin(asked)).await;
     begun.map_err(|error| Failure::failed(error.to_string()))??;
     Ok(Begun { from: info.version, to })
 }

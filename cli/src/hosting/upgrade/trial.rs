@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::Value;
+use swarm_manifest::duration;
 use swarm_model::id::RequestId;
 use swarm_node::setup::directory_lock::DAEMON_LOG;
 use tokio::process::Command;
@@ -20,7 +21,6 @@ use crate::client::{Client, Endpoint};
 use crate::exit::{Exit, Failure};
 use crate::hosting::launch::{self, Daemon};
 use crate::hosting::systemd;
-use crate::parse::duration;
 
 /// Pause between two checks of the node.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
@@ -29,7 +29,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// A requested upgrade.
 #[derive(Debug)]
-pub(super) struct Wish {
+pub(super) struct Request {
     /// The node's data directory.
     pub(super) data_dir: PathBuf,
     /// The file that is replaced.
@@ -52,33 +52,33 @@ pub(super) struct Wish {
 ///
 /// # Errors
 /// When a file cannot be written, or another upgrade is in progress. The node is unchanged then.
-pub(super) fn begin(wish: Wish) -> Result<(), Failure> {
-    let Some(lock) = Lock::take(&wish.data_dir)? else { return Err(busy()) };
-    let files = Programs::of(&wish.program);
+pub(super) fn begin(asked: Request) -> Result<(), Failure> {
+    let Some(lock) = Lock::take(&asked.data_dir)? else { return Err(busy()) };
+    let files = Programs::of(&asked.program);
     let failed = |error: std::io::Error| {
-        let dir = wish.program.parent().unwrap_or(Path::new("/"));
+        let dir = asked.program.parent().unwrap_or(Path::new("/"));
         Failure::failed(format!("cannot copy the programs into {}: {error}", dir.display()))
     };
-    files.prepare(&wish.next, &wish.running).map_err(failed)?;
+    files.prepare(&asked.next, &asked.running).map_err(failed)?;
     // This program performs the upgrade, since it is known to work here. The daemon's program may be too old for
     // that.
     let own = Path::new("/proc/self/exe");
-    let helper = if is_same(own, &wish.running) { files.old } else { files.helper };
-    if !is_same(own, &wish.running) {
+    let helper = if is_same(own, &asked.running) { files.old } else { files.helper };
+    if !is_same(own, &asked.running) {
         programs::copy(own, &helper).map_err(failed)?;
     }
     let record = Record {
-        program: wish.program,
+        program: asked.program,
         helper,
-        from: wish.from,
-        to: wish.to,
-        within_ms: duration::millis(wish.within),
+        from: asked.from,
+        to: asked.to,
+        within_ms: duration::millis(asked.within),
         step: Step::Replace,
-        request: wish.request,
+        request: asked.request,
     };
-    record.save(&wish.data_dir)?;
+    record.save(&asked.data_dir)?;
     drop(lock);
-    start(&record, &wish.data_dir)
+    start(&record, &asked.data_dir)
 }
 
 fn busy() -> Failure {

@@ -32,7 +32,7 @@ impl Announcer {
         Self { seeds: BTreeMap::new(), pause: FIRST_PAUSE, longest, armed: false, rng }
     }
 
-    /// A placeholder for a peer of which only the address is known.
+    /// A placeholder for a peer whose incarnation is unknown.
     pub(super) fn seed(&self, node: NodeId) -> Option<Identity> {
         self.seeds.get(&node).map(|addr| Identity::unknown(node, *addr))
     }

@@ -86,7 +86,7 @@ impl Swim {
             let state = match record.standing {
                 Standing::Alive => State::Alive,
                 Standing::Suspect => State::Suspect,
-                // A dead node that is unknown here is no news.
+                // A dead node that is unknown here is ignored.
                 Standing::Down if known => State::Suspect,
                 Standing::Down => return None,
             };
@@ -105,7 +105,7 @@ impl Swim {
         self.announcer.remove(node);
         self.suspicions.remove(&node);
         self.heard.remove(&node);
-        self.greeted.remove(&node);
+        self.announced.remove(&node);
         self.timers
             .retain(|due| !matches!(due, Due::GiveUp(of) | Due::TellSuspect(of) if *of == node));
         if let Some(id) = self.known(node).map(|member| *member.id()) {

@@ -14,8 +14,8 @@ use super::{Due, Mail, Swim};
 use crate::gossip::codec::take_header;
 use crate::gossip::identity::Identity;
 
-/// Minimum time between two changes of this node's identity, and between two greetings to a peer.
-const CALM: Duration = Duration::from_millis(100);
+/// Minimum time between two changes of this node's identity, and between two announcements to a peer.
+const PAUSE: Duration = Duration::from_millis(100);
 
 impl Swim {
     /// Handles a packet of foca. The certificate proves that `from` sent it.
@@ -37,7 +37,7 @@ impl Swim {
         if header.dst != *self.me() && header.message != Message::Announce {
             // The packet is addressed to an earlier incarnation of this node. foca would drop it, so answer with
             // the current identity.
-            return self.greet(now, header.src);
+            return self.announce_to(now, header.src);
         }
         let mut answered = None;
         match header.message {
@@ -129,7 +129,7 @@ impl Swim {
     }
 
     fn may_renew(&mut self, now: Instant) -> bool {
-        let may = self.renewed.is_none_or(|at| now >= at + CALM);
+        let may = self.renewed.is_none_or(|at| now >= at + PAUSE);
         if may {
             self.renewed = Some(now);
         }
@@ -149,10 +149,10 @@ impl Swim {
         self.suspicions.clear();
     }
 
-    fn greet(&mut self, now: Instant, peer: Identity) {
-        let calm = self.greeted.get(&peer.node).is_none_or(|at| now >= *at + CALM);
-        if calm {
-            self.greeted.insert(peer.node, now);
+    fn announce_to(&mut self, now: Instant, peer: Identity) {
+        let may = self.announced.get(&peer.node).is_none_or(|at| now >= *at + PAUSE);
+        if may {
+            self.announced.insert(peer.node, now);
             let announced = self.foca.announce(peer, &mut self.runtime);
             self.settle(now, announced);
         }

@@ -26,8 +26,8 @@ impl Swim {
         if let Err(error) = result {
             tracing::debug!(%error, "gossip continues after a protocol error");
         }
-        // After a change of this node's identity foca probes nobody until the next update, which peers that die
-        // at that moment never send. An empty list of updates is enough.
+        // After a change of this node's identity, foca probes no peer before the next update. If all peers die at
+        // that moment, no update arrives. So this passes an empty list of updates, which is enough.
         let resumed = self.foca.apply_many(std::iter::empty(), false, &mut self.runtime);
         debug_assert!(resumed.is_ok(), "nothing was applied");
         while let Some((to, packet)) = self.runtime.to_send() {
@@ -44,7 +44,10 @@ impl Swim {
                 OwnedNotification::Idle => idle = true,
                 OwnedNotification::Active => idle = false,
                 OwnedNotification::Rejoin(id) => {
-                    tracing::info!(bump = id.bump, "peers thought this node down; it has returned");
+                    tracing::info!(
+                        bump = id.bump,
+                        "peers considered this node down; it has returned"
+                    );
                     self.start_over();
                 }
                 OwnedNotification::MemberUp(id) => tracing::debug!(peer = %id.node, "peer is up"),
@@ -120,7 +123,7 @@ impl Swim {
         self.timers.push(due, Due::Foca(timer));
     }
 
-    /// In a larger cluster updates must be repeated more often.
+    /// Adapts foca to the size of the cluster: in a larger one, updates must be repeated more often.
     fn resize(&mut self) {
         let wanted = transmissions(self.foca.num_members());
         if self.foca_config.max_transmissions != wanted {
@@ -144,8 +147,9 @@ impl Swim {
         }
     }
 
-    /// This node lost all peers, so it was more likely cut off itself. It must not spread its opinion of the
-    /// others when it is back. The view shows them as down until they are heard again.
+    /// Forgets foca's states of the other nodes. This node lost all peers, so it was probably cut off, and when
+    /// it is back, it must not tell others that they are down. The view shows them as down until they send
+    /// messages again.
     fn rebuild(&mut self) {
         let Some(identity) = self.me().above(self.me().bump) else { return };
         self.seed = self.seed.wrapping_add(1);

@@ -14,9 +14,9 @@ use super::{Life, MAX_NODE_BYTES, StatusError, StatusKey, StatusView};
 
 /// Number of removals kept for peers that lag; peers further behind get the whole map.
 pub(crate) const MAX_TOMBSTONES: usize = 256;
-/// The size of an entry besides its value: key, version, tags (their longest wire form, rounded up).
+/// The size of an entry without its value: key, version, tags (their longest wire form, rounded up).
 pub(crate) const ENTRY_BYTES: usize = 40;
-/// The size of a delta besides its entries.
+/// The size of a delta without its entries.
 const DELTA_BYTES: usize = 96;
 
 /// One key's newest value; `None` means removed.
@@ -144,7 +144,7 @@ impl Ledger {
         Ok(true)
     }
 
-    /// Moves this map to a process number above `other`, which an earlier process of the same node used.
+    /// Raises this map's epoch above that of `other`, an earlier process of the same node.
     pub(crate) fn rise_above(&mut self, other: Life) {
         self.life.epoch = self.life.epoch.max(other.epoch) + 1;
     }
@@ -217,7 +217,8 @@ impl Ledger {
             into.version = entry.version;
             into.entries.push(entry.clone());
         }
-        // A version whose entry was written again later has no entry: the last piece ends at the newest version.
+        // Not every version has an entry, because a later write replaces the entry of an earlier one. The last
+        // piece covers all versions up to the newest one.
         pieces.last_mut().expect("starts with one").version = whole.version;
         for delta in &mut pieces {
             delta.floor = delta.floor.min(delta.version);

@@ -192,7 +192,7 @@ proptest! {
 }
 
 #[test]
-fn a_restarted_node_wins_over_its_earlier_life_as_soon_as_it_hears_of_it() {
+fn map_of_a_restarted_node_replaces_that_of_its_earlier_process() {
     let mut maps = vec![StatusMap::new(node(0), Incarnation::from_raw(u128::MAX)), map(1)];
     maps[0].write(task(1), value(1)).expect("small");
     sync(&mut maps, 0, 1, usize::MAX);
@@ -203,7 +203,7 @@ fn a_restarted_node_wins_over_its_earlier_life_as_soon_as_it_hears_of_it() {
 }
 
 #[test]
-fn a_map_takes_no_more_than_its_limit_and_keeps_what_it_had() {
+fn full_map_refuses_new_values_and_keeps_the_old_ones() {
     let mut map = map(0);
     let half = Bytes::from(vec![0; MAX_NODE_BYTES / 2 - ENTRY_BYTES]);
     map.write(task(1), Some(half.clone())).expect("half");
@@ -236,7 +236,7 @@ fn old_removals_are_dropped_and_a_peer_that_missed_them_gets_the_whole_map() {
 }
 
 #[test]
-fn made_up_deltas_change_nothing() {
+fn invalid_deltas_change_nothing() {
     let mut map = map(1);
     let life = Life { epoch: 1, incarnation: Incarnation::from_raw(9) };
     let entry = |version, len| Entry { key: task(1), version, value: Some(vec![0; len].into()) };
@@ -275,7 +275,7 @@ fn a_forgotten_node_stays_forgotten() {
 }
 
 #[test]
-fn a_reader_gets_only_what_changed_since_it_looked() {
+fn reader_gets_only_the_changes_since_its_last_call() {
     let mut map = map(0);
     map.write(task(1), value(7)).expect("small");
     let seen = map.revision();

@@ -148,6 +148,7 @@ async fn a_malformed_sync_is_refused() {
     let peer = Peer {
         node_id: node(1),
         role: Role::Worker,
+        certified: Role::Worker,
         addr: SocketAddr::from(([1, 1, 1, 1], 1)),
         key: None,
     };

@@ -66,7 +66,7 @@ fn start(identity: &Identity, index: usize, listen: SocketAddr, life: u128) -> N
 }
 
 #[tokio::test]
-async fn on_the_mesh_a_lost_node_is_noticed_and_its_return_too() {
+async fn lost_node_and_its_return_are_noticed_on_the_mesh() {
     let root = Root::create(ClusterId::from_raw(1), NOW).expect("created");
     let identities: Vec<Identity> = (0..3).map(|index| identity(&root, index)).collect();
     let any = SocketAddr::from(([127, 0, 0, 1], 0));

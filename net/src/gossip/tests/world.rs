@@ -49,7 +49,7 @@ pub(super) struct World {
     pub(super) sent_bytes: u64,
     pub(super) syncs: u64,
     /// How often connections had to be replaced.
-    pub(super) standstills: u64,
+    pub(super) suspensions: u64,
     /// Whether all push/pulls fail.
     pub(super) sync_fails: bool,
     /// The time, the observer and the node of each "down".
@@ -74,7 +74,7 @@ impl World {
             sent: 0,
             sent_bytes: 0,
             syncs: 0,
-            standstills: 0,
+            suspensions: 0,
             sync_fails: false,
             downs: Vec::new(),
         };
@@ -190,7 +190,7 @@ impl World {
                 Output::Datagram(to, payload) => self.send(id, to, payload),
                 Output::Sync(peer) => self.sync(id, peer),
                 Output::Address(..) => {}
-                Output::StoodStill => self.standstills += 1,
+                Output::Suspended => self.suspensions += 1,
             }
         }
         result

@@ -57,7 +57,7 @@ async fn a_copy_of_the_node_itself_is_not_let_in() {
 }
 
 #[tokio::test]
-async fn the_certificate_alone_makes_a_member_and_no_manager() {
+async fn certificate_alone_gives_the_rights_of_a_member_and_not_of_a_manager() {
     let root = root(1);
     let callee = node(&identity(&root, 1, Role::Manager), any_port());
     for (raw, role) in [(2, Role::Manager), (3, Role::Worker)] {
@@ -88,7 +88,7 @@ async fn a_node_that_is_not_listed_takes_part_in_the_consensus_only() {
     }
 }
 
-/// A member whose CA key somebody has: the real one, and an impostor with a certificate of its own.
+/// A stranger has the CA's key: a real member, and an impostor with a certificate for the same node.
 fn impersonated() -> (Node, Node, Node) {
     let root = root(1);
     let (real, forged) = (identity(&root, 2, Role::Manager), identity(&root, 2, Role::Manager));
@@ -137,22 +137,37 @@ async fn an_impostor_is_cut_off_when_the_key_is_recorded() {
         assert_eq!(session.recv().await, Ok(Some(BODY)));
         home.members.pin(impostor.id, identity(&root, 2, Role::Manager).public_key());
         expiry::sweep(&home.mesh.shared);
-        assert!(session.recv().await.is_err(), "the stream went on");
+        assert!(session.recv().await.is_err(), "the stream did not end");
     }
 }
 
 #[tokio::test]
 async fn a_member_without_a_valid_certificate_believes_only_its_managers() {
     let (home, real, impostor) = impersonated();
-    let ask = |addr| home.mesh.call_uncertified(addr, Method::RenewExpired, BODY, LONG);
+    let ask = |addr| {
+        home.mesh.set_address(real.id, addr);
+        home.mesh.call_uncertified(real.id, Method::RenewExpired, BODY, LONG)
+    };
     assert_eq!(ask(real.addr).await.expect("a manager"), BODY);
     let error = ask(impostor.addr).await.expect_err("not the manager");
     assert!(matches!(error, Error::Impostor { .. }), "{error}");
     for membership in [Membership::Unlisted, Membership::Removed] {
         home.members.set(real.id, membership);
-        let error = ask(real.addr).await.expect_err("no manager any more");
+        let error = ask(real.addr).await.expect_err("not a manager any more");
         assert!(matches!(error, Error::Impostor { .. }), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_manager_answers_only_in_its_own_name() {
+    let (left, right) = two();
+    let other = NodeId::from_raw(3);
+    left.members.set(other, Membership::Member(Role::Manager));
+    let ask = |to| left.mesh.call_uncertified(to, Method::RenewExpired, BODY, LONG);
+    left.mesh.set_address(other, right.addr);
+    let error = ask(other).await.expect_err("node 2 has the address");
+    assert!(matches!(error, Error::OtherNode { addr } if addr == right.addr), "{error}");
+    assert_eq!(ask(right.id).await.expect("a manager"), BODY);
 }
 
 #[tokio::test]
@@ -200,7 +215,7 @@ async fn a_connection_ends_with_the_certificate_of_its_peer() {
     right.clock.set(NOW.after(DAY + Duration::from_secs(60)));
     let called = left.mesh.call(right.id, Method::Propose, BODY, LONG).await;
     assert!(called.is_err(), "{called:?}");
-    assert!(session.recv().await.is_err(), "the stream went on");
+    assert!(session.recv().await.is_err(), "the stream did not end");
 }
 
 #[tokio::test]
@@ -216,7 +231,7 @@ async fn a_quiet_stream_ends_with_the_certificate_of_either_side() {
         assert_eq!(session.recv().await, Ok(Some(BODY)));
         side.clock.set(NOW.after(DAY + Duration::from_secs(60)));
         expiry::sweep(&side.mesh.shared);
-        assert!(session.recv().await.is_err(), "the stream went on");
+        assert!(session.recv().await.is_err(), "the stream did not end");
     }
 }
 
@@ -242,7 +257,7 @@ async fn a_renewed_certificate_is_shown_before_the_old_one_expires() {
     callee.clock.set(NOW.after(DAY + Duration::from_secs(60)));
     expiry::sweep(&callee.mesh.shared);
     assert_eq!(call().await, Ok(BODY));
-    assert!(connection.close_reason().is_none(), "it was closed all the same");
+    assert!(connection.close_reason().is_none(), "the connection is still open");
 }
 
 #[tokio::test]
@@ -267,7 +282,7 @@ async fn a_port_in_use_and_a_foreign_address_have_their_own_errors() {
 }
 
 #[tokio::test]
-async fn a_clock_behind_the_peers_certificate_keeps_nobody_out() {
+async fn node_whose_clock_is_behind_accepts_new_certificates() {
     for behind in [Duration::from_secs(2 * 3600), DAY * 1000] {
         let (left, right) = two();
         let behind_ms = u64::try_from(behind.as_millis()).expect("small");

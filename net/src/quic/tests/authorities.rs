@@ -5,13 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use swarm_model::node::Role;
 
-use super::{DAY, NOW, Standing, any_port, identity, node, root};
+use super::{DAY, NOW, Node, Standing, any_port, identity, node, root};
 use crate::Error;
 use crate::ca::{Authorities, Identity, Root};
 use crate::conformance::LONG;
-use crate::quic::join_call;
+use crate::quic::tls::Credentials;
+use crate::quic::{expiry, join_call, probe_call};
 use crate::rpc::Method;
-use crate::transport::{CallError, Transport};
+use crate::transport::{CallError, Members, Transport};
 
 const BODY: Bytes = Bytes::from_static(b"x");
 
@@ -33,7 +34,7 @@ fn authorities(trusted: &[&Root], former: &Root, present: &Root) -> Authorities 
 }
 
 #[tokio::test]
-async fn both_cas_count_until_the_former_one_is_retired() {
+async fn both_cas_are_trusted_until_the_former_one_is_retired() {
     let old = root(1);
     let new = old.successor(NOW).expect("created");
     let (own, late) = (identity(&old, 1, Role::Manager), identity(&old, 2, Role::Manager));
@@ -50,21 +51,45 @@ async fn both_cas_count_until_the_former_one_is_retired() {
 
     let stranger = node(&identity(&old, 3, Role::Manager), any_port());
     stranger.mesh.set_address(one.id, one.addr);
-    let by_stranger = || stranger.mesh.call(one.id, Method::Greet, BODY, LONG);
-    assert_eq!(by_stranger().await, Ok(BODY), "its CA counts");
+    let by_stranger = || stranger.mesh.call(one.id, Method::Incarnation, BODY, LONG);
+    assert_eq!(by_stranger().await, Ok(BODY), "its CA is trusted");
 
     let own = own.among(authorities(&[&new], &old, &new));
     one.mesh.set_identity(&own).expect("usable");
-    by_stranger().await.expect_err("its CA does not count any more");
-    assert_eq!((there().await, back().await), (Ok(BODY), Ok(BODY)), "the members' lines stay");
-    one.mesh.begin_anew();
+    by_stranger().await.expect_err("its CA is no longer trusted");
+    assert_eq!(
+        (there().await, back().await),
+        (Ok(BODY), Ok(BODY)),
+        "the connections of members stay"
+    );
+    one.mesh.reconnect();
     for refused in [there().await, back().await] {
         assert!(matches!(refused, Err(CallError::Unreachable { .. })), "{refused:?}");
     }
-    let answer = two.mesh.call_uncertified(one.addr, Method::RenewExpired, BODY, LONG).await;
+    let answer = two.mesh.call_uncertified(one.id, Method::RenewExpired, BODY, LONG).await;
     assert_eq!(answer.expect("the manager is the one that it knows"), BODY);
     two.mesh.set_identity(&renewed(&late, &new)).expect("usable");
     assert_eq!((there().await, back().await), (Ok(BODY), Ok(BODY)));
+}
+
+#[tokio::test]
+async fn a_handshake_that_ends_after_the_ca_was_retired_gives_no_lasting_connection() {
+    let old = root(1);
+    let new = old.successor(NOW).expect("created");
+    let own = renewed(&identity(&old, 1, Role::Manager), &new);
+    let home = node(&own.clone().among(authorities(&[&new, &old], &old, &new)), any_port());
+    let thief = node(&identity(&old, 3, Role::Manager), any_port());
+    thief.mesh.set_address(home.id, home.addr);
+    let mut session = thief.mesh.open(home.id, Method::Session, BODY, LONG).await.expect("open");
+    assert_eq!(session.recv().await, Ok(Some(BODY)));
+    // Its connection was not there yet when the others were checked.
+    let own = own.among(authorities(&[&new], &old, &new));
+    let shared = &home.mesh.shared;
+    let members: Arc<dyn Members> = Arc::new(home.members.clone());
+    let fresh = Credentials::new(&own, &shared.clock, &members).expect("usable");
+    *shared.credentials.write().expect("not poisoned") = fresh;
+    expiry::sweep(shared);
+    assert!(session.recv().await.is_err(), "the stream went on");
 }
 
 #[tokio::test]
@@ -79,7 +104,8 @@ async fn a_node_that_missed_two_replacements_still_finds_the_managers() {
     let (one, two) = (node(&own, any_port()), node(&late, any_port()));
     one.members.pin(two.id, late.public_key());
     two.members.pin(one.id, own.public_key());
-    let answer = two.mesh.call_uncertified(one.addr, Method::RenewExpired, BODY, LONG).await;
+    two.mesh.set_address(one.id, one.addr);
+    let answer = two.mesh.call_uncertified(one.id, Method::RenewExpired, BODY, LONG).await;
     assert_eq!(answer.expect("both bridges lead to it"), BODY);
 }
 
@@ -98,4 +124,27 @@ async fn a_token_from_before_the_replacement_is_not_sent() {
     assert_eq!(join(&new).await.expect("the present one"), BODY);
     let refused = join(&root(1)).await.expect_err("another cluster");
     assert!(matches!(refused, Error::WrongCluster { .. }), "{refused}");
+}
+
+#[tokio::test]
+async fn a_cluster_is_found_by_each_ca_that_it_had() {
+    let old = root(1);
+    let new = old.successor(NOW).expect("created");
+    let before = identity(&old, 1, Role::Manager);
+    let after = renewed(&identity(&old, 2, Role::Manager), &new);
+    let after = after.among(authorities(&[&new], &old, &new));
+    let [before, after] = [before, after].map(|own| node(&own, any_port()));
+    let probe = async |to: &Node, known: &[&Root]| {
+        let known: Vec<_> = known.iter().map(|ca| ca.cert_der().to_vec()).collect();
+        let clock = Arc::new(Standing::at(NOW));
+        probe_call(&[to.addr], &known, BODY, LONG, clock).await.ok()
+    };
+    assert_eq!(probe(&after, &[&old]).await, Some(BODY), "through the bridge");
+    assert_eq!(
+        probe(&before, &[&new, &old]).await,
+        Some(BODY),
+        "its certificate is not renewed yet"
+    );
+    assert_eq!(probe(&before, &[&new]).await, None);
+    assert_eq!(probe(&after, &[&root(1)]).await, None, "another cluster");
 }

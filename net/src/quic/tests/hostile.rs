@@ -64,7 +64,7 @@ async fn a_manager_that_is_demoted_while_it_sends_a_request_is_refused() {
     let (mut to, mut from) = connection.open_bi().await.expect("open");
     let keys = Method::ManagerKeys.number();
     to.write_all(&[1, keys, 0, 0, 255, 255, 0, 0, 0, 1]).await.expect("open");
-    // By now the head was accepted.
+    // By now the header was accepted.
     tokio::time::sleep(Duration::from_millis(200)).await;
     right.members.set(left.id, Membership::Member(Role::Worker));
     to.write_all(&[7]).await.expect("open");
@@ -104,7 +104,7 @@ async fn a_member_without_certificate_is_not_let_in_and_a_stranger_gets_few_stre
     let name = crate::ca::server_name(home.id);
     let dial = |lane| endpoint.connect_with(pinned(lane), home.addr, &name).expect("dialed");
     for lane in [Lane::Rpc, Lane::Raft, Lane::Gossip] {
-        let connection = dial(lane).await.expect("TLS alone is content");
+        let connection = dial(lane).await.expect("the handshake succeeds");
         let closed = timeout(LONG, connection.closed()).await.expect("in time");
         assert!(closed.to_string().contains("a certificate is needed"), "{closed}");
     }
@@ -164,12 +164,12 @@ async fn a_flood_of_strangers_locks_no_member_out() {
 }
 
 #[tokio::test]
-async fn a_request_that_is_long_without_reason_is_refused_before_it_is_read() {
+async fn request_over_the_limit_of_its_method_is_refused_before_it_is_read() {
     let (left, right) = two();
     let connection = raw(&left, &right, Lane::Rpc).await;
     let renew = Method::RenewCertificate.number();
     let (mut to, mut from) = connection.open_bi().await.expect("open");
-    // The head announces one MiB, but no body follows.
+    // The header announces one MiB, but no body follows.
     to.write_all(&[1, renew, 0, 0, 0, 9, 0, 16, 0, 0]).await.expect("open");
     let answer = timeout(LONG, from.read_to_end(1 << 10)).await.expect("at once").expect("answer");
     let refusal: Refusal = frame::decode(&answer[5..]).expect("a refusal");
@@ -177,7 +177,7 @@ async fn a_request_that_is_long_without_reason_is_refused_before_it_is_read() {
 }
 
 #[tokio::test]
-async fn a_member_that_announces_much_fills_its_own_budget_and_no_small_call_waits() {
+async fn large_requests_of_a_member_fill_its_budget_and_delay_no_small_call() {
     let (left, right) = two();
     let connection = raw(&left, &right, Lane::Rpc).await;
     let propose = Method::Propose.number();
@@ -197,5 +197,5 @@ async fn a_member_that_announces_much_fills_its_own_budget_and_no_small_call_wai
     drop(held);
     let large = Bytes::from(vec![7; announced]);
     let answer = left.mesh.call(right.id, Method::Propose, large.clone(), LONG).await;
-    assert!(answer == Ok(large), "the budget did not come back");
+    assert!(answer == Ok(large), "the budget was not released");
 }

@@ -58,7 +58,7 @@ pub(super) fn identity(root: &Root, node: u128, role: Role) -> Identity {
     Identity::new(key, certificate, root.cert_der().to_vec()).expect("they belong together")
 }
 
-/// One node on a port of its own.
+/// One node with its own port.
 pub(super) struct Node {
     pub(super) mesh: Mesh,
     pub(super) id: NodeId,

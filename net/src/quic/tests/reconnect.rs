@@ -103,7 +103,7 @@ async fn a_call_to_a_dead_peer_ends_by_its_deadline_and_later_ones_find_it_again
 }
 
 #[tokio::test]
-async fn a_peer_that_calls_ends_the_wait_for_it() {
+async fn call_from_a_peer_ends_the_back_off() {
     let root = root(1);
     let caller = node(&identity(&root, 1, Role::Manager), any_port());
     let peer = identity(&root, 2, Role::Manager);
@@ -112,7 +112,7 @@ async fn a_peer_that_calls_ends_the_wait_for_it() {
     caller.mesh.set_address(peer.node_id(), addr);
     let waiting = caller.mesh.call(peer.node_id(), Method::Propose, BODY, LONG);
     let comes_up = async {
-        // By now the dial's next retransmission is most of a second away.
+        // The dial's next retransmission is now most of a second away.
         tokio::time::sleep(Duration::from_millis(1000)).await;
         drop(held);
         let peer = node(&identity(&root, 2, Role::Manager), addr);
@@ -164,7 +164,7 @@ async fn a_call_to_a_peers_old_address_fails_when_the_address_changes() {
     assert_eq!(call().await, Ok(BODY));
 }
 
-/// Advances the clock by `time` while nothing runs, as for a suspended process.
+/// Advances the clock by `time` while nothing runs, as if the process was suspended.
 async fn stand_still(time: Duration) {
     tokio::time::pause();
     tokio::time::advance(time).await;
@@ -183,13 +183,13 @@ async fn round_trips_are_measured_again_after_a_suspension() {
         is_wrong(),
         "connections are not disturbed by a suspension: there is no need to replace them"
     );
-    left.mesh.begin_anew();
+    left.mesh.reconnect();
     call().await.expect("answered");
     assert!(!is_wrong(), "{:?}", left.mesh.round_trip(right.id));
 }
 
 #[tokio::test]
-async fn calls_at_once_share_one_dial() {
+async fn concurrent_calls_share_one_dial() {
     let (left, right) = two();
     let calls = (0..50).map(|_| left.mesh.call(right.id, Method::Propose, BODY, LONG));
     for answer in futures::future::join_all(calls).await {
@@ -236,10 +236,22 @@ fn moved(root: &crate::ca::Root) -> (Node, Node, [std::net::UdpSocket; 2]) {
 }
 
 #[tokio::test]
-async fn a_peer_that_moved_is_dialed_where_it_calls_from() {
+async fn peer_that_moved_is_dialed_at_the_address_of_its_calls() {
     let (left, right, _silent) = moved(&root(1));
     right.mesh.set_address(left.id, left.addr);
     right.mesh.call(left.id, Method::Propose, BODY, LONG).await.expect("answered");
+    assert_eq!(left.mesh.call(right.id, Method::Propose, BODY, LONG).await, Ok(BODY));
+    assert_eq!(left.mesh.address(right.id), Some(right.addr));
+}
+
+#[tokio::test]
+async fn a_peer_is_dialed_at_the_address_of_its_connections_after_a_wrong_announcement() {
+    let (left, right, silent) = moved(&root(1));
+    right.mesh.set_address(left.id, left.addr);
+    right.mesh.call(left.id, Method::Propose, BODY, LONG).await.expect("answered");
+    left.mesh.set_address(right.id, right.addr);
+    // This is the address of an earlier process of the peer, which has ended.
+    left.mesh.set_address(right.id, silent[1].local_addr().expect("bound"));
     assert_eq!(left.mesh.call(right.id, Method::Propose, BODY, LONG).await, Ok(BODY));
     assert_eq!(left.mesh.address(right.id), Some(right.addr));
 }

@@ -39,7 +39,7 @@ impl Loris {
         match self.to.write_all(&[0]).await {
             Ok(()) => true,
             Err(WriteError::Stopped(_)) => false,
-            Err(error) => panic!("not the stream alone: {error}"),
+            Err(error) => panic!("not only the stream was closed: {error}"),
         }
     }
 }
@@ -61,7 +61,7 @@ async fn drip_all(all: &mut [Loris], left: &Node, right: &Node) -> Duration {
         if open == 0 {
             return began.elapsed();
         }
-        assert!(began.elapsed() < limit, "{open} streams trickle for ever");
+        assert!(began.elapsed() < limit, "{open} slow streams never end");
         sleep(BEAT).await;
     }
 }
@@ -70,7 +70,7 @@ async fn drip_all(all: &mut [Loris], left: &Node, right: &Node) -> Duration {
 async fn budget_is_free(left: &Node, right: &Node) {
     let large = Bytes::from(vec![7; ANNOUNCED]);
     let answer = left.mesh.call(right.id, Method::Propose, large.clone(), LONG).await;
-    assert!(answer == Ok(large), "the budget did not come back");
+    assert!(answer == Ok(large), "the budget was not released");
 }
 
 #[tokio::test(start_paused = true)]
@@ -89,7 +89,7 @@ async fn requests_that_trickle_are_refused_at_their_deadline_and_nobody_waits() 
     let took = drip_all(&mut all, &left, &right).await;
     let deadline = limits::REQUEST_DEADLINE;
     assert!((deadline..deadline + 5 * BEAT).contains(&took), "they ended after {took:?}");
-    // The first stream's head was complete in time, but invalid.
+    // The first stream's header was complete in time, but invalid.
     for loris in &mut all[1..] {
         let answer = timeout(LONG, loris.from.read_to_end(1 << 10)).await.expect("in time");
         let refusal: Refusal = frame::decode(&answer.expect("answered")[5..]).expect("a refusal");
@@ -119,12 +119,12 @@ async fn messages_that_trickle_end_their_streams_at_their_deadline_and_nobody_wa
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quiet_stream_lives_and_a_slow_message_that_keeps_up_arrives() {
+async fn silent_stream_stays_open_and_a_slow_message_arrives() {
     let (left, right) = two();
     let connection = raw(&left, &right, Lane::Rpc).await;
     let session = [1, Method::Session.number(), 0, 0, 255, 255, 0, 0, 0, 0];
     let mut slow = Loris::begin(&connection, &session).await;
-    // Between messages a stream may be silent for ever.
+    // Between messages, a stream may be silent for any time.
     sleep(Duration::from_secs(3600)).await;
     slow.to.write_all(&LARGE).await.expect("open");
     for _ in 0..ANNOUNCED / limits::SLOWEST as usize {

@@ -1,8 +1,8 @@
-//! Autoscaling: derives a step of a service's scaling from the measured CPU use.
+//! Autoscaling: derives the next change of a service's number of tasks from the measured CPU use.
 //!
 //! The rules are those of Kubernetes' HorizontalPodAutoscaler: more tasks at once, fewer only after a window in
-//! which they were never needed. This module measures nothing and stops no task: a step changes the number in the
-//! spec, and `reconcile` does the rest.
+//! which they were never needed. This module measures nothing and stops no task: a step changes the number of
+//! replicas in the spec, and `reconcile` starts and stops the tasks.
 
 mod need;
 mod window;
@@ -18,7 +18,7 @@ use swarm_model::view::View;
 use self::need::Need;
 pub use self::window::{Lull, pause};
 
-/// The step that follows from the recent CPU use of the tasks of `service`; tasks that are missing in `used` were
+/// The scaling step for `service`, given the recent CPU use of its tasks. Tasks that are missing in `used` were
 /// not measured. `None` if nothing changes, so that a steady service causes no writes. `lull` has the earlier
 /// observations of the same leader; a new leader starts with an empty one.
 pub fn step(

@@ -1,7 +1,7 @@
 //! How many tasks the current CPU use of a service requires.
 //!
-//! The CPU use of an unmeasured task is between zero and everything that it is given. This gives a minimum and a
-//! maximum for the required number. Scaling up is based on the minimum, scaling down on the maximum.
+//! An unmeasured task may use no CPU, or all the CPU that it is given. This gives a minimum and a maximum for the
+//! required number of tasks. Scaling up is based on the minimum, scaling down on the maximum.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,13 +21,13 @@ use crate::restart::{Verdict, after_end};
 
 /// A difference of up to this many percent between use and target has no effect.
 const TOLERANCE: u64 = 10;
-/// One step increases the number of tasks at most by this factor,
+/// One step increases the number of tasks at most by this factor, or by [`MORE_MAX`] tasks if that is more.
 const FACTOR_MAX: u32 = 2;
-/// or by this many tasks, if that is more.
+/// The number of tasks that one step may always add.
 const MORE_MAX: u32 = 4;
 /// After this many consecutive restarts, a slot no longer prevents scaling down.
 const STREAK: u32 = 3;
-/// Everything that a task is given, in thousandths.
+/// All the CPU that a task is given. CPU use is measured in thousandths of it.
 const WHOLE: u64 = 1000;
 
 /// The number of tasks that the CPU use requires.
@@ -40,7 +40,7 @@ pub(super) enum Need {
         /// The reason.
         reason: String,
     },
-    /// The current number. Also if tasks must not be stopped at the moment.
+    /// The current number. Also used if fewer are enough, but no task may be stopped now.
     All,
     /// Fewer tasks than there are.
     Fewer {
@@ -89,11 +89,11 @@ pub(super) fn of(
     }
 }
 
-/// Whether working tasks may be stopped now: no task of the service is missing or being replaced. The CPU use
-/// during an update, or while tasks are missing, says little about the use afterwards.
+/// Whether working tasks may be stopped now: no task of the service is missing or being replaced. Otherwise the
+/// current CPU use says little about the later use.
 fn may_shrink(view: &View, service: &Service, replicas: u32, now: Timestamp) -> bool {
     let nothing = Default::default();
-    let facts = Facts::at_a_look(view, now, &nothing);
+    let facts = Facts::for_reading(view, now, &nothing);
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
     let mut settled = budget::served(facts, service, &|_| false);
     let tasks = view.tasks_of(service.id).map(AsRef::as_ref);
@@ -102,7 +102,7 @@ fn may_shrink(view: &View, service: &Service, replicas: u32, now: Timestamp) -> 
 }
 
 /// Whether the slot of `task` will not have a running task soon: it found no node, failed repeatedly, or ended for
-/// good. Such a slot is no reason to keep the others.
+/// good. Such a slot does not prevent scaling down.
 fn is_hopeless(service: &Service, task: &Task, now: Timestamp) -> bool {
     if ended_by_itself(task) {
         let next = after_end(task, &service.template.restart_policy, now);
@@ -112,14 +112,14 @@ fn is_hopeless(service: &Service, task: &Task, now: Timestamp) -> bool {
         && (task.node.is_none() || !task.status.runs() && task.restart.streak >= STREAK)
 }
 
-/// How many of `replicas` slots `--min-available` keeps in one step.
+/// The minimum number of slots after one step, because of `--min-available`. The service has `replicas` slots now.
 fn budget(service: &Service, replicas: u32) -> u32 {
     let all = usize::try_from(replicas).unwrap_or(usize::MAX);
     let least = service.spec.min_available.map_or(0, |share| share.of(all));
     u32::try_from(least).unwrap_or(u32::MAX)
 }
 
-/// The CPU use of a service's tasks, in thousandths of what each is given.
+/// The CPU use of a service's tasks, in thousandths of the CPU that each task is given.
 struct Load {
     /// The sum for the measured tasks.
     measured: u64,
@@ -154,11 +154,11 @@ impl Load {
         } else {
             String::new()
         };
-        format!("its tasks use {busy}% of their CPU, {aim}% is the aim{more}")
+        format!("its tasks use {busy}% of their CPU, the target is {aim}%{more}")
     }
 }
 
-/// The CPU use of `task`, relative to what it is given.
+/// The CPU use of `task`, in thousandths of the CPU that it is given.
 fn share(task: &Task, used: MilliCpu) -> u64 {
     used.0.saturating_mul(WHOLE) / given(&task.template)
 }

@@ -14,7 +14,7 @@ use swarm_model::units::Timestamp;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The shortest time between two measurements.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Minimum number of measurements per window, as far as the shortest time allows.
+/// Minimum number of measurements per window, unless [`PAUSE_MIN`] prevents it.
 const LOOKS_MIN: u32 = 4;
 
 /// The time between two measurements of a service.
@@ -22,7 +22,7 @@ pub fn pause(scale: &Autoscale) -> Duration {
     (scale.window() / LOOKS_MIN).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
-/// A leader's observations of a service that are not recorded yet.
+/// A period of low CPU use that one leader has observed and that the replicated state does not have yet.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Lull(Option<Seen>);
 
@@ -36,8 +36,8 @@ struct Seen {
     most: u32,
 }
 
-/// Called when `enough` tasks are sufficient, which is fewer than `service` has. `recorded` has the time since
-/// when that is on record, and the largest number since then.
+/// The step for `service`, which has more tasks than necessary: `enough` are sufficient now. `recorded` is the
+/// start of this phase in the replicated state, and the largest number of tasks that was needed since then.
 pub(super) fn fewer(
     service: &Service,
     scale: &Autoscale,
@@ -62,7 +62,7 @@ pub(super) fn fewer(
     };
     *lull = Lull::default();
     if since > now.after(scale.window()) {
-        // A wrong clock recorded it, so the real time is unknown.
+        // A wrong clock recorded the start, so its real time is unknown.
         return Some(ScaleStep::Needed);
     }
     if scale.shrinks_at(since) <= now {

@@ -2,7 +2,7 @@
 //! follow their assignments.
 //!
 //! It has no rules of its own: it runs `reconcile`, advances the time to the next wake-up, and records what
-//! happens. Programs are assumed to start at once and to run for ever; failures are not predicted. Exceptions are
+//! happens. Programs are assumed to start at once and to keep running; failures are not predicted. Exceptions are
 //! jobs: the tasks of a run that begins with the change succeed at once, active tasks of other runs keep running,
 //! and no schedule is due.
 
@@ -12,11 +12,11 @@ mod trace;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use swarm_model::command::{Op, REPORTS_MAX, StatusReport};
 use swarm_model::event::{Event, Subject};
+use swarm_model::forecast::Forecast;
 use swarm_model::id::{IdSource, NodeId, ServiceId, TaskId};
-use swarm_model::meta::{Revision, Term};
+use swarm_model::meta::Term;
 use swarm_model::outcome::{Outcome, Rejection};
 use swarm_model::plan::Plan;
 use swarm_model::task::{Task, TaskStatus};
@@ -27,8 +27,6 @@ use swarm_model::view::View;
 use crate::facts::Host;
 use crate::reconcile::reconcile;
 use crate::scope::Scope;
-
-pub use story::{RunForecast, ServiceForecast, Step, StepKind};
 use trace::Trace;
 
 /// Maximum number of rounds in one forecast.
@@ -50,29 +48,11 @@ pub trait World {
     }
 }
 
-/// The effect of a change if nothing else happens.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Forecast {
-    /// The revision on which it is based, for `if_revision`.
-    pub revision: Revision,
-    /// Whether everything is settled at its end; otherwise the forecast reached a limit.
-    pub finished: bool,
-    /// Time from the change to the last step, if tasks start at once.
-    pub lasts_ms: u64,
-    /// The services that the change affects.
-    pub services: Vec<ServiceForecast>,
-    /// The steps in order.
-    pub steps: Vec<Step>,
-    /// Number of further steps, which are only counted in `services`.
-    pub left_out: u64,
-}
-
 /// Forecasts the effect of applying `ops` at `now`, one after the other, if nothing else happens. The same
 /// arguments give the same forecast.
 ///
 /// # Errors
-/// The reason why the first op is refused that cannot be applied.
+/// When an op is refused. The error is that of the first refused op.
 pub fn forecast(
     world: &mut impl World,
     ops: Vec<Op>,
@@ -166,7 +146,8 @@ impl<W: World> Run<'_, W> {
         true
     }
 
-    /// Each agent on a reachable node takes one step for each of its tasks; returns whether any did.
+    /// Each agent on a reachable node reports the next state of each of its tasks. Returns false if there was
+    /// nothing to report.
     fn agents(&mut self) -> bool {
         let mut reports: BTreeMap<NodeId, Vec<StatusReport>> = BTreeMap::new();
         let view = self.world.view();

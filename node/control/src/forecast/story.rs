@@ -4,9 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
+use swarm_model::forecast::{Forecast, RunForecast, ServiceForecast, Step, StepKind};
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::node::Availability;
+use swarm_model::place::Place;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::{Eviction, Task};
@@ -15,117 +16,26 @@ use swarm_model::units::Timestamp;
 use swarm_model::update::{UpdateKind, UpdateState};
 use swarm_model::view::View;
 
-use super::trace::{Course, Moment, Trace};
-use super::{Forecast, STEPS_MAX};
+use super::STEPS_MAX;
+use super::trace::{Moment, TaskTrace, Trace};
 use crate::gate;
 use crate::held_back::HeldBack;
-use crate::places::{Place, Places};
+use crate::places::Places;
 use crate::schedule::Schedule;
-
-/// The kind of a step in a slot.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum StepKind {
-    /// A task is stopped to make room for one of higher priority.
-    Preempt,
-    /// A task is stopped and not replaced. A successful task of a job is no step: it counts for its run.
-    Stop,
-    /// A task starts.
-    Start,
-    /// A running task is replaced by one of another version.
-    Replace,
-    /// A task is replaced by one on another node.
-    Move,
-    /// A task has no node, or cannot leave the node that it should leave.
-    Wait,
-}
-
-/// One step of a forecast.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Step {
-    /// Time after the change.
-    pub after_ms: u64,
-    /// The batch of its service's update, from 1; 0 if it is not part of an update.
-    pub batch: u32,
-    /// Its kind.
-    pub kind: StepKind,
-    /// The service.
-    #[serde(rename = "ServiceID")]
-    pub service: ServiceId,
-    /// Service and slot, as shown in lists.
-    pub name: String,
-    /// The slot.
-    pub slot: Slot,
-    /// The current task that is stopped by this step, if any.
-    #[serde(rename = "TaskID")]
-    pub task: Option<TaskId>,
-    /// The previous node of the slot.
-    pub from: Option<Place>,
-    /// The new node of the slot.
-    pub to: Option<Place>,
-    /// Why it waits, or for which task it is stopped; may be empty.
-    pub reason: String,
-}
-
-/// The forecast for one service.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct ServiceForecast {
-    /// The service.
-    #[serde(rename = "ID")]
-    pub id: ServiceId,
-    /// Its name.
-    pub name: String,
-    /// Whether the change refers to it.
-    pub named: bool,
-    /// Number of steps of each kind.
-    pub steps: BTreeMap<StepKind, u64>,
-    /// Number of tasks that do not change.
-    pub unchanged: u64,
-    /// Number of tasks that have no node at the end, or cannot leave a node that they should leave.
-    pub waiting: u64,
-    /// The final state of its update, as in `UpdateStatus`; empty if it has none.
-    pub update: String,
-    /// The reason for that state.
-    pub reason: String,
-    /// Whether the update is rolled back automatically.
-    pub turns_back: bool,
-    /// The run of a job that begins with the change.
-    pub run: Option<RunForecast>,
-    /// The next due time of a scheduled job to which the change refers.
-    pub next_run_at: Option<Timestamp>,
-}
-
-/// The forecast for a job's run, whose programs are assumed to succeed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct RunForecast {
-    /// Its number.
-    pub number: u64,
-    /// Its final state, as shown in lists.
-    pub state: String,
-    /// The reason; may be empty.
-    pub reason: String,
-    /// Number of slots that must succeed.
-    pub completions: u32,
-    /// Number of slots that do succeed.
-    pub succeeded: u32,
-}
 
 /// Describes `trace`, which ended in the view `after` at `now`.
 pub(super) fn tell(trace: &Trace, after: &View, now: Timestamp, finished: bool) -> Forecast {
     let (held, places) = (held_back(trace, after, now), Places::of(&trace.before));
     let teller = Teller { trace, after, held, places };
-    let mut slots: BTreeMap<(ServiceId, Slot), Vec<&Course>> = BTreeMap::new();
-    for course in trace.courses.values() {
-        slots.entry((course.task.service, course.task.slot)).or_default().push(course);
+    let mut slots: BTreeMap<(ServiceId, Slot), Vec<&TaskTrace>> = BTreeMap::new();
+    for traced in trace.traces.values() {
+        slots.entry((traced.task.service, traced.task.slot)).or_default().push(traced);
     }
     let mut told = Vec::new();
     let mut services = trace.subjects.clone();
-    for ((service, _), mut courses) in slots {
-        courses.sort_by_key(|course| (course.born, course.task.id));
-        let steps = teller.slot(&courses);
+    for ((service, _), mut traces) in slots {
+        traces.sort_by_key(|traced| (traced.born, traced.task.id));
+        let steps = teller.slot(&traces);
         services.extend((!steps.is_empty()).then_some(service));
         told.extend(steps);
     }
@@ -192,28 +102,28 @@ struct Teller<'a> {
 }
 
 impl<'a> Teller<'a> {
-    /// The steps in one slot. `courses` are its changed tasks, newest last.
-    fn slot(&self, courses: &[&'a Course]) -> Vec<(Moment, Step)> {
-        let first = courses.first().map(|course| &course.task);
+    /// The steps in one slot. `traces` are its changed tasks, newest last.
+    fn slot(&self, traces: &[&'a TaskTrace]) -> Vec<(Moment, Step)> {
+        let first = traces.first().map(|traced| &traced.task);
         let mut before = first.and_then(|task| self.served(task));
         let mut told = Vec::new();
-        let is_placed = |course: &&&Course| course.placed.is_some();
-        for (at, course) in courses.iter().enumerate() {
-            if let Some(moment) = course.placed {
-                told.push((moment, self.comes(&course.task, before)));
-                before = Some(&course.task);
+        let is_placed = |traced: &&&TaskTrace| traced.placed.is_some();
+        for (at, traced) in traces.iter().enumerate() {
+            if let Some(moment) = traced.placed {
+                told.push((moment, self.comes(&traced.task, before)));
+                before = Some(&traced.task);
             }
-            let Some(ended) = course.ended.filter(|_| course.task.node.is_some()) else { continue };
-            let preempted = match course.task.eviction {
+            let Some(ended) = traced.ended.filter(|_| traced.task.node.is_some()) else { continue };
+            let preempted = match traced.task.eviction {
                 Some(Eviction::Preempted { by }) => Some(self.name_of(by)),
                 Some(Eviction::Rebalanced { .. }) | None => None,
             };
-            let followed = courses[at + 1..].iter().any(|next| is_placed(&next));
+            let followed = traces[at + 1..].iter().any(|next| is_placed(&next));
             if let Some(by) = preempted {
                 let reason = format!("makes room for {by}");
-                told.push((ended, self.goes(&course.task, StepKind::Preempt, reason)));
-            } else if !followed && course.task.status.state != ObservedState::Complete {
-                told.push((ended, self.goes(&course.task, StepKind::Stop, String::new())));
+                told.push((ended, self.goes(&traced.task, StepKind::Preempt, reason)));
+            } else if !followed && traced.task.status.state != ObservedState::Complete {
+                told.push((ended, self.goes(&traced.task, StepKind::Stop, String::new())));
             }
         }
         told
@@ -232,7 +142,7 @@ impl<'a> Teller<'a> {
             Some(old) if old.node != task.node => StepKind::Move,
             Some(_) | None => StepKind::Start,
         };
-        let moment = self.trace.courses.get(&task.id).and_then(|course| course.placed);
+        let moment = self.trace.traces.get(&task.id).and_then(|traced| traced.placed);
         Step {
             task: before.map(|old| old.id).filter(|id| self.trace.before.tasks.contains_key(id)),
             from: before.and_then(|old| self.place(old.node)),
@@ -242,7 +152,7 @@ impl<'a> Teller<'a> {
     }
 
     fn goes(&self, task: &Task, kind: StepKind, reason: String) -> Step {
-        let moment = self.trace.courses.get(&task.id).and_then(|course| course.ended);
+        let moment = self.trace.traces.get(&task.id).and_then(|traced| traced.ended);
         Step {
             task: Some(task.id).filter(|id| self.trace.before.tasks.contains_key(id)),
             from: self.place(task.node),
@@ -258,14 +168,14 @@ impl<'a> Teller<'a> {
         waits.chain(self.held.iter().map(|(task, _)| *task)).map(|task| task.service)
     }
 
-    /// Whether `task` waits because of a node to which the change refers: it is for that node, or its slot must
-    /// leave the node.
+    /// Whether `task` waits because of a node to which the change refers: it can only run on that node, or its
+    /// slot must leave the node.
     fn lacks_changed_node(&self, task: &Task) -> bool {
         let node = match task.slot {
             Slot::Node(node) | Slot::JobNode { node, .. } => Some(node),
             Slot::Replica(_) | Slot::Job { .. } => self.served(task).and_then(|old| old.node),
         };
-        let is_new = self.trace.courses.get(&task.id).is_some_and(|course| course.born.is_some());
+        let is_new = self.trace.traces.get(&task.id).is_some_and(|traced| traced.born.is_some());
         let changed = node.filter(|node| self.trace.nodes.contains(node));
         changed.is_some_and(|node| is_new || is_closed(self.after, node))
     }
@@ -274,16 +184,16 @@ impl<'a> Teller<'a> {
     fn waiting(&self, services: &BTreeSet<ServiceId>) -> impl Iterator<Item = &'a Task> + use<'a> {
         let waits = self.after.waiting.iter().filter_map(|id| self.after.tasks.get(id));
         let services = services.clone();
-        let courses = self.trace.courses.values();
-        let given_up = courses.filter(|course| course.born.is_some() && course.ended.is_some());
-        let given_up = given_up.map(|course| course.task.as_ref());
+        let traces = self.trace.traces.values();
+        let given_up = traces.filter(|traced| traced.born.is_some() && traced.ended.is_some());
+        let given_up = given_up.map(|traced| traced.task.as_ref());
         let all = waits.map(AsRef::as_ref).chain(given_up.filter(|task| task.node.is_none()));
         all.filter(move |task| services.contains(&task.service))
     }
 
     fn waits(&self, task: &Task, reason: String) -> (Moment, Step) {
         let began = Moment { at: self.trace.began, round: 0 };
-        let born = self.trace.courses.get(&task.id).and_then(|course| course.born);
+        let born = self.trace.traces.get(&task.id).and_then(|traced| traced.born);
         let moment = born.unwrap_or(began);
         let from = self.place(task.node);
         (moment, Step { from, ..self.step(task, StepKind::Wait, Some(moment), reason) })
@@ -382,22 +292,8 @@ impl<'a> Teller<'a> {
     }
 
     fn name_of(&self, id: TaskId) -> String {
-        let known = self.trace.courses.get(&id).map(|course| &course.task);
+        let known = self.trace.traces.get(&id).map(|traced| &traced.task);
         let task = known.or_else(|| self.trace.before.tasks.get(&id));
         task.map_or_else(|| "a more important task".to_owned(), |task| self.name(task))
-    }
-}
-
-impl Forecast {
-    /// Whether the result is good: everything desired runs at the end, no update ended early, and the new runs are
-    /// complete. It is not if the forecast reached a limit.
-    pub fn is_well(&self) -> bool {
-        let is_well = |service: &ServiceForecast| {
-            let ends = ["", "completed", "canary", "rollback_completed"]
-                .contains(&service.update.as_str());
-            let done = service.run.as_ref().is_none_or(|run| run.state == "complete");
-            service.waiting == 0 && (ends || !service.named) && !service.turns_back && done
-        };
-        self.finished && self.services.iter().all(is_well)
     }
 }

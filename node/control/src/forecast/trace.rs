@@ -21,7 +21,7 @@ pub(super) struct Moment {
 
 /// The trace of one task.
 #[derive(Debug)]
-pub(super) struct Course {
+pub(super) struct TaskTrace {
     /// Its last state.
     pub(super) task: Arc<Task>,
     /// When it was created, if it did not exist before.
@@ -48,7 +48,7 @@ pub(super) struct Trace {
     /// The nodes to which the change refers.
     pub(super) nodes: BTreeSet<NodeId>,
     /// The changed tasks.
-    pub(super) courses: BTreeMap<TaskId, Course>,
+    pub(super) traces: BTreeMap<TaskId, TaskTrace>,
 }
 
 impl Trace {
@@ -60,7 +60,7 @@ impl Trace {
             rounds: 0,
             subjects: BTreeSet::new(),
             nodes: BTreeSet::new(),
-            courses: BTreeMap::new(),
+            traces: BTreeMap::new(),
         }
     }
 
@@ -127,11 +127,11 @@ impl Trace {
         let now = Moment { at, round: self.rounds };
         let before = self.before.tasks.get(&id);
         let Some(task) = task else {
-            let course = self.courses.get_mut(&id).filter(|course| course.task.is_active());
-            course.into_iter().for_each(|course| course.ended = Some(now));
+            let traced = self.traces.get_mut(&id).filter(|traced| traced.task.is_active());
+            traced.into_iter().for_each(|traced| traced.ended = Some(now));
             return;
         };
-        let course = self.courses.entry(id).or_insert_with(|| Course {
+        let traced = self.traces.entry(id).or_insert_with(|| TaskTrace {
             task: task.clone(),
             born: before.is_none().then_some(now),
             placed: None,
@@ -139,11 +139,11 @@ impl Trace {
         });
         let had_node = before.is_some_and(|before| before.node.is_some());
         if task.node.is_some() && !had_node {
-            course.placed.get_or_insert(now);
+            traced.placed.get_or_insert(now);
         }
         if !task.is_active() && before.is_none_or(|before| before.is_active()) {
-            course.ended.get_or_insert(now);
+            traced.ended.get_or_insert(now);
         }
-        course.task = task.clone();
+        traced.task = task.clone();
     }
 }

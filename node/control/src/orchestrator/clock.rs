@@ -10,8 +10,8 @@ use crate::facts::Facts;
 /// down.
 const HEARD_AFTER: Duration = Duration::from_secs(3);
 
-/// When a task will have been unchanged since `since` for `span`; `None` if it has been. A new leader must first
-/// learn whether the task is still unchanged.
+/// The end of `span` for a task that has not changed since `since`; `None` if it has passed. A new leader also
+/// waits until it knows whether the task has changed meanwhile.
 pub(super) fn over_at(facts: Facts<'_>, since: Timestamp, span: Duration) -> Option<Timestamp> {
     ahead(since, span, facts.now).max(heard_at(facts, since))
 }

@@ -34,8 +34,8 @@ pub(super) fn reason(
     format!("{count} of {all} tasks failed{said}")
 }
 
-/// `reason` for pausing `update`. If a rollback fails, it also says why that began, because the user has to
-/// correct the version that failed first.
+/// `reason` for pausing `update`. If a rollback fails, the text also says why the rollback began, because the user
+/// has to correct the version that failed first.
 pub(super) fn with_cause(update: &UpdateState, reason: String) -> String {
     match update.kind {
         UpdateKind::Rollback if !update.reason.is_empty() => {
@@ -55,7 +55,7 @@ pub(super) fn end(task: &Task) -> String {
     match exit {
         _ if !status.error.is_empty() => status.error.clone(),
         Some(exit) => exit,
-        None => format!("{} before its time", status.state.to_string().to_lowercase()),
+        None => format!("{} too early", status.state.to_string().to_lowercase()),
     }
 }
 
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rollback_that_fails_says_why_it_began() {
+    fn reason_of_a_failed_rollback_includes_why_it_began() {
         let paused = |kind, reason: &str| {
             let update = UpdateState {
                 id: Revision(7),

@@ -45,7 +45,8 @@ pub(super) fn assess<'a>(
     let mut plan = assess_as(facts, service, slot, &left);
     plan.stop.extend(gone);
     if let (Next::Create { seed, .. }, Some(keep)) = (&mut plan.next, before.keep) {
-        // Tasks of an update are placed like new ones; only tasks that lost their place since it began come last.
+        // The update's tasks are placed like new ones, except for tasks that were preempted since the update
+        // began: they come last.
         let since = service.update.as_ref().map(|update| update.started_at);
         let lately = since.is_some_and(|since| keep.meta.created_at >= since);
         seed.record.displaced |= lately && keep.restart.displaced && keep.node.is_none();
@@ -74,8 +75,8 @@ pub(super) fn assess_as_before<'a>(
     plan
 }
 
-/// Records in a task of the previous version that the new one failed in its slot, because ended tasks are not kept
-/// for long. Restarts from before the update do not count against it.
+/// Records in a task of the previous version that the new version failed in its slot, because ended tasks are not
+/// kept for long. Earlier restarts do not lengthen its restart delay.
 fn mark(record: &mut RestartRecord, service: &Service) {
     let update = service.update.as_ref().map(|update| update.id);
     if record.failed_update != update {

@@ -49,7 +49,7 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task]) {
     for (slot, tasks) in slots {
         left.extend(leave(round, former, slot, tasks, over));
     }
-    round.draft.give_way_as_far_as_may_be(round.facts, round.service, &left);
+    round.draft.give_way_within_budget(round.facts, round.service, &left);
 }
 
 /// Whether no update is open, and a task of the newest version has proven itself.
@@ -68,9 +68,9 @@ fn has_taken_over<'a>(
     })
 }
 
-/// Stops the `tasks` of a slot whose node was removed or is excluded by the constraints. Returns tasks that the
-/// previous constraints allowed and that must be stopped now. New constraints apply to existing tasks only when
-/// their update is `over`.
+/// Stops the `tasks` of a slot whose node was removed or is excluded by the constraints. Tasks that run under the
+/// previous constraints keep running until the update is `over`, or until their node is drained. Then they are
+/// returned, and the caller stops them within the budget.
 fn leave<'a>(
     round: &mut Round<'a, '_>,
     former: Option<&'a Service>,

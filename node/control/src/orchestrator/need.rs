@@ -26,7 +26,7 @@ pub(crate) struct Needs<'a> {
     /// Tasks that do not exist yet.
     pub(crate) new: Vec<(Seed, Need<'a>)>,
     /// For services in an update: how many tasks may be retried.
-    pub(crate) seats: BTreeMap<ServiceId, usize>,
+    pub(crate) permits: BTreeMap<ServiceId, usize>,
 }
 
 /// The need for one task.
@@ -57,10 +57,10 @@ pub(crate) enum Trial {
     /// The first attempt in the slot's turn.
     First,
     /// The new version failed in this slot, and the old task is still running. The new task is placed only if a
-    /// seat is free, and no task is stopped for it.
+    /// permit is free, and no task is stopped for it.
     Retry,
-    /// It found no node in time, which says nothing about the version. It is handled like a retry, except that the
-    /// old task may be stopped for it.
+    /// The previous attempt found no node in time. That is not the version's fault, so the old task may be stopped
+    /// for the next attempt. Apart from that, it is treated like a retry.
     Late,
 }
 

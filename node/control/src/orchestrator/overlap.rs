@@ -1,5 +1,6 @@
-//! A new task beside the old one on the same node. There, a health command such as `curl localhost:80` may be
-//! answered by the old task. So it says nothing about the new task until the old one has ended.
+//! New tasks that run beside the old one on the same node. If they share its network, the old task may answer
+//! the health command of the new one, such as `curl localhost:80`. So the command proves nothing until the old
+//! task has ended.
 
 use std::time::Duration;
 
@@ -50,9 +51,13 @@ pub(super) fn overlap(facts: Facts<'_>, tasks: &[&Task], task: &Task) -> Overlap
 
 /// How long `task` has to stay healthy after the old task has ended: enough for its health command to fail the
 /// required number of times. `None` if no other task can answer the probe; HTTP and TCP probes check the task's
-/// own sockets.
+/// own sockets, and a task with a network of its own has its own `localhost`.
 pub(super) fn time_alone(task: &Task) -> Option<Duration> {
     let probe = task.template.health.as_ref()?;
+    let runtime = &task.template.runtime;
+    if runtime.has_own_network() || !runtime.program().networks.is_empty() {
+        return None;
+    }
     match probe.check {
         Check::Command(_) => {
             let interval = Duration::from_millis(probe.interval_ms);

@@ -22,18 +22,19 @@ const END_NOTED_WITHIN: Duration = Duration::from_secs(5);
 pub(super) struct End {
     /// An outdated task is still running in the slot.
     pub(super) outdated: bool,
-    /// An outdated task ran until the new one was created. Then an end with exit code 0 is no success either.
+    /// An outdated task ran until the new one was created. Then exit code 0 is not a success, because the service
+    /// should keep running.
     pub(super) served: bool,
-    /// Another task ended just before it, or it is not replaced.
+    /// The task ended after another one had just ended, or it is not restarted.
     pub(super) again: bool,
     /// Whether the old task on its node may have answered its health command.
     pub(super) overlap: Overlap,
 }
 
 /// The update under which the slot of `task` counts as failed. `task` has the current template and ended by
-/// itself. Earlier failures in the slot still count. Its own failure counts if it happened within the monitor
-/// time; while the update is active, repeated and final failures count as well. After the update, this matters
-/// only if an outdated task is still running in the slot.
+/// itself. The slot has failed if it failed earlier in this update, or if `task` ended within its monitor time.
+/// While the update is active, it has also failed if tasks end repeatedly or are not restarted. After the update,
+/// a failure only counts if an outdated task is still running in the slot.
 pub(super) fn failed_under(service: &Service, task: &Task, end: End) -> Option<Revision> {
     let update = service.update.as_ref()?;
     let id = update.id;
@@ -60,8 +61,8 @@ fn ended_once_alone(task: &Task, ended_at: Timestamp, overlap: Overlap) -> bool 
     ended_at.since(at) < alone.saturating_add(stop)
 }
 
-/// When a running task of the service's update will have run for its monitor time; `None` if it has, or if it is
-/// older than the update.
+/// The end of the monitor time for a running task of the service's update; `None` if it has passed, or if the task
+/// is older than the update.
 pub(super) fn unproven_until(
     facts: Facts<'_>,
     service: &Service,

@@ -82,8 +82,8 @@ fn create_missing<'a>(
             round.draft.leave(round.service.id);
             break;
         }
-        let seated = former.is_some() && at < turns;
-        let service = former.filter(|_| !seated).unwrap_or(round.service);
+        let permitted = former.is_some() && at < turns;
+        let service = former.filter(|_| !permitted).unwrap_or(round.service);
         let slot = Slot::Replica(number);
         let need = Need {
             service,
@@ -92,7 +92,7 @@ fn create_missing<'a>(
             old: None,
             replaced: Vec::new(),
             voluntary: false,
-            trial: if seated { Trial::First } else { Trial::None },
+            trial: if permitted { Trial::First } else { Trial::None },
         };
         round.needs.new.push((Seed::default(), need));
     }

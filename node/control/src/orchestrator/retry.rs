@@ -1,6 +1,6 @@
 //! Retries of an update. If the new version failed in a slot where the old task still runs, new tasks are tried
-//! again in seats that the update leaves free. So no more new tasks run beside old ones than the update may change
-//! at a time.
+//! again with the permits that the update leaves free. So no more new tasks run beside old ones than the update
+//! may change at a time.
 //!
 //! In slots without a running task, only the restart policy decides; they do not wait for the update.
 
@@ -16,8 +16,8 @@ use super::clock::over_at;
 use super::need::Trial;
 use super::rule::{Standing, Step, step};
 use super::slot::{self, Next, SlotPlan};
-use super::stage::{Stage, is_served_as_before, stage, takes_seat, waits};
-use super::turns::{PlannedSlot, Turns, most_seats};
+use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits};
+use super::turns::{PlannedSlot, Turns, most_permits};
 
 /// The state of the slots after the decision which of them are updated now.
 #[derive(Default)]
@@ -30,19 +30,19 @@ struct Found<'p, 'a> {
     due: Vec<(Option<Version>, &'p mut SlotPlan<'a>)>,
     /// Slots whose new task does not reach Running.
     stuck: Vec<&'p mut SlotPlan<'a>>,
-    /// Times at which a seat may become free without an event.
+    /// Times at which a permit may become free without an event.
     later: Vec<Timestamp>,
 }
 
-/// Gives free seats to slots where the new version failed, longest waiting first. Tasks that do not start running
-/// give up their seats for these slots, and for slots that were not updated yet.
+/// Gives free permits to slots where the new version failed, longest waiting first. Tasks that do not start
+/// running give up their permits for these slots, and for slots that were not updated yet.
 pub(super) fn assign<'a>(
     round: &mut Round<'a, '_>,
     update: &UpdateState,
     slots: &mut [PlannedSlot<'_, 'a>],
     Turns { fresh, refused, .. }: Turns,
 ) {
-    let most = most_seats(round.service);
+    let most = most_permits(round.service);
     let mut found = Found { taken: fresh, ..Found::default() };
     for slot in slots {
         look(round, update, slot, &mut found);
@@ -61,7 +61,7 @@ pub(super) fn assign<'a>(
             plan.next = Next::Wait;
         }
     }
-    round.needs.seats.insert(round.service.id, free);
+    round.needs.permits.insert(round.service.id, free);
 }
 
 /// Classifies one slot for the others.
@@ -102,7 +102,7 @@ fn look<'p, 'a>(
             let ended = tasks.iter().filter(|task| task.status.state.is_terminal());
             found.due.push((ended.map(|task| task.meta.version).max(), plan));
         }
-        Stage::Failed if takes_seat(plan) => {
+        Stage::Failed if holds_permit(plan) => {
             found.taken += 1;
             let Some(keep) = plan.keep.filter(|keep| !slot::runs(keep)) else { return };
             let patience = Duration::from_millis(service.update_policy().start_timeout_ms);
@@ -129,7 +129,7 @@ fn look<'p, 'a>(
     }
 }
 
-/// Whether a task that found no node in time gets the place of the old task, which is stopped for it.
+/// Whether the old task was stopped for a new one that had found no node in time.
 fn follows_at_last(update: &UpdateState, plan: &SlotPlan<'_>) -> bool {
     let late = |keep: &Task| keep.restart.failed_update != Some(update.id) && !slot::runs(keep);
     plan.old.is_none()

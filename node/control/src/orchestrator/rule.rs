@@ -34,7 +34,7 @@ pub(crate) enum Standing {
 /// The next step in a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// The new version replaces the old task as soon as the slot has a seat.
+    /// The new version replaces the old task as soon as the slot has a permit.
     Turn,
     /// Nothing.
     Stay,
@@ -42,7 +42,7 @@ pub(crate) enum Step {
     New,
     /// A task of the previous version is created.
     Former,
-    /// The new version is tried again beside the old task, in a seat that no first attempt needs.
+    /// The new version is tried again beside the old task, with a permit that no first attempt needs.
     Retry,
 }
 

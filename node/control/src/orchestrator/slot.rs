@@ -114,8 +114,8 @@ pub(super) fn assess_as<'a>(
             }
         }
     }
-    // A task that was running when its node became unreachable has taken over; a task that had not started may
-    // still do so.
+    // Of several tasks on an unreachable node, the newest one that was running keeps the slot. A new task that was
+    // not running yet is kept as well, because it may be running by now.
     let best = held.iter().copied().filter(|task| runs(task));
     let best = best.max_by_key(|task| (is_current(task, service), recency(task)));
     held.retain(|task| {
@@ -159,8 +159,8 @@ impl<'a> SlotPlan<'a> {
         }
     }
 
-    /// Keeps the better one of `task` and the task kept so far: a running task is better than one with a node,
-    /// which is better than a newer one.
+    /// Keeps the better one of `task` and the task kept so far: a running task is the best, then a task with a
+    /// node, then the newer task.
     pub(super) fn offer(&mut self, task: &'a Task) {
         let rank = |task: &Task| (runs(task), task.node.is_some(), recency(task));
         match self.keep {
@@ -233,7 +233,7 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_
             newest = Some(task);
         }
     }
-    // A task that would only be better on another node can wait for its turn.
+    // A move at a user's request can be postponed.
     let voluntary = old.is_some_and(|old| old.moves_to().is_some());
     let create = |seed| Next::Create { seed, voluntary };
     let outdated = old.is_some_and(|old| old.stance == Stance::Outdated);
@@ -251,7 +251,8 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_
     let is_over = former.is_some_and(|former| former != service.template_version)
         && !had_its_turn(service, tasks);
     if outdated && (is_over || last.desired >= DesiredState::Shutdown) {
-        // The service returned to an earlier template: tasks that had it then were replaced by the current ones.
+        // The service returned to an earlier template, whose tasks had been replaced. Their restarts do not count
+        // for the new task.
         let failed_update =
             given_up_under(service, last).or(last.restart.failed_update).or(failed_beside);
         let record = RestartRecord { failed_update, ..RestartRecord::default() };
@@ -268,7 +269,7 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_
     let served = outdated || took_over(service, tasks);
     let again = match verdict {
         Verdict::Finished { failed } => failed,
-        // Some programs regularly end without an error, as intended.
+        // Repeated ends without an error are normal for some programs.
         Verdict::Restart { record, .. } => {
             record.streak > 1 && last.status.state != ObservedState::Complete
         }
@@ -281,7 +282,7 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_
         Verdict::Restart { record, not_before } => {
             let record = RestartRecord { failed_update, ..record };
             let seed = Seed { record, not_before };
-            // While the old task runs, a retry of the failed version can wait for its turn.
+            // While the old task runs, a retry of the failed version can be postponed.
             Next::Create { seed, voluntary: voluntary || outdated && failed_update.is_some() }
         }
     }
@@ -294,8 +295,8 @@ fn took_over(service: &Service, tasks: &[&Task]) -> bool {
     before.is_some_and(|before| before.status.state == ObservedState::Shutdown)
 }
 
-/// Whether the last task of a slot with only outdated tasks was stopped to make room. A task that waited for a
-/// node when its template changed is requested again.
+/// Whether the last task of a slot with only outdated tasks was preempted. A task that only waited for a node when
+/// its template changed is created again without such a mark.
 fn lost_its_place(tasks: &[&Task], old: Option<Old<'_>>) -> bool {
     let kept = tasks.iter().filter(|task| task.desired != DesiredState::Remove);
     let last = kept.max_by_key(|task| recency(task));

@@ -31,8 +31,7 @@ pub(super) enum Stage {
     },
     /// It is complete, or nothing can be done.
     Done,
-    /// There is no node for its task of the version to which the service returns. That is no failure of the
-    /// version.
+    /// In a rollback: there is no node for its new task. That is not a failure of the version.
     Unplaced,
     /// Its new task ended too early, or does not reach Running.
     Failed,
@@ -56,8 +55,8 @@ pub(super) fn waits(service: &Service, plan: &SlotPlan<'_>) -> bool {
     failed && plan.turn.is_none() && is_served_as_before(plan)
 }
 
-/// Whether a failed slot takes a seat: its new task has a node beside the old one.
-pub(super) fn takes_seat(plan: &SlotPlan<'_>) -> bool {
+/// Whether a failed slot holds a permit: its new task has a node beside the old one.
+pub(super) fn holds_permit(plan: &SlotPlan<'_>) -> bool {
     let placed = match (plan.keep, plan.next) {
         (Some(keep), _) => keep.node.is_some(),
         (None, Next::Create { voluntary, .. }) => !voluntary,
@@ -67,7 +66,7 @@ pub(super) fn takes_seat(plan: &SlotPlan<'_>) -> bool {
 }
 
 /// Whether a slot waits for its turn: it was not changed yet.
-pub(super) fn wants_seat(plan: &SlotPlan<'_>) -> bool {
+pub(super) fn wants_permit(plan: &SlotPlan<'_>) -> bool {
     if plan.fell_back {
         return false;
     }
@@ -91,7 +90,7 @@ pub(super) fn stage(
     if waits(service, plan) {
         return Stage::Failed;
     }
-    if wants_seat(plan) {
+    if wants_permit(plan) {
         return Stage::Old;
     }
     let plan = plan.turn.as_deref().unwrap_or(plan);

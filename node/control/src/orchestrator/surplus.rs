@@ -16,9 +16,9 @@ use swarm_model::view::View;
 type Path<'v> = Vec<Option<Cow<'v, str>>>;
 
 /// Chooses `count` of `slots`, which are in order, each with the node of its running task. Slots without a running
-/// task come first. Then slots are chosen one by one: from the value with the most tasks of the service, within it
-/// from the value of the next preference with the most tasks, and so on down to the node; among equals the highest
-/// number.
+/// task come first. Then slots are chosen one by one, each from the fullest place: for example, from the zone with
+/// the most tasks of the service, there from the rack with the most, and there from the node with the most. Among
+/// equal slots, the one with the highest number is chosen.
 pub(super) fn surplus(
     view: &View,
     service: &Service,
@@ -41,8 +41,9 @@ pub(super) fn surplus(
     chosen
 }
 
-/// The slots in the order in which an even distribution would have filled them. The tenth task of a node is
-/// removed before the ninth of another node; within that order, the same holds for racks.
+/// The slots in the order in which an even distribution would have filled them: the tenth task of a node comes
+/// after the ninth tasks of the other nodes in its group, such as a rack. The groups are filled evenly in the same
+/// way.
 fn by_crowd(view: &View, service: &Service, mut slots: Vec<(Slot, NodeId)>) -> Vec<(Slot, NodeId)> {
     let attributes = spread_attributes(service);
     let paths: BTreeMap<NodeId, Path<'_>> = slots

@@ -1,5 +1,5 @@
-//! The seats of an update: the number of slots that may be in change at the same time, and the slots that have a
-//! seat in this round.
+//! The permits of an update. A slot needs one while it changes, so their number limits how many slots change at
+//! the same time.
 
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -22,19 +22,19 @@ pub(super) struct Missing {
     pub(super) open: usize,
 }
 
-/// The slots that got a seat in this round.
+/// The slots that got a permit in this round.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Turns {
     /// Number of slots without a task.
     pub(super) fresh: usize,
-    /// Number of other slots that wait for a seat.
+    /// Number of other slots that wait for a permit.
     pub(super) refused: usize,
     /// Whether this plan completes the update.
     pub(super) over: bool,
 }
 
 /// Maximum number of slots in change.
-pub(super) fn most_seats(service: &Service) -> usize {
+pub(super) fn most_permits(service: &Service) -> usize {
     match service.update_policy().parallelism {
         0 => usize::MAX,
         most => usize::try_from(most).unwrap_or(usize::MAX),

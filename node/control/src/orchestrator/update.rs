@@ -14,14 +14,14 @@ use super::failure_text::{reason, with_cause};
 use super::need::Trial;
 use super::rule::{Standing, Step, step};
 use super::slot::{Next, SlotPlan};
-use super::stage::{Stage, stage, takes_seat, waits, wants_seat};
-use super::turns::{Missing, PlannedSlot, Turns, most_seats};
+use super::stage::{Stage, holds_permit, stage, waits, wants_permit};
+use super::turns::{Missing, PlannedSlot, Turns, most_permits};
 use super::unmet_constraints::unmet_constraints;
 use super::{Round, retry};
 use crate::enforcer::Stance;
 
-/// Number of slots that are replaced at the same time if no policy applies: for remaining tasks after an update,
-/// and for updates from before there were policies.
+/// Number of slots that are replaced at the same time if no policy applies: for outdated tasks that remain after
+/// an update, and for updates that began under a version of `swarm` without update policies.
 const PARALLELISM: usize = 1;
 
 /// Whether the round continues with a service.
@@ -110,7 +110,7 @@ fn roll<'a>(
         }
     }
     if count.had_their_turn() && !awaits_promotion(service, update, &count) || unmet.is_some() {
-        // A version with a reason is not a target for rollbacks.
+        // If the reason is not empty, the new version is not a target for rollbacks.
         let reason = match (unmet, count.failed.len()) {
             (Some(unmet), _) => unmet,
             (None, 0) if count.turned == 0 => "there was no task to prove it".to_owned(),
@@ -123,8 +123,8 @@ fn roll<'a>(
         complete(round, slots, reason);
         return Some(Turns { over: true, ..Turns::default() });
     }
-    let free = free_seats(round, update, &count, all);
-    Some(assign_seats(round, slots, missing.open, free))
+    let free = free_permits(round, update, &count, all);
+    Some(assign_permits(round, slots, missing.open, free))
 }
 
 /// Completes the update. From here on no task gets the previous version.
@@ -145,13 +145,13 @@ struct Tally {
     missing: usize,
     /// Slots that had no turn yet.
     old: usize,
-    /// Slots in change, which take a seat.
+    /// Slots in change, which hold a permit.
     moving: usize,
     /// Slots in change whose new task has not proven itself yet.
     unproven: usize,
-    /// Failed slots that still take a seat.
+    /// Failed slots that still hold a permit.
     again: usize,
-    /// Failed slots that wait for a task of the previous version; they take a seat, too.
+    /// Failed slots that wait for a task of the previous version; they hold a permit, too.
     falling_back: usize,
     /// Slots for which a rollback finds no node.
     unplaced: usize,
@@ -162,7 +162,7 @@ struct Tally {
 }
 
 impl Tally {
-    /// Whether all slots had their turn and have proven themselves, as far as possible.
+    /// Whether all slots had their turn, and no new task still has to prove itself.
     fn had_their_turn(&self) -> bool {
         self.old == 0 && self.unproven == 0 && self.missing == 0 && self.falling_back == 0
     }
@@ -177,7 +177,7 @@ fn tally(round: &mut Round<'_, '_>, update: &UpdateState, slots: &[PlannedSlot<'
             Stage::Done if slot.plan.next == Next::Nothing && slot.plan.keep.is_none() => {}
             Stage::Done => count.turned += usize::from(slot.plan.turn.is_none()),
             Stage::Failed => {
-                count.again += usize::from(takes_seat(slot.plan));
+                count.again += usize::from(holds_permit(slot.plan));
                 count.failed.push(at);
             }
             Stage::Unplaced => count.unplaced += 1,
@@ -202,19 +202,24 @@ fn tally(round: &mut Round<'_, '_>, update: &UpdateState, slots: &[PlannedSlot<'
 #[derive(Debug, Clone, Copy)]
 struct Free {
     /// How many more slots may be in change.
-    seats: usize,
+    permits: usize,
     /// How many more slots may have their turn.
     turns: usize,
 }
 
 /// How many more slots may be in change. Also detects that a canary has proven itself.
-fn free_seats(round: &mut Round<'_, '_>, update: &UpdateState, count: &Tally, all: usize) -> Free {
+fn free_permits(
+    round: &mut Round<'_, '_>,
+    update: &UpdateState,
+    count: &Tally,
+    all: usize,
+) -> Free {
     let service = round.service;
     let taken = count.moving + count.again + count.falling_back;
-    let seats = most_seats(service).saturating_sub(taken);
-    let unbounded = Free { seats, turns: usize::MAX };
+    let permits = most_permits(service).saturating_sub(taken);
+    let unbounded = Free { permits, turns: usize::MAX };
     let Some(canary) = canary_of(service, update, all) else { return unbounded };
-    // It may be impossible to update some of its slots.
+    // Some slots of the canary may be impossible to update.
     let tried = count.turned >= canary && count.unproven == 0 || count.had_their_turn();
     if update.canary == Some(Canary::Trying) && tried {
         let promoted = service.update_policy().auto_promote && count.failed.is_empty();
@@ -223,11 +228,11 @@ fn free_seats(round: &mut Round<'_, '_>, update: &UpdateState, count: &Tally, al
             return unbounded;
         }
     }
-    Free { seats, turns: canary.saturating_sub(count.turned) }
+    Free { permits, turns: canary.saturating_sub(count.turned) }
 }
 
-/// Whether a user must promote the update before it can end, even if the canary contains all slots: scaling the
-/// service down to the canary's size, and up again, is no decision to promote.
+/// Whether a user must promote the update before it can end. The canary may contain all slots after the service
+/// was scaled down, but that does not promote the update.
 fn awaits_promotion(service: &Service, update: &UpdateState, count: &Tally) -> bool {
     let promotes_itself = service.update_policy().auto_promote && count.failed.is_empty();
     match service.update_policy().canary.and(update.canary) {
@@ -247,18 +252,19 @@ fn canary_of(service: &Service, update: &UpdateState, all: usize) -> Option<usiz
     }
 }
 
-/// Gives the `free` seats to the slots that want one: first those without a running task, then by number. The
-/// other slots keep the previous version. Some of the `missing` slots, which have no task, may get a seat as well.
-fn assign_seats<'a>(
+/// Gives the `free` permits to the slots that want one: first those without a running task, then by number. The
+/// other slots keep the previous version. Some of the `missing` slots, which have no task, may get a permit as
+/// well.
+fn assign_permits<'a>(
     round: &mut Round<'a, '_>,
     slots: &mut [PlannedSlot<'_, 'a>],
     missing: usize,
-    Free { seats: free, turns }: Free,
+    Free { permits: free, turns }: Free,
 ) -> Turns {
     let service = round.service;
     let shut = round.facts.shut(service).is_some();
     let (mut free, mut refused) = (free.min(turns), 0);
-    let waits = |plan: &SlotPlan<'_>| wants_seat(plan) && !waits(service, plan);
+    let waits = |plan: &SlotPlan<'_>| wants_permit(plan) && !waits(service, plan);
     let mut wanting: Vec<_> = slots.iter_mut().filter(|slot| waits(slot.plan)).collect();
     wanting.sort_by_key(|slot| slot.plan.is_served());
     let mut fresh = None;
@@ -302,7 +308,7 @@ fn assign_seats<'a>(
     Turns { fresh, refused: refused.min(turns), over: false }
 }
 
-/// Whether a slot has a task that neither has to leave its node nor is replaced for another reason.
+/// Whether a slot has a task that could keep running if the update did not replace it.
 fn could_stay(plan: &SlotPlan<'_>) -> bool {
     if let Next::Create { voluntary: false, .. } = plan.next {
         return false;

@@ -57,7 +57,7 @@ pub(super) fn judge(
         ended || summary.task.desired <= DesiredState::Running
     };
     // While an update waits for a decision, tasks of both versions count as running.
-    let both = service.update.as_ref().is_some_and(UpdateState::stands);
+    let both = service.update.as_ref().is_some_and(UpdateState::awaits_user);
     let (counted, old): (Vec<&TaskSummary>, Vec<_>) =
         tasks.iter().partition(|summary| summary.current || both);
     let wanted: Vec<_> = counted.iter().copied().filter(is_wanted).collect();
@@ -73,7 +73,7 @@ pub(super) fn judge(
         seen.running_since.entry(*id).or_insert(now);
     }
     let desired = match service.spec.mode {
-        // Nodes that suit only one of the two versions may have a task or not.
+        // Nodes that are suitable for only one of the two versions may or may not have a task.
         ServiceMode::Global {} if both => count(&slots(&wanted)),
         ServiceMode::Replicated { .. }
         | ServiceMode::Global {}
@@ -105,7 +105,7 @@ pub(super) fn judge(
     let told = counted.into_iter().filter(|summary| {
         summary.task.is_active() || since.is_none_or(|since| summary.task.meta.updated_at >= since)
     });
-    // Their successors wait for those that are still stopping.
+    // Old tasks that are still stopping are included, because their successors wait for them.
     let stopping = old.into_iter().filter(|summary| {
         let task = &summary.task;
         task.desired > DesiredState::Running && task.status.state == ObservedState::Running

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::lifecycle::{PRE_RUNS, PULLS};
 use swarm_model::meta::{Meta, Revision, Version};
+use swarm_model::place::Place;
 use swarm_model::probe::{Health, HealthState};
 use swarm_model::restart::{RestartCondition, RestartRecord};
 use swarm_model::task::{ExitStatus, Task, TaskStatus};
 use swarm_model::update::{Canary, UpdateKind, UpdatePhase};
 
 use super::*;
-use crate::places::Place;
 use crate::progress::reasons::{downloads, held_back};
 use crate::progress::report::Ended;
 use crate::testing::{Cluster, spec, template};
@@ -123,7 +123,7 @@ fn a_replaced_task_starts_the_monitor_time_anew() {
 }
 
 #[test]
-fn pending_tasks_say_why() {
+fn reason_of_a_pending_task_is_reported() {
     let tasks = [running(1, 1), task(2, 2, ObservedState::Pending, "no suitable node")];
     let reasons = vec!["web.2: pending: no suitable node".to_owned()];
     assert_eq!(waits(at_once(&replicated(2), &tasks, SECOND)), (1, 2, reasons));
@@ -173,7 +173,7 @@ fn standing(replicas: u32, phase: UpdatePhase, canary: Option<Canary>) -> (Servi
 }
 
 #[test]
-fn tasks_of_both_versions_count_while_an_update_waits_for_somebody() {
+fn tasks_of_both_versions_count_while_an_update_waits_for_a_user() {
     let mut tasks = [running(1, 1), running(2, 2), task(2, 3, ObservedState::Failed, "")];
     tasks[1].current = false;
     tasks[2].outlook = Outlook::GivenUp { reason: String::new() };
@@ -182,7 +182,7 @@ fn tasks_of_both_versions_count_while_an_update_waits_for_somebody() {
     let canary = |state| standing(2, UpdatePhase::Rolling, Some(state));
     for service in [paused(2), canary(Canary::Waiting)] {
         let verdict = judge(&service, &tasks);
-        assert_eq!(verdict, Verdict::Converged { tasks: 2 }, "slot 2 is served on by the old one");
+        assert_eq!(verdict, Verdict::Converged { tasks: 2 }, "slot 2 still has its old task");
     }
     let mut global = paused(2);
     Arc::make_mut(&mut global.0.spec).mode = ServiceMode::Global {};
@@ -199,7 +199,7 @@ fn tasks_of_both_versions_count_while_an_update_waits_for_somebody() {
 }
 
 #[test]
-fn scaling_to_nothing_waits_until_nothing_is_wanted() {
+fn scaling_to_zero_waits_until_no_task_is_wanted() {
     assert_eq!(waits(at_once(&replicated(0), &[running(1, 1)], Duration::ZERO)).1, 0);
     let none = at_once(&replicated(0), &[], Duration::ZERO);
     assert_eq!(none, Verdict::Converged { tasks: 0 });
@@ -228,7 +228,7 @@ fn finished_tasks_count_when_they_are_not_restarted() {
 }
 
 #[test]
-fn a_program_that_ends_well_and_is_started_again_is_a_reason() {
+fn successful_program_that_is_always_restarted_is_a_reason() {
     let (service, before) = ended(ObservedState::Complete, Outlook::Open, RestartCondition::Any);
     let mut before = on_alpha(before);
     before.task.desired = DesiredState::Shutdown;
@@ -242,13 +242,13 @@ fn a_program_that_ends_well_and_is_started_again_is_a_reason() {
     assert_eq!((reasons[0].cause, next), (Cause::Restarts, Some(until)));
     assert_eq!(texts(reasons), [want]);
     let (_, _, reasons) = waits(at_once(&service, &[before, running(1, 3)], SECOND));
-    assert_eq!(reasons, [""; 0], "what runs needs no reason");
+    assert_eq!(reasons, [""; 0], "running tasks have no reason");
 }
 
 #[test]
 fn a_failure_from_before_the_update_is_no_reason() {
     let mut service = standing(1, UpdatePhase::Rolling, None);
-    let update = service.0.update.as_mut().expect("it is updated");
+    let update = service.0.update.as_mut().expect("the service has an update");
     update.started_at = Timestamp::from_millis(1000);
     let reasons = |at| {
         let mut failed = task(1, 1, ObservedState::Failed, "no such file");
@@ -264,11 +264,11 @@ fn a_failure_from_before_the_update_is_no_reason() {
 #[test]
 fn a_task_that_no_node_starts_ends_the_wait() {
     let mut waiting = task(1, 2, ObservedState::Assigned, "");
-    waiting.note = "no node that may run it starts it: no such program".to_owned();
+    waiting.note = "every suitable node has rejected it: no such program".to_owned();
     waiting.rejected_everywhere = true;
     let verdict = at_once(&replicated(1), &[waiting], SECOND);
     let Verdict::Rejected(reason) = verdict else { panic!("{verdict:?}") };
-    assert_eq!(reason.text, "web.1: no node that may run it starts it: no such program");
+    assert_eq!(reason.text, "web.1: every suitable node has rejected it: no such program");
 }
 
 #[test]
@@ -288,7 +288,7 @@ fn a_task_that_is_given_up_ends_the_wait() {
 }
 
 #[test]
-fn a_global_service_without_nodes_is_given_a_moment() {
+fn global_service_without_nodes_converges_after_a_grace_period() {
     let global = service(ServiceMode::Global {}, RestartCondition::Any, 0);
     let mut seen = Seen::default();
     let early = judged(&global, &[], Duration::ZERO, &mut seen, Duration::ZERO);
@@ -312,7 +312,7 @@ fn a_running_hook_is_the_reason_until_it_fails() {
 }
 
 #[test]
-fn a_task_that_is_not_healthy_yet_says_why_it_is_waited_for() {
+fn output_of_the_probe_is_the_reason_of_an_unhealthy_task() {
     let mut starting = on_alpha(task(1, 1, ObservedState::Starting, ""));
     let said =
         |task: &TaskSummary| waits(at_once(&replicated(1), std::slice::from_ref(task), SECOND));

@@ -1,6 +1,6 @@
 //! Whether a node is drained, and if not, which tasks it still has.
 
-use swarm_model::node::{Availability, Node};
+use swarm_model::node::{Availability, Node, Reachability};
 use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
@@ -26,6 +26,13 @@ pub fn drain(view: &View, node: &Node, now: Timestamp) -> Progress {
             let message = format!("no task runs on {name}");
             return Progress::new(Phase::Ended(Ending::Drained), message);
         }
+        _ if node.status.reachability == Reachability::Down => {
+            let message = format!(
+                "{name} is down, so its tasks cannot be stopped: start it, or remove it with `swarm node \
+                 rm` if it is lost"
+            );
+            return Progress::new(Phase::Ended(Ending::NotDrained), message);
+        }
         1 => "1 task is left".to_owned(),
         count => format!("{count} tasks are left"),
     };
@@ -46,4 +53,28 @@ fn reason(view: &View, task: &Task, summaries: &mut Summaries<'_>) -> Option<Rea
     let why = texts.find(|text| !text.is_empty())?;
     let text = format!("{} cannot move yet: {why}", summary.name);
     Some(Reason { cause: Cause::HeldBack, task: Some(task.id), text, last_line: None })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Cluster, spec, template};
+
+    #[test]
+    fn drain_of_a_node_that_is_down_ends_with_the_reason() {
+        let mut cluster = Cluster::new(1);
+        let id = cluster.nodes[0];
+        cluster.create(spec("web", Some(1), template("ok")));
+        cluster.settle();
+        cluster.drain(id);
+        let report = |cluster: &Cluster| {
+            let view = cluster.view();
+            drain(view, &view.nodes[&id], cluster.now)
+        };
+        assert_eq!(report(&cluster).phase, Phase::Draining);
+        cluster.reach(id, Reachability::Down);
+        let ended = report(&cluster);
+        assert_eq!(ended.phase, Phase::Ended(Ending::NotDrained));
+        assert!(ended.message.contains("is down, so its tasks cannot be stopped"), "{ended:?}");
+    }
 }

@@ -1,16 +1,18 @@
-//! Whether a service runs as wanted or a node is drained, and if not, why not yet: the same answer for every
-//! client.
+//! Whether a service runs as wanted, a node is drained or the certificate authority (CA) was replaced, and if not,
+//! why. All clients get the same answer.
 //!
-//! It reports what the leader's decisions led to, and decides nothing. What was seen in earlier views is an
-//! argument.
+//! It reports the result of the leader's decisions, and decides nothing. The caller keeps the observations from
+//! earlier views and passes them in.
 
+mod authority;
 mod convergence;
-mod course;
 mod drain;
 mod reasons;
 mod report;
 mod run;
+mod update;
 
+pub use authority::replacement;
 pub use drain::drain;
 pub use report::{Cause, Ended, Ending, Expect, Phase, Progress, Reason, Seen, Unread};
 pub use run::tally;
@@ -20,8 +22,8 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use self::convergence::{Verdict, judge, settles_in};
-use self::course::{Course, course, is_replaced};
 use self::reasons::{downloads, ended, held_back};
+use self::update::{UpdateProgress, is_replaced, update_progress};
 use crate::counts::{Counts, counts};
 use crate::summary::{Summaries, TaskSummary};
 
@@ -63,17 +65,19 @@ fn of_service(
     }
     let verdict = judge(service, counts, tasks, expect, seen);
     let mut said = Vec::new();
-    match course(service, counts, expect) {
-        Course::Free => {}
-        Course::Stands(cause, text) => said.push(of_update(cause, text)),
-        Course::Waits(text) => {
+    match update_progress(service, counts, expect) {
+        UpdateProgress::Free => {}
+        UpdateProgress::Stands(cause, text) => said.push(of_update(cause, text)),
+        UpdateProgress::Waits(text) => {
             let message = format!("the canary of {name} runs");
             let mut progress = updating(Phase::Ended(Ending::CanaryWaits), message, counts);
             progress.reasons.push(of_update(Cause::CanaryWaits, text));
             return progress;
         }
-        Course::Failed(ending, message) => return updating(Phase::Ended(ending), message, counts),
-        Course::Rolling(phase, message) => {
+        UpdateProgress::Failed(ending, message) => {
+            return updating(Phase::Ended(ending), message, counts);
+        }
+        UpdateProgress::Rolling(phase, message) => {
             let mut progress = updating(phase, message, counts);
             if let Verdict::Waiting { reasons, .. } = verdict {
                 progress.reasons = reasons;
@@ -113,8 +117,8 @@ fn of_tasks(service: &Service, verdict: Verdict) -> Progress {
         }
         Verdict::Rejected(reason) => {
             let message = format!(
-                "service {name} does not run: {}; correct that on a node, or change the service: it is tried \
-                 again from time to time",
+                "service {name} does not run: {}; correct the cause on a node, or change the service; the \
+                cluster keeps trying",
                 reason.text
             );
             let progress = Progress::new(Phase::Ended(Ending::Rejected), message);

@@ -37,7 +37,7 @@ pub(super) fn reasons<'a>(
 }
 
 /// Whether the first of these tasks waits for the end of the one before it, which still has the port or the
-/// resources that it needs. Then it is no news that no other node suits.
+/// resources that it needs. In this case, the reason of the scheduler is not reported.
 fn predecessor(tasks: &[&TaskSummary]) -> Option<Reason> {
     let (newest, others) = tasks.split_first()?;
     let status = &newest.task.status;

@@ -33,7 +33,8 @@ pub struct Seen {
     pub(super) run: Option<u64>,
 }
 
-/// How a task ended. Later tasks with the same name and end write the same lines, so only the first one is read.
+/// How a task ended. Later tasks with the same name and end usually write the same lines, so only the output of
+/// the first one is read.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ended {
     /// The name of the task.
@@ -53,7 +54,7 @@ pub struct Unread {
     pub ended: Ended,
 }
 
-/// Whether a service runs as wanted or a node is drained, and if not, why.
+/// Whether a service runs as wanted, a node is drained or the CA was replaced, and if not, why.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Progress {
     /// The phase.
@@ -61,7 +62,7 @@ pub struct Progress {
     /// Number of tasks that are as wanted: that run, have the new version, or succeeded. For a node, the number of
     /// tasks that it still has.
     pub ready: u32,
-    /// Number of tasks that should be.
+    /// Number of wanted tasks.
     pub desired: u32,
     /// The state in words.
     pub message: String,
@@ -82,7 +83,7 @@ pub struct Progress {
 pub enum Phase {
     /// Tasks are being started or stopped.
     Starting,
-    /// An update replaces tasks.
+    /// An update replaces tasks, or nodes get certificates of a new CA.
     Updating,
     /// A rollback replaces tasks.
     RollingBack,
@@ -127,6 +128,8 @@ pub enum Ending {
     Drained,
     /// The node is active or paused, so it keeps its tasks.
     NotDrained,
+    /// No earlier certificate authority is valid any more.
+    CaReplaced,
 }
 
 impl Ending {
@@ -137,7 +140,8 @@ impl Ending {
             | Self::CanaryWaits
             | Self::RunComplete
             | Self::NoRun
-            | Self::Drained => true,
+            | Self::Drained
+            | Self::CaReplaced => true,
             Self::RolledBack
             | Self::UpdatePaused
             | Self::Replaced
@@ -151,7 +155,7 @@ impl Ending {
         }
     }
 
-    /// A stable word for programs.
+    /// The code in the JSON of the API, which never changes.
     pub fn word(self) -> &'static str {
         match self {
             Self::Converged => "converged",
@@ -169,6 +173,7 @@ impl Ending {
             Self::RunForgotten => "run_forgotten",
             Self::Drained => "drained",
             Self::NotDrained => "not_drained",
+            Self::CaReplaced => "ca_replaced",
         }
     }
 }
@@ -214,7 +219,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// A stable word for programs.
+    /// The code in the JSON of the API, which never changes.
     pub fn word(self) -> &'static str {
         match self {
             Self::Pending => "pending",

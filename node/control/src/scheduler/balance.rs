@@ -1,7 +1,8 @@
 //! Rebalancing of one service: the benefit of moving one of its tasks to another node, by the criteria of
-//! placement. Earlier moves are counted.
+//! placement and including earlier moves.
 //!
-//! It chooses nodes, not tasks. A difference of less than two is no benefit: a move would only reverse it.
+//! It chooses nodes, not tasks. A difference of one does not justify a move, because the move would only reverse
+//! the difference.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -172,7 +173,7 @@ impl<'n, 'a> Weighing<'n, 'a> {
                     let sum = |path: &[i64]| self.sums.get(path).copied().unwrap_or_default();
                     sum(&here[..=at]).saturating_sub(sum(&there[..=at]))
                 }
-                // The positions of other services change with each of their moves.
+                // An affinity to another service is no reason for a move: that service's tasks may move, too.
                 Level::Best(_) if self.follows_others() => 0,
                 Level::Best(_) if there[at] > here[at] => there[at].abs_diff(here[at]).max(WORTH),
                 Level::Best(_) => 0,
@@ -185,7 +186,8 @@ impl<'n, 'a> Weighing<'n, 'a> {
         if gap >= WORTH {
             return Some(Gain { what: What::Service, gap });
         }
-        // Moving one task does not change this difference for the service itself.
+        // With a difference of one, the service's tasks are as evenly spread after the move as before. The move
+        // can still spread the tasks of all services more evenly.
         let more = self.tasks(from).saturating_sub(self.tasks(to));
         (gap == 1 && more >= WORTH).then_some(Gain { what: What::Tasks, gap: more })
     }
@@ -212,11 +214,11 @@ impl<'n, 'a> Weighing<'n, 'a> {
         match gain.what {
             What::Tasks => {
                 let (more, less) = (self.tasks(from), self.tasks(to));
-                format!("{more} tasks on the one, {less} on the other")
+                format!("{more} tasks on the old node, {less} on the new one")
             }
             What::Service => {
                 let (more, less) = (staying(from), staying(to));
-                format!("{more} of its tasks on the one, {less} on the other")
+                format!("{more} of its tasks on the old node, {less} on the new one")
             }
             What::Level(level) => {
                 let at = self.class.preferences.levels.len() - level;

@@ -22,6 +22,7 @@ use super::releases::{self, Fate};
 use super::tree::{Entry, Rank, Tree};
 use crate::enforcer::{Stance, stance};
 use crate::facts::{Facts, is_current};
+use crate::platforms::Lacks;
 
 /// A node is the last choice if this many tasks of the service failed there within [`FAILURES_WITHIN`]. (The
 /// values are swarmkit's.)
@@ -104,6 +105,8 @@ pub(super) struct Class<'a> {
     pub(super) service: &'a Service,
     /// The resources that a task needs on its node.
     pub(super) needs: Cow<'a, Resources>,
+    /// The machines that cannot run its images.
+    lacks: Lacks<&'a str>,
     pub(super) shares: Vec<Share>,
     pub(super) preferences: Preferences,
     /// The numbers of its constraints.
@@ -127,7 +130,7 @@ pub(super) struct Class<'a> {
 }
 
 impl<'a> Class<'a> {
-    /// The class of `service`, of which up to `demand` tasks are to be placed.
+    /// The class of `service`. Up to `demand` of its tasks are to be placed.
     pub(super) fn new(
         facts: Facts<'a>,
         nodes: &mut NodeSet<'a>,
@@ -139,10 +142,11 @@ impl<'a> Class<'a> {
             |nodes: &NodeSet<'a>, target: &AffinityTarget| preferences::meets(facts, nodes, target);
         let preferences = Preferences::of(nodes, service, &mut meets);
         let constraints = &service.template.placement.constraints;
-        Self {
+        let mut class = Self {
             facts,
             service,
             needs: service.template.needs(),
+            lacks: facts.platforms.lacks(facts.view, service),
             shares,
             preferences,
             rules: constraints.iter().map(|rule| nodes.rule(rule)).collect(),
@@ -154,7 +158,20 @@ impl<'a> Class<'a> {
             last_refusal: None,
             lacks_ports: None,
             yields_nowhere: false,
+        };
+        if class.is_rejected_by_all(nodes) {
+            class.lacks.clear();
         }
+        class
+    }
+
+    /// Whether all suitable nodes have rejected the version. Then nodes for whose platform an image does not exist
+    /// are tried, too: code that reads the view without knowing the platforms would count them as untried.
+    fn is_rejected_by_all(&self, nodes: &NodeSet<'_>) -> bool {
+        let mut suitable = (0..nodes.len()).filter(|at| self.may_use(nodes, *at)).peekable();
+        !self.lacks.is_empty()
+            && suitable.peek().is_some()
+            && suitable.all(|at| self.shares[at].rejected.is_some())
     }
 
     /// Chooses the best node. Nodes that rejected the version come last.
@@ -163,7 +180,7 @@ impl<'a> Class<'a> {
             return Err(Rc::clone(reason));
         }
         if self.preferences.packs && self.seen != nodes.picks().len() {
-            // Other placements made nodes fuller, and with `binpack` that means better.
+            // Other placements made nodes fuller, and `binpack` prefers full nodes.
             self.tree = None;
         }
         if self.tree.is_none() {
@@ -197,14 +214,14 @@ impl<'a> Class<'a> {
         let Some(at) = nodes.position(node) else {
             return Err("its node is not a member of the cluster any more".into());
         };
-        let refused = filter::check(&self.candidate(nodes, at)).err();
+        let refused = filter::check(&self.own_place(nodes, at)).err();
         match refused.as_ref().map(say) {
             None => Ok(self.take(nodes, at)),
             Some(reason) => Err(reason.into()),
         }
     }
 
-    /// Why nothing fits, or the `only` node does not, once all placements of a round are made.
+    /// Why no node fits after all placements of the round, or why the node `only` does not.
     pub(super) fn refusal(
         &mut self,
         nodes: &NodeSet<'_>,
@@ -212,7 +229,7 @@ impl<'a> Class<'a> {
         say: &dyn Fn(&Refusal<'_>) -> String,
     ) -> Rc<str> {
         if let Some(at) = only.and_then(|node| nodes.position(node)) {
-            let refused = filter::check(&self.candidate(nodes, at)).err();
+            let refused = filter::check(&self.own_place(nodes, at)).err();
             return refused.as_ref().map(say).unwrap_or_default().into();
         }
         if let Some(reason) = &self.last_refusal {
@@ -235,8 +252,8 @@ impl<'a> Class<'a> {
         filter::check(&place).is_ok()
     }
 
-    /// Whether on every suitable node another task has a port that the class needs, and none becomes free soon;
-    /// after all placements of the round.
+    /// Whether other tasks use the ports that the class needs on every suitable node, and none becomes free soon.
+    /// Call it after all placements of the round.
     pub(super) fn lacks_ports(
         &mut self,
         nodes: &NodeSet<'_>,
@@ -260,12 +277,22 @@ impl<'a> Class<'a> {
     /// The node at `at` as a candidate for one more task.
     #[inline]
     pub(super) fn candidate<'n>(&'n self, nodes: &NodeSet<'n>, at: usize) -> Candidate<'n> {
-        candidate(nodes, (self.service, &self.needs), &self.shares, at)
+        candidate(nodes, (self.service, &self.needs, &self.lacks), &self.shares, at)
+    }
+
+    /// The same for the only node on which a task can run. Platforms are ignored: if an image does not exist for
+    /// the node, the node rejects the task, which otherwise would wait forever.
+    fn own_place<'n>(&'n self, nodes: &NodeSet<'n>, at: usize) -> Candidate<'n> {
+        const NOTHING: &Lacks<&str> = &Lacks::new();
+        Candidate { lacks: NOTHING, ..self.candidate(nodes, at) }
     }
 
     /// Whether the node at `at` is suitable, apart from free resources.
     pub(super) fn may_use(&self, nodes: &NodeSet<'_>, at: usize) -> bool {
-        nodes.at(at).open && self.rules.iter().all(|rule| nodes.allows(*rule, at))
+        let place = nodes.at(at);
+        place.open
+            && self.rules.iter().all(|rule| nodes.allows(*rule, at))
+            && !self.lacks.contains_key(place.node.description.arch.as_str())
     }
 
     /// Among the suitable nodes that rejected the version, the one that did so first: it may accept the version by
@@ -287,7 +314,7 @@ impl<'a> Class<'a> {
 
     fn pick(&mut self, nodes: &NodeSet<'_>) -> Option<usize> {
         let (shares, packs) = (&self.shares, self.preferences.packs);
-        let asks = (self.service, &*self.needs);
+        let asks = (self.service, &*self.needs, &self.lacks);
         let look = |at: usize| {
             let fits = filter::check_again(&candidate(nodes, asks, shares, at)).is_ok();
             fits.then(|| rank(nodes, shares, at, packs))
@@ -387,7 +414,7 @@ impl<'a> Class<'a> {
 #[inline]
 fn candidate<'a>(
     nodes: &NodeSet<'a>,
-    (service, needs): (&'a Service, &'a Resources),
+    (service, needs, lacks): (&'a Service, &'a Resources, &'a Lacks<&'a str>),
     shares: &[Share],
     at: usize,
 ) -> Candidate<'a> {
@@ -399,6 +426,7 @@ fn candidate<'a>(
         free: nodes.free(at, needs),
         held: shares[at].held,
         template,
+        lacks,
     }
 }
 

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
+use swarm_model::explanation::{NodeVerdict, PreferenceScore, Score};
 use swarm_model::id::NodeId;
+use swarm_model::place::Place;
 use swarm_model::placement::{Affinity, Preference};
 use swarm_model::service::Service;
 use swarm_model::task::Task;
-use swarm_model::units::{Bytes, MilliCpu};
 use swarm_model::view::View;
 
 use super::class::{self, Class};
@@ -20,56 +20,7 @@ use super::preempt;
 use super::preferences::{self, Level};
 use super::refused::{GROUPS_MAX, no_suitable_node};
 use crate::facts::Facts;
-use crate::places::{Place, Places};
-
-/// The result for one more task on one node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct NodeVerdict {
-    /// The node.
-    #[serde(rename = "NodeID")]
-    pub node: NodeId,
-    /// Its host name.
-    pub hostname: String,
-    /// Every reason why the node is not suitable; empty if it is.
-    pub refusals: Vec<String>,
-    /// Its score.
-    pub score: Score,
-}
-
-/// The score of a node: first its preferences, then whether it is the last choice, then its tasks.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Score {
-    /// The score for each preference, in order of precedence.
-    pub preferences: Vec<PreferenceScore>,
-    /// Whether five tasks of the service failed there within five minutes.
-    pub last_choice: bool,
-    /// Number of tasks of the service there.
-    pub service_tasks: u32,
-    /// Number of tasks of all services there.
-    pub tasks: u32,
-    /// CPU that can still be reserved; only relevant for `binpack`.
-    #[serde(rename = "FreeCPUMilli")]
-    pub free_cpu: MilliCpu,
-    /// Memory that can still be reserved; only relevant for `binpack`.
-    #[serde(rename = "FreeMemoryBytes")]
-    pub free_memory: Bytes,
-}
-
-/// The score of one node for one preference.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct PreferenceScore {
-    /// `spread`: number of tasks of the service on the nodes with the same value (and the same values for the
-    /// preceding preferences). Fewer are better.
-    pub tasks: u32,
-    /// The preference, as it is written.
-    pub preference: String,
-    /// `spread`: the node's value, empty if it has none. An affinity: its weight if the node meets it, otherwise
-    /// zero. `binpack`: how full the node is, as the sum of CPU and memory in thousandths.
-    pub value: String,
-}
+use crate::places::Places;
 
 /// The rank of a node in one level of preferences; lower is better.
 type Standing = (i64, u64, String);
@@ -198,7 +149,7 @@ fn preference_scores(
     for preference in &class.service.template.placement.preferences {
         let tell = |tasks: i64, value: String| PreferenceScore {
             tasks: u32::try_from(tasks).unwrap_or(u32::MAX),
-            preference: preference.to_string(),
+            preference: preference.clone(),
             value,
         };
         match preference {

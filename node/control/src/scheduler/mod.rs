@@ -187,7 +187,7 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Finds tasks of lower priority that must be stopped to make room for `task`, which waits and found no node.
-    /// `fate` tells what the plan does to other tasks.
+    /// `fate` has the effect of the plan on other tasks.
     pub(crate) fn make_room(
         &mut self,
         task: &Task,
@@ -213,15 +213,15 @@ impl<'a> Scheduler<'a> {
         service: &'a Service,
         fate: &dyn Fn(&Task) -> Fate,
     ) -> bool {
-        if service.template.ports.iter().all(Port::is_free) {
+        if !service.template.ports.iter().any(Port::is_counted) {
             return false;
         }
         let (nodes, class) = self.class(service);
         class.lacks_ports(nodes, fate)
     }
 
-    /// `before` waits while room is being made for it, and is removed by the plan. Transfers that room to its
-    /// successor, a task of `service` that found no node, unless another task has taken it.
+    /// Transfers the room that is being made for `before` to its successor, a task of `service` that found no
+    /// node. The plan removes `before`. Has no effect if another task has taken the room.
     pub(crate) fn pass_on(
         &mut self,
         before: &Task,
@@ -233,7 +233,7 @@ impl<'a> Scheduler<'a> {
         preempt::pass_on(self.facts, nodes, class, before, fate);
     }
 
-    /// Why `task`, which found no node, waits, after all placements of the round.
+    /// The reason why `task` has no node after all placements of the round.
     pub(crate) fn refusal(&mut self, task: &Task, service: &Service, wish: &Wish) -> Rc<str> {
         let Some(nodes) = &self.nodes else { return "".into() };
         if let Some((at, ending)) = nodes.held_for(task.id) {
@@ -266,7 +266,7 @@ impl<'a> Scheduler<'a> {
             other.into_iter().for_each(|(_, other)| class.catch_up(other));
             self.classes.insert(key(service), class);
         }
-        let class = self.classes.get_mut(&key(service)).expect("it was put there above");
+        let class = self.classes.get_mut(&key(service)).expect("the class was added above");
         (nodes, class)
     }
 }

@@ -1,4 +1,4 @@
-//! The resources of each node, what is used of them, and the node's attribute values.
+//! The total and used resources of each node, and the node's attribute values.
 //!
 //! It only counts. A task uses its reservation from the time when it gets the node until it has ended, and room
 //! that is reserved for one task is not available to others. It exists for one round.
@@ -31,7 +31,7 @@ pub(crate) struct NodeInfo<'a> {
     offered_memory: Bytes,
     /// Used CPU, including this round's placements.
     cpu: MilliCpu,
-    /// The same of memory.
+    /// Used memory.
     memory: Bytes,
     /// Number of tasks of all services that hold it.
     pub(crate) tasks: u32,
@@ -98,7 +98,7 @@ impl<'a> NodeSet<'a> {
         let roster = view.nodes.roster();
         let mut usages = view.usage.iter().peekable();
         let info = |(id, entry): (&NodeId, &'a Entry)| {
-            // Both are in the order of ids.
+            // Nodes and usages are both in the order of node ids.
             while usages.next_if(|(other, _)| *other < id).is_some() {}
             let usage = usages.next_if(|(other, _)| *other == id).map(|(_, usage)| usage);
             NodeInfo {
@@ -126,8 +126,8 @@ impl<'a> NodeSet<'a> {
         nodes
     }
 
-    /// Reserves the room that is being made for tasks that still wait, on nodes that accept tasks. What ends on a
-    /// node that became unreachable or closed in the meantime helps no task.
+    /// Reserves the room that is being made for tasks that still wait, on nodes that accept tasks. Tasks that end
+    /// on a node that became unreachable or closed in the meantime free no usable room.
     fn find_holds(&mut self, view: &View, gone: &BTreeSet<TaskId>) {
         let mut pairs = view.making_room.iter().peekable();
         while let Some((by, first)) = pairs.next() {

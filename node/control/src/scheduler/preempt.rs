@@ -22,8 +22,8 @@ use crate::facts::Facts;
 /// Maximum number of nodes that are examined in one round: many waiting tasks in a full cluster must not delay
 /// everything else. (In tests it is small, so that a few nodes reach it.)
 const EXAMINED_MAX: usize = if cfg!(test) { 50 } else { 50_000 };
-/// This part is used in order of priority. The rest is distributed randomly, so that a few tasks that cannot be
-/// helped do not block all others for ever.
+/// This part is used in order of priority. The rest is distributed randomly, so that a few tasks for which no room
+/// can be made do not block all others permanently.
 const EXAMINED_IN_ORDER: usize = EXAMINED_MAX / 2;
 
 /// The result of a search for room.
@@ -90,9 +90,9 @@ impl Preemption {
                 nodes.hold(at, task, &class.needs, ending, comes);
                 return Room::None;
             }
-            // Not all of the tasks that were to be stopped for it will end, so the search starts again, including
-            // the tasks that do end. It does not wait for another round: otherwise other tasks could take the room
-            // that becomes free.
+            // Some of the tasks that were to be stopped for it will not end, so the room will not be sufficient.
+            // The search starts again at once: in another round, other tasks could take the room that becomes
+            // free.
         } else if class.yields_nowhere {
             return Room::None;
         } else if only.is_none() && !self.has_turn(facts, class, nodes.len()) {
@@ -276,7 +276,7 @@ fn victims<'a>(
         return Some(Vec::new());
     }
     let node = nodes.at(at).node.id;
-    // Whether the new task could not start without stopping this one.
+    // Whether the new task can start only if this one is stopped.
     let needed = |task: &Task| {
         let service = facts.view.services.get(&task.service);
         service.is_some_and(|it| class.service.spec.depends_on.contains(&it.spec.name))

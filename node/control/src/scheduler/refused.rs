@@ -2,8 +2,9 @@
 
 use std::fmt::Write as _;
 
+use swarm_model::place::Place;
+
 use super::filter::Refusal;
-use crate::places::Place;
 
 /// Maximum number of different reasons in one line.
 pub(super) const GROUPS_MAX: usize = 6;

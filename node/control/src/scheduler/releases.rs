@@ -9,7 +9,7 @@ use swarm_model::resources::Resources;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
-/// Tasks with a longer grace period are not waited for, unless they are stopped to make room.
+/// No task waits for the end of a task with a longer grace period, unless that one is stopped to make room.
 const GRACE_MAX: Duration = Duration::from_secs(60);
 
 /// The effect of the plan under construction on a task.
@@ -17,7 +17,7 @@ const GRACE_MAX: Duration = Duration::from_secs(60);
 pub(crate) enum Fate {
     /// Nothing yet.
     Open,
-    /// It changes the task, so it cannot change it again.
+    /// The plan changes the task, and cannot change it a second time.
     Settled,
     /// It stops the task.
     Ending,

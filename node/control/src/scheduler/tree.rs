@@ -1,8 +1,8 @@
 //! Picking: a tree of nodes by the preferences of a service, with the best node at the top.
 //!
-//! On a level of values, the value with the fewest tasks of the service comes first; on a level of scores, the
-//! highest score; within a group, the node with the lowest rank. The tree knows nothing of resources: the caller
-//! tells whether a node is still suitable, and its current rank.
+//! On a level of values, the value with the fewest tasks of the service comes first. On a level of scores, the
+//! highest score comes first. Within a group, the node with the lowest rank comes first. The tree knows nothing of
+//! resources: the caller tells whether a node is still suitable, and its current rank.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;

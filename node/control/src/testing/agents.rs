@@ -17,7 +17,7 @@ impl Cluster {
         self.report_late(task, state, self.now);
     }
 
-    /// Reports now what happened at an earlier time.
+    /// Reports a state that began at an earlier time.
     pub(crate) fn report_late(&mut self, task: TaskId, state: ObservedState, then: Timestamp) {
         self.say(task, TaskStatus::new(state, then, "seen"));
     }
@@ -42,12 +42,12 @@ impl Cluster {
         self.apply(Op::ReportStatus { node, reports }).expect("reports are never rejected");
     }
 
-    /// All agents take one step for each of their tasks; returns whether any did.
+    /// Every agent reports the next state of each of its tasks. Returns false if there was nothing to report.
     pub(crate) fn agents(&mut self) -> bool {
         self.agents_where(&|_| true)
     }
 
-    /// The same, only for tasks for which `will` is true.
+    /// Like [`Self::agents`], but only for tasks for which `will` is true.
     pub(crate) fn agents_where(&mut self, will: &dyn Fn(&Task) -> bool) -> bool {
         let view = self.view();
         let mut seen = Vec::new();

@@ -77,14 +77,14 @@ impl World {
     fn look(&mut self, load: u64) -> Option<ScaleStep> {
         let step = self.decide(&self.shared(load));
         step.clone().into_iter().for_each(|step| self.carry_out(step));
-        let scale = self.service().spec.autoscale.expect("it is scaled");
+        let scale = self.service().spec.autoscale.expect("the service is scaled automatically");
         self.cluster.now = self.cluster.now.after(pause(&scale));
         step
     }
 }
 
-/// The number that follows at once for a service with one entry per task and limits of two and ten. An entry is
-/// the CPU use of the task in percent, or `None` if it was not measured.
+/// The number of tasks to which a service is scaled after one measurement, if its limits are two and ten. `uses`
+/// has the CPU use of each task in percent, or `None` if it was not measured.
 fn follows(uses: &[Option<u64>], change: fn(&mut ServiceSpec)) -> Option<(u32, String)> {
     let replicas = u32::try_from(uses.len()).expect("few");
     let mut world = World::new(scale(2, 10, 0), replicas, change);
@@ -135,7 +135,7 @@ fn cpu_use_is_relative_to_the_reservation_of_a_task() {
         spec.task_template.resources.reservations.cpu = MilliCpu(500);
         spec.task_template.resources.limits.cpu = Some(MilliCpu(4000));
     };
-    let because = |busy| format!("its tasks use {busy}% of their CPU, 50% is the aim");
+    let because = |busy| format!("its tasks use {busy}% of their CPU, the target is 50%");
     assert_eq!(said(reserved), Some((4, because(80))));
     let limited = |spec: &mut ServiceSpec| {
         spec.task_template.resources.limits.cpu = Some(MilliCpu(100));
@@ -178,16 +178,16 @@ fn next_leader_continues_the_window() {
     for _ in 0..4 {
         world.look(AIM);
     }
-    assert!(world.service().scaling.is_some(), "it is recorded");
+    assert!(world.service().scaling.is_some(), "the start of the window is recorded");
     world.lull = Lull::default();
-    // It has measured nothing yet.
+    // The next leader has measured nothing yet.
     assert_eq!(world.decide(&BTreeMap::new()), None);
     while world.replicas() == 8 {
         world.look(AIM);
     }
     let scaled_at = world.service().scaling.as_ref().and_then(|state| state.scaled_at);
-    let lasted = scaled_at.expect("it was scaled").since(began);
-    assert!(lasted <= Duration::from_secs(70), "it took {lasted:?}");
+    let lasted = scaled_at.expect("the number of tasks was reduced").since(began);
+    assert!(lasted <= Duration::from_secs(70), "scaling down took {lasted:?}");
 }
 
 #[test]
@@ -199,7 +199,10 @@ fn window_that_a_wrong_clock_started_in_the_future_starts_again() {
     world.cluster.now = now;
     assert_eq!(world.look(AIM), Some(ScaleStep::Needed));
     while world.replicas() == 8 {
-        assert!(world.cluster.now.since(now) <= Duration::from_secs(90), "it never ends");
+        assert!(
+            world.cluster.now.since(now) <= Duration::from_secs(90),
+            "the service is never scaled down"
+        );
         world.look(AIM);
     }
 }
@@ -230,7 +233,7 @@ fn tasks_without_a_node_do_not_prevent_scaling_down() {
     let mut world = World::new(scale(1, 10, 0), 8, half);
     assert_eq!(world.cluster.running(world.web).len(), 6, "two on each of three nodes");
     while world.replicas() > 1 {
-        assert!(world.look(0).is_some(), "it stays at {}", world.replicas());
+        assert!(world.look(0).is_some(), "the number of tasks stays at {}", world.replicas());
     }
 }
 
@@ -251,10 +254,18 @@ fn slots_that_fail_repeatedly_or_have_finished_do_not_prevent_scaling_down() {
         };
         crash(&mut world);
         let waits = condition == RestartCondition::Any;
-        assert_eq!(world.decide(&world.shared(0)).is_none(), waits, "it is restarted: {condition}");
+        assert_eq!(
+            world.decide(&world.shared(0)).is_none(),
+            waits,
+            "the task is restarted: {condition}"
+        );
         (0..3).for_each(|_| crash(&mut world));
         while world.replicas() > 1 {
-            assert!(world.look(0).is_some(), "{condition}: it stays at {}", world.replicas());
+            assert!(
+                world.look(0).is_some(),
+                "{condition}: the number of tasks stays at {}",
+                world.replicas()
+            );
         }
         assert_eq!(world.cluster.running(world.web).len(), 1);
     }

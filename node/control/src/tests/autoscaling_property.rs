@@ -164,7 +164,7 @@ impl Watched {
                 return;
             }
         }
-        panic!("{load} comes to no rest: {:#?}", self.world.service());
+        panic!("does not settle under load {load}: {:#?}", self.world.service());
     }
 }
 
@@ -172,7 +172,7 @@ proptest! {
     #![proptest_config(times(1))]
 
     #[test]
-    fn service_respects_its_limits_its_budget_and_its_window_whatever_happens(
+    fn service_respects_its_limits_its_budget_and_its_window(
         scaled in scaled(), share in 0usize..4, loads in vec((0u64..6000, vec(act(), 1..12)), 1..4),
     ) {
         let shares: [fn(&mut ServiceSpec); 4] = [
@@ -190,7 +190,7 @@ proptest! {
     }
 
     #[test]
-    fn constant_load_leads_to_the_same_number_whoever_leads(
+    fn constant_load_leads_to_the_same_number_under_any_leader(
         scaled in scaled(), load in 0u64..6000, leaders in vec(any::<bool>(), 0..30),
     ) {
         let mut quiet = Watched::new(scaled, |_| ());

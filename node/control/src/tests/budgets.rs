@@ -70,7 +70,7 @@ fn served(view: &View, service: ServiceId) -> (usize, usize) {
             open.len() + if gives_up { closed.iter().filter(had_one).count() } else { 0 }
         }
     };
-    (running.len(), spec.min_available.expect("it has a budget").of(wanted))
+    (running.len(), spec.min_available.expect("the service has a budget").of(wanted))
 }
 
 /// The reasons that are shown for waiting tasks of `service`.
@@ -97,7 +97,7 @@ fn stop_first_update_keeps_the_minimum_running() {
 }
 
 #[test]
-fn update_that_may_stop_no_task_waits_and_says_so() {
+fn update_that_may_stop_no_task_waits_and_has_a_reason() {
     let mut cluster = Cluster::new(3);
     let web = service(&mut cluster, Some(3), "100%");
     cluster.update(web, |spec| spec.update.order = Some(Order::StopFirst));
@@ -106,7 +106,7 @@ fn update_that_may_stop_no_task_waits_and_says_so() {
     assert_eq!(cluster.running(web).len(), 3);
     let said = said(&cluster, web);
     assert_eq!(said.len(), 3);
-    assert_eq!(said[0], "held back by --min-available 100%: 3 run, 3 have to");
+    assert_eq!(said[0], "held back by --min-available 100%: 3 run, at least 3 must");
     cluster.update(web, |spec| spec.min_available = Some(Share::Percent(60)));
     cluster.settle();
     assert!(cluster.running(web).iter().all(|task| program(task) == "new"));
@@ -126,7 +126,7 @@ fn drain_after_its_deadline_waits_for_the_budget() {
     cluster.now = deadline;
     cluster.settle_now();
     assert_eq!(cluster.running_on(web, away), 1);
-    assert_eq!(said(&cluster, web), ["held back by --min-available 2: 2 run, 2 have to"]);
+    assert_eq!(said(&cluster, web), ["held back by --min-available 2: 2 run, at least 2 must"]);
     cluster.add_node();
     cluster.settle();
     assert_eq!((cluster.running_on(web, away), cluster.running(web).len()), (0, 2));
@@ -142,7 +142,7 @@ fn nodes_that_are_drained_together_lose_global_tasks_only_within_the_budget() {
         cluster.agents();
         assert_eq!(cluster.running(agent).len(), 3);
     }
-    assert_eq!(said(&cluster, agent).len(), 2, "one of three could go");
+    assert_eq!(said(&cluster, agent).len(), 2, "two of three tasks are held back");
     cluster.update(agent, |spec| spec.min_available = None);
     cluster.settle();
     assert_eq!(cluster.running(agent).len(), 1);
@@ -168,22 +168,22 @@ fn share_of_nodes_does_not_shrink_with_each_drained_node() {
             assert_eq!(cluster.running(agent).len(), least, "{share}");
             let said = said(&cluster, agent);
             let expect =
-                format!("held back by --min-available {share}: {least} run, {least} have to");
+                format!("held back by --min-available {share}: {least} run, at least {least} must");
             assert_eq!(said, vec![expect; least]);
         }
     }
 }
 
 #[test]
-fn global_task_that_may_not_leave_an_excluded_node_says_so() {
+fn global_task_that_may_not_leave_an_excluded_node_has_a_reason() {
     let mut cluster = Cluster::new(4);
     let agent = service(&mut cluster, None, "3");
     cluster.update(agent, |spec| {
-        let rule = "node.labels.zone==z0".parse().expect("it is a constraint");
+        let rule = "node.labels.zone==z0".parse().expect("the constraint is valid");
         spec.task_template.placement.constraints.push(rule);
     });
     cluster.settle();
-    assert_eq!(said(&cluster, agent), ["held back by --min-available 3: 3 run, 3 have to"]);
+    assert_eq!(said(&cluster, agent), ["held back by --min-available 3: 3 run, at least 3 must"]);
 }
 
 #[test]
@@ -234,10 +234,10 @@ fn lost_nodes_and_scaling_by_a_user_are_not_held_back() {
     cluster.scale(web, 1);
     cluster.settle();
     assert_eq!(cluster.running(web).len(), 1);
-    let node = cluster.running(web)[0].node.expect("it runs somewhere");
+    let node = cluster.running(web)[0].node.expect("the task has a node");
     cluster.reach(node, Reachability::Down);
     cluster.settle_now();
-    assert_eq!(cluster.running(web).len(), 1, "it is replaced at once");
+    assert_eq!(cluster.running(web).len(), 1, "the task is replaced at once");
 }
 
 #[test]
@@ -307,7 +307,7 @@ fn take(cluster: &mut Cluster, web: ServiceId, step: Step, number: usize) {
         Step::Return(at) => cluster.reach(cluster.nodes[at], Reachability::Ready),
         Step::Update(zone) => {
             let rule = zone.map(|zone| format!("node.labels.zone==z{zone}"));
-            let rule = rule.map(|rule| rule.parse().expect("it is a constraint"));
+            let rule = rule.map(|rule| rule.parse().expect("the constraint is valid"));
             cluster.update(web, |spec| {
                 spec.task_template.placement.constraints = rule.into_iter().collect();
             });

@@ -137,7 +137,7 @@ fn task(service: &Service, number: u32, node: NodeId) -> Task {
     }
 }
 
-/// Some nodes, and some services of which a part of the tasks runs on permitted nodes and the others are missing.
+/// Some nodes and services. A part of each service's tasks runs on permitted nodes; the others are missing.
 fn cluster(chance: &mut Chance) -> View {
     let mut view = View { revision: Revision(2), ..View::default() };
     for number in 0..=chance.below(8) {
@@ -270,7 +270,7 @@ impl<'a> Model<'a> {
             let within = |node: &&&Node| attribute.of(node) == value;
             let mut inner =
                 Self { view: self.view, tasks: self.tasks.clone(), before: self.before.clone() };
-            // The same choice among the nodes of this group only, from the next preference on.
+            // Applies the remaining preferences to the nodes of this group only.
             let hidden: Vec<NodeId> = self
                 .view
                 .nodes
@@ -340,7 +340,7 @@ fn check(seed: u64) -> Result<(), TestCaseError> {
     let mut first = true;
     for change in &plan.changes {
         let Change::CreateTask(new) = change else {
-            prop_assert!(false, "nothing has to end: {:?}", change);
+            prop_assert!(false, "no task has to end: {:?}", change);
             continue;
         };
         let service = &view.services[&new.service];

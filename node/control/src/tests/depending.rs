@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use swarm_model::command::Op;
+use swarm_model::forecast::StepKind;
 use swarm_model::id::ServiceId;
 use swarm_model::node::Reachability;
 use swarm_model::restart::RestartCondition;
@@ -13,7 +14,6 @@ use swarm_model::task_state::ObservedState;
 use swarm_model::update::{Order, UpdatePhase};
 
 use super::forecasting::{change, told};
-use crate::forecast::StepKind;
 use crate::survey::Survey;
 use crate::testing::{Cluster, OFFERED_MEMORY, job, program, spec, template};
 use crate::{Scope, explain, held_back, rebalance};
@@ -65,7 +65,7 @@ fn no_task_is_preempted_by_a_task_that_depends_on_it() {
 }
 
 #[test]
-fn tasks_wait_for_a_service_that_comes_later_and_say_so() {
+fn tasks_wait_for_a_service_that_is_created_later() {
     let mut cluster = Cluster::new(2);
     let web = cluster.create(waiting("web", 2, &["db"]));
     cluster.settle();
@@ -75,10 +75,10 @@ fn tasks_wait_for_a_service_that_comes_later_and_say_so() {
     pass(&mut cluster, 5);
     cluster.settle_now();
     let said = "waits for service db: none of its tasks is running";
-    assert_eq!(reasons(&cluster, web), [said; 2], "it has started, but is not healthy yet");
-    let told = explain(cluster.view(), web, cluster.now).expect("it exists");
+    assert_eq!(reasons(&cluster, web), [said; 2], "db has started, but is not healthy yet");
+    let told = explain(cluster.view(), web, cluster.now).expect("the service exists");
     assert_eq!((&*told.waits_for, &*told.waiting[0].reason), (said, said));
-    assert_eq!(told.refusal, "", "there is room");
+    assert_eq!(told.refusal, "", "the node has room");
     cluster.report(cluster.active(db)[0].id, ObservedState::Running);
     cluster.settle_now();
     assert_eq!(cluster.running(web).len(), 2);
@@ -91,8 +91,10 @@ fn running_tasks_stay_without_their_dependencies_and_ended_ones_wait() {
     let web = cluster.create(waiting("web", 3, &["db"]));
     cluster.settle();
     assert_eq!(cluster.running(web).len(), 3);
-    let db = cluster.view().service_named(&"db".parse().expect("a name")).expect("it is there").id;
-    cluster.apply(Op::RemoveService { id: db }).expect("others may depend on it");
+    let db = cluster.view().service_named(&"db".parse().expect("a name")).expect("db exists").id;
+    cluster
+        .apply(Op::RemoveService { id: db })
+        .expect("services that others depend on can be removed");
     cluster.settle();
     assert_eq!(cluster.running(web).len(), 3);
     cluster.report(cluster.running(web)[0].id, ObservedState::Failed);
@@ -112,7 +114,7 @@ fn tasks_on_an_unreachable_node_are_not_enough_for_dependents() {
     cluster.nodes.clone().into_iter().for_each(|node| cluster.reach(node, Reachability::Down));
     let web = cluster.create(waiting("web", 1, &["db"]));
     cluster.settle_now();
-    assert_eq!(cluster.running(db).len(), 2, "as far as the cluster knows");
+    assert_eq!(cluster.running(db).len(), 2, "the last known state of db's tasks is Running");
     assert_eq!(reasons(&cluster, web), ["waits for service db: none of its tasks is running"]);
 }
 
@@ -125,7 +127,7 @@ fn a_job_is_up_once_its_newest_run_is_complete() {
     let said = "waits for service migrate: its run 1 is not complete, and for 2 others";
     assert_eq!(reasons(&cluster, web), [said]);
     cluster.update(web, |spec| drop(spec.depends_on.drain(1..)));
-    cluster.apply(Op::StopRun { id: migrate, run: None }).expect("it is active");
+    cluster.apply(Op::StopRun { id: migrate, run: None }).expect("the run is active");
     pass(&mut cluster, 5);
     cluster.settle_now();
     assert_eq!(reasons(&cluster, web), ["waits for service migrate: its run 1 was stopped"]);
@@ -184,10 +186,10 @@ fn room_is_available_to_others_while_its_task_waits_for_other_services() {
     let ends: Vec<_> = cluster.view().making_room.iter().map(|(_, ended)| *ended).collect();
     assert_eq!(ends.len(), 2);
     cluster.report(ends[0], ObservedState::Shutdown);
-    cluster.apply(Op::RemoveService { id: db }).expect("it is there");
+    cluster.apply(Op::RemoveService { id: db }).expect("the service exists");
     cluster.round();
     let placed = cluster.active(low).iter().filter(|task| task.node.is_some()).count();
-    assert_eq!(placed, 3, "the task that ended has its place again");
+    assert_eq!(placed, 3, "the ended task was replaced");
     assert_eq!(reasons(&cluster, high).len(), 1);
 }
 
@@ -210,13 +212,17 @@ fn old_task_is_not_stopped_for_a_new_one_that_waits_for_other_services() {
     assert_eq!(
         reasons(&cluster, web).len(),
         1,
-        "it fits neither beside the old one nor in its place"
+        "there is no room for the new task, even without the old one"
     );
     cluster.scale(db, 0);
     cluster.settle_now();
     cluster.scale(other, 0);
     cluster.settle_now();
-    assert_eq!(cluster.running(web).len(), 1, "now it would fit in its place");
+    assert_eq!(
+        cluster.running(web).len(),
+        1,
+        "the new task would now fit in the place of the old one"
+    );
     cluster.scale(db, 1);
     cluster.settle();
     let running = cluster.running(web);
@@ -233,10 +239,10 @@ fn old_task_is_not_stopped_for_a_new_one_that_waits_for_its_delay() {
     let web = cluster.create(web);
     cluster.settle();
     set_program(&mut cluster, web, "new");
-    // It runs, so the version is good, and ends before the old task could be stopped.
+    // The new task runs, so the version is good. It fails before the old task is stopped.
     let run_and_fail = |cluster: &mut Cluster, slot| {
         let is_new = |task: &&Task| task.slot == Slot::Replica(slot) && program(task) == "new";
-        let new = cluster.active(web).into_iter().find(is_new).expect("it is there").id;
+        let new = cluster.active(web).into_iter().find(is_new).expect("there is a new task").id;
         cluster.report(new, ObservedState::Running);
         cluster.report(new, ObservedState::Failed);
     };
@@ -271,7 +277,8 @@ fn update_leaves_running_tasks_alone_while_new_ones_would_have_to_wait() {
         cluster.scale(db, 1);
         cluster.settle();
         assert!(cluster.running(web).iter().all(|task| program(task) == "new"), "{order:?}");
-        let update = cluster.view().services[&web].update.clone().expect("there was one");
+        let update =
+            cluster.view().services[&web].update.clone().expect("the service has an update");
         assert_eq!(update.phase, UpdatePhase::Completed);
     }
 }
@@ -291,11 +298,11 @@ fn start_time_out_counts_from_the_time_when_the_dependencies_are_up() {
         });
         cluster.settle();
         let phase = |cluster: &Cluster| {
-            cluster.view().services[&web].update.as_ref().expect("there is one").phase
+            cluster.view().services[&web].update.as_ref().expect("the service has an update").phase
         };
         pass(&mut cluster, 3600);
         cluster.settle();
-        assert_eq!(phase(&cluster), UpdatePhase::Rolling, "it only waits");
+        assert_eq!(phase(&cluster), UpdatePhase::Rolling, "the update only waits");
         cluster.create(spec("db", Some(1), template("ok")));
         cluster.settle_now();
         pass(&mut cluster, 29);
@@ -358,6 +365,7 @@ fn forecast_names_the_services_for_which_tasks_and_updates_wait() {
     assert_eq!((&*told.services[0].update, &*told.services[0].reason), ("updating", said));
     assert!(!told.is_well());
 }
+
 #[test]
 fn waiting_for_other_services_costs_nothing_until_they_change() {
     let mut cluster = Cluster::new(2);

@@ -10,7 +10,7 @@ use swarm_model::service::{Priority, ServiceSpec};
 use swarm_model::task_state::ObservedState;
 use swarm_model::update::{FailureAction, Order, UpdatePhase, UpdatePolicy};
 
-use super::steering::{running_of, service, set_program, state, until_over};
+use super::update_policies::{running_of, service, set_program, state, until_over};
 use crate::testing::{Cluster, OFFERED_MEMORY, program, spec, template};
 
 /// Pauses when tasks fail, with all slots in change at the same time.
@@ -33,11 +33,12 @@ fn failed_update(bad: &str) -> (Cluster, ServiceId) {
 
 fn one(cluster: &Cluster, web: ServiceId) -> (TaskId, NodeId) {
     let running = cluster.running(web);
-    let task = running.iter().find(|task| program(task) == "ok").expect("one of them runs");
-    (task.id, task.node.expect("it has a node"))
+    let task =
+        running.iter().find(|task| program(task) == "ok").expect("a task of the old version runs");
+    (task.id, task.node.expect("the task has a node"))
 }
 
-/// Rounds, agents and time for `span`: failing tasks are retried for ever.
+/// Lets rounds, agents and time continue for `span`, because failing tasks never settle.
 fn go_on(cluster: &mut Cluster, span: Duration) {
     let end = cluster.now.after(span);
     loop {
@@ -62,7 +63,7 @@ fn previous_version_replaces_lost_tasks_while_a_failed_update_is_paused() {
         }),
         ("lost node", |cluster, _, (_, node)| cluster.reach(node, Reachability::Down)),
         ("removed node", |cluster, _, (_, node)| {
-            cluster.apply(Op::RemoveNode { id: node, force: true }).expect("it is a member");
+            cluster.apply(Op::RemoveNode { id: node, force: true }).expect("the node is a member");
         }),
         ("crash", |cluster, _, (task, _)| cluster.report(task, ObservedState::Failed)),
         ("end without an error", |cluster, _, (task, _)| {
@@ -103,7 +104,7 @@ fn task_that_made_room_returns_with_the_previous_version() {
     let urgent = cluster.create(urgent);
     go_on(&mut cluster, Duration::from_secs(5));
     assert_eq!((cluster.running(urgent).len(), running_of(&cluster, web, "ok")), (1, 0));
-    cluster.apply(Op::RemoveService { id: urgent }).expect("it is there");
+    cluster.apply(Op::RemoveService { id: urgent }).expect("the service exists");
     go_on(&mut cluster, Duration::from_secs(60));
     assert_eq!(running_of(&cluster, web, "ok"), 1);
 }
@@ -133,15 +134,15 @@ fn lost_task_of_the_new_version_is_replaced_by_the_previous_one_while_paused() {
     let web = service(&mut cluster, 4, |_default| {});
     set_program(&mut cluster, web, "new");
     cluster.settle_now();
-    cluster.apply(Op::PauseUpdate { id: web, paused: true }).expect("it rolls");
+    cluster.apply(Op::PauseUpdate { id: web, paused: true }).expect("the service is being updated");
     cluster.settle();
     assert_eq!((running_of(&cluster, web, "new"), running_of(&cluster, web, "ok")), (1, 3));
     let running = cluster.running(web);
     let lost = running.iter().find(|task| program(task) == "new").and_then(|task| task.node);
-    cluster.reach(lost.expect("one runs"), Reachability::Down);
+    cluster.reach(lost.expect("a task of the new version runs"), Reachability::Down);
     cluster.settle_now();
     assert_eq!(running_of(&cluster, web, "ok"), 4);
-    cluster.apply(Op::PauseUpdate { id: web, paused: false }).expect("it is paused");
+    cluster.apply(Op::PauseUpdate { id: web, paused: false }).expect("the update is paused");
     cluster.settle();
     assert_eq!(running_of(&cluster, web, "new"), 4);
 }

@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use swarm_model::actor::Actor;
 use swarm_model::command::{Command, Op};
 use swarm_model::event::Event;
+use swarm_model::forecast::{Forecast, Step, StepKind};
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::meta::{Revision, Term};
 use swarm_model::node::{Availability, NodeSpec, Reachability};
@@ -25,7 +26,7 @@ use swarm_model::view::View;
 use swarm_state::machine::Machine;
 
 use super::property::{Shape, policy_with_canary, shape};
-use crate::forecast::{Forecast, Step, StepKind, World, forecast};
+use crate::forecast::{World, forecast};
 use crate::testing::{Cluster, OFFERED_MEMORY, job, port, spec, template, times};
 use crate::{Scope, explain};
 
@@ -99,7 +100,7 @@ fn new_service_has_a_step_for_each_slot_and_the_slots_without_a_node_wait() {
     assert_eq!(kinds(&told), expect);
     assert!(told.steps[2].reason.contains("insufficient memory"), "{told:#?}");
     assert!(!told.is_well() && told.services[0].waiting == 1);
-    assert!(cluster.view().services.is_empty(), "nothing was changed");
+    assert!(cluster.view().services.is_empty(), "the forecast changed the state");
     let web = cluster.create(spec("web", Some(3), heavy));
     cluster.settle();
     let runs: Vec<_> = cluster.running(web).iter().map(|task| task.node).collect();
@@ -195,7 +196,7 @@ fn forecast_of_a_stuck_drain_has_the_waiting_tasks() {
     cluster.create(heavy);
     cluster.drain(cluster.nodes[1]);
     cluster.settle();
-    assert_eq!(cluster.running(web).len(), 3, "one task has no node already");
+    assert_eq!(cluster.running(web).len(), 3, "one task has no node even before the change");
     let told = told(&cluster, drain(&cluster, cluster.nodes[2]));
     let told_of: Vec<_> = told.services.iter().map(|it| (it.name.as_str(), it.waiting)).collect();
     assert_eq!(told_of, [("web", 2)], "no other service is affected");
@@ -222,7 +223,7 @@ fn forecast_of_a_drain_names_the_tasks_that_a_budget_holds_back() {
         (step.kind, step.slot, node(step)),
         (StepKind::Wait, Slot::Node(stuck), (Some(stuck), None))
     );
-    assert_eq!(step.reason, "held back by --min-available 100%: 3 run, 3 have to");
+    assert_eq!(step.reason, "held back by --min-available 100%: 3 run, at least 3 must");
     assert!(!told.is_well() && told.services[0].waiting == 1, "{told:#?}");
     cluster.drain(stuck);
     cluster.settle();
@@ -256,7 +257,8 @@ fn tasks_and_nodes_have_the_same_names_as_in_lists() {
         vital.priority = Priority(90);
         vital.task_template.placement.constraints = on(id);
         let vital = cluster.create(vital);
-        let said = explain(cluster.view(), vital, cluster.now).expect("it exists").preemption;
+        let said =
+            explain(cluster.view(), vital, cluster.now).expect("the service exists").preemption;
         assert_eq!(said, format!("on {name} low.{id} would end"));
     }
 }
@@ -279,7 +281,7 @@ fn forecast_names_preempted_tasks_and_the_reason() {
     let preempt = told.steps.iter().find(|step| step.kind == StepKind::Preempt).expect("is told");
     assert_eq!(preempt.reason, "makes room for vital.1");
     assert_eq!(preempt.task, cluster.running(low).first().map(|task| task.id));
-    assert!(!told.is_well(), "a task waits for ever");
+    assert!(!told.is_well(), "one task cannot be placed");
 }
 
 #[test]
@@ -307,7 +309,7 @@ fn forecast_of_a_job_has_its_run_and_active_runs_continue() {
     let expect: Vec<_> = expect.iter().map(|name| (StepKind::Start, name.as_str())).collect();
     assert_eq!(kinds(&new), expect);
     let run = |told: &Forecast| {
-        let run = told.services[0].run.as_ref().expect("one begins");
+        let run = told.services[0].run.as_ref().expect("a run begins");
         (run.number, run.state.clone(), run.succeeded, run.completions)
     };
     assert_eq!(run(&new), (1, "complete".to_owned(), 5, 5));
@@ -326,7 +328,7 @@ fn forecast_of_a_job_without_a_node_has_its_unfinished_run() {
     heavy.task_template.resources.reservations.memory.0 = OFFERED_MEMORY.0 + 1;
     let told = told(&cluster, create(&cluster, heavy));
     assert_eq!(kinds(&told), [(StepKind::Wait, "batch.run1.1")]);
-    let run = told.services[0].run.as_ref().expect("one begins");
+    let run = told.services[0].run.as_ref().expect("a run begins");
     assert_eq!((run.state.as_str(), run.succeeded), ("active", 0));
     assert!(!told.is_well());
 }
@@ -361,7 +363,7 @@ fn change_that_cannot_be_applied_is_refused_with_the_same_error() {
 }
 
 #[test]
-fn forecast_that_takes_too_long_ends_and_says_so() {
+fn forecast_that_takes_too_long_ends_as_unfinished() {
     struct Impatient(Copy, std::cell::Cell<u32>);
     impl World for Impatient {
         fn view(&self) -> &View {
@@ -557,7 +559,7 @@ fn check_steps(told: &Forecast, cluster: &Cluster, before: &View, began: Timesta
             continue;
         }
         let own = steps.get(&(task.service, task.slot)).and_then(|steps| steps.last());
-        let own = own.unwrap_or_else(|| panic!("{task:#?} is not told: {told:#?}"));
+        let own = own.unwrap_or_else(|| panic!("no step for {task:#?}: {told:#?}"));
         assert_eq!(node(own).1, task.node, "{own:#?}");
         let made = task.meta.created_at.since(began);
         assert!(Duration::from_millis(own.after_ms) >= made, "{own:#?} {task:#?}");

@@ -21,7 +21,8 @@ fn every_node_gets_one_task_including_nodes_that_join_later() {
 fn only_nodes_that_meet_the_constraints_get_a_task() {
     let mut cluster = Cluster::new(4);
     let mut bound = template("ok");
-    bound.placement.constraints = vec!["node.labels.zone==z1".parse().expect("it is valid")];
+    bound.placement.constraints =
+        vec!["node.labels.zone==z1".parse().expect("the constraint is valid")];
     let agent = cluster.create(spec("agent", None, bound));
     cluster.settle();
     let (left, stays) = (cluster.nodes[1], cluster.nodes[3]);
@@ -68,7 +69,7 @@ fn a_removed_node_leaves_no_task_behind() {
     let agent = cluster.create(spec("agent", None, template("ok")));
     cluster.settle();
     let id = cluster.nodes[1];
-    cluster.apply(Op::RemoveNode { id, force: true }).expect("it is a worker");
+    cluster.apply(Op::RemoveNode { id, force: true }).expect("the node is a worker");
     cluster.settle();
     assert_eq!(cluster.view().tasks_of(agent).count(), 2);
 }
@@ -99,7 +100,7 @@ fn update_changes_one_node_at_a_time_and_stops_first_where_there_is_no_room() {
 }
 
 #[test]
-fn a_node_without_room_says_so() {
+fn missing_resources_of_its_node_are_the_reason_of_a_waiting_task() {
     let mut cluster = Cluster::new(1);
     let mut heavy = template("ok");
     heavy.resources.reservations.cpu.0 = OFFERED_CPU.0 + 1;
@@ -141,7 +142,7 @@ fn replacement_that_ran_before_its_node_became_unreachable_takes_over() {
 }
 
 #[test]
-fn of_two_tasks_on_an_unreachable_node_the_one_that_was_reported_as_running_stays() {
+fn task_that_was_reported_as_running_stays_on_an_unreachable_node_with_two_tasks() {
     let mut cluster = Cluster::new(1);
     let agent = cluster.create(spec("agent", None, template("ok")));
     cluster.settle();

@@ -1,4 +1,4 @@
-//! Jobs by example: seats, retries, ends of runs, lost nodes.
+//! Jobs by example: concurrent tasks, retries, ends of runs, lost nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +24,7 @@ fn failed(cluster: &Cluster, id: ServiceId) -> String {
 }
 
 #[test]
-fn job_has_the_requested_successes_and_never_more_tasks_than_seats() {
+fn job_has_the_requested_successes_and_never_more_concurrent_tasks_than_allowed() {
     let mut cluster = Cluster::new(3);
     let id = cluster.create(job("batch", 20, 3, "once"));
     for _ in 0..500 {
@@ -43,7 +43,7 @@ fn job_has_the_requested_successes_and_never_more_tasks_than_seats() {
 }
 
 #[test]
-fn number_of_kept_tasks_is_limited_however_large_the_job_is() {
+fn number_of_kept_tasks_is_limited_for_large_jobs() {
     let mut cluster = Cluster::new(2);
     let id = cluster.create(job("batch", 1500, 50, "once"));
     cluster.settle();
@@ -106,7 +106,7 @@ fn first_failure_ends_the_run_if_there_are_no_restarts() {
 }
 
 #[test]
-fn a_deadline_ends_a_run_whoever_leads() {
+fn deadline_ends_a_run_under_any_leader() {
     let mut cluster = Cluster::new(1);
     let mut spec = job("batch", 2, 0, "ok");
     spec.job.deadline_ms = Some(5000);
@@ -118,7 +118,7 @@ fn a_deadline_ends_a_run_whoever_leads() {
     assert!(cluster.run(id).is_active());
     cluster.settle();
     assert!(
-        failed(&cluster, id).contains("deadline is over and 2 of 2"),
+        failed(&cluster, id).contains("deadline has passed, and 2 of 2"),
         "{}",
         failed(&cluster, id)
     );
@@ -132,18 +132,19 @@ fn reason_of_a_run_that_could_start_nothing_until_its_deadline_is_kept() {
     spec.job.deadline_ms = Some(5000);
     let id = cluster.create(spec);
     cluster.settle_now();
-    cluster.apply(Op::StopRun { id, run: None }).expect("it is active");
+    cluster.apply(Op::StopRun { id, run: None }).expect("the run is active");
     cluster.apply(Op::StartRun { id }).expect("no run is active");
-    // Its program ignores the signal.
+    // The program of the stopped run ignores the signal.
     cluster.round();
     cluster.now = cluster.now.after(Duration::from_secs(5));
     cluster.lead_anew(cluster.now);
     cluster.round();
-    assert!(cluster.run(id).is_active(), "it may have ended in time");
+    assert!(cluster.run(id).is_active(), "the task may have ended in time");
     cluster.now = cluster.now.after(Duration::from_secs(3));
     cluster.round();
-    let said = "its deadline is over and 1 of 1 are left: it waited for the end of hang.run1.1 on n0, \
-        left of runs that are over";
+    let said = "its deadline has passed, and 1 of 1 tasks have not succeeded: it waited for the end of \
+        hang.run1.1 on n0, \
+        from earlier runs";
     assert_eq!(failed(&cluster, id), said);
 }
 
@@ -156,7 +157,12 @@ fn reason_of_a_run_that_found_no_node_until_its_deadline_is_kept() {
     let id = cluster.create(spec);
     cluster.settle();
     let said = failed(&cluster, id);
-    assert!(said.starts_with("its deadline is over and 1 of 1 are left: task run1.1: "), "{said}");
+    assert!(
+        said.starts_with(
+            "its deadline has passed, and 1 of 1 tasks have not succeeded: task run1.1: "
+        ),
+        "{said}"
+    );
     assert!(said.contains("memory"), "{said}");
 }
 
@@ -175,7 +181,7 @@ fn new_version_starts_a_run_that_waits_for_the_end_of_the_previous_one() {
     let phases = cluster.view().runs_of(id).map(|run| run.phase.clone());
     assert_eq!(phases.collect::<Vec<_>>(), [RunPhase::Replaced, RunPhase::Complete]);
     let service = &cluster.view().services[&id];
-    assert_eq!(service.update, None, "nothing is rolled");
+    assert_eq!(service.update, None, "no update begins");
     // The numbers apply from the next run on.
     cluster.update(id, |spec| {
         spec.mode = ServiceMode::ReplicatedJob { completions: 7, max_concurrent: 0 };
@@ -216,9 +222,9 @@ fn new_run_also_waits_for_tasks_of_a_removed_run() {
         cluster.update(id, |spec| spec.task_template.force_update += 1);
         // The end of the first run's task is not reported.
         (0..3).for_each(|_| drop(cluster.round()));
-        assert_eq!(cluster.view().tasks_of(id).count(), 1, "it is stopped first");
+        assert_eq!(cluster.view().tasks_of(id).count(), 1, "the old task is stopped first");
     }
-    assert!(cluster.view().runs_of(id).all(|run| run.number > 1), "it is forgotten");
+    assert!(cluster.view().runs_of(id).all(|run| run.number > 1), "the first run is forgotten");
     cluster.settle();
     let runs: Vec<_> = cluster.active(id).iter().map(|task| task.slot.run()).collect();
     assert_eq!(runs, [Some(3)]);
@@ -252,12 +258,12 @@ fn drain_lets_a_jobs_task_finish_and_starts_no_second_one_beside_it() {
     let node = cluster.active(id)[0].node.expect("is placed");
     cluster.drain(node);
     cluster.settle();
-    assert_eq!(cluster.running_on(id, node), 1, "it serves on");
+    assert_eq!(cluster.running_on(id, node), 1, "the task keeps running");
     let deadline = Some(cluster.now.after(Duration::from_secs(9)));
     cluster.drain_by(node, deadline, |_| {});
     cluster.settle();
     assert_eq!(cluster.running_on(id, node), 0, "the deadline has passed");
-    assert_eq!(cluster.running(id).len(), 1, "it starts elsewhere");
+    assert_eq!(cluster.running(id).len(), 1, "the task starts on another node");
 }
 
 #[test]
@@ -270,7 +276,11 @@ fn task_that_a_drain_stops_is_replaced_only_after_its_end() {
     cluster.drain_by(node, Some(cluster.now), |_| {});
     for _ in 0..3 {
         cluster.round();
-        assert_eq!(cluster.view().tasks_of(id).count(), 1, "its end was not reported yet");
+        assert_eq!(
+            cluster.view().tasks_of(id).count(),
+            1,
+            "the end of the task was not reported yet"
+        );
     }
     assert_eq!(cluster.active(id).len(), 0);
     cluster.settle_now();
@@ -278,7 +288,7 @@ fn task_that_a_drain_stops_is_replaced_only_after_its_end() {
 }
 
 #[test]
-fn successful_task_of_a_job_is_done_whatever_its_restart_policy() {
+fn successful_task_of_a_job_is_done_under_every_restart_policy() {
     let mut cluster = Cluster::new(1);
     let mut spec = job("batch", 2, 0, "ok");
     spec.task_template.restart_policy.condition = RestartCondition::Any;

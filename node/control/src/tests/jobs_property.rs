@@ -1,5 +1,5 @@
 //! Jobs with changing and faulty leaders, while versions, nodes and the time change: exactly the requested number
-//! of successes, each slot once, never more tasks than seats, never two concurrent runs.
+//! of successes, each slot once, never more concurrent tasks than allowed, never two concurrent runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -181,7 +181,7 @@ impl World {
             if !self.cluster.run(self.job).is_active() {
                 return;
             }
-            let wake = plan.wake_at().expect("a run that waits for nothing");
+            let wake = plan.wake_at().expect("an active run requests a wake-up");
             self.cluster.now = wake.max(self.cluster.now.after(Duration::from_millis(1)));
         }
         panic!("does not end: {:#?}", self.cluster.run(self.job));
@@ -210,8 +210,12 @@ impl World {
                 there.insert(task.slot.run());
             }
         }
-        let seats = usize::try_from(self.shape.max_concurrent).expect("small");
-        assert!(seats == 0 || taken.len() <= seats, "{} slots are taken: {taken:?}", taken.len());
+        let permits = usize::try_from(self.shape.max_concurrent).expect("small");
+        assert!(
+            permits == 0 || taken.len() <= permits,
+            "{} slots are taken: {taken:?}",
+            taken.len()
+        );
         assert!(taken.values().all(|active| *active <= 1), "{taken:?}");
         assert!(self.silence || there.len() <= 1, "side by side: {there:?}");
     }
@@ -242,7 +246,7 @@ proptest! {
     #![proptest_config(times(3))]
 
     #[test]
-    fn job_has_exactly_its_number_of_successes_whatever_leaders_do(
+    fn job_has_exactly_its_number_of_successes_with_faulty_leaders(
         shape in shape(),
         faults in vec(fault(), 0..60),
     ) {

@@ -59,7 +59,7 @@ fn a_service_that_is_never_rescheduled_waits_for_its_node() {
     cluster.reach(lost, Reachability::Ready);
     cluster.settle();
     assert_eq!(cluster.running_on(db, lost), 1);
-    cluster.apply(Op::RemoveNode { id: lost, force: true }).expect("it is a worker");
+    cluster.apply(Op::RemoveNode { id: lost, force: true }).expect("the node is a worker");
     cluster.settle();
     assert_eq!(cluster.running(db).len(), 2, "a removed node never comes back");
 }
@@ -71,8 +71,8 @@ fn tasks_of_a_removed_node_are_orphaned() {
     cluster.settle();
     let gone = cluster.nodes[1];
     let task = cluster.running(web).into_iter().find(|task| task.node == Some(gone));
-    let task = task.expect("one runs there").id;
-    cluster.apply(Op::RemoveNode { id: gone, force: true }).expect("it is a worker");
+    let task = task.expect("a task runs on the node").id;
+    cluster.apply(Op::RemoveNode { id: gone, force: true }).expect("the node is a worker");
     cluster.round();
     assert_eq!(cluster.view().tasks[&task].status.state, ObservedState::Orphaned);
     cluster.settle();
@@ -104,7 +104,7 @@ fn service_that_was_removed_while_its_node_was_away_is_deleted_when_the_node_ret
     let lost = cluster.nodes[1];
     cluster.reach(lost, Reachability::Down);
     cluster.round();
-    cluster.apply(Op::RemoveService { id: web }).expect("it exists");
+    cluster.apply(Op::RemoveService { id: web }).expect("the service exists");
     cluster.settle_now();
     let left: Vec<_> = cluster.view().tasks_of(web).cloned().collect();
     assert_eq!(left.len(), 1, "the lost node may still run it");
@@ -119,7 +119,7 @@ fn restart_waits_while_a_returned_node_still_stops_the_old_task_of_the_slot() {
     let mut cluster = Cluster::new(2);
     let web = cluster.create(spec("web", Some(1), template("ok")));
     cluster.settle();
-    let lost = cluster.running(web)[0].node.expect("it runs");
+    let lost = cluster.running(web)[0].node.expect("the task has a node");
     cluster.reach(lost, Reachability::Down);
     cluster.settle_now();
     let replacement = cluster.running(web)[0].id;

@@ -62,7 +62,8 @@ fn a_paused_node_keeps_its_tasks_and_gets_no_new_ones() {
 fn tasks_leave_a_node_that_no_longer_meets_their_constraints() {
     let mut cluster = Cluster::new(3);
     let mut bound = template("ok");
-    bound.placement.constraints = vec!["node.labels.zone==z0".parse().expect("it is valid")];
+    bound.placement.constraints =
+        vec!["node.labels.zone==z0".parse().expect("the constraint is valid")];
     let web = cluster.create(spec("web", Some(2), bound));
     cluster.settle();
     let (left, stays) = (cluster.nodes[0], cluster.nodes[2]);
@@ -101,7 +102,7 @@ fn drained_task_that_waits_for_room_moves_when_there_is_some() {
     cluster.settle();
     assert_eq!(cluster.running(web).len(), 2);
     let waiting = cluster.active(web).into_iter().find(|task| task.node.is_none());
-    let error = &waiting.expect("one waits").status.error;
+    let error = &waiting.expect("a task waits").status.error;
     assert_eq!(
         error,
         "no suitable node (1 node: drained; 1 node: insufficient memory, needs 1KiB, has 0B free)"
@@ -124,7 +125,7 @@ fn moved_task_keeps_the_rest_of_its_delay() {
     }
     let delayed = cluster.active(web)[0].clone();
     assert_eq!(delayed.desired, DesiredState::Ready);
-    cluster.drain(delayed.node.expect("it is placed"));
+    cluster.drain(delayed.node.expect("the task has a node"));
     cluster.round();
     let moved = cluster.active(web)[0].clone();
     assert_ne!(moved.node, delayed.node);

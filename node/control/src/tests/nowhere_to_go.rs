@@ -6,7 +6,7 @@ use swarm_model::id::NodeId;
 use swarm_model::node::Reachability;
 use swarm_model::update::{UpdateKind, UpdatePhase, UpdatePolicy};
 
-use super::steering::{running_of, set_program, until_over};
+use super::update_policies::{running_of, set_program, until_over};
 use crate::testing::{Cluster, spec, template};
 
 type Cause = fn(&mut Cluster, NodeId);
@@ -20,7 +20,7 @@ fn update_without_a_node_is_rolled_back_although_the_old_version_has_none_either
     for (name, cause) in causes {
         let mut cluster = Cluster::new(2);
         let mut confined = template("ok");
-        let rule = "node.role==worker".parse().expect("it is a constraint");
+        let rule = "node.role==worker".parse().expect("the constraint is valid");
         confined.placement.constraints.push(rule);
         let mut spec = spec("web", Some(1), confined);
         (spec.update, spec.rollback) = (UpdatePolicy::default(), UpdatePolicy::default());
@@ -63,7 +63,7 @@ fn stuck_drain_causes_no_failure_of_an_update() {
     cluster.settle_now();
     let running = cluster.running(web);
     let first = running.iter().find(|task| task.update.is_some()).and_then(|task| task.node);
-    cluster.drain(first.expect("the first one runs"));
+    cluster.drain(first.expect("the first new task runs"));
     let over = until_over(&mut cluster, web);
     assert_eq!((over.kind, over.phase), (UpdateKind::Update, UpdatePhase::Completed), "{over:?}");
     assert_eq!(running_of(&cluster, web, "new"), 2);

@@ -14,15 +14,18 @@ use crate::testing::{Cluster, OFFERED_MEMORY, spec, template};
 fn spread(attributes: &[&str]) -> TaskTemplate {
     let mut template = template("ok");
     let preference = |name: &&str| format!("spread={name}").parse::<Preference>();
-    template.placement.preferences =
-        attributes.iter().map(preference).collect::<Result<_, _>>().expect("they are valid");
+    template.placement.preferences = attributes
+        .iter()
+        .map(preference)
+        .collect::<Result<_, _>>()
+        .expect("the preferences are valid");
     template
 }
 
 fn by_label(cluster: &Cluster, service: ServiceId, key: &str) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for task in cluster.running(service) {
-        let node = &cluster.view().nodes[&task.node.expect("it runs")];
+        let node = &cluster.view().nodes[&task.node.expect("the task has a node")];
         *counts.entry(node.spec.labels[key].clone()).or_default() += 1;
     }
     counts
@@ -98,7 +101,7 @@ fn maximum_per_node_is_respected() {
     assert_eq!(cluster.running(web).len(), 4);
     let waiting = cluster.active(web).into_iter().find(|task| task.node.is_none());
     assert_eq!(
-        waiting.expect("one waits").status.error,
+        waiting.expect("a task waits").status.error,
         "no suitable node (2 nodes: has 2 tasks of this service, at most 2 allowed)"
     );
     cluster.add_node();
@@ -115,7 +118,8 @@ fn refusal_counts_the_nodes_by_reason() {
     cluster.drain(nodes[2]);
     let mut picky = template("ok");
     picky.resources.reservations.memory.0 = OFFERED_MEMORY.0 * 64;
-    picky.placement.constraints = vec!["node.labels.zone!=z1".parse().expect("it is valid")];
+    picky.placement.constraints =
+        vec!["node.labels.zone!=z1".parse().expect("the constraint is valid")];
     let web = cluster.create(spec("web", Some(1), picky));
     cluster.round();
     assert_eq!(
@@ -129,7 +133,8 @@ fn refusal_counts_the_nodes_by_reason() {
 fn changed_reason_is_updated_but_not_constantly() {
     let mut cluster = Cluster::new(2);
     let mut picky = template("ok");
-    picky.placement.constraints = vec!["node.labels.disk==ssd".parse().expect("it is valid")];
+    picky.placement.constraints =
+        vec!["node.labels.disk==ssd".parse().expect("the constraint is valid")];
     let web = cluster.create(spec("web", Some(1), picky));
     cluster.settle();
     let said = cluster.now;
@@ -144,7 +149,7 @@ fn changed_reason_is_updated_but_not_constantly() {
 }
 
 #[test]
-fn an_empty_cluster_says_so() {
+fn empty_cluster_is_the_reason_of_a_waiting_task() {
     let view = swarm_model::view::View::default();
     assert_eq!(
         explain(&view, ServiceId::from_raw(1), swarm_model::units::Timestamp::default()),
@@ -160,7 +165,7 @@ fn explain_lists_all_refusals_and_ranks_nodes_like_placement() {
     cluster.update_node(cluster.nodes[3], |spec| {
         spec.availability = Availability::Pause;
     });
-    let told = explain(cluster.view(), web, cluster.now).expect("it exists");
+    let told = explain(cluster.view(), web, cluster.now).expect("the service exists");
     assert_eq!(told.refusal, "");
     let last = told.nodes.last().expect("four nodes");
     assert_eq!(

@@ -35,7 +35,7 @@ fn task_of_high_priority_preempts_others_when_nothing_else_fits() {
     let batch = cluster.create(service("batch", 10, 6, 1));
     cluster.settle();
     let web = cluster.create(service("web", 80, 1, 2));
-    let told = explain(cluster.view(), web, cluster.now).expect("it exists");
+    let told = explain(cluster.view(), web, cluster.now).expect("the service exists");
     assert!(told.refusal.contains("insufficient memory"), "{}", told.refusal);
     assert!(told.preemption.ends_with("would end"), "{}", told.preemption);
     cluster.round();
@@ -45,11 +45,11 @@ fn task_of_high_priority_preempts_others_when_nothing_else_fits() {
     assert_eq!(ended.count(), 1, "there is a quarter free on each node: {plan:#?}");
     cluster.settle();
     assert_eq!(cluster.running(web).len(), 1);
-    assert_eq!(cluster.running(batch).len(), 6, "there is room for it on the other node");
+    assert_eq!(cluster.running(batch).len(), 6, "the other node has room for the task");
     cluster.scale(web, 2);
     cluster.settle();
     assert_eq!((cluster.running(web).len(), cluster.running(batch).len()), (2, 4));
-    let told = explain(cluster.view(), batch, cluster.now).expect("it exists");
+    let told = explain(cluster.view(), batch, cluster.now).expect("the service exists");
     assert_eq!(told.waiting.len(), 2);
     assert!(told.waiting.iter().all(|it| it.reason.contains("; its place went to web.")));
     let waiting = cluster.active(batch).into_iter().filter(|task| task.node.is_none());
@@ -90,11 +90,11 @@ fn preempted_task_preempts_no_others() {
     cluster.create(service("low", 10, 2, 1));
     let mid = cluster.create(service("mid", 50, 2, 1));
     cluster.settle();
-    // It needs the whole node except for a quarter: both tasks of `low` and one of `mid` must be stopped.
+    // `top` needs three quarters of the node: both tasks of `low` and one of `mid` must be stopped.
     let top = cluster.create(service("top", 90, 1, 3));
     cluster.settle();
     assert_eq!((cluster.running(top).len(), cluster.running(mid).len()), (1, 1));
-    cluster.apply(Op::RemoveService { id: top }).expect("it is known");
+    cluster.apply(Op::RemoveService { id: top }).expect("the service exists");
     cluster.settle();
     assert_eq!(cluster.running(mid).len(), 2);
 }
@@ -161,7 +161,7 @@ fn room_on_a_lost_node_is_made_again_on_another_node() {
     cluster.settle();
     assert!(cluster.view().making_room.is_empty());
     let active = cluster.view().tasks.values().filter(|task| task.is_active());
-    assert_eq!(active.filter(|task| task.node.is_none()).count(), 2, "two quarters too few");
+    assert_eq!(active.filter(|task| task.node.is_none()).count(), 2, "two tasks do not fit");
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn preempted_task_that_ran_again_may_preempt_others_later() {
     let third = cluster.add_node();
     let low = cluster.create(service("low", 10, 6, 1));
     cluster.settle();
-    assert_eq!(cluster.running(low).len(), 6, "all is full");
+    assert_eq!(cluster.running(low).len(), 6, "all nodes are full");
     cluster.reach(second, Reachability::Down);
     cluster.settle();
     assert_eq!(cluster.running_on(mid, third), 1);
@@ -192,7 +192,7 @@ fn update_of_a_service_lets_its_preempted_tasks_preempt_again() {
     let low = cluster.create(service("low", 10, 4, 1));
     cluster.settle();
     let mut top = service("top", 90, 1, 4);
-    let first = "node.labels.zone==z0".parse().expect("it is a constraint");
+    let first = "node.labels.zone==z0".parse().expect("the constraint is valid");
     top.task_template.placement.constraints.push(first);
     cluster.create(top);
     cluster.settle();
@@ -497,7 +497,7 @@ proptest! {
             prop_assert!(!task.status.error.is_empty() && task.desired <= DesiredState::Running);
             // A task waits only if all tasks that could be stopped for it have at least its priority.
             if !task.restart.displaced {
-                let told = explain(view, task.service, crowd.cluster.now).expect("it exists");
+                let told = explain(view, task.service, crowd.cluster.now).expect("the service exists");
                 prop_assert_eq!(told.preemption, "", "{:#?}", task);
             }
         }

@@ -38,7 +38,7 @@ fn affinity_and_anti_affinity_choose_the_nodes() {
     let mut cluster = Cluster::new(4);
     let db = cluster.create(spec("db", Some(1), template("ok")));
     cluster.settle();
-    let home = cluster.running(db)[0].node.expect("it runs");
+    let home = cluster.running(db)[0].node.expect("the task has a node");
     let near = cluster.create(spec("near", Some(3), preferring("affinity=service:db:10")));
     let far = cluster.create(spec("far", Some(5), preferring("anti-affinity=service:db:10")));
     cluster.settle();

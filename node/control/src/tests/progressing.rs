@@ -69,7 +69,7 @@ fn a_program_that_fails_is_named_and_its_output_is_requested_once() {
     let mut waiter = Waiter::of_last_change(&cluster, web);
     let told = waiter.look(&cluster);
     assert_eq!(told.phase, Phase::Ended(Ending::GivenUp));
-    let unread = told.unread.first().expect("its output explains it").clone();
+    let unread = told.unread.first().expect("the task's output explains the failure").clone();
     assert_eq!(unread.task, task);
     waiter.seen.last_lines.insert(unread.ended, Some("no such table".to_owned()));
     let told = waiter.look(&cluster);
@@ -109,7 +109,9 @@ fn scaling_does_not_wait_for_a_canary_or_a_paused_update() {
             cluster.settle();
             (Ending::CanaryWaits, Cause::CanaryWaits, "`swarm service promote web`")
         } else {
-            cluster.apply(Op::PauseUpdate { id: web, paused: true }).expect("it is updated");
+            cluster
+                .apply(Op::PauseUpdate { id: web, paused: true })
+                .expect("the service is being updated");
             cluster.settle();
             (Ending::UpdatePaused, Cause::UpdatePaused, "`swarm service resume web`")
         };

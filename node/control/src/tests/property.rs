@@ -316,7 +316,7 @@ impl World {
             None => spec.depends_on.clear(),
         }
         let op = Op::UpdateService { id, version: None, spec: Box::new(spec), steered: true };
-        let _circle_or_twice = self.cluster.apply(op);
+        let _cycle_or_twice = self.cluster.apply(op);
     }
 
     fn create_job(&mut self, size: Option<(u32, u32)>, shape: Shape, deadline_ms: Option<u64>) {
@@ -358,10 +358,10 @@ impl World {
         }
     }
 
-    /// Runs a round, and another one for the whole view right after it. The second one must have nothing left to
-    /// decide, with two exceptions. A task may start that got its node when its delay was over (a plan changes an
-    /// object only once). The next slot of an update may have its turn if the last one turned out to have no node;
-    /// it must be a single slot with an old task.
+    /// Runs a round, and another one for the whole view right after it. The second round must have nothing left to
+    /// decide, with two exceptions. A task may start if it got its node in the first round, because a plan changes
+    /// an object only once. In an update, one more slot may have its turn if the first round found no node for the
+    /// previous slot.
     fn round(&mut self) {
         let before = self.cluster.view().clone();
         let plan = self.cluster.round();
@@ -397,7 +397,7 @@ impl World {
             | Change::Scale { service, .. }
             | Change::DeleteService { service, .. } => Some(*service),
         };
-        // The service on which others depend is up since this plan, or no longer up.
+        // This plan may start or stop services on which others depend.
         let touched: BTreeSet<_> = plan.changes.iter().filter_map(of).collect();
         let touched = touched.into_iter().filter_map(|id| Some(&view.services.get(&id)?.spec.name));
         let touched: BTreeSet<_> = touched.collect();
@@ -419,7 +419,7 @@ impl World {
             }
             change if leaves_for_a_port(&view, &plan, change) => true,
             change if leaves_at_last(&view, &plan, change) => true,
-            change if has_anothers_seat(&view, &plan, change) => true,
+            change if has_anothers_permit(&view, &plan, change) => true,
             change if of(change).is_some_and(|it| forgets_a_rejection(&before, &plan, it)) => true,
             // The resources of its tasks change the reasons of other waiting tasks.
             Change::Explain { .. } if !turned.is_empty() => true,
@@ -439,7 +439,7 @@ impl World {
         assert!(again.changes.iter().all(follows), "{:#?} after {plan:#?}", again.changes);
     }
 
-    /// Ends all faults: nodes are reachable and open again, programs run.
+    /// Ends all faults: nodes are reachable and accept tasks again, and programs run.
     fn heal(&mut self) {
         for node in self.cluster.view().nodes.keys().copied().collect::<Vec<_>>() {
             self.cluster.reach(node, Reachability::Ready);
@@ -499,7 +499,7 @@ impl World {
                 }
                 ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob {} => continue,
             };
-            // Tasks that wait for other services keep their seats in an update, so the next slots cannot use them.
+            // Tasks that wait for other services keep their permits in an update, so the next slots cannot use them.
             let some = held_up && slots.len() <= wanted;
             assert!(slots.len() == wanted || some, "{service:#?} {active:#?}");
             let old = |t: &&&Task| t.template_version != service.template_version;
@@ -558,9 +558,9 @@ fn forgets_a_rejection(before: &View, plan: &Plan, service: ServiceId) -> bool {
     })
 }
 
-/// Whether a failed version is retried in one more slot, or an ended task is replaced there, because another task
-/// that had this seat in `plan` found no node.
-fn has_anothers_seat(view: &View, plan: &Plan, change: &Change) -> bool {
+/// Whether `change` uses a permit that became free because the task that had the permit in `plan` found no node. The
+/// change then retries a failed version in one more slot, or replaces an ended task there.
+fn has_anothers_permit(view: &View, plan: &Plan, change: &Change) -> bool {
     let service = match change {
         Change::CreateTask(new) if new.restart.failed_update.is_some() => new.service,
         Change::SetDesired { task, desired: DesiredState::Shutdown, .. }

@@ -20,7 +20,7 @@ fn server(name: &str, replicas: Option<u32>) -> ServiceSpec {
     spec(name, replicas, template)
 }
 
-/// Settles the cluster; returns the smallest number of running tasks of `service` on the way.
+/// Settles the cluster. Returns the smallest number of running tasks that `service` had meanwhile.
 fn fewest(cluster: &mut Cluster, service: ServiceId) -> usize {
     let mut fewest = usize::MAX;
     for _ in 0..30 {
@@ -32,7 +32,7 @@ fn fewest(cluster: &mut Cluster, service: ServiceId) -> usize {
     fewest
 }
 
-/// Replaces all tasks; returns the smallest number that was running on the way.
+/// Replaces all tasks. Returns the smallest number of tasks that were running meanwhile.
 fn update(cluster: &mut Cluster, service: ServiceId) -> usize {
     cluster.update(service, |spec| spec.task_template.force_update += 1);
     let fewest = fewest(cluster, service);
@@ -58,7 +58,7 @@ fn a_port_of_a_node_has_one_task_at_a_time() {
     let other = cluster.create(server("other", Some(1)));
     cluster.settle();
     assert_eq!(told(&cluster, other), [reason]);
-    let explained = explain(cluster.view(), other, cluster.now).expect("it exists");
+    let explained = explain(cluster.view(), other, cluster.now).expect("the service exists");
     assert_eq!(explained.nodes[0].refusals, ["port 80/tcp in use"]);
     cluster.update(other, |spec| {
         spec.task_template.ports = vec![Port { protocol: Protocol::Udp, ..port(80) }];
@@ -72,7 +72,7 @@ fn a_port_of_a_node_has_one_task_at_a_time() {
 }
 
 #[test]
-fn a_free_port_is_no_condition_and_counts_as_used_when_its_node_has_chosen_it() {
+fn port_without_a_number_fits_on_every_node_and_is_in_use_once_chosen() {
     let mut cluster = Cluster::new(1);
     let mut template = template("ok");
     template.ports = vec![port(ANY)];
@@ -81,7 +81,7 @@ fn a_free_port_is_no_condition_and_counts_as_used_when_its_node_has_chosen_it() 
     let tasks: Vec<_> = cluster.running(many).into_iter().map(|task| task.id).collect();
     assert_eq!(tasks.len(), 3);
     for (task, number) in tasks.iter().zip([81, 80]) {
-        let status = TaskStatus::new(ObservedState::Running, cluster.now, "it has a port");
+        let status = TaskStatus::new(ObservedState::Running, cluster.now, "the program listens");
         cluster.say(*task, TaskStatus { ports: vec![port(number)], ..status });
         cluster.check();
     }
@@ -105,7 +105,7 @@ fn update_starts_first_if_the_port_is_free_on_another_node_and_otherwise_stops_f
     let mut cluster = Cluster::new(3);
     let web = cluster.create(server("web", None));
     cluster.settle();
-    assert_eq!(update(&mut cluster, web), 2, "one node after the other");
+    assert_eq!(update(&mut cluster, web), 2, "the nodes are updated one after the other");
 }
 
 #[test]
@@ -134,21 +134,21 @@ fn drained_task_is_stopped_when_no_other_node_has_its_port_free() {
         web.min_available = share;
         let web = cluster.create(web);
         cluster.settle();
-        let node = cluster.running(web)[0].node.expect("it runs somewhere");
+        let node = cluster.running(web)[0].node.expect("the task has a node");
         cluster.drain(node);
         let fewest = fewest(&mut cluster, web);
         let said = cluster.active(web);
         let said = said.into_iter().filter_map(|it| held_back(cluster.view(), it, cluster.now));
         (fewest, cluster.running_on(web, node), said.collect::<Vec<_>>())
     };
-    assert_eq!(drain(3, None), (2, 0, vec![]), "another one first");
+    assert_eq!(drain(3, None), (2, 0, vec![]), "the replacement starts first");
     assert_eq!(drain(2, None), (1, 0, vec![]));
-    let held = "held back by --min-available 2: 2 run, 2 have to".to_owned();
+    let held = "held back by --min-available 2: 2 run, at least 2 must".to_owned();
     assert_eq!(drain(2, Some(Share::Count(2))), (2, 1, vec![held]));
 }
 
 #[test]
-fn drained_task_keeps_running_while_it_waits_for_something_else_than_a_port() {
+fn drained_task_keeps_running_while_it_waits_for_other_resources_than_a_port() {
     let mut cluster = Cluster::new(1);
     let web = cluster.create(server("web", Some(1)));
     cluster.settle();
@@ -190,7 +190,7 @@ fn drained_task_that_can_preempt_others_does_so_before_it_is_stopped() {
     cluster.settle();
     let low = cluster.create(server("low", Some(1)));
     cluster.settle();
-    let node = cluster.running(high)[0].node.expect("it runs somewhere");
+    let node = cluster.running(high)[0].node.expect("the task has a node");
     cluster.drain(node);
     assert_eq!(fewest(&mut cluster, high), 1);
     assert_eq!((cluster.running_on(high, node), cluster.running(low).len()), (0, 0));
@@ -219,14 +219,14 @@ fn drained_task_waits_for_a_port_that_becomes_free() {
     let (web, old) =
         (cluster.create(server("web", Some(1))), cluster.create(server("old", Some(1))));
     cluster.settle();
-    let node = cluster.running(web)[0].node.expect("it runs somewhere");
+    let node = cluster.running(web)[0].node.expect("the task has a node");
     cluster.scale(old, 0);
     cluster.round();
     cluster.drain(node);
     for _ in 0..5 {
         cluster.round();
         cluster.agents_where(&|task| task.service == web);
-        assert_eq!(cluster.running(web).len(), 1, "the other one is still ending");
+        assert_eq!(cluster.running(web).len(), 1, "the task of the other service is still ending");
     }
     assert_eq!(fewest(&mut cluster, web), 1);
     assert_eq!(cluster.running_on(web, node), 0);
@@ -247,7 +247,7 @@ fn new_task_that_found_no_node_in_time_gets_the_place_of_the_old_one() {
         let running = cluster.running(web);
         running.iter().filter(|task| task.template_version == template).count()
     };
-    assert_eq!((cluster.running(web).len(), new(&cluster)), (2, 0), "nobody may end");
+    assert_eq!((cluster.running(web).len(), new(&cluster)), (2, 0), "no task may be stopped");
     cluster.update(web, |spec| spec.min_available = None);
     cluster.settle();
     assert_eq!(new(&cluster), 2);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use swarm_model::command::{Op, Relocation};
+use swarm_model::forecast::Move;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::node::{Availability, Reachability};
 use swarm_model::outcome::Done;
@@ -11,7 +12,7 @@ use swarm_model::task::{Eviction, REBALANCED_WITHIN};
 use swarm_model::task_state::ObservedState;
 
 use super::property::{Shape, shape};
-use crate::rebalance::{Move, rebalance};
+use crate::rebalance::rebalance;
 use crate::testing::{Chance, Cluster, OFFERED_MEMORY, job, spec, template, times};
 
 pub(super) fn moves(cluster: &Cluster, most: usize) -> Vec<Move> {
@@ -46,11 +47,11 @@ fn new_node_gets_its_share_and_then_no_more_tasks_move() {
     assert_eq!(first.len(), 2, "{first:#?}");
     assert!(first.iter().all(|it| it.to.id == cluster.nodes[2]), "{first:#?}");
     assert!(
-        first.iter().any(|it| it.reason == "3 of its tasks on the one, 0 on the other"),
+        first.iter().any(|it| it.reason == "3 of its tasks on the old node, 0 on the new one"),
         "{first:#?}"
     );
     assert_eq!(evict(&mut cluster, &first), Done::Plan { applied: 2, refused: 0 });
-    assert_eq!(moves(&cluster, 10), [], "it is moving already");
+    assert_eq!(moves(&cluster, 10), [], "the tasks are moving already");
     cluster.settle();
     assert_eq!(spread(&cluster, web), [2, 2, 2]);
     assert_eq!(moves(&cluster, 10), []);
@@ -74,7 +75,7 @@ fn each_replacement_runs_first_and_one_slot_moves_at_a_time() {
     evict(&mut cluster, &both);
     for _ in 0..20 {
         cluster.round();
-        assert!(cluster.active(web).len() <= 7, "one more than wanted at most");
+        assert!(cluster.active(web).len() <= 7, "at most one more than wanted");
         assert_eq!(cluster.running(web).len().max(6), cluster.running(web).len());
         cluster.agents();
     }
@@ -160,13 +161,10 @@ fn move_that_no_longer_fits_is_not_made_and_expires() {
     evict(&mut cluster, &first);
     cluster.settle_now();
     assert_eq!((cluster.running(web).len(), cluster.running_on(web, new)), (2, 0));
-    assert_eq!(cluster.active(web).len(), 2, "no task waits in vain");
+    assert_eq!(cluster.active(web).len(), 2, "no replacement is created");
     let began = cluster.now;
     cluster.settle();
-    assert!(
-        cluster.now.since(began) >= REBALANCED_WITHIN,
-        "the request was checked once more and expired"
-    );
+    assert!(cluster.now.since(began) >= REBALANCED_WITHIN, "the request expired");
     assert_eq!(cluster.running(web).len(), 2);
 }
 
@@ -191,7 +189,10 @@ fn program_that_fails_on_the_other_node_leaves_the_old_task_running() {
         cluster.active(web).iter().find(|task| task.node == Some(cluster.nodes[2])).map(|t| t.id);
     cluster.report(new.expect("is made"), ObservedState::Failed);
     cluster.round();
-    assert!(cluster.running(web).iter().any(|task| task.id == first[0].task), "it serves on");
+    assert!(
+        cluster.running(web).iter().any(|task| task.id == first[0].task),
+        "the old task keeps running"
+    );
     assert_eq!(cluster.running(web).len(), 6);
     cluster.settle();
     assert_eq!(cluster.running(web).len(), 6);
@@ -264,7 +265,7 @@ proptest! {
             prop_assert!(!meanwhile.iter().any(|it| next.contains(it)), "{meanwhile:#?}");
             cluster.settle();
             for (id, count) in &running {
-                // Room that was made may be exactly what another task waited for.
+                // Other tasks may use the room that became free, so there may be more running tasks than before.
                 prop_assert!(cluster.running(*id).len() >= *count);
             }
             for it in &next {
@@ -280,6 +281,6 @@ proptest! {
                 prop_assert!(again.is_empty(), "after {round}: {next:#?}, then {again:#?}");
             }
         }
-        prop_assert!(false, "it never ends");
+        prop_assert!(false, "the moves never end");
     }
 }

@@ -8,7 +8,7 @@ use swarm_model::restart::RestartCondition;
 use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::update::{UpdateKind, UpdatePhase};
 
-use super::steering::{service, set_program, state};
+use super::update_policies::{service, set_program, state};
 use crate::explain;
 use crate::held_back::HeldBack;
 use crate::testing::{Cluster, program, spec, template};
@@ -68,16 +68,17 @@ fn after_all_nodes_rejected_a_version_they_are_tried_again_in_turn() {
     settle_now(&mut cluster, "rare", &[]);
     assert_eq!(said(&cluster, web).len(), 1, "no node is left");
     let view = cluster.view();
-    let why = explain(view, web, cluster.now).expect("it is there");
+    let why = explain(view, web, cluster.now).expect("the service exists");
     assert!(why.refusal.contains("rejected this version"), "{}", why.refusal);
     let mut asked = BTreeSet::new();
     for _ in 0..3 {
-        cluster.now = cluster.wake_at.expect("it is tried again").after(Duration::from_millis(1));
+        cluster.now =
+            cluster.wake_at.expect("another round is due").after(Duration::from_millis(1));
         cluster.round();
         asked.extend(cluster.active(web).iter().filter_map(|task| task.node));
         settle_now(&mut cluster, "rare", &[]);
     }
-    assert_eq!(asked.len(), 3, "any of them may have the program by now");
+    assert_eq!(asked.len(), 3, "each node may have the program now");
 }
 
 #[test]
@@ -115,9 +116,9 @@ fn explain_lists_a_rejection_until_another_node_runs_the_version() {
     let mut cluster = Cluster::new(2);
     let web = cluster.create(spec("web", Some(1), template("rare")));
     cluster.round();
-    let first = cluster.active(web)[0].node.expect("it has a place");
+    let first = cluster.active(web)[0].node.expect("the task has a node");
     agents(&mut cluster, "rare", &[]);
-    let why = explain(cluster.view(), web, cluster.now).expect("it is there");
+    let why = explain(cluster.view(), web, cluster.now).expect("the service exists");
     assert_eq!(why.refusal, "");
     let verdict = why.nodes.iter().find(|verdict| verdict.node == first).expect("a member");
     assert!(verdict.refusals[0].starts_with("rejected this version"), "{:?}", verdict.refusals);

@@ -87,7 +87,7 @@ fn attempts_are_counted_across_tasks() {
     bad.restart_policy = RestartPolicy { max_attempts: Some(2), ..RestartPolicy::default() };
     let web = cluster.create(spec("web", Some(1), bad));
     cluster.settle();
-    assert_eq!(cluster.view().tasks_of(web).count(), 3, "one and two restarts");
+    assert_eq!(cluster.view().tasks_of(web).count(), 3, "the first task and two restarts");
     assert!(cluster.active(web).is_empty());
 }
 
@@ -111,7 +111,7 @@ fn node_on_which_tasks_fail_repeatedly_is_the_last_choice() {
     let mut failures = 0;
     while cluster.running_on(web, bad) > 0 && failures < 20 {
         let task = cluster.running(web).into_iter().find(|task| task.node == Some(bad));
-        let task = task.expect("one runs there").id;
+        let task = task.expect("a task runs on the node").id;
         cluster.report(task, ObservedState::Failed);
         failures += 1;
         cluster.settle();

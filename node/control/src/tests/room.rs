@@ -62,7 +62,7 @@ fn task_that_takes_the_room_of_another_one_of_its_service_gives_up_its_own() {
     let is_hers = |victim: &&TaskId| {
         cluster.view().tasks[*victim].makes_room_for().is_some_and(|by| by != first)
     };
-    let victim = *victims.iter().find(is_hers).expect("one each");
+    let victim = *victims.iter().find(is_hers).expect("each waiting task has a victim");
     cluster.report(victim, ObservedState::Shutdown);
     assert_eq!(ended(&cluster.round()), [], "the other task is still ending");
     assert_eq!(ended(&cluster.round()), []);
@@ -80,7 +80,7 @@ fn room_of_a_replaced_task_goes_to_its_successor() {
     assert_eq!(ended(&cluster.round()).len(), 2);
     cluster.update(web, |spec| spec.task_template.force_update += 1);
     for _ in 0..3 {
-        assert_eq!(ended(&cluster.round()), [], "two are ending");
+        assert_eq!(ended(&cluster.round()), [], "two tasks are ending already");
     }
     cluster.settle();
     assert_eq!((cluster.running(web).len(), cluster.running(batch).len()), (1, 2));
@@ -93,21 +93,21 @@ fn successor_of_a_task_that_the_same_plan_preempts_preempts_no_others() {
     cluster.settle();
     let low = cluster.create(service("low", 10, 1, 4));
     cluster.settle();
-    let rule = "node.labels.zone==z0".parse().expect("it is a constraint");
+    let rule = "node.labels.zone==z0".parse().expect("the constraint is valid");
     let mut top = service("top", 90, 1, 4);
     top.task_template.placement.constraints.push(rule);
     let zone = |cluster: &mut Cluster, node, zone: &str| {
         let zone = zone.to_owned();
         cluster.update_node(node, |spec| drop(spec.labels.insert("zone".to_owned(), zone)));
     };
-    let there = cluster.running(mid)[0].node.expect("it runs");
+    let there = cluster.running(mid)[0].node.expect("the task has a node");
     for node in cluster.nodes.clone() {
         zone(&mut cluster, node, if node == there { "z0" } else { "z1" });
     }
     cluster.create(top);
     cluster.round();
     cluster.update(mid, |spec| spec.task_template.force_update += 1);
-    assert_eq!(ended(&cluster.round()).len(), 1, "that of mid");
+    assert_eq!(ended(&cluster.round()).len(), 1, "only the task of mid makes room");
     cluster.settle();
     assert_eq!((cluster.running(mid).len(), cluster.running(low).len()), (0, 1));
 }
@@ -126,9 +126,9 @@ fn crowd_of_two() -> (Cluster, ServiceId, ServiceId) {
 }
 
 #[test]
-fn room_of_a_removed_task_is_waited_for_by_others_in_the_same_plan() {
+fn tasks_wait_for_the_room_of_a_task_that_the_same_plan_removes() {
     let (mut cluster, web, vital) = crowd_of_two();
-    cluster.apply(Op::RemoveService { id: web }).expect("it is known");
+    cluster.apply(Op::RemoveService { id: web }).expect("the service exists");
     for _ in 0..3 {
         assert_eq!(ended(&cluster.round()), [], "the task that is ending frees enough room");
     }
@@ -137,10 +137,10 @@ fn room_of_a_removed_task_is_waited_for_by_others_in_the_same_plan() {
 }
 
 #[test]
-fn room_of_a_replaced_task_is_waited_for_by_a_task_of_higher_priority() {
+fn task_of_higher_priority_waits_for_the_room_of_a_replaced_task() {
     let (mut cluster, web, vital) = crowd_of_two();
     cluster.update(web, |spec| spec.task_template.force_update += 1);
-    assert_eq!(ended(&cluster.round()), [], "the successor has its turn after it");
+    assert_eq!(ended(&cluster.round()), [], "the successor is placed after the other task");
     cluster.settle();
     assert_eq!((cluster.running(web).len(), cluster.running(vital).len()), (1, 1));
 }
@@ -164,7 +164,7 @@ fn room_of_a_replaced_task_is_not_given_to_a_lower_priority() {
     assert_eq!((cluster.running(web).len(), cluster.running(small).len()), (1, 0));
 }
 
-/// Room is being made for a task, and half of it is free, when the task's template changes, so that it needs
+/// Room is being made for a task, and half of it is free. Then the task's template changes, so that it needs
 /// another amount. Returns whether a quarter-sized task that is created at the same time is placed.
 fn placed_beside_one_that_changes(ends: [u64; 2], from: u64, to: u64) -> bool {
     let mut cluster = Cluster::new(1);
@@ -180,7 +180,7 @@ fn placed_beside_one_that_changes(ends: [u64; 2], from: u64, to: u64) -> bool {
         .copied()
         .max_by_key(|id| cluster.view().tasks[id].template.resources.reservations.memory);
     if victims.len() > 1 {
-        cluster.report(first.expect("some end"), ObservedState::Shutdown);
+        cluster.report(first.expect("a task has to end"), ObservedState::Shutdown);
     }
     cluster.update(web, |spec| {
         spec.task_template.resources.reservations.memory.0 = OFFERED_MEMORY.0 / 4 * to;
@@ -195,9 +195,12 @@ fn placed_beside_one_that_changes(ends: [u64; 2], from: u64, to: u64) -> bool {
 
 #[test]
 fn transferred_room_has_the_size_of_its_new_task() {
-    assert!(placed_beside_one_that_changes([2, 2], 4, 3), "a quarter is left over");
-    assert!(!placed_beside_one_that_changes([2, 2], 4, 4), "nothing is");
-    assert!(!placed_beside_one_that_changes([3, 0], 2, 4), "it takes what was free, too");
+    assert!(placed_beside_one_that_changes([2, 2], 4, 3), "a quarter of the memory is still free");
+    assert!(!placed_beside_one_that_changes([2, 2], 4, 4), "no memory is free");
+    assert!(
+        !placed_beside_one_that_changes([3, 0], 2, 4),
+        "the changed task also uses the free room"
+    );
 }
 
 #[test]
@@ -217,7 +220,7 @@ fn update_of_a_service_of_high_priority_preempts_no_others() {
 }
 
 #[test]
-fn room_that_becomes_free_in_any_case_is_waited_for() {
+fn no_task_is_preempted_for_room_that_becomes_free_in_any_case() {
     let mut cluster = Cluster::new(1);
     let low = cluster.create(service("low", 10, 2, 1));
     let mid = cluster.create(service("mid", 50, 2, 1));
@@ -243,14 +246,14 @@ fn room_of_tasks_that_the_same_plan_stops_is_used() {
     cluster.settle();
     let hi = cluster.create(service("hi", 90, 1, 2));
     cluster.round();
-    cluster.apply(Op::RemoveService { id: low }).expect("it is known");
+    cluster.apply(Op::RemoveService { id: low }).expect("the service exists");
     assert_eq!(ended(&cluster.round()), []);
     cluster.settle();
     assert_eq!((cluster.running(hi).len(), cluster.running(mid).len()), (1, 2));
 }
 
 #[test]
-fn tasks_with_a_long_grace_period_are_not_waited_for() {
+fn no_task_waits_for_others_with_a_long_grace_period() {
     let mut cluster = Cluster::new(1);
     let mut slow = service("slow", 10, 2, 1);
     slow.task_template.stop_grace_ms = 3_600_000;
@@ -285,11 +288,18 @@ fn task_that_was_preempted_during_its_update_preempts_no_others() {
     let task = |id: &TaskId| cluster.view().tasks[id].clone();
     let (of_mid, others): (Vec<_>, Vec<_>) =
         victims.iter().map(task).partition(|task| task.service == mid);
-    assert_eq!(of_mid.len(), 2, "a third place comes free by the update");
-    assert_eq!(others.len(), 1, "it goes to another one then, whose task is new");
+    assert_eq!(of_mid.len(), 2, "the update stops a third task");
+    assert_eq!(
+        others.len(),
+        1,
+        "the update's new task lost its place, so room is made for it elsewhere"
+    );
     let slots: Vec<_> = of_mid.iter().map(|task| task.slot).collect();
     let more = displaced(&mut cluster, low);
-    assert!(more <= 1, "one whose own place was taken by an older one may: {more}");
+    assert!(
+        more <= 1,
+        "only a task that lost its place to an older one may preempt another: {more}"
+    );
     let waits = |task: &&Task| slots.contains(&task.slot) && task.node.is_none();
     for task in cluster.active(mid).into_iter().filter(waits) {
         assert!(task.restart.displaced, "{task:#?}");
@@ -326,7 +336,7 @@ fn partly_refused_preemption_is_completed_on_the_same_node() {
     assert_eq!(ended(&plan).len(), 1);
     let node = cluster.view().tasks[&ended(&plan)[0]].node;
     let more = ended(&cluster.round());
-    assert_eq!(more.len(), 1, "the second one is ended at once");
+    assert_eq!(more.len(), 1, "the second task is stopped at once");
     assert_eq!(cluster.view().tasks[&more[0]].node, node);
     cluster.settle();
     assert_eq!((cluster.running(web).len(), cluster.running(batch).len()), (1, 6));
@@ -358,8 +368,8 @@ fn partly_refused_preemption_is_completed_in_the_next_round() {
         cluster.now = cluster.now.after(second * seconds);
         let small = cluster.create(service("small", 20, 1, 1));
         let more = ended(&cluster.round());
-        assert_eq!(cluster.active(small)[0].node, None, "what was free is kept");
-        assert_eq!(more.len(), 1, "the second one is ended at once");
+        assert_eq!(cluster.active(small)[0].node, None, "the free room stays reserved");
+        assert_eq!(more.len(), 1, "the second task is stopped at once");
     }
 }
 
@@ -376,7 +386,7 @@ fn node_does_not_make_room_for_more_tasks_than_its_maximum() {
 }
 
 #[test]
-fn tasks_that_cannot_be_helped_do_not_block_one_that_can() {
+fn tasks_for_which_no_room_can_be_made_do_not_block_others() {
     let mut cluster = Cluster::new(4);
     cluster.create(service("vital", 95, 4, 1));
     cluster.create(service("batch", 10, 6, 2));
@@ -396,7 +406,7 @@ fn tasks_that_cannot_be_helped_do_not_block_one_that_can() {
         cluster.agents();
         cluster.now = cluster.now.after(std::time::Duration::from_secs(1));
     }
-    panic!("it waits for ever");
+    panic!("the task is never placed");
 }
 
 #[test]
@@ -408,7 +418,7 @@ fn preempted_task_says_that_it_preempts_no_others() {
     cluster.settle();
     cluster.update(mid, |spec| spec.priority = Priority(95));
     cluster.settle();
-    let told = explain(cluster.view(), mid, cluster.now).expect("it exists");
+    let told = explain(cluster.view(), mid, cluster.now).expect("the service exists");
     assert_eq!(told.waiting.len(), 1);
     assert!(
         told.waiting[0].reason.contains("preempts no other task"),

@@ -108,7 +108,7 @@ fn removed_service_stops_its_tasks_and_is_then_deleted() {
     let mut cluster = Cluster::new(2);
     let web = cluster.create(spec("web", Some(4), template("ok")));
     cluster.settle();
-    cluster.apply(Op::RemoveService { id: web }).expect("it exists");
+    cluster.apply(Op::RemoveService { id: web }).expect("the service exists");
     cluster.settle();
     assert!(cluster.view().tasks.is_empty());
     assert!(cluster.view().services.is_empty());
@@ -121,7 +121,7 @@ fn removed_service_without_tasks_is_deleted_at_once() {
     cluster.drain(node);
     let web = cluster.create(spec("web", Some(4), template("ok")));
     cluster.round();
-    cluster.apply(Op::RemoveService { id: web }).expect("it exists");
+    cluster.apply(Op::RemoveService { id: web }).expect("the service exists");
     cluster.settle();
     assert!(cluster.view().tasks.is_empty() && cluster.view().services.is_empty());
 }
@@ -129,7 +129,7 @@ fn removed_service_without_tasks_is_deleted_at_once() {
 #[test]
 fn large_change_is_split_into_plans_of_limited_size() {
     let mut cluster = Cluster::new(3);
-    let count = u32::try_from(CHANGES_MAX).expect("it is small") * 2 + 500;
+    let count = u32::try_from(CHANGES_MAX).expect("the limit is small") * 2 + 500;
     let web = cluster.create(spec("web", Some(count), template("ok")));
     let plan = cluster.round();
     assert_eq!(plan.changes.len(), CHANGES_MAX);

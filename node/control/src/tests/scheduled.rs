@@ -58,7 +58,8 @@ fn scheduled_job_runs_at_its_due_times_without_any_event() {
     let until = cluster.now.after(Duration::from_secs(3600));
     live(&mut cluster, until);
     assert_eq!(phases(&cluster, id), ["complete"; 12]);
-    let dues = cluster.view().runs_of(id).map(|run| run.due.expect("it has one").as_millis());
+    let dues =
+        cluster.view().runs_of(id).map(|run| run.due.expect("the run has a due time").as_millis());
     assert!(dues.into_iter().all(|due| due % 300_000 == 0));
 }
 
@@ -104,7 +105,7 @@ fn changed_schedule_catches_up_no_runs_and_a_new_version_waits_for_its_due_time(
     pass(&mut cluster, MINUTE * 30);
     cluster.update(id, |spec| {
         spec.task_template.force_update += 1;
-        let schedule = spec.schedule.as_mut().expect("it has one");
+        let schedule = spec.schedule.as_mut().expect("the job has a schedule");
         schedule.cron = "* * * * *".parse().expect("is one");
     });
     cluster.settle_now();
@@ -178,7 +179,8 @@ fn missed_runs_follow_one_another_until_a_due_run_replaces_them() {
 fn story(cluster: &Cluster, id: ServiceId) -> Vec<(u64, &'static str)> {
     let runs = cluster.view().runs_of(id);
     let second = |due: Timestamp| due.as_millis() / 1000 % 3600;
-    runs.map(|run| (run.due.map(second).expect("it has one"), run.phase.word())).collect()
+    runs.map(|run| (run.due.map(second).expect("the run has a due time"), run.phase.word()))
+        .collect()
 }
 
 /// A job that is due every twenty seconds and takes three, with a leader that returns two and a half minutes after

@@ -78,7 +78,7 @@ impl World {
         self.cluster.now = clock;
         if let Fault::Reword = fault {
             self.cluster.update(self.job, |spec| {
-                let schedule = spec.schedule.as_mut().expect("it has one");
+                let schedule = spec.schedule.as_mut().expect("the job has a schedule");
                 let words =
                     if schedule.cron.to_string().len() > 9 { "* * * * *" } else { "0-59 * * * *" };
                 schedule.cron = words.parse().expect(words);
@@ -122,11 +122,11 @@ proptest! {
     #![proptest_config(times(3))]
 
     #[test]
-    fn each_due_time_is_handled_exactly_once_whatever_leaders_do(
+    fn each_due_time_is_handled_exactly_once_with_faulty_leaders(
         overlap in select(vec![Overlap::Skip, Overlap::Allow, Overlap::Replace]),
         catch_up in select(vec![CatchUp::All, CatchUp::Last, CatchUp::None]),
         program in select(vec!["once", "ok", "stubborn"]),
-        // No two runs differ by an hour, except for the last one.
+        // Only the last value makes two clocks differ by more than an hour.
         wrong in select(vec![0u64, 1, 25, 90]),
         steps in vec((fault(), 1u64..40), 1..60),
         sound in prop::bool::weighted(0.3),
@@ -159,9 +159,9 @@ proptest! {
         }
         let found: Vec<Timestamp> = runs.iter().filter_map(|run| run.due).collect();
         prop_assert!(found.windows(2).all(|pair| pair[0] < pair[1]), "in order, none twice");
-        let spec = view.services[&job].spec.schedule.clone().expect("it has one");
+        let spec = view.services[&job].spec.schedule.clone().expect("the job has a schedule");
         let schedule = Schedule::new(&spec).expect("is a zone");
-        // A clock that is ahead decides early.
+        // A leader whose clock is ahead decides early.
         let until = found.last().map_or(now, |last| now.max(*last));
         let (mut expect, mut at) = (Vec::new(), created);
         while let Some(due) = schedule.next(at).filter(|due| *due <= until) {
@@ -170,7 +170,7 @@ proptest! {
         }
         prop_assert!(found.iter().all(|due| expect.contains(due)), "only when it is due");
         if sound {
-            prop_assert_eq!(&found, &expect, "nothing was missed that could be left out");
+            prop_assert_eq!(&found, &expect, "without faults, no due time is missed");
         }
         match catch_up {
             // Due times that were undecided when the schedule changed were not missed.
@@ -186,7 +186,7 @@ proptest! {
         }
     }
 
-    /// Here several times are due at once, because the leader is missing for up to some minutes.
+    /// Several times are due at once here, because there is no leader for up to some minutes.
     #[test]
     fn due_time_is_skipped_only_if_it_falls_into_an_active_run(
         catch_up in select(vec![CatchUp::All, CatchUp::Last, CatchUp::None]),

@@ -57,7 +57,7 @@ fn update_without_free_room_stops_first() {
     set_program(&mut cluster, web, "new");
     for _ in 0..20 {
         cluster.round();
-        assert!(!cluster.running(web).is_empty(), "one slot at a time");
+        assert!(!cluster.running(web).is_empty(), "only one slot is updated at a time");
         cluster.agents();
     }
     assert_eq!(running_of(&cluster, web, "new"), 2);
@@ -105,10 +105,11 @@ fn new_task_that_fails_after_it_ran_delays_the_update() {
     cluster.round();
     cluster.agents();
     let new = cluster.running(web).into_iter().find(|task| program(task) == "new");
-    let new = new.expect("the first one runs").id;
+    let new = new.expect("the first new task runs").id;
     cluster.report(new, ObservedState::Failed);
     cluster.round();
-    // It was running, so its old task has been or is being stopped; the next slot waits for the restart.
+    // The new task was running before it failed, so the old task of its slot is stopped. The next slot waits for
+    // the restart.
     assert!(running_of(&cluster, web, "ok") >= 2);
     cluster.settle();
     assert_eq!(running_of(&cluster, web, "new"), 3);

@@ -1,5 +1,5 @@
-//! Updates while nodes are lost and slots are added: neither is a failure of the new version, and neither lets
-//! more slots try it than have a seat.
+//! Updates while nodes are lost and slots are added. Neither counts as a failure of the new version, and the
+//! number of slots that try the new version stays within the limit.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -65,7 +65,7 @@ impl World {
     }
 
     fn state(&self) -> UpdateState {
-        self.cluster.view().services[&self.web].update.clone().expect("there is an update")
+        self.cluster.view().services[&self.web].update.clone().expect("the service has an update")
     }
 
     fn take(&mut self, fault: Fault) {
@@ -105,13 +105,13 @@ impl World {
             if self.state().phase != UpdatePhase::Rolling {
                 return;
             }
-            let wake = self.cluster.wake_at.expect("an update that waits for nothing");
+            let wake = self.cluster.wake_at.expect("an active update requests a wake-up");
             self.cluster.now = wake.max(self.cluster.now.after(Duration::from_millis(1)));
         }
         panic!("does not end: {:#?}", self.state());
     }
 
-    /// Checks that the number of slots with an unproven new version does not exceed the number of seats.
+    /// Checks that the number of slots with an unproven new version does not exceed the number of permits.
     fn check(&mut self) {
         if self.state().phase != UpdatePhase::Rolling {
             return;
@@ -125,11 +125,15 @@ impl World {
         self.proven.extend(proven.map(|task| task.slot));
         let slots: BTreeSet<_> = tried.iter().map(|task| task.slot).collect();
         let unproven: Vec<_> = slots.difference(&self.proven).collect();
-        let seats = match self.policy.parallelism {
+        let permits = match self.policy.parallelism {
             0 => usize::MAX,
-            seats => seats as usize,
+            permits => permits as usize,
         };
-        assert!(unproven.len() <= seats, "{unproven:?} try it at once: {:#?}", self.policy);
+        assert!(
+            unproven.len() <= permits,
+            "{unproven:?} try the new version at the same time: {:#?}",
+            self.policy
+        );
     }
 }
 
@@ -137,7 +141,7 @@ proptest! {
     #![proptest_config(times(4))]
 
     #[test]
-    fn lost_nodes_and_new_slots_neither_fail_an_update_nor_take_its_seats(
+    fn lost_nodes_and_new_slots_neither_fail_an_update_nor_take_its_permits(
         replicas in 1u32..8, mut policy in policy(), program in select(vec!["new", "fail"]),
         faults in vec(fault(), 0..40),
     ) {

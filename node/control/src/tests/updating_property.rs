@@ -1,5 +1,5 @@
 //! Updates with any policy and any kind of program, with changing and faulty leaders: limits hold in every view, a
-//! failing version ends as its rules say, and the result does not depend on leaders.
+//! failing update ends by its rules, and the result does not depend on leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub(super) enum Fault {
     Twice,
     /// It decides on a view that is this number of rounds old.
     Behind(usize),
-    /// No agent is heard in this round.
+    /// No agent reports in this round.
     Deaf,
 }
 
@@ -92,10 +92,10 @@ impl Case {
     }
 
     /// Maximum number of slots in change.
-    fn seats(self) -> usize {
+    fn permits(self) -> usize {
         let most = |policy: UpdatePolicy| match policy.parallelism {
             0 => self.replicas as usize,
-            seats => seats as usize,
+            permits => permits as usize,
         };
         most(self.update).max(most(self.rollback))
     }
@@ -120,7 +120,7 @@ struct World {
 
 fn confine(template: &mut TaskTemplate, zone: Option<&str>) {
     let rule = zone.map(|zone| format!("node.labels.zone=={zone}"));
-    let rule = rule.map(|rule| rule.parse().expect("it is a constraint"));
+    let rule = rule.map(|rule| rule.parse().expect("the constraint is valid"));
     template.placement.constraints = rule.into_iter().collect();
 }
 
@@ -141,7 +141,7 @@ impl World {
     }
 
     fn state(&self) -> UpdateState {
-        self.cluster.view().services[&self.web].update.clone().expect("there is an update")
+        self.cluster.view().services[&self.web].update.clone().expect("the service has an update")
     }
 
     /// Rounds until the update is over and, if possible, everything is settled.
@@ -175,7 +175,7 @@ impl World {
                 self.cluster.apply(Op::PromoteUpdate { id }).expect("a canary waits");
                 continue;
             }
-            let wake = plan.1.expect("an update that waits for nothing");
+            let wake = plan.1.expect("an active update requests a wake-up");
             self.cluster.now = wake.max(self.cluster.now.after(Duration::from_millis(1)));
         }
         panic!("does not end: {:#?} {:#?}", self.state(), self.cluster.active(self.web));
@@ -212,7 +212,8 @@ impl World {
         (!plan.changes.is_empty(), plan.wake_at())
     }
 
-    /// The limits: slots in change, and slots without a running task although nothing failed there.
+    /// Checks the limits: the number of slots in change, and of slots without a running task although nothing
+    /// failed there.
     fn check(&self, view: &View) {
         let mut slots: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
         for task in view.tasks_of(self.web) {
@@ -230,8 +231,8 @@ impl World {
         };
         let sound = || slots.values().filter(|tasks| !has_failed(tasks));
         let active = view.tasks_of(self.web).filter(|task| task.is_active()).count();
-        let (most, seats) = (self.case.replicas as usize, self.case.seats());
-        assert!(active <= most + seats, "{active} tasks of {most}: {:#?}", self.case);
+        let (most, permits) = (self.case.replicas as usize, self.case.permits());
+        assert!(active <= most + permits, "{active} tasks of {most}: {:#?}", self.case);
         self.check_canary(view, &slots);
         let serves = |task: &&&Task| {
             task.desired <= DesiredState::Running && task.status.state == ObservedState::Running
@@ -242,7 +243,7 @@ impl World {
         let idle = |tasks: &&Vec<&Task>| tasks.iter().find(serves).is_none();
         // With start-first, a slot always keeps its running task, regardless of the new one.
         let (down, most) = if stops {
-            (sound().filter(idle).count(), seats)
+            (sound().filter(idle).count(), permits)
         } else {
             (slots.values().filter(idle).count(), 0)
         };
@@ -273,7 +274,7 @@ impl World {
         let state = self.state();
         let history = view.histories[&self.web].records().iter().map(|record| {
             let back = matches!(record.cause, Cause::RolledBack { .. });
-            (ServiceSpec::clone(&record.spec), record.stood, back)
+            (ServiceSpec::clone(&record.spec), record.proven, back)
         });
         let running = self.cluster.running(self.web);
         let runs = running.iter().map(|task| (task.slot, program(task).to_owned())).collect();
@@ -293,7 +294,7 @@ proptest! {
     #![proptest_config(times(3))]
 
     #[test]
-    fn any_update_ends_by_its_rules_and_within_its_limits_whatever_leaders_do(
+    fn any_update_respects_its_rules_and_limits_with_faulty_leaders(
         case in case(), faults in vec(fault(), 0..40),
     ) {
         let mut quiet = World::new(case);

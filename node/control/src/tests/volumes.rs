@@ -52,7 +52,7 @@ fn with_two_managers() -> Cluster {
 }
 
 fn node_of(cluster: &Cluster, service: ServiceId) -> NodeId {
-    only(cluster.running(service)).node.expect("it runs")
+    only(cluster.running(service)).node.expect("the task has a node")
 }
 
 #[test]
@@ -70,14 +70,14 @@ fn slot_stays_on_the_node_with_its_data_through_updates_restarts_and_a_new_servi
     cluster.report(task, ObservedState::Failed);
     cluster.settle();
     assert_eq!(node_of(&cluster, first), home);
-    let said = explain(cluster.view(), first, cluster.now).expect("it is there");
+    let said = explain(cluster.view(), first, cluster.now).expect("the service exists");
     assert!(said.bound[0].reason.starts_with("volume pgdata is on n"), "{said:?}");
 
     cluster.apply(Op::RemoveService { id: first }).expect("is there");
     let second = cluster.create(db(2));
     cluster.settle();
     let nodes: Vec<_> = cluster.running(second).iter().map(|task| task.node).collect();
-    assert_eq!(nodes[0], Some(home), "its data were there before it");
+    assert_eq!(nodes[0], Some(home), "the data of the first slot is there");
     assert_ne!(nodes[1], Some(home), "another slot has its own data");
 }
 
@@ -104,7 +104,7 @@ fn update_stops_a_task_that_writes_to_a_volume_before_the_next_one_starts() {
 }
 
 #[test]
-fn task_waits_for_its_node_while_that_is_down_and_says_so() {
+fn task_waits_while_the_node_with_its_data_is_down() {
     let mut cluster = Cluster::new(3);
     let (db, web) = (cluster.create(db(1)), cluster.create(spec("web", Some(1), template("ok"))));
     cluster.settle();
@@ -118,7 +118,7 @@ fn task_waits_for_its_node_while_that_is_down_and_says_so() {
     );
     assert_eq!(cluster.running(web).len(), 1);
     let why = HeldBack::new(cluster.view(), cluster.now).why(only(cluster.active(db)));
-    let why = why.expect("it waits");
+    let why = why.expect("the task waits");
     assert!(why.starts_with("volume pgdata is on n") && why.ends_with(", which is down"), "{why}");
     cluster.reach(home, Reachability::Ready);
     cluster.settle();
@@ -132,7 +132,7 @@ fn drain_stops_a_task_that_cannot_run_elsewhere_until_the_node_returns() {
     cluster.settle();
     let home = node_of(&cluster, db);
     let bound = bound_to(cluster.view(), home);
-    let [(task, why)] = &bound[..] else { panic!("one is bound: {bound:?}") };
+    let [(task, why)] = &bound[..] else { panic!("one task is bound: {bound:?}") };
     assert!(task == "db.1" && why.starts_with("volume pgdata is on n"), "{task}: {why}");
     cluster.drain(home);
     cluster.settle();
@@ -198,7 +198,7 @@ fn data_is_lost_only_with_force_and_deleted_only_with_a_removed_volume() {
     cluster.apply(remove).expect("is unused");
     let data = &cluster.view().volume_data[&id];
     assert!(data.removed.is_some() && data.nodes.contains_key(&home));
-    assert!(cluster.view().objects.is_empty(), "its name is free");
+    assert!(cluster.view().objects.is_empty(), "the volume's name is free again");
     let deleted = Op::ReportVolume { node: home, volume: id, has_data: false };
     cluster.apply(deleted).expect("noted");
     assert!(cluster.view().volume_data.is_empty());

@@ -49,9 +49,9 @@ struct Stored {
 
 /// The contents of an archive.
 #[derive(Debug, Default)]
-struct Arrived {
+struct Received {
     files: BTreeMap<PathBuf, Stored>,
-    /// Old versions of Docker write a layer once, and links to it.
+    /// Old versions of Docker store a layer of several images once, and link to it elsewhere.
     links: BTreeMap<PathBuf, PathBuf>,
     lists: BTreeMap<&'static str, Vec<u8>>,
 }
@@ -79,16 +79,16 @@ impl Images {
     /// Loads all images of an archive, which may be compressed.
     ///
     /// # Errors
-    /// When the archive is damaged, or an image in it is complete for no platform. No image gets a name in that
-    /// case.
+    /// When the archive is damaged, or when an image in it is incomplete for every platform. No image gets a
+    /// name in that case.
     pub fn load(&self, archive: impl Read + Send) -> Result<Vec<Loaded>, Error> {
         self.need_writes("load images")?;
         let mut lease = self.lease();
-        let arrived = self.arrive(archive, &mut lease)?;
-        let loaded = if let Some(list) = arrived.lists.get(OCI_LIST) {
+        let received = self.receive(archive, &mut lease)?;
+        let loaded = if let Some(list) = received.lists.get(OCI_LIST) {
             images_of_oci(list)?
-        } else if let Some(list) = arrived.lists.get(DOCKER_LIST) {
-            self.images_of_docker(list, &arrived, &mut lease)?
+        } else if let Some(list) = received.lists.get(DOCKER_LIST) {
+            self.images_of_docker(list, &received, &mut lease)?
         } else {
             return Err(none(
                 "it has neither index.json nor manifest.json; use `swarm image import` for an archive of plain \
@@ -114,38 +114,38 @@ impl Images {
     }
 
     /// Stores all files of an archive that may belong to an image.
-    fn arrive(&self, archive: impl Read + Send, lease: &mut Lease) -> Result<Arrived, Error> {
+    fn receive(&self, archive: impl Read + Send, lease: &mut Lease) -> Result<Received, Error> {
         let mut members = Members::new(inflate(archive).map_err(damaged)?);
-        let mut arrived = Arrived::default();
+        let mut received = Received::default();
         while let Some(member) = members.next().map_err(damaged)? {
             let path = clean(Path::new(OsStr::from_bytes(&member.path)));
-            if arrived.files.len() + arrived.links.len() > FILES_MAX {
+            if received.files.len() + received.links.len() > FILES_MAX {
                 return Err(none(format!("it has more than {FILES_MAX} files")));
             }
             let target = Path::new(OsStr::from_bytes(&member.link));
             match member.kind {
                 EntryType::Regular | EntryType::Continuous if !member.is_sparse => {
-                    self.arrive_file(path, member.size, &mut members, &mut arrived, lease)?;
+                    self.receive_file(path, member.size, &mut members, &mut received, lease)?;
                 }
                 EntryType::Symlink => {
                     let target = clean(&path.parent().unwrap_or(Path::new("")).join(target));
-                    arrived.links.insert(path, target);
+                    received.links.insert(path, target);
                 }
                 EntryType::Link => {
-                    arrived.links.insert(path, clean(target));
+                    received.links.insert(path, clean(target));
                 }
                 _ => {}
             }
         }
-        Ok(arrived)
+        Ok(received)
     }
 
-    fn arrive_file(
+    fn receive_file(
         &self,
         path: PathBuf,
         size: u64,
         content: &mut impl Read,
-        arrived: &mut Arrived,
+        received: &mut Received,
         lease: &mut Lease,
     ) -> Result<(), Error> {
         if let Some(list) = [OCI_LIST, DOCKER_LIST].into_iter().find(|list| path == Path::new(list))
@@ -155,7 +155,7 @@ impl Images {
             }
             let mut bytes = Vec::new();
             content.read_to_end(&mut bytes).map_err(damaged)?;
-            arrived.lists.insert(list, bytes);
+            received.lists.insert(list, bytes);
             return Ok(());
         }
         let named = path.strip_prefix(BLOBS).ok().and_then(|name| name.to_str());
@@ -167,14 +167,14 @@ impl Images {
         if let Some(digest) = expected {
             lease.add(digest);
             if self.blobs().size(digest) == Some(size) {
-                // The content must be the same, otherwise the archive is wrong.
-                arrived.files.insert(path, Stored { digest, size, is_gzip: false });
+                // The blob is here already. Its digest is the name of this file, so the content is the same.
+                received.files.insert(path, Stored { digest, size, is_gzip: false });
                 return Ok(());
             }
         }
         let stored = self.store(&path, content, expected)?;
         lease.add(stored.digest);
-        arrived.files.insert(path, stored);
+        received.files.insert(path, stored);
         Ok(())
     }
 
@@ -203,16 +203,16 @@ impl Images {
     fn images_of_docker(
         &self,
         list: &[u8],
-        arrived: &Arrived,
+        received: &Received,
         lease: &mut Lease,
     ) -> Result<Vec<Loaded>, Error> {
         let images: Vec<DockerImage> = serde_json::from_slice(list)
             .map_err(|error| none(format!("its {DOCKER_LIST} cannot be read: {error}")))?;
         let mut loaded = Vec::new();
         for image in images {
-            let config = arrived.find(&image.config)?;
+            let config = received.find(&image.config)?;
             let layer = |path: &PathBuf| {
-                let stored = arrived.find(path)?;
+                let stored = received.find(path)?;
                 let kind = if stored.is_gzip { "+gzip" } else { "" };
                 Ok(stored.descriptor(&format!("{OCI_LAYER}{kind}")))
             };
@@ -251,7 +251,7 @@ impl Stored {
     }
 }
 
-impl Arrived {
+impl Received {
     /// The file `path`; follows one link.
     fn find(&self, path: &Path) -> Result<Stored, Error> {
         let path = clean(path);

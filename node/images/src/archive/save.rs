@@ -11,11 +11,11 @@ use crate::manifest::{Document, OCI_INDEX, OCI_MANIFEST};
 use crate::{Digest, Error, Images, Reference};
 
 impl Images {
-    /// Writes images to `archive`, in a format that [`Images::load`] and Docker can read. For an index with
-    /// several platforms, it contains those that are stored here.
+    /// Writes images to `archive`, in a format that [`Images::load`] and Docker can read. Of an image for
+    /// several platforms, only the platforms that are stored here are written.
     ///
     /// # Errors
-    /// [`Error::Unknown`], [`Error::Incomplete`] before anything is written; later errors of the writer.
+    /// [`Error::Unknown`] or [`Error::Incomplete`] before anything is written, or an error of the writer.
     pub fn save(&self, names: &[Reference], archive: impl Write) -> Result<(), Error> {
         let mut lease = self.lease();
         let (mut entries, mut docker, mut blobs) = (Vec::new(), Vec::new(), BTreeSet::new());

@@ -55,7 +55,7 @@ pub(super) fn open(root: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS;
     loop {
         match openat2(root, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve) {
-            // Something on the machine was renamed in the meantime.
+            // Another process renamed something meanwhile: try again.
             Err(Errno::AGAIN | Errno::INTR) => {}
             opened => return opened,
         }
@@ -83,7 +83,8 @@ impl Below {
             for layer in layers {
                 let Some(found) = Found::open(&layer, &prefix)? else { continue };
                 if found.is_whiteout() || found.kind() != FileType::Directory {
-                    // This entry hides the layers below it, but is itself hidden by a directory above it.
+                    // This entry hides the layers below it. It is visible only if no layer above has a directory
+                    // here.
                     if seen.is_empty() && !found.is_whiteout() {
                         top = Some(found);
                     }

@@ -17,7 +17,7 @@ const BZIP2: &[u8] = b"BZh";
 /// Size of the buffer for compressed input.
 const BUFFER: usize = 64 << 10;
 
-/// A reader of what `input` is without its compression: gzip, zstd or none.
+/// A reader of the decompressed `input`, whose format is gzip, zstd or not compressed.
 ///
 /// # Errors
 /// When it cannot be read, or is compressed in another way.

@@ -28,7 +28,7 @@ pub(crate) use tar::Members;
 pub(crate) use tree::Contents;
 use tree::{Form, Tree};
 
-use swarm_file::Room;
+use swarm_file::DiskReserve;
 
 use crate::digest::Hasher;
 use crate::{Digest, Error};
@@ -52,7 +52,7 @@ pub(crate) fn unpack(
     below: Below,
     reserve: u64,
 ) -> Result<Contents, Error> {
-    let tree = Tree::new(Form::Layer(layer), into, below, Room::new(reserve))?;
+    let tree = Tree::new(Form::Layer(layer), into, below, DiskReserve::new(reserve))?;
     let (written, found, read) = thread::scope(|scope| {
         let (to_tree, parts) = sync_channel(PARTS);
         let (to_hasher, hashed) = sync_channel(PARTS);
@@ -92,13 +92,14 @@ pub(crate) fn unpack(
 /// The directory then has a part of the files, and must be removed.
 pub fn unpack_files(archive: impl Read + Send, into: &Path, reserve: u64) -> Result<(), Error> {
     let damaged = |why| Error::Damaged { what: "the archive".to_owned(), why };
-    let tree = Tree::new(Form::Files, into, Below::default(), Room::new(reserve))?;
+    let tree = Tree::new(Form::Files, into, Below::default(), DiskReserve::new(reserve))?;
     let mut members = Members::new(inflate(archive).map_err(damaged)?);
     let contents = tree.write(&mut members)?;
     if contents.members == 0 {
         return Err(damaged(io::Error::other("nothing is in it")));
     }
-    // Checksums of the compression come last. Behind the block that ended the members there is at least another.
+    // Read to the end: checksums of the compression come last. The end of an archive has at least one more
+    // block.
     match tree::drain(members.into_inner()).map_err(damaged)? {
         0 => Err(damaged(io::Error::other("its end is missing"))),
         _rest => Ok(()),

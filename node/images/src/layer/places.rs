@@ -27,13 +27,14 @@ const LINKS_MAX: usize = 40;
 /// Maximum size of the paths of emptied directories, which are kept in memory until the layer is complete.
 const PATHS_MAX: usize = 64 << 20;
 
-/// An open directory of the layer. When it is closed, it gets back the time that it had: new entries change it.
+/// An open directory of the layer. New entries change its modification time, which is restored when this is
+/// dropped.
 #[derive(Debug)]
 pub(super) struct Place {
     pub(super) dir: OwnedFd,
     /// Its path, without links.
     pub(super) path: PathBuf,
-    /// When it changed, in seconds since 1970: archives have no more than that.
+    /// Its modification time, in whole seconds since 1970, as in archives.
     mtime: i64,
 }
 
@@ -64,7 +65,7 @@ pub(super) struct Places {
     below: Below,
     /// Whether whiteouts delete files of the lower layers. Otherwise they are devices like others.
     has_whiteouts: bool,
-    /// The last result: most members come directory by directory.
+    /// The last result. Archives usually list one directory after the other, so it is often needed again.
     last: Option<(PathBuf, Rc<Place>)>,
     opaque: BTreeSet<PathBuf>,
     /// Size of the paths in `opaque`.
@@ -106,7 +107,7 @@ impl Places {
         &self.root
     }
 
-    /// Call it when a name may have another meaning from now on.
+    /// Discards the last result. Call it when a path may lead to another directory from now on.
     pub(super) fn forget(&mut self) {
         self.last = None;
     }
@@ -118,7 +119,7 @@ impl Places {
         {
             return Ok(place.clone());
         }
-        // Another path may lead to the same directory, so it must be closed first.
+        // This path may lead to the same directory as the last one, which must be closed first.
         self.forget();
         let place = match Place::open(&self.root, path) {
             Ok(place) => place,
@@ -136,7 +137,7 @@ impl Places {
     /// Hides the content of the lower layers in a directory.
     ///
     /// # Errors
-    /// [`Errno::NOBUFS`] if the paths of all of them are too large, as they are kept in memory.
+    /// [`Errno::NOBUFS`] if the paths of all these directories take too much memory.
     pub(super) fn hide(&mut self, place: &Path) -> Result<(), Errno> {
         self.kept += place.as_os_str().len() + size_of::<PathBuf>();
         if self.kept > PATHS_MAX {

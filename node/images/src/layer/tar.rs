@@ -10,7 +10,7 @@ use tar::{EntryType, Header};
 use super::extents::{self, Extents};
 
 pub(super) const BLOCK: u64 = 512;
-/// Long names and attributes of one member.
+/// Maximum size of the long names and attributes of one member.
 const EXTENSIONS_MAX: u64 = 1 << 20;
 /// The prefix of extended attributes in PAX.
 const XATTR: &[u8] = b"SCHILY.xattr.";
@@ -97,7 +97,7 @@ impl<R: Read> Members<R> {
         Self { input, left: 0, padding: 0 }
     }
 
-    /// The input, behind the last member.
+    /// The input after the last member.
     pub(crate) fn into_inner(self) -> R {
         self.input
     }
@@ -176,7 +176,7 @@ impl<R: Read> Members<R> {
         let old = header.as_old();
         let or_field = |told: Option<u64>, bytes, name| told.map_or_else(|| field(bytes, name), Ok);
         let size = or_field(more.size, &old.size, "size")?;
-        // A link may have the size of its target, but never has content.
+        // The header of a link may have the size of its target, but only files have content.
         let has_content =
             matches!(kind, EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse);
         let extents = match kind {

@@ -1,4 +1,4 @@
-//! Archives as directories: what overlayfs needs of layers, and what no archive must be able to do.
+//! Unpacking archives: the form that overlayfs needs, and archives that must not cause any damage.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
@@ -41,7 +41,7 @@ fn a_layer_is_unpacked_in_the_form_for_overlayfs() {
     if !is_root() {
         return;
     }
-    // It contains a line feed, which does not end a PAX record.
+    // The value contains a line feed, which does not end a PAX record.
     let capability =
         b"\x01\x00\x00\x02\x00\x0a\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00";
     let long = "n".repeat(200);
@@ -100,7 +100,7 @@ fn a_bad_entry_is_refused_and_changes_nothing_outside_the_layer() {
     let deep = "d/".repeat(48);
     let mut nested = Tar::new();
     for at in 0..6 {
-        // Each link is as deep as a name in a header can be, and contains the next one.
+        // Each link leads to a path that begins with the previous link, and is as long as a header permits.
         let below = if at == 0 { String::new() } else { format!("l{}/", at - 1) };
         nested = nested
             .dir(&format!("{below}{deep}"))
@@ -130,7 +130,7 @@ fn a_bad_entry_is_refused_and_changes_nothing_outside_the_layer() {
         let error = unpacked(&layer, &[]).unwrap_err().to_string();
         assert!(error.contains(word), "{word}: {error}");
         assert!(error.contains(&Digest::of(&layer).to_string()), "{error}");
-        // Only in layers are there names that delete files.
+        // Names that delete files exist only in layers.
         if word != "a directory above" {
             let error = plain(&layer).unwrap_err().to_string();
             assert!(error.contains(word) && error.contains("the archive"), "{word}: {error}");
@@ -278,7 +278,7 @@ fn a_damaged_or_different_layer_is_refused() {
     };
     let error = try_with(&packed, other);
     assert!(matches!(error, Error::Mismatch { .. }), "{error}");
-    // Members after the end of the archive belong to the digest.
+    // The digest includes data after the end of the archive.
     let longer = [layer.clone(), vec![0; 4096]].concat();
     let error = try_with(&longer, Digest::of(&layer));
     assert!(matches!(error, Error::Mismatch { .. }), "{error}");
@@ -349,7 +349,7 @@ fn zstd_is_read_frame_by_frame() {
     assert!(cut.is_err());
 }
 
-/// Paths with a few parts. One of them leads to a directory that no layer may change.
+/// Paths with up to four parts. One of the parts, `@`, leads to a directory that no layer may change.
 fn paths() -> impl Strategy<Value = String> {
     // A refused entry ends the layer, so such parts are rare.
     let parts = "a a a a a b b b b b c c c d d d @ @ . .. .wh.a .wh.b .wh..wh..opq";

@@ -15,7 +15,7 @@ use rustix::fs::{
     symlinkat, unlinkat,
 };
 use rustix::io::Errno;
-use swarm_file::Room;
+use swarm_file::DiskReserve;
 use tar::EntryType;
 
 use super::attributes::{Attributes, set_sum, sum};
@@ -73,7 +73,7 @@ pub(super) struct Tree {
     form: Form,
     places: Places,
     contents: Contents,
-    room: Room,
+    room: DiskReserve,
     buffer: Vec<u8>,
 }
 
@@ -86,7 +86,12 @@ struct Spot<'a> {
 
 impl Tree {
     /// Prepares to write into the empty directory `base`.
-    pub(super) fn new(form: Form, base: &Path, below: Below, room: Room) -> Result<Self, Error> {
+    pub(super) fn new(
+        form: Form,
+        base: &Path,
+        below: Below,
+        room: DiskReserve,
+    ) -> Result<Self, Error> {
         let places = Places::new(base, below, form != Form::Files)?;
         Ok(Self { form, places, contents: Contents::default(), room, buffer: vec![0; PART] })
     }
@@ -262,7 +267,7 @@ impl Tree {
         }
         let deleted = &name[WHITEOUT.len()..];
         if deleted.starts_with(WHITEOUT) {
-            // These are internal files of aufs.
+            // Names with a double prefix are internal files of aufs.
             return Ok(());
         }
         if matches!(deleted, b"" | b"." | b"..") {
@@ -296,8 +301,8 @@ impl Tree {
             .map_err(|error| self.failed(spot.shown, error))
     }
 
-    /// Creates a file of this size; `content` has only these parts of it, each with its offset and length. Returns
-    /// the CRC-32C of the parts.
+    /// Creates a file of `size` bytes. `content` has only some `parts` of the file, each given by its offset and
+    /// length. Returns the CRC-32C of the parts.
     fn file<R: Read>(
         &mut self,
         spot: &Spot<'_>,

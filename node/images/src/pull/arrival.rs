@@ -49,7 +49,7 @@ impl Arrivals {
     }
 }
 
-/// Tells all readers of a blob that its download has ended early, if it is incomplete when this is dropped.
+/// When it is dropped before the blob is complete, tells all readers that the download has ended early.
 #[derive(Debug)]
 pub(super) struct Unfinished(pub(super) Arc<Arrival>);
 

@@ -82,7 +82,7 @@ impl Job<'_> {
                 }
                 Some(found) => {
                     let registry = self.name.registry().to_owned();
-                    return Err(Error::Lies { registry, what, expected: digest, found });
+                    return Err(Error::WrongContent { registry, what, expected: digest, found });
                 }
             }
         }

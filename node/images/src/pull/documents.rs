@@ -5,7 +5,7 @@ use tokio::time::timeout;
 
 use super::{Job, Source, blocking};
 use crate::manifest::{DOCUMENT_MAX, Document, Manifest};
-use crate::{Digest, Error};
+use crate::{Digest, Error, Images, Platform};
 
 /// A document of an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,6 +86,40 @@ impl Job<'_> {
             return Ok(());
         }
         self.keep(self.fetch_document(kind, digest).await?).await
+    }
+
+    /// The platforms of an image; `bytes` is its manifest or index.
+    pub(super) async fn platforms(
+        &self,
+        digest: Digest,
+        bytes: &[u8],
+    ) -> Result<Vec<Platform>, Error> {
+        match super::read(digest, bytes)? {
+            Document::Index(index) => {
+                // A manifest without a platform may be for any platform.
+                let open = index.manifests.iter().filter(|it| it.platform.is_none());
+                let open = open.map(|_manifest| Platform::default());
+                Ok(index.platforms().into_iter().chain(open).collect())
+            }
+            Document::Manifest(manifest) => {
+                let digest = manifest.config.digest;
+                let config = self.read_document(Kind::Configuration, digest).await?;
+                Ok(vec![Images::platform_of(digest, &config)?])
+            }
+        }
+    }
+
+    /// Reads a document that is stored here. Otherwise gets it from elsewhere, without storing it.
+    pub(super) async fn read_document(&self, kind: Kind, digest: Digest) -> Result<Vec<u8>, Error> {
+        let what = match kind {
+            Kind::Manifest => "manifest",
+            Kind::Configuration => "configuration",
+        };
+        let images = self.images.clone();
+        match blocking(move || images.blobs().document(what, digest)).await {
+            Ok(bytes) => Ok(bytes),
+            Err(_absent) => self.fetch_document(kind, digest).await,
+        }
     }
 
     /// Gets a document from another node, a mirror or the registry.

@@ -54,7 +54,7 @@ impl Follow {
             if step == Step::Whole { blobs.path(self.digest) } else { blobs.partial(self.digest) };
         match File::open(path) {
             // The download has ended since `step` was read, and the file has another name now. The next step
-            // tells.
+            // shows the result.
             Err(error) if error.kind() == io::ErrorKind::NotFound && step != Step::Whole => {
                 Ok(false)
             }

@@ -99,14 +99,21 @@ impl Images {
     pub async fn resolve(&self, name: &Reference, how: &Pull) -> Result<Resolved, Error> {
         let job = self.job(name, how).await?;
         let (digest, bytes) = job.ask_for_manifest(&job.wanted()).await?;
-        let platforms = match read(digest, &bytes)? {
-            Document::Index(index) => index.platforms(),
-            Document::Manifest(manifest) => {
-                let bytes = job.fetch_document(Kind::Configuration, manifest.config.digest).await?;
-                vec![Self::platform_of(manifest.config.digest, &bytes)?]
-            }
-        };
+        let platforms = job.platforms(digest, &bytes).await?;
         Ok(Resolved { digest, platforms })
+    }
+
+    /// The platforms of the image `name`, which must have a digest. Asks this node first, then other sources,
+    /// then the registry. Stores nothing.
+    ///
+    /// # Errors
+    /// Why there was no answer.
+    pub async fn platforms(&self, name: &Reference, how: &Pull) -> Result<Vec<Platform>, Error> {
+        let job = self.job(name, how).await?;
+        let unnamed = || Error::Unknown { image: name.familiar() };
+        let digest = name.digest().ok_or_else(unnamed)?;
+        let bytes = job.read_document(Kind::Manifest, digest).await?;
+        job.platforms(digest, &bytes).await
     }
 
     /// Pulls the image `name` for this node's platform and unpacks it. A name without a digest becomes a tag. May
@@ -153,10 +160,10 @@ impl Images {
         // If a part is missing, this also ends the unpacking.
         drop(arrivals);
         let unpacked = joined(unpacking).await;
-        fetched?;
         let (images, name) = (self.clone(), name.clone());
         blocking(move || {
-            // The reader may have missed that another pull continued the download.
+            fetched.map_err(|error| images.measured(digest, error))?;
+            // The reader may have missed that another pull continued the download. Then unpack the image now.
             if unpacked.is_err() {
                 images.image(digest)?;
             }

@@ -50,7 +50,7 @@ pub trait Source: Debug + Send + Sync {
     fn read(&self, digest: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>>;
 }
 
-/// The rank of a source for a blob, highest first. Each blob has another order, so the work is shared.
+/// The rank of a source for a blob, highest first. The order differs from blob to blob, so the work is shared.
 fn rank(digest: Digest, name: &str) -> Reverse<Digest> {
     Reverse(Digest::of(&[digest.as_bytes(), name.as_bytes()].concat()))
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::*;
 use crate::testing::registry::{Registry, Reply, Request};
 use crate::testing::{Layout, Tar, is_root, settings};
-use crate::{Credentials, Proxies};
+use crate::{Credentials, Mirrors, Proxies};
 
 /// An image with a large and a small layer, both incompressible; returns the large one's blob.
 fn layout() -> (Layout, Digest, Digest) {
@@ -259,7 +259,7 @@ async fn a_token_is_fetched_with_the_login_and_sent_to_no_other_server() {
         ..Pull::default()
     };
     let error = images.pull(&name, &login("wrong")).await.unwrap_err().to_string();
-    assert!(error.contains("does not take the login"), "{error}");
+    assert!(error.contains("does not accept the login"), "{error}");
     images.pull(&name, &login("secret")).await.unwrap();
     assert!(is_whole(&images, digest));
     let token = &registry.seen("/token?")[1].path;
@@ -292,8 +292,9 @@ async fn a_mirror_is_asked_first_and_the_registry_if_it_fails() {
     });
     let dir = tempfile::tempdir().unwrap();
     let mut settings = settings();
-    let mirrors = vec![format!("http://{}", mirror.address)];
-    settings.registries.mirrors.insert(registry.address.to_string(), mirrors);
+    let (origin, address) = (registry.address.to_string(), format!("http://{}", mirror.address));
+    settings.registries.mirrors =
+        Mirrors::new(move |asked| (asked == origin).then(|| address.clone()).into_iter().collect());
     let images = Images::open(dir.path(), settings).unwrap();
     images.pull(&registry.name("v0"), &Pull::default()).await.unwrap();
     assert!(is_whole(&images, digest));
@@ -392,6 +393,7 @@ async fn an_image_that_is_larger_than_the_disk_is_not_begun() {
     let (_dir, images) = node();
     let error = images.pull(&registry.name("v0"), &Pull::default()).await.unwrap_err();
     assert!(matches!(error, Error::DiskFull { .. }), "{error}");
+    assert!(error.to_string().contains(" MiB must be free, and "), "{error}");
     assert!(registry.seen(&blob.to_string()).is_empty());
 }
 
@@ -407,7 +409,7 @@ async fn a_pull_uses_the_proxy_with_its_login() {
     let dir = tempfile::tempdir().unwrap();
     for (login, is_taken) in [("me:wrong", false), ("me:secret", true)] {
         let mut settings = settings();
-        settings.registries.insecure = vec!["registry.invalid".to_owned()];
+        settings.registries.mirrors = Mirrors::new(|registry| vec![format!("http://{registry}")]);
         let url = format!("http://{login}@{}", proxy.address);
         settings.registries.proxies =
             Proxies::read(|name| (name == "HTTP_PROXY").then(|| url.clone()));

@@ -23,14 +23,12 @@ fn is_loopback(host: &str) -> bool {
 }
 
 impl Address {
-    /// The server of a registry as written in image names. Loopback registries and those in `insecure` do not use
-    /// TLS.
-    pub(super) fn of_registry(registry: &str, insecure: &[String]) -> Option<Self> {
+    /// The server of a registry as written in image names. Registries on loopback addresses have no TLS either.
+    pub(super) fn of_registry(registry: &str, is_plain: bool) -> Option<Self> {
         let server = if registry == DOCKER_HUB.0 { DOCKER_HUB.1 } else { registry };
         let uri: Uri = format!("https://{server}/").parse().ok()?;
         let found = Self::of(&uri)?;
-        let is_plain = is_loopback(&found.host) || insecure.iter().any(|name| name == registry);
-        if !is_plain {
+        if !is_plain && !is_loopback(&found.host) {
             return Some(found);
         }
         let port = uri.port_u16().unwrap_or(80);
@@ -49,8 +47,8 @@ impl Address {
         (!host.is_empty()).then_some(Self { has_tls, host, port })
     }
 
-    /// Whether this server may redirect a client to `next`: to itself, unless that gives up TLS, or to another
-    /// server that has TLS and is not on this machine.
+    /// Whether this server may redirect a client to `next`. Redirects to the same host are allowed, except from
+    /// TLS to plain HTTP. Other hosts must have TLS, and must not be this machine.
     pub(super) fn may_lead_to(&self, next: &Self) -> bool {
         let same_host = self.host == next.host;
         same_host && (next.has_tls || !self.has_tls) || next.has_tls && !is_loopback(&next.host)
@@ -97,7 +95,6 @@ mod tests {
 
     #[test]
     fn only_loopback_and_named_registries_go_without_tls() {
-        let insecure = ["old.example:5000".to_owned()];
         for (registry, url) in [
             ("docker.io", "https://registry-1.docker.io"),
             ("ghcr.example", "https://ghcr.example"),
@@ -108,7 +105,8 @@ mod tests {
             ("[::1]:5000", "http://[::1]:5000"),
             ("localhost", "http://localhost"),
         ] {
-            let address = Address::of_registry(registry, &insecure).unwrap();
+            let is_plain = registry.starts_with("old.");
+            let address = Address::of_registry(registry, is_plain).unwrap();
             assert_eq!(address.to_string(), url);
             assert_eq!(Address::of(&address.url("/v2/").unwrap()), Some(address));
         }

@@ -23,7 +23,7 @@ pub enum Login {
     /// The one that `docker login` has stored, if there is one.
     #[default]
     Stored,
-    /// This one.
+    /// The given one.
     Given(Credentials),
     /// None: only public images can be pulled.
     Nobody,
@@ -186,7 +186,7 @@ impl Credentials {
         }
     }
 
-    /// The login of a user, whose password may be a token. `None` without a user.
+    /// The login of a user; the password may be a token. `None` if there is no user.
     pub(super) fn of(user: String, password: String) -> Option<Self> {
         match user.as_str() {
             "" => None,

@@ -27,7 +27,7 @@ impl Session {
             bytes.map_err(|error| self.odd(format!("it gave no whole manifest: {error}")))?;
         let found = Digest::of(&bytes);
         match reference.parse().ok().or(told) {
-            Some(expected) if expected != found => Err(Error::Lies {
+            Some(expected) if expected != found => Err(Error::WrongContent {
                 registry: self.registry.clone(),
                 what: "manifest",
                 expected,
@@ -48,13 +48,16 @@ impl Session {
         let bytes = bytes.map_err(|error| self.odd(format!("it gave no whole {what}: {error}")))?;
         match Digest::of(&bytes) {
             found if found == digest => Ok(bytes),
-            found => {
-                Err(Error::Lies { registry: self.registry.clone(), what, expected: digest, found })
-            }
+            found => Err(Error::WrongContent {
+                registry: self.registry.clone(),
+                what,
+                expected: digest,
+                found,
+            }),
         }
     }
 
-    /// A blob from byte `offset` on. The answer may begin earlier, and has its start position.
+    /// A blob from byte `offset` on. The answer may begin earlier, so its start position is returned with it.
     pub(crate) async fn blob(&self, digest: Digest, offset: u64) -> Result<(u64, Body), Error> {
         let range = (offset > 0).then(|| (RANGE, format!("bytes={offset}-")));
         let asked = self.get(&format!("blobs/{digest}"), range.into_iter().collect())?;

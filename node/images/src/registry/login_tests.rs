@@ -36,7 +36,7 @@ fn with_password(layout: &Layout) -> Registry {
     })
 }
 
-/// A registry with tokens that are valid for two requests. They permit to pull, and not to push.
+/// A registry with tokens that are valid for two requests. They allow pulls but no pushes.
 fn with_tokens(layout: &Layout) -> Registry {
     let uses = Arc::new(AtomicUsize::new(2));
     Registry::new(layout, move |request| {
@@ -64,7 +64,7 @@ async fn a_registry_is_asked_whether_it_accepts_a_login() {
         let address = registry.address.to_string();
         images.check_login(&address, login("secret")).await.unwrap();
         let error = images.check_login(&address, login("other")).await.unwrap_err().to_string();
-        assert!(error.contains("does not take the login for its images: check user"), "{error}");
+        assert!(error.contains("does not accept the login for its images: check user"), "{error}");
         assert!(error.contains(&format!("`swarm registry login {address}`")), "{error}");
     }
     let open =

@@ -8,6 +8,7 @@ mod fetch;
 mod helper;
 #[cfg(test)]
 mod login_tests;
+mod mirrors;
 mod proxy;
 mod push;
 mod refusal;
@@ -17,7 +18,6 @@ mod tls;
 #[cfg(test)]
 mod tls_tests;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -28,6 +28,7 @@ use tokio_rustls::TlsConnector;
 use address::Address;
 pub use credentials::{Credentials, Login};
 pub(crate) use exchange::Body;
+pub use mirrors::Mirrors;
 pub use proxy::Proxies;
 pub(crate) use session::Session;
 
@@ -36,10 +37,8 @@ use crate::{Error, Reference};
 /// Settings for connections to registries.
 #[derive(Debug, Clone)]
 pub struct RegistrySettings {
-    /// Registries without TLS, as written in image names. Registries on loopback addresses need not be listed.
-    pub insecure: Vec<String>,
-    /// Mirrors of a registry, which are asked before it in this order: `docker.io` → `https://mirror.example`.
-    pub mirrors: BTreeMap<String, Vec<String>>,
+    /// Mirrors, and registries without TLS. Those on loopback addresses need not be declared.
+    pub mirrors: Mirrors,
     /// Files with certificate authorities (PEM) that are trusted in addition to the machine's own.
     pub authorities: Vec<PathBuf>,
     /// The `config.json` in which `docker login` stores logins.
@@ -53,8 +52,7 @@ pub struct RegistrySettings {
 impl Default for RegistrySettings {
     fn default() -> Self {
         Self {
-            insecure: Vec::new(),
-            mirrors: BTreeMap::new(),
+            mirrors: Mirrors::default(),
             authorities: Vec::new(),
             docker_config: None,
             proxies: Proxies::default(),
@@ -97,15 +95,12 @@ impl Registries {
         image: &Reference,
         login: &Login,
     ) -> Result<Vec<Session>, Error> {
-        let mut places = Vec::new();
-        for mirror in self.settings.mirrors.get(image.registry()).into_iter().flatten() {
-            let place = mirror.parse().ok().and_then(|uri| Address::of(&uri));
-            let place = place.ok_or_else(|| Error::Registry {
-                registry: mirror.clone(),
-                why: "it is no address of a mirror: they are written like https://mirror.example"
-                    .to_owned(),
-            })?;
-            // A given login is for the registry itself.
+        let (mut places, own) = (Vec::new(), self.place(image.registry())?);
+        let mirrors = self.settings.mirrors.of(image.registry());
+        let mirrors = mirrors
+            .map_err(|why| Error::Registry { registry: image.registry().to_owned(), why })?;
+        for place in mirrors.into_iter().filter(|place| *place != own) {
+            // A given login is only for the registry itself, not for its mirrors.
             let of_mirror = if *login == Login::Nobody { Login::Nobody } else { Login::Stored };
             let login = self.login(&place.authority(), of_mirror).await;
             places.push(self.session(Some(image), place, login, "pull").await?);
@@ -142,7 +137,7 @@ impl Registries {
             repository: image.map(|image| image.repository().to_owned()),
             actions,
             credentials,
-            insecure: self.settings.insecure.clone(),
+            mirrors: self.settings.mirrors.clone(),
             proxies: self.settings.proxies.clone(),
             tls: self.tls().await?,
             patience: self.settings.patience,
@@ -150,14 +145,14 @@ impl Registries {
         })
     }
 
-    /// Whether `registry` accepts a login. Registries that need none accept any.
+    /// Whether `registry` accepts a login. Registries that need no login accept any.
     pub(crate) async fn check(&self, registry: &str, login: Credentials) -> Result<(), Error> {
         let place = self.place(registry)?;
         self.session(None, place, Some(login), "pull").await?.check().await
     }
 
     fn place(&self, registry: &str) -> Result<Address, Error> {
-        let place = Address::of_registry(registry, &self.settings.insecure);
+        let place = Address::of_registry(registry, self.settings.mirrors.is_plain(registry));
         place.ok_or_else(|| Error::Registry {
             registry: registry.to_owned(),
             why: "it is no address".to_owned(),

@@ -42,12 +42,13 @@ pub(super) async fn of(session: &Session, answer: Response<Body>) -> Error {
     let why = plain(why.as_ref());
     let (registry, image) = (session.registry.clone(), session.image.clone());
     match status {
-        // The text of Go's and nginx's servers.
+        // Servers written in Go, and nginx, answer plain HTTP with this text.
         StatusCode::BAD_REQUEST if needs_tls => {
-            let why = "it takes only TLS, which loopback addresses do not use: name it as its certificate does";
+            let why = "it accepts only TLS, which is not used for loopback addresses: use the name in \
+                       its certificate";
             Error::Registry { registry, why: why.to_owned() }
         }
-        // The token server has accepted the login, but not for this.
+        // The token server has accepted the login, but the login does not permit this request.
         StatusCode::UNAUTHORIZED if session.has_token() => {
             Error::Forbidden { registry, image, why }
         }

@@ -15,6 +15,7 @@ use tokio_rustls::TlsConnector;
 use super::address::Address;
 use super::challenge::{Challenge, Realm};
 use super::exchange::{Body, Sending, exchange};
+use super::mirrors::Mirrors;
 use super::proxy::Proxies;
 use super::route::Route;
 use super::{Credentials, refusal};
@@ -22,7 +23,7 @@ use crate::Error;
 
 /// Maximum number of redirects.
 const REDIRECTS_MAX: u32 = 5;
-/// How often a request to an overloaded server is repeated, and the longest wait.
+/// Maximum number of retries if a server is overloaded, and the maximum delay before each.
 const WAITS_MAX: u32 = 4;
 const WAIT_MAX: Duration = Duration::from_secs(20);
 /// Size limit of an answer that is not a layer.
@@ -48,7 +49,7 @@ pub(crate) struct Session {
     pub(super) repository: Option<String>,
     pub(super) actions: &'static str,
     pub(super) credentials: Option<Credentials>,
-    pub(super) insecure: Vec<String>,
+    pub(super) mirrors: Mirrors,
     pub(super) proxies: Proxies,
     pub(super) tls: TlsConnector,
     pub(super) patience: Duration,
@@ -143,18 +144,21 @@ impl Session {
         match found {
             Some((url, address)) if self.may_go(from, &address) => Ok(url),
             Some((_url, address)) => {
-                let why = format!(
-                    "it redirects requests to {address}, which is not allowed: use TLS, or add that registry to \
-                     the insecure ones"
-                );
-                Err(self.odd(why))
+                let host = address.authority();
+                let remedy = match address.has_tls {
+                    true => String::new(),
+                    false => format!(" without `swarm registry mirror {host} http://{host}`"),
+                };
+                Err(self.odd(format!(
+                    "it redirects requests to {address}, which is not allowed{remedy}"
+                )))
             }
             None => Err(self.odd("it redirects requests to an invalid address")),
         }
     }
 
     fn may_go(&self, from: &Address, next: &Address) -> bool {
-        from.may_lead_to(next) || !next.has_tls && self.insecure.contains(&next.authority())
+        from.may_lead_to(next) || !next.has_tls && self.mirrors.is_plain(&next.authority())
     }
 
     async fn once(
@@ -214,7 +218,7 @@ impl Session {
                 .as_ref()
                 .and_then(Credentials::basic)
                 .ok_or_else(|| self.login_needed())?,
-            None => return Err(self.odd("it demands a login of a kind that is not known")),
+            None => return Err(self.odd("it demands an unknown kind of login")),
         };
         *self.authorization.lock().unwrap_or_else(PoisonError::into_inner) = Some(login);
         Ok(())

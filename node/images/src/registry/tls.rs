@@ -18,7 +18,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::Digest;
 
-/// How the verifier calls an authority's certificate that a server uses as its own.
+/// The verifier's name for this error: a server uses the certificate of an authority as its own.
 const AUTHORITY: &str = "CaUsedAsEndEntity";
 
 /// Reads the authorities. Blocks on the disk.
@@ -50,7 +50,7 @@ pub(super) fn connector(added: &[PathBuf]) -> io::Result<TlsConnector> {
             let verifier = Arc::new(Verifier { verifier, trusted });
             config.dangerous().with_custom_certificate_verifier(verifier)
         }
-        // This machine has no authorities, and no certificate is valid.
+        // Without any authority, no certificate is valid.
         Err(_no_roots) => config.with_root_certificates(roots),
     };
     Ok(TlsConnector::from(Arc::new(config.with_no_client_auth())))
@@ -61,8 +61,8 @@ pub(super) fn explained(error: io::Error) -> io::Error {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match inner {
         Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => io::Error::other(
-            "its certificate is from an unknown authority: add that to the authorities of this machine, and \
-             start the daemon again",
+            "its certificate is from an unknown authority: add it to the authorities of this \
+             machine, and restart the daemon",
         ),
         _other => error,
     }

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::testing::registry::{Connection, Registry};
 use crate::testing::{Layout, settings};
-use crate::{Images, Login, Proxies, Pull, Reference};
+use crate::{Images, Login, Mirrors, Proxies, Pull, Reference};
 
 /// The TLS configuration of a server called `name`, and its own certificate as PEM. With `is_authority`, it could
 /// sign others.
@@ -58,7 +58,7 @@ async fn asked(name: &str, is_authority: bool) -> [Result<(), String>; 2] {
     let ask = async |is_trusted: bool| {
         let mut settings = settings();
         let mirror = format!("https://localhost:{}", registry.address.port());
-        settings.registries.mirrors.insert(down.clone(), vec![mirror]);
+        settings.registries.mirrors = Mirrors::new(move |_registry| vec![mirror.clone()]);
         settings.registries.authorities =
             is_trusted.then(|| authority.clone()).into_iter().collect();
         let images = Images::open(&dir.path().join("images"), settings).unwrap();
@@ -68,7 +68,7 @@ async fn asked(name: &str, is_authority: bool) -> [Result<(), String>; 2] {
         Ok(())
     };
     let refused = ask(false).await;
-    assert!(registry.seen("").is_empty(), "nothing was sent");
+    assert!(registry.seen("").is_empty(), "no request was sent");
     [refused, ask(true).await]
 }
 
@@ -76,7 +76,7 @@ async fn asked(name: &str, is_authority: bool) -> [Result<(), String>; 2] {
 async fn a_registry_needs_a_trusted_certificate_for_its_name() {
     for is_authority in [false, true] {
         let [unknown, known] = asked("localhost", is_authority).await;
-        assert!(unknown.is_err_and(|why| why.contains("from an unknown authority: add that")));
+        assert!(unknown.is_err_and(|why| why.contains("from an unknown authority: add it")));
         assert_eq!(known, Ok(()));
         let [_unknown, other] = asked("other.example", is_authority).await;
         assert!(other.is_err_and(|why| why.contains("not valid for name")));

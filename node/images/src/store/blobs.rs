@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use swarm_file::Room;
+use swarm_file::DiskReserve;
 
 use crate::digest::Hasher;
 use crate::manifest::DOCUMENT_MAX;
@@ -84,6 +84,12 @@ impl Blobs {
         fs::metadata(self.path(digest)).ok().map(|data| data.len())
     }
 
+    /// Number of bytes of a blob that are stored here, including those of an incomplete download.
+    pub(crate) fn arrived(&self, digest: Digest) -> u64 {
+        let partial = || fs::metadata(self.partial(digest)).map_or(0, |data| data.len());
+        self.size(digest).unwrap_or_else(partial)
+    }
+
     /// Opens a blob for reading.
     pub(crate) fn reader(&self, what: &'static str, digest: Digest) -> Result<File, Error> {
         let path = self.path(digest);
@@ -113,7 +119,7 @@ impl Blobs {
             tracing::error!(path = %path.display(), removed, "a part of an image is damaged");
             return Err(Error::Incomplete { what, digest });
         };
-        // Needs no space. On a read-only disk, the bit is corrected at each read.
+        // Writing the corrected bit needs no space. On a read-only disk, the bit is corrected at each read.
         let file = OpenOptions::new().write(true).open(&path);
         let kept = file.and_then(|file| file.write_all_at(&corrected, 0)).is_ok();
         tracing::warn!(path = %path.display(), kept, "a flipped bit was corrected");
@@ -157,7 +163,7 @@ impl Blobs {
         let path = self.temporary();
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
         let file = file.map_err(Error::io("create", &path))?;
-        let (hasher, room) = (Hasher::new(), Room::new(self.reserve));
+        let (hasher, room) = (Hasher::new(), DiskReserve::new(self.reserve));
         Ok(BlobWriter { blobs: self, path, file, hasher, room })
     }
 
@@ -176,7 +182,7 @@ impl Blobs {
         Ok(files)
     }
 
-    /// Removes a blob's file from its name, so that it can be deleted. Returns its temporary path and its size.
+    /// Renames a blob's file, so that it can be deleted. Returns its temporary path and its size.
     pub(crate) fn discard(&self, path: &Path) -> Result<(PathBuf, u64), Error> {
         let size = fs::metadata(path).map_or(0, |data| data.len());
         let gone = self.temporary();
@@ -218,7 +224,7 @@ pub(crate) struct BlobWriter<'a> {
     pub(crate) path: PathBuf,
     file: File,
     hasher: Hasher,
-    room: Room,
+    room: DiskReserve,
 }
 
 impl Write for BlobWriter<'_> {

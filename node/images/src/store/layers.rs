@@ -172,7 +172,7 @@ impl Layers {
             match self.read(number) {
                 Some(layer) if self.is_trusted(&layer) => found.push(layer),
                 Some(_of_another_boot) => remove_tree(&self.discard(number)?.0),
-                // A container may use it: the next collection decides about it.
+                // Keep it, because a container may use it. The next collection removes it if none does.
                 None => tracing::warn!(
                     number,
                     "a layer's record is damaged, the layer is not used again"

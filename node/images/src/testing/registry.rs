@@ -63,7 +63,8 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// Has the blobs of `layout` and its images under tags of `app`. `behaviour` can answer a request first.
+    /// A registry with the blobs of `layout`, and its images as tags of `app`. `behaviour` may answer requests
+    /// instead.
     pub(crate) fn new(
         layout: &Layout,
         behaviour: impl Fn(&Request) -> Option<Reply> + Send + Sync + 'static,

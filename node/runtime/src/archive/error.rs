@@ -7,7 +7,7 @@ use std::path::Path;
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// The path leads out of the directory, through `..` or a link.
-    #[error("{path} leads out of the directory that may be reached")]
+    #[error("{path} leads out of the accessible directory")]
     Outside {
         /// The path.
         path: String,

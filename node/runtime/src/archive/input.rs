@@ -1,10 +1,12 @@
-//! Guards the input of the `tar` crate. The crate reads names of any length into memory, and takes the end of the
-//! input for the end of the archive. This module limits the former and detects the latter.
+//! Guards the input of the `tar` crate. The crate reads names of any length into memory, and treats the end of
+//! the input as the end of the archive. This module limits the length of names and detects an incomplete
+//! archive.
 
 use std::cell::Cell;
 use std::io::{self, Read};
 
-/// Limit for the bytes between the contents of two entries: heads, long names, attributes, and unread contents.
+/// Limit for the bytes between the contents of two entries: headers, long names, attributes, and unread
+/// contents.
 const HEADS_MAX: u64 = 1 << 20;
 
 /// Counts the bytes that are read from an archive.
@@ -21,12 +23,12 @@ impl Watch {
         Watched { watch: self, inner }
     }
 
-    /// From here on an entry's head is read.
+    /// Called before the header of an entry is read.
     pub(super) fn head(&self) {
         self.left.set(HEADS_MAX);
     }
 
-    /// From here on an entry's content is read, which goes to the disk.
+    /// Called before the content of an entry is read. The content goes to the disk, so its size is not limited.
     pub(super) fn contents(&self) {
         self.left.set(u64::MAX);
     }

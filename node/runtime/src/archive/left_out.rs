@@ -7,7 +7,7 @@ use super::error::plain;
 /// Maximum number of sockets that are named; the others are only counted.
 const NAMED_MAX: usize = 100;
 
-/// Skipped sockets: copies of them would be useless.
+/// The skipped sockets. Copies of them would be useless.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LeftOut {
     named: Vec<String>,
@@ -31,7 +31,7 @@ impl LeftOut {
     /// Sentences for people.
     pub fn sentences(&self) -> impl Iterator<Item = String> {
         let named = self.named.iter().map(|name| format!("{name} is a socket and was left out"));
-        let more = (self.more > 0).then(|| format!("so were {} more sockets", self.more));
+        let more = (self.more > 0).then(|| format!("{} more sockets were left out", self.more));
         named.chain(more)
     }
 }

@@ -22,15 +22,15 @@ pub(super) fn target<R: Read>(entry: &Entry<'_, R>, shown: &Path) -> Result<Path
 /// Refuses a link at `path` whose target is not allowed, regardless of what exists on the way now or later.
 ///
 /// # Errors
-/// The link leads out of the directory, or its target cannot be determined: the parent of `a/b` depends on what
-/// `b` will be.
+/// When the link leads out of the directory, or when its target cannot be determined: `b/..` depends on whether
+/// `b` is a link.
 pub(super) fn check(path: &Path, target: &Path, shown: &Path) -> Result<(), ArchiveError> {
     let mut above = path.components().count().saturating_sub(1);
     let mut is_down = false;
     for part in target.components() {
         match part {
             Component::ParentDir if is_down => {
-                return Err(refused(shown, target, ", with \"..\" behind a name"));
+                return Err(refused(shown, target, ", with \"..\" after a name"));
             }
             Component::ParentDir if above == 0 => return Err(outside(shown, target)),
             Component::ParentDir => above -= 1,

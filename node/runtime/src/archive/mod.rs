@@ -37,7 +37,7 @@ pub enum Transfer {
     Unpack {
         /// A directory, or the new name of the copied file or directory.
         path: String,
-        /// Selects one of the two.
+        /// Whether `path` is a directory or a new name.
         naming: Naming,
     },
 }

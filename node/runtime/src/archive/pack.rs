@@ -91,7 +91,8 @@ impl<W: Write> Packer<W> {
         Ok(())
     }
 
-    /// Packs an open file, or a directory without its entries. Returns a directory.
+    /// Packs an open file, or a directory without its entries. Returns a directory, so that the caller packs its
+    /// entries.
     fn opened(&mut self, file: OwnedFd, name: &Path) -> Result<Option<Level>, ArchiveError> {
         let stat = fstat(&file).map_err(|error| ArchiveError::at("look at", name, error))?;
         match FileType::from_raw_mode(stat.st_mode) {
@@ -129,7 +130,8 @@ impl<W: Write> Packer<W> {
         Ok(Level { dir, name: name.to_owned(), names: names.into_iter() })
     }
 
-    /// Packs the entry `inner` of a directory; links are packed as links. Returns a directory.
+    /// Packs the entry `inner` of a directory; links are packed as links. Returns a directory, so that the
+    /// caller packs its entries.
     fn entry(
         &mut self,
         dir: &OwnedFd,

@@ -20,7 +20,7 @@ impl<'a> Part<'a> {
     pub(super) fn new(dir: &'a OwnedFd) -> Result<Self, Errno> {
         let name = OsString::from(format!(".swarm-cp-{}", std::process::id()));
         let part = Self { dir, name };
-        // It is left from a copy that was killed.
+        // A file with this name is left from a copy that was killed.
         match unlinkat(dir, &part.name, AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => Ok(part),
             Err(error) => Err(error),
@@ -38,7 +38,7 @@ impl<'a> Part<'a> {
         let flags = OFlags::WRONLY | OFlags::CLOEXEC;
         if let Ok(file) = openat(self.dir, ".", flags | OFlags::TMPFILE, mode) {
             let own = format!("/proc/self/fd/{}", file.as_raw_fd());
-            // That directory may be hidden from this process.
+            // `/proc` may be hidden from this process.
             if statat(CWD, &own, AtFlags::empty()).is_ok() {
                 return Ok(NewFile { file: file.into(), nameless: Some(own) });
             }
@@ -73,6 +73,6 @@ impl Drop for Part<'_> {
 pub(super) struct NewFile {
     /// The open file.
     pub(super) file: File,
-    /// The kernel's path for it, if it has no name.
+    /// The path of the open file in `/proc`, if it has no name yet.
     nameless: Option<String>,
 }

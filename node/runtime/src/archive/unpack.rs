@@ -24,8 +24,8 @@ use super::{ArchiveError, link, place};
 pub enum Naming {
     /// Unchanged: the destination is an existing directory.
     Kept,
-    /// As in `cp`: unchanged if the destination is a directory; otherwise the destination is the new name of the
-    /// single file or directory in the archive.
+    /// As in `cp`: if the destination is a directory, the names are unchanged. Otherwise, the destination is the
+    /// new name of the single file or directory in the archive.
     Copied,
 }
 
@@ -109,14 +109,14 @@ impl Unpacker {
         let (here, names) = place::of_archive(shown)?;
         let Some(top) = &self.top else { return Ok(names) };
         let mut parts = names.components();
-        // If an archive begins with `.`, later names may have it or not.
+        // If an archive begins with `.`, its later names may begin with `.`, too, but need not.
         let own = if here || self.first.as_ref().is_some_and(|first| first == ".") {
             OsString::from(".")
         } else {
             parts.next().map(|name| name.as_os_str().to_owned()).unwrap_or_default()
         };
         if *self.first.get_or_insert_with(|| own.clone()) != own {
-            let why = "the archive has several things, and the destination is no directory";
+            let why = "the archive has several entries, and the destination is no directory";
             return Err(ArchiveError::refused(shown, why));
         }
         Ok(Path::new(top).join(parts.as_path()))
@@ -164,7 +164,8 @@ impl Unpacker {
         let part = Part::new(&dir).map_err(failed)?;
         symlinkat(target, &dir, part.name()).map_err(failed)?;
         let made = path.with_file_name(part.name());
-        // A target that does not exist, or may not be read, is inside: the check above guarantees it.
+        // If the target does not exist or cannot be read, the check above guarantees that it is inside the
+        // directory.
         if place::open(&self.base, &made, OFlags::PATH).is_err_and(|error| error == Errno::XDEV) {
             return Err(link::outside(shown, target));
         }
@@ -189,7 +190,7 @@ impl Unpacker {
     }
 }
 
-/// The side of a copy that failed.
+/// Which side of a copy failed: the archive or the file.
 enum Filling {
     Reading(io::Error),
     Writing(Errno),

@@ -23,7 +23,7 @@ const ALLOW_MULTI: u32 = 2;
 /// Maximum size of the verifier's log that is read.
 const LOG_MAX: usize = 64 << 10;
 /// Number of its last lines that an error contains.
-const LINES_TOLD: usize = 3;
+const LOG_LINES_SHOWN: usize = 3;
 
 /// The operations before which the kernel runs a program: `enum bpf_attach_type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,7 +88,7 @@ impl fmt::Display for Refused {
     }
 }
 
-/// Memory that programs share, in words. It exists as long as one of the programs.
+/// Memory that programs share, in words. It exists until the last of these programs is removed.
 #[derive(Debug)]
 pub(crate) struct Memory(OwnedFd);
 
@@ -160,16 +160,16 @@ pub(crate) fn load(hook: Hook, program: &[Instruction]) -> Result<OwnedFd, Refus
     // Load it again to get the verifier's log.
     let mut log = vec![0; LOG_MAX];
     load_once(hook, program, &mut log).ok();
-    Err(Refused { error, log: last_words(&log) })
+    Err(Refused { error, log: last_lines(&log) })
 }
 
 /// The end of the verifier's log, without its statistics.
-fn last_words(log: &[u8]) -> String {
+fn last_lines(log: &[u8]) -> String {
     let text = log.split(|byte| *byte == 0).next().unwrap_or_default();
     let text = String::from_utf8_lossy(text);
     let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with("processed "));
     let lines: Vec<_> = lines.collect();
-    lines[lines.len().saturating_sub(LINES_TOLD)..].join(" / ")
+    lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join(" / ")
 }
 
 fn load_once(hook: Hook, program: &[Instruction], log: &mut [u8]) -> io::Result<OwnedFd> {
@@ -246,10 +246,10 @@ mod tests {
     #[test]
     fn an_error_contains_the_log_of_the_verifier() {
         assert_eq!(
-            last_words(b"0: (95) exit\nR0 !read_ok\nprocessed 1 insns\n\0\0"),
+            last_lines(b"0: (95) exit\nR0 !read_ok\nprocessed 1 insns\n\0\0"),
             "0: (95) exit / R0 !read_ok"
         );
-        assert_eq!(last_words(&[0; 8]), "");
+        assert_eq!(last_lines(&[0; 8]), "");
         if !rustix::process::geteuid().is_root() {
             return;
         }

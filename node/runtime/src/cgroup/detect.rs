@@ -1,7 +1,7 @@
 //! Finds this machine's cgroup hierarchies from the contents of `/proc/mounts` and `/proc/self/cgroup`. They are
 //! read as bytes, since a mount may have any name.
 //!
-//! Pure; [`super::Cgroups::probe`] checks whether the hierarchies are writable.
+//! The functions are pure; [`super::Cgroups::probe`] checks whether the hierarchies are writable.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hybrid_machine_has_both_and_joint_mounts_serve_each_controller() {
+    fn a_hybrid_machine_has_v1_and_v2_and_controllers_may_share_a_mount() {
         let mounts = b"cgroup /sys/fs/cgroup/cpu,cpuacct cgroup rw,cpu,cpuacct 0 0\n\
                       cgroup /sys/fs/cgroup/memory cgroup rw,relatime,memory 0 0\n\
                       cgroup /sys/fs/cgroup/systemd cgroup rw,xattr,name=systemd 0 0\n\
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn read_only_and_odd_mounts_do_not_count() {
+    fn read_only_and_malformed_mounts_are_ignored() {
         let mounts = b"cgroup2 /sys/fs/cgroup cgroup2 ro,nosuid 0 0\nrubbish\n\n\
                       /dev/sdb1 /media/gr\xf6sse vfat rw 0 0\n\
                       cgroup /mnt/my\\040groups cgroup rw,pids 0 0\n";

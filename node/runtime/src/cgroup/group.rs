@@ -1,4 +1,4 @@
-//! The groups of one task: found again from its record, killed, emptied, removed.
+//! The groups of one task: finds them from its record, kills their processes, and removes them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{make, v1, v2};
 use crate::path_text;
 
-/// Number of passes for killing by list: programs may fork in the meantime.
+/// Maximum number of passes that kill the listed processes: programs may fork in the meantime.
 const KILL_ROUNDS: usize = 100;
 
 /// The directories of one task's groups. Part of the launch record: its fields are a disk format.
@@ -41,7 +41,8 @@ impl Group {
         match (&self.freezer, self.joined.first()) {
             (Some(freezer), _) => {
                 v1::freeze(freezer, true).ok();
-                // Each process freezes at its next step: a child that is forked before that is listed later.
+                // A process freezes only at its next step. If it forks a child before that, the child is listed
+                // later.
                 let killed = kill_listed(freezer);
                 v1::freeze(freezer, false).ok();
                 killed
@@ -59,7 +60,7 @@ impl Group {
         if listed(unified).is_ok_and(|listed| listed.is_empty()) {
             return true;
         }
-        // As in v1, except that frozen processes end as soon as they are killed.
+        // Freeze the processes first, as in v1. In v2, frozen processes end as soon as they are killed.
         v2::freeze(unified, true).ok();
         let killed = kill_listed(unified);
         v2::freeze(unified, false).ok();

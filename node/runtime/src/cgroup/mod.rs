@@ -1,7 +1,7 @@
-//! Control groups: with them a task's processes are found, limited and killed together.
+//! Control groups: finds, limits and kills all processes of a task together.
 //!
-//! It uses v2 if available (even without controllers, as on hybrid machines), v1 for limits that v2 lacks there,
-//! and none if no hierarchy is writable. Other modules start programs in the groups.
+//! Tasks use v2 if it is available (even without controllers, as on hybrid machines), v1 for limits that v2
+//! lacks there, and no groups if no hierarchy is writable. Other modules start programs in the groups.
 
 mod detect;
 mod files;
@@ -48,7 +48,7 @@ pub struct Limitable {
     pub memory: bool,
     /// Whether the number of processes can be limited.
     pub pids: bool,
-    /// Why published ports are not translated to those that programs listen on; `None` if they are.
+    /// Why published ports are not translated to the ports on which programs listen; `None` if they are.
     pub port_obstacle: Option<String>,
 }
 
@@ -82,18 +82,24 @@ impl Cgroups {
         }
     }
 
+    /// The same as [`Limitable::kind`], without creating a group.
+    pub fn kind() -> Option<&'static str> {
+        let read = |path| fs::read(path).unwrap_or_default();
+        let found = detect::detect(&read("/proc/mounts"), &read("/proc/self/cgroup"));
+        let usable = |at: &Option<Hierarchy>| {
+            at.as_ref().is_some_and(|at| places(at).any(|dir| is_writable(&dir)))
+        };
+        let v1 = [&found.cpu, &found.memory, &found.pids, &found.freezer];
+        kind(usable(&found.unified), v1.into_iter().any(usable))
+    }
+
     /// Finds out which limits this machine supports, and removes everything that it created.
     pub fn trial(name: &str) -> Limitable {
         let all = Self::probe(name);
         let v2 = |name: &str| all.controllers.iter().any(|controller| controller == name);
         let v1 = [&all.cpu, &all.memory, &all.pids, &all.freezer].into_iter().any(Option::is_some);
         let found = Limitable {
-            kind: match (&all.unified, v1) {
-                (Some(_), false) => Some("cgroup v2"),
-                (Some(_), true) => Some("cgroup v1 and v2"),
-                (None, true) => Some("cgroup v1"),
-                (None, false) => None,
-            },
+            kind: kind(all.unified.is_some(), v1),
             cpu: v2("cpu") || all.cpu.is_some(),
             memory: v2("memory") || all.memory.is_some(),
             pids: v2("pids") || all.pids.is_some(),
@@ -207,11 +213,23 @@ fn join<'a>(
     Ok(group.joined.last().expect("pushed in the line before"))
 }
 
+/// The name of the usable hierarchies, for users.
+fn kind(v2: bool, v1: bool) -> Option<&'static str> {
+    match (v2, v1) {
+        (true, false) => Some("cgroup v2"),
+        (true, true) => Some("cgroup v1 and v2"),
+        (false, true) => Some("cgroup v1"),
+        (false, false) => None,
+    }
+}
+
+fn is_writable(dir: &Path) -> bool {
+    rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok()
+}
+
 /// Creates the parent group of all tasks at the first possible place.
 fn parent(at: &Hierarchy, name: &str) -> Option<PathBuf> {
-    places(at).map(|dir| dir.join(name)).find(|dir| {
-        make(dir).is_ok() && rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok()
-    })
+    places(at).map(|dir| dir.join(name)).find(|dir| make(dir).is_ok() && is_writable(dir))
 }
 
 /// The possible places for the parent group: the hierarchy's root, then this process's own group. If a daemon
@@ -252,7 +270,7 @@ mod tests {
         assert!(group.kill(), "{group:?}");
         assert!(!child.wait().unwrap().success());
         assert!(!group.had_oom_kill());
-        // Its new parent reaps the orphan moments later.
+        // The forked process is an orphan now. Its new parent reaps it moments later.
         while group.remove().is_err() {
             std::thread::yield_now();
         }
@@ -273,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_killed_by_itself_and_with_the_whole() {
+    fn a_subgroup_is_killed_alone_and_with_the_whole_group() {
         let task = TaskId::from_raw(task().raw() + 1);
         for cgroups in each_kind() {
             let group = cgroups.create(task, &Limits::default()).unwrap();
@@ -298,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_file_to_kill_by_the_parts_are_listed_too() {
+    fn without_cgroup_kill_processes_in_subgroups_are_killed_too() {
         let task = TaskId::from_raw(task().raw() + 2);
         for cgroups in each_kind() {
             let group = cgroups.create(task, &Limits::default()).unwrap();
@@ -315,7 +333,7 @@ mod tests {
     #[test]
     fn a_trial_leaves_no_group_behind() {
         let name = format!("swarm-trial-{}", std::process::id());
-        Cgroups::trial(&name);
+        assert_eq!(Cgroups::trial(&name).kind, Cgroups::kind(), "`info` and `doctor` agree");
         let read = |path| fs::read(path).unwrap();
         let found = detect::detect(&read("/proc/mounts"), &read("/proc/self/cgroup"));
         let all =
@@ -338,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_without_a_hierarchy_are_refused_and_no_limits_are_fine() {
+    fn without_a_hierarchy_only_tasks_without_limits_are_accepted() {
         let none = Cgroups::default();
         assert_eq!(none.create(task(), &Limits::default()).unwrap(), Group::default());
         for limits in [

@@ -14,11 +14,11 @@ pub(super) const DAEMON: &str = "daemon";
 /// Number of passes for moving the processes of a group: programs may fork in the meantime.
 const MOVE_ROUNDS: usize = 100;
 
-/// Whether `group` may pass its controllers on to its subgroups. The group of a systemd service must not: while it
-/// does and tasks exist below it, systemd cannot start the service's daemon in it again.
+/// Whether `group` may pass its controllers on to its subgroups. The group of a systemd service must not:
+/// otherwise systemd could not start the service's daemon in it again while tasks exist below it.
 pub(super) fn can_share(group: &Path) -> bool {
-    // This process's group may be a subgroup of the service's. The user's service manager, further up, is a
-    // service, too.
+    // Only the innermost unit counts. This process may be in a subgroup of its service, and the user's service
+    // manager further up is a service, too.
     let units = group.ancestors().filter_map(|above| above.extension()?.to_str());
     let mut units = units.filter(|kind| matches!(*kind, "service" | "scope" | "slice"));
     units.next() != Some("service")
@@ -52,10 +52,10 @@ fn hand_down(parent: &Path, controller: &str) -> io::Result<()> {
 /// for its subgroups. This applies if the daemon and its parent process are in a group that was delegated to their
 /// user, or in a container.
 ///
-/// It is done even if the kernel accepts the controllers: it would accept `cpu` and `pids`, and then refuse all
-/// processes in the subgroups.
+/// The processes are moved even if the kernel accepts the controllers: it would accept `cpu` and `pids`, and
+/// then refuse all processes in the subgroups.
 fn vacate(group: &Path) -> io::Result<()> {
-    // The root, which has no type, may have processes and controllers.
+    // The root group has no such file. It may have both processes and controllers.
     if !group.join("cgroup.type").exists() {
         return Ok(());
     }
@@ -84,7 +84,8 @@ pub(super) fn limit(group: &Path, limits: &Limits) -> Result<(), Refused> {
     if let Some(bytes) = limits.memory {
         write(&group.join("memory.max"), &bytes.0.to_string())
             .map_err(|source| Refused { limit: "memory", source })?;
-        // Not every kernel has both files. Without them swap counts separately, and a single child may be killed.
+        // Some kernels lack these files. Then swap is not limited, and the kernel may kill a single process
+        // instead of all.
         write(&group.join("memory.swap.max"), "0").ok();
         write(&group.join("memory.oom.group"), "1").ok();
     }
@@ -129,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_keeps_its_group_as_systemd_needs_it() {
+    fn the_group_of_a_systemd_service_is_not_shared() {
         let check =
             |group: &str, expect| assert_eq!(can_share(Path::new(group)), expect, "{group}");
         check("/sys/fs/cgroup", true);

@@ -1,5 +1,5 @@
-//! A read-only mount of the binary that starts containers. Otherwise a program that gets hold of the binary
-//! (`/proc/PID/exe`) could replace it, and would be root on the host at the next start.
+//! A read-only mount of the binary that starts containers. Otherwise a program in a container could open the
+//! binary (`/proc/PID/exe`) and replace it. The replacement would run as root on the host at the next start.
 
 use std::fs::File;
 use std::io;

@@ -9,7 +9,7 @@ use super::spec::{Container, Device, Mount, Source};
 use super::{capabilities, limits, seccomp};
 
 /// The limit of overlayfs.
-const LAYERS_MAX: usize = 500;
+pub(super) const LAYERS_MAX: usize = 500;
 
 /// Whether this machine can run such a container.
 ///
@@ -39,7 +39,7 @@ pub(crate) fn check(spec: &Container) -> Result<(), String> {
 /// Whether the capabilities and kernel parameters exist. Their names are the same on all machines.
 ///
 /// # Errors
-/// The first name that does not, and the reason.
+/// The first name that does not exist, and the reason.
 pub fn check_names(spec: &Container) -> Result<(), String> {
     capabilities::of(spec)?;
     spec.sysctls.keys().try_for_each(|name| limits::check_sysctl(name, spec.network))

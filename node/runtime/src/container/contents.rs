@@ -21,6 +21,11 @@ fn of(mounts: &[Mount]) -> impl Iterator<Item = &Content> {
     })
 }
 
+/// Whether there are any contents to pass.
+pub(crate) fn is_needed(mounts: &[Mount]) -> bool {
+    of(mounts).next().is_some()
+}
+
 /// The total size of all contents.
 pub(super) fn size(mounts: &[Mount]) -> u64 {
     of(mounts).map(|content| content.0.len() as u64 + 4096).sum()

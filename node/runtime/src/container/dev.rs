@@ -34,7 +34,7 @@ const LINKS: [(&str, &str); 5] = [
     ("pts/ptmx", "ptmx"),
 ];
 
-/// Mounts it. `terminal` is the program's terminal as a path on the host. The umask must be 0.
+/// Mounts `/dev`. `terminal` is the program's terminal as a path on the host. The umask must be 0.
 pub(super) fn mount(root: &OwnedFd, spec: &Container, terminal: Option<&Path>) -> Result {
     let dev = own(root).of(Part::Dev)?;
     if let Some(terminal) = terminal {

@@ -3,8 +3,10 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use rustix::fs::{major, minor};
 
@@ -63,10 +65,24 @@ pub(crate) fn rule(spec: &Container, group: Option<&Path>) -> bool {
         return true;
     }
     let Some(group) = group.and_then(|group| File::open(group).ok()) else { return false };
+    let attach = |program: &OwnedFd| bpf::attach(&group, Hook::Device, program).is_ok();
+    if spec.devices.is_empty() {
+        return common_program().is_some_and(attach);
+    }
     let asked = spec.devices.iter().filter_map(|device| nodes(device).ok()).flatten();
     let rules: Vec<Rule> = COMMON.into_iter().chain(asked.map(|node| node.rule())).collect();
-    let loaded = bpf::load(Hook::Device, &program(&rules));
-    loaded.is_ok_and(|program| bpf::attach(group, Hook::Device, &program).is_ok())
+    bpf::load(Hook::Device, &program(&rules)).is_ok_and(|program| attach(&program))
+}
+
+/// The program for [`COMMON`]. It is loaded once, because the kernel needs longer to verify it than to create the
+/// cgroup.
+fn common_program() -> Option<&'static OwnedFd> {
+    static LOADED: OnceLock<OwnedFd> = OnceLock::new();
+    if LOADED.get().is_none() {
+        let loaded = bpf::load(Hook::Device, &program(&COMMON)).ok()?;
+        return Some(LOADED.get_or_init(|| loaded));
+    }
+    LOADED.get()
 }
 
 /// Whether the container has a device without full read and write access, which only device rules can enforce.

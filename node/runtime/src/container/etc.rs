@@ -1,10 +1,15 @@
-//! Generates `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf` of a container. Pure.
+//! Generates `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf` of a container. The functions are pure.
 
 use std::fmt::Write as _;
+use std::net::{IpAddr, Ipv4Addr};
+
+use swarm_model::container::NODE_ADDRESS;
+use swarm_network::DNS_SERVER;
 
 use super::spec::{Container, Dns, Network};
+use crate::Interface;
 
-/// The hosts file without the host's network.
+/// The hosts file of a container that does not use the host's network.
 const ALONE: &str = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
 
 /// The host's own files.
@@ -16,15 +21,52 @@ pub(super) struct Host {
 }
 
 /// Paths and contents.
-pub(super) fn files(spec: &Container, host: &Host) -> [(&'static str, String); 3] {
+pub(super) fn files(
+    spec: &Container,
+    interface: Option<&Interface>,
+    host: &Host,
+) -> [(&'static str, String); 3] {
     [
-        ("/etc/hosts", hosts(spec, &host.hosts, &host.name)),
+        ("/etc/hosts", hosts(spec, interface, &host.hosts, &host.name)),
         ("/etc/hostname", format!("{}\n", host.name)),
-        ("/etc/resolv.conf", resolver(&spec.dns, &host.resolver)),
+        (
+            "/etc/resolv.conf",
+            match interface {
+                None => resolver(&spec.dns, &host.resolver),
+                Some(_) => resolver(&in_network(&spec.dns), ""),
+            },
+        ),
     ]
 }
 
-fn hosts(spec: &Container, of_host: &str, name: &str) -> String {
+/// The files of a program of the host in the networks of the cluster: the `old` ones with the necessary changes.
+pub(crate) fn of_program(interface: &Interface, name: &str, path: &str, old: &str) -> String {
+    match path {
+        "/etc/hosts" => hosts(&Container::default(), Some(interface), old, name),
+        "/etc/resolv.conf" => resolver(&in_network(&Dns::default()), old),
+        "/etc/nsswitch.conf" => old.lines().map(|line| without_resolved(line) + "\n").collect(),
+        _ => String::new(),
+    }
+}
+
+/// Removes systemd-resolved from the sources of host names: it does not know the cluster, and its answers are
+/// final.
+fn without_resolved(line: &str) -> String {
+    let Some(sources) = line.strip_prefix("hosts:") else { return line.to_owned() };
+    let mut kept = vec!["hosts:"];
+    let mut is_kept = true;
+    for word in sources.split_whitespace() {
+        // An action in brackets belongs to the source before it.
+        is_kept = if word.starts_with('[') { is_kept } else { word != "resolve" };
+        kept.extend(Some(word).filter(|_| is_kept));
+    }
+    if !kept.contains(&"dns") {
+        kept.push("dns");
+    }
+    kept.join(" ")
+}
+
+fn hosts(spec: &Container, interface: Option<&Interface>, of_host: &str, name: &str) -> String {
     let mut text = match spec.network {
         Network::Host => of_host.to_owned(),
         Network::None => ALONE.to_owned(),
@@ -36,14 +78,38 @@ fn hosts(spec: &Container, of_host: &str, name: &str) -> String {
         let words = text.lines().flat_map(|line| line.split('#').next());
         words.flat_map(str::split_whitespace).any(|word| word == name)
     };
+    for address in interface.iter().flat_map(|it| it.addresses.values()) {
+        write!(text, "{address} {name}").unwrap_or_default();
+        // As in Docker, a name with a domain also works without it.
+        if let Some((short, _domain)) = name.split_once('.') {
+            write!(text, " {short}").unwrap_or_default();
+        }
+        text.push('\n');
+    }
     if !is_known(&text, name) && spec.hosts.iter().all(|(other, _)| other != name) {
         // Programs look up their own name, and some fail if it does not resolve.
         writeln!(text, "127.0.1.1 {name}").unwrap_or_default();
     }
     for (name, address) in &spec.hosts {
+        let address = match spec.network {
+            Network::Host if *address == NODE_ADDRESS => IpAddr::from(Ipv4Addr::LOCALHOST),
+            Network::Host | Network::None => *address,
+        };
         writeln!(text, "{address} {name}").unwrap_or_default();
     }
     text
+}
+
+/// The settings of a container in the networks of the cluster. Their DNS server forwards other names to the
+/// servers of the service, or to those of the host. A name is first looked up as it is. Only the service can add
+/// search domains: each one costs two more DNS queries, and one with a wildcard record would answer for
+/// services that do not run.
+fn in_network(dns: &Dns) -> Dns {
+    let mut dns = Dns { servers: vec![DNS_SERVER.into()], ..dns.clone() };
+    if !dns.options.iter().any(|option| option.starts_with("ndots:")) {
+        dns.options.push("ndots:0".to_owned());
+    }
+    dns
 }
 
 fn resolver(dns: &Dns, of_host: &str) -> String {
@@ -71,6 +137,8 @@ fn resolver(dns: &Dns, of_host: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use swarm_model::id::ObjectId;
+
     use super::*;
 
     #[test]
@@ -84,7 +152,7 @@ mod tests {
             hosts: vec![("db".to_owned(), "10.0.0.3".parse().unwrap())],
             ..Container::default()
         };
-        let text = |spec: &Container| files(spec, &host).map(|(_, text)| text);
+        let text = |spec: &Container| files(spec, None, &host).map(|(_, text)| text);
         let [hosts, hostname, resolver] = text(&spec);
         assert_eq!(hosts, "127.0.0.1 localhost\n10.0.0.1 box\n127.0.1.1 web\n10.0.0.3 db\n");
         assert_eq!(
@@ -97,5 +165,54 @@ mod tests {
         let [hosts, _, resolver] = text(&spec);
         assert_eq!(hosts, format!("{ALONE}127.0.1.1 web\n10.0.0.3 db\n"));
         assert_eq!(resolver, "search lan\nnameserver 10.0.0.4\noptions ndots:1\n");
+    }
+
+    #[test]
+    fn a_container_in_a_network_asks_its_name_server() {
+        let host =
+            Host { resolver: "nameserver 10.0.0.2\nsearch lan\n".to_owned(), ..Host::default() };
+        let text = |dns: Dns| {
+            let spec = Container { dns, ..Container::default() };
+            let [.., (_, text)] = files(&spec, Some(&Interface::default()), &host);
+            text
+        };
+        assert_eq!(text(Dns::default()), "nameserver 127.0.0.11\noptions ndots:0\n");
+        let dns = Dns {
+            servers: vec!["10.0.0.4".parse().unwrap()],
+            search: vec!["site".to_owned()],
+            options: vec!["ndots:2".to_owned()],
+        };
+        assert_eq!(text(dns), "nameserver 127.0.0.11\nsearch site\noptions ndots:2\n");
+    }
+
+    #[test]
+    fn on_the_network_of_its_node_a_container_reaches_it_at_the_loopback_address() {
+        let line = |network| {
+            let hosts = vec![("node".to_owned(), NODE_ADDRESS.into())];
+            let spec = Container { network, hosts, ..Container::default() };
+            let [(_, text), ..] = files(&spec, None, &Host::default());
+            text.lines().last().unwrap().to_owned()
+        };
+        assert_eq!(line(Network::Host), "127.0.0.1 node");
+        assert_eq!(line(Network::None), "169.254.1.2 node");
+    }
+
+    #[test]
+    fn a_program_of_the_host_in_a_network_asks_only_its_dns_server() {
+        let addresses = [(ObjectId::from_raw(1), [10, 0, 0, 5].into())].into();
+        let interface = Interface { addresses, ..Interface::default() };
+        let text = |path, old| of_program(&interface, "web-1", path, old);
+        assert_eq!(
+            text("/etc/hosts", "127.0.0.1 localhost"),
+            "127.0.0.1 localhost\n10.0.0.5 web-1\n"
+        );
+        assert_eq!(
+            text("/etc/resolv.conf", "nameserver 10.0.0.2\nsearch lan\noptions ndots:5\n"),
+            "search lan\nnameserver 127.0.0.11\noptions ndots:0\n"
+        );
+        let old = "passwd: files\nhosts: files resolve [!UNAVAIL=return] myhostname [SUCCESS=return] dns\n";
+        let expect = "passwd: files\nhosts: files myhostname [SUCCESS=return] dns\n";
+        assert_eq!(text("/etc/nsswitch.conf", old), expect);
+        assert_eq!(text("/etc/nsswitch.conf", "hosts: files resolve"), "hosts: files dns\n");
     }
 }

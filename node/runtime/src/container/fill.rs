@@ -16,7 +16,7 @@ use rustix::fs::{
     futimens, mkdirat, mknodat, openat, readlinkat, renameat_with, statat, symlinkat, syncfs,
 };
 use rustix::io::{Errno, Result};
-use swarm_file::Room;
+use swarm_file::DiskReserve;
 
 use super::remove;
 
@@ -37,7 +37,7 @@ const DIRECTORY: OFlags =
 /// # Errors
 /// [`Errno::NOSPC`] if `room` is used up. The volume has none of the files then, and is filled by the next
 /// attempt.
-pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: Room) -> io::Result<()> {
+pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) -> io::Result<()> {
     let from = openat(from, ".", DIRECTORY, Mode::empty())?;
     let volume = openat(volume, ".", DIRECTORY, Mode::empty())?;
     let found = names(&volume)?;
@@ -63,19 +63,19 @@ pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: Room) -> io::Re
     }
     clear(&new)?;
     if let Err(error) = copy_all(&from, &new, &mut room) {
-        // A full disk needs the space at once. The directory itself stays: some files may have been moved out of
-        // it before a power cut.
+        // On a full disk, free the space at once. The directory itself stays: some files may have been moved out
+        // of it before a power cut.
         clear(&new).ok();
         return Err(error);
     }
     let copied = names(&new)?;
     if !copied.is_empty() {
-        // After a power cut, a file must not have its name without its content.
+        // Otherwise, a power cut could leave a file that has its name but not its content.
         syncfs(&new)?;
     }
     for name in copied {
         match renameat_with(&new, &*name, &volume, &*name, RenameFlags::NOREPLACE) {
-            // It was moved there before a power cut, or was created by a program since.
+            // The file was moved there before a power cut, or a program has created it since.
             Err(Errno::EXIST) => {}
             moved => moved?,
         }
@@ -118,7 +118,7 @@ impl Level {
 }
 
 /// Copies all entries of a directory. Not recursive: the stack may be small.
-fn copy_all(from: &OwnedFd, to: &OwnedFd, room: &mut Room) -> io::Result<()> {
+fn copy_all(from: &OwnedFd, to: &OwnedFd, room: &mut DiskReserve) -> io::Result<()> {
     let mut open = vec![Level::new(from.try_clone()?, to.try_clone()?)?];
     while let Some(level) = open.last_mut() {
         if let Some(name) = level.names.next() {
@@ -139,7 +139,7 @@ fn copy_all(from: &OwnedFd, to: &OwnedFd, room: &mut Room) -> io::Result<()> {
 }
 
 /// Copies an entry. A directory is created, and returned to be copied.
-fn copy(level: &Level, name: &CStr, room: &mut Room) -> io::Result<Option<Level>> {
+fn copy(level: &Level, name: &CStr, room: &mut DiskReserve) -> io::Result<Option<Level>> {
     let Level { from, to, .. } = level;
     let about = statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
     match FileType::from_raw_mode(about.st_mode) {
@@ -231,7 +231,7 @@ mod tests {
         fs::set_permissions(image.join("data/deep/file"), Permissions::from_mode(0o4751)).unwrap();
         fs::set_permissions(&image, Permissions::from_mode(0o1770)).unwrap();
         let fill = || {
-            let room = Room::new(0);
+            let room = DiskReserve::new(0);
             fill(File::open(&image).unwrap(), File::open(&volume).unwrap(), room).unwrap();
         };
         fill();
@@ -264,17 +264,17 @@ mod tests {
             let entries = fs::read_dir(&volume).unwrap().map(|entry| entry.unwrap().path());
             entries.collect::<Vec<_>>()
         };
-        let refused = fill(Room::new(u64::MAX)).unwrap_err();
+        let refused = fill(DiskReserve::new(u64::MAX)).unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
         assert!(is_half_filled(&volume));
         assert_eq!(fs::read_dir(&left()[0]).unwrap().count(), 0, "the space is free again");
         // A few small files always fit.
-        fill(Room::beyond(SMALL, u64::MAX)).unwrap();
+        fill(DiskReserve::beyond(SMALL, u64::MAX)).unwrap();
         assert_eq!(left(), [volume.join("deep")]);
         fs::remove_dir_all(volume.join("deep")).unwrap();
         fs::write(image.join("large"), vec![1; usize::try_from(SMALL).unwrap() + 1]).unwrap();
-        fill(Room::beyond(SMALL, u64::MAX)).unwrap_err();
-        fill(Room::beyond(SMALL, 0)).unwrap();
+        fill(DiskReserve::beyond(SMALL, u64::MAX)).unwrap_err();
+        fill(DiskReserve::beyond(SMALL, 0)).unwrap();
         assert_eq!(left().len(), 2);
     }
 }

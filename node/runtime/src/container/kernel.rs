@@ -70,6 +70,9 @@ pub(super) fn leave_keyring() {
 }
 
 /// Forks a sibling instead of a child: both have the same parent. Returns `None` in the sibling.
+///
+/// The C library of the sibling keeps the thread id of the caller, so the sibling must not call `abort`, `raise`
+/// or `pthread_kill`.
 pub(crate) fn fork_sibling() -> io::Result<Option<Pid>> {
     // SAFETY: without CLONE_VM and without a stack this is fork(2): the sibling continues here on a copy of the
     // memory. The calling process has one thread, so no other thread holds a lock that the sibling would wait for.

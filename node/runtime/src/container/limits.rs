@@ -43,15 +43,15 @@ const ULIMITS: [(&str, Resource); 16] = [
 /// Whether a parameter belongs to the container's own namespaces.
 ///
 /// # Errors
-/// Why it does not.
+/// The reason why it does not.
 pub(super) fn check_sysctl(name: &str, network: Network) -> std::result::Result<(), String> {
     let is_odd = name.contains(['/', '\0']) || name.split('.').any(str::is_empty);
     let why = match network {
-        _ if is_odd => "it has the form kernel.shmmax",
+        _ if is_odd => "write the name like kernel.shmmax",
         _ if OF_IPC.contains(&name) || name.starts_with("fs.mqueue.") => return Ok(()),
         Network::None if name.starts_with("net.") => return Ok(()),
-        Network::Host if name.starts_with("net.") => "with the host's network it is the host's",
-        Network::Host | Network::None => "it is one of the whole host",
+        Network::Host if name.starts_with("net.") => "it belongs to the host's network",
+        Network::Host | Network::None => "it applies to the whole host",
     };
     Err(format!("sysctl {name} cannot be set for a container: {why}"))
 }
@@ -109,7 +109,7 @@ mod tests {
         check("net.core.somaxconn", Network::None, None);
         check("net.core.somaxconn", Network::Host, Some("host's network"));
         check("kernel.core_pattern", Network::None, Some("whole host"));
-        check("net/../kernel.core_pattern", Network::None, Some("the form"));
-        check("net...kernel.core_pattern", Network::None, Some("the form"));
+        check("net/../kernel.core_pattern", Network::None, Some("write the name"));
+        check("net...kernel.core_pattern", Network::None, Some("write the name"));
     }
 }

@@ -33,7 +33,7 @@ const THROTTLE: &str = "thermal_throttle";
 /// The mount point of cgroups on the host.
 const CGROUPS: &str = "/sys/fs/cgroup";
 
-/// Mounts `/proc` for the pid namespace of this process on top of the stage at that place.
+/// Mounts `/proc` for the pid namespace of this process, on top of the stage that is attached there.
 pub(super) fn mount_proc(root: impl AsFd, is_privileged: bool) -> rustix::io::Result<()> {
     let at = place::own(&root, "proc")?;
     let proc = fresh("proc", &[], PLAIN)?;
@@ -91,7 +91,7 @@ pub(super) fn mount_sys(
     Ok(())
 }
 
-/// Programs read their limits there. With v1 each controller has its own directory.
+/// Mounts the task's cgroups where programs read their limits. With v1, each controller has its own directory.
 fn mount_cgroups(on: &OwnedFd, groups: &Group, is_privileged: bool) -> rustix::io::Result<()> {
     let show = |group: &Path, on: &OwnedFd| {
         let group = openat(rustix::fs::CWD, group, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
@@ -109,7 +109,7 @@ fn mount_cgroups(on: &OwnedFd, groups: &Group, is_privileged: bool) -> rustix::i
     attach(&all, on)?;
     for group in groups.joined.iter().chain(&groups.unified) {
         let below = group.strip_prefix(CGROUPS).ok().and_then(|it| it.components().next());
-        // It is mounted elsewhere on this host: programs would not look there either.
+        // Skip hierarchies that are mounted elsewhere on this host: programs would not look for them here.
         let Some(name) = below.and_then(|it| it.as_os_str().to_str()) else { continue };
         mkdirat(&all, name, Mode::from_raw_mode(0o755))?;
         show(group, &place::own(&all, name)?)?;

@@ -1,7 +1,7 @@
 //! Containers: the root file system of a task, and the isolation of its programs.
 //!
-//! A container is a process task that starts in another way. [`crate::process`] does the forking, the namespaces
-//! and everything after the start; this module creates the inside. It never looks up a name that an image could
+//! [`crate::process`] starts containers: it forks, creates the namespaces, and handles everything after the
+//! start. This module creates the file system and the restrictions. It never looks up a name that an image could
 //! have replaced by a link. See docs/design/containers.md.
 
 mod binary;
@@ -15,6 +15,7 @@ mod fill;
 mod kernel;
 mod limits;
 mod masks;
+mod mount_points;
 mod mounted;
 mod mounts;
 mod place;
@@ -37,20 +38,24 @@ use rustix::process::fchdir;
 
 use self::mounts::{Stage, read_only};
 use self::place::Kind;
+use crate::Interface;
 use crate::cgroup::Group;
 
 pub(crate) use binary::Binary;
 pub(crate) use check::check;
 pub use check::check_names;
-pub(crate) use contents::{pack, unpack};
+pub(crate) use contents::{is_needed as need_contents, pack, unpack};
 pub(crate) use dev::terminal_path;
 pub(crate) use devices::{need_rules as devices_need_rules, rule as rule_devices};
+pub(crate) use etc::of_program as file_of_program;
 pub use fill::is_half_filled;
 pub(crate) use kernel::fork_sibling;
+pub(crate) use mount_points::make as make_mount_points;
 pub(crate) use mounted::{Replacement, namespace_of, shared};
 pub(crate) use privileges::{Who, drop_all_privileges, drop_privileges, hide};
 pub use remove::remove;
 pub(crate) use root::{prepare, prepare_anew};
+pub(crate) use seccomp::compile_usual as compile_usual_filter;
 pub(crate) use setup_error::{Of, Part, Result, SetupError};
 pub use spec::{
     Access, Capabilities, Container, Content, Device, Dns, Mount, Network, Propagation, Seccomp,
@@ -67,6 +72,8 @@ pub(crate) const SECRETS: &str = "/run/secrets";
 pub(crate) struct Site<'a> {
     /// The task's run directory.
     pub(crate) dir: &'a Path,
+    /// The layer of [`make_mount_points`].
+    pub(crate) mount_points: Option<&'a Path>,
     /// The task's cgroups, which are visible inside.
     pub(crate) groups: &'a Group,
     /// The working directory; it is created if the image lacks it.
@@ -75,12 +82,15 @@ pub(crate) struct Site<'a> {
     pub(crate) terminal: Option<&'a Path>,
     /// Whether the kernel enforces device rules.
     pub(crate) has_device_rules: bool,
+    /// The task's interface in the networks of the cluster.
+    pub(crate) interface: Option<&'a Interface>,
 }
 
 /// Builds the file system of a container, without `/proc`, and makes it the root of this process. The process must
 /// be in new mount, IPC and UTS namespaces, with a umask of 0.
 ///
-/// `shared` has the mounts that come from a container beside it, each in its place.
+/// `shared` has the mounts that this container shares with the task's container, at their positions in
+/// `spec.mounts`.
 pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedFd>>) -> Result {
     let mut opened = volumes::open(site.dir, &spec.mounts)?;
     for (own, shared) in opened.iter_mut().zip(shared) {
@@ -98,12 +108,12 @@ pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedF
     let mut attributes = MountAttrFlags::empty();
     // An image may contain device nodes of any disk.
     attributes.set(MountAttrFlags::MOUNT_ATTR_NODEV, !site.has_device_rules);
-    let root = root::mount_root(site.dir, spec, attributes).of(Part::Root)?;
+    let root = root::mount_root(site, spec, attributes).of(Part::Root)?;
     let under_proc = place::own(&root, "proc").of(Part::Proc)?;
     let stage = Stage::open(under_proc, contents::size(&spec.mounts)).of(Part::Proc)?;
     masks::mount_sys(&root, &stage, site.groups, spec.privileged).of(Part::Sys)?;
     dev::mount(&root, spec, site.terminal)?;
-    for (path, text) in etc::files(spec, &host) {
+    for (path, text) in etc::files(spec, site.interface, &host) {
         if !spec.mounts.iter().any(|mount| mount.target == path) {
             mount_text(&root, &stage, path, &text, spec.read_only).of(Part::Etc)?;
         }
@@ -148,12 +158,12 @@ pub(crate) fn enter(workdir: &Path) -> Result {
     let root = open("/", flags, Mode::empty()).of(Part::Workdir)?;
     let found = place::open(root, workdir, flags, how).of(Part::Workdir)?;
     fchdir(found).of(Part::Workdir)?;
-    // The kernel reports a directory outside of the root in this way.
+    // If the directory is outside of the root, the kernel returns a path without a leading `/`.
     let here = rustix::process::getcwd(Vec::new()).of(Part::Workdir)?;
     if here.as_bytes().starts_with(b"/") { Ok(()) } else { Err(Errno::XDEV).of(Part::Workdir) }
 }
 
-/// Whether a program is a file of the container: `/proc/self/exe` is one of the host.
+/// Whether a program is a file of the container. `/proc/self/exe`, for example, is a file of the host.
 pub(crate) fn is_inside(program: &Path) -> Result {
     let root = open("/", OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).of(Part::Program)?;
     let here = std::env::current_dir().of(Part::Program)?;

@@ -1,5 +1,5 @@
-//! Configs and secrets that are mounted in another mount namespace: finds them, shares them with a container
-//! beside it, and replaces them while programs read them.
+//! Configs and secrets that are mounted in another mount namespace: finds them, shares them with another
+//! container of the task, and replaces them while programs read them.
 //!
 //! Programs of the container may rename directories and create links at any time. So a mount is found in the
 //! kernel's list, and a path is only used if it leads to that mount without any link.
@@ -21,7 +21,8 @@ use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Content, Mount, Source};
 use super::{contents, place, volumes};
 
-/// The name of a mounted file on its stage, by its position among the container's mounts.
+/// The name of a mounted file on its [`Stage`](super::mounts::Stage), by its position among the container's
+/// mounts.
 pub(super) fn name(index: usize) -> String {
     format!("swarm-file-{index}")
 }

@@ -39,8 +39,8 @@ pub(super) fn attach(mount: impl AsFd, on: impl AsFd) -> Result<()> {
     move_mount(mount, "", on, "", both)
 }
 
-/// A new mount of an existing directory or file, not attached yet; of `at` itself if `path` is empty. It never
-/// follows a link.
+/// A new mount of the directory or file at `path`, or of `at` itself if `path` is empty. It is not attached yet.
+/// Links are never followed.
 pub(super) fn again(at: impl AsFd, path: &str) -> Result<OwnedFd> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
@@ -63,7 +63,7 @@ pub(super) struct Stage {
 /// The name of the stage's empty directory and of its empty file.
 const NOTHING: &str = "nothing";
 const EMPTY: &str = "empty";
-/// Space for what programs add to files such as `/etc/hosts`.
+/// Space for text that programs add to files such as `/etc/hosts`.
 const SPARE: u64 = 1 << 20;
 
 impl Stage {
@@ -106,7 +106,7 @@ impl Stage {
     /// Covers `on` with something empty and read-only.
     pub(super) fn cover(&self, on: impl AsFd) -> Result<()> {
         let name = if is_directory(&on)? { NOTHING } else { EMPTY };
-        // Only a process that may mount could have changed it.
+        // Only a process with the right to mount could have replaced the file by a link.
         let kind =
             FileType::from_raw_mode(statat(&self.mount, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode);
         if kind == FileType::Symlink {

@@ -1,7 +1,8 @@
 //! Finds places in a container's file system, starting from its root by descriptor.
 //!
-//! An image may contain any links. The container's own directories (`/proc`, `/dev`, …) are never reached through
-//! a link. Paths from a user are resolved like by a program in the container. Neither can lead outside.
+//! An image may contain any links. The container's own directories (`/proc`, `/dev`, …) are never reached
+//! through a link. Paths from a user are resolved like by a program in the container. Neither kind of path can
+//! lead outside.
 
 use std::ffi::OsStr;
 use std::os::fd::{AsFd, OwnedFd};
@@ -97,7 +98,7 @@ fn make(root: &impl AsFd, path: &Path, kind: Kind, steps: &mut u32) -> Result<Ow
         let above = above.unwrap_or(Path::new("/"));
         let dir = make(root, above, Kind::Directory, steps)?;
         match create(&dir, name, kind) {
-            // It is a link whose target is missing: create the target.
+            // The name is a link whose target is missing: create the target.
             Err(Errno::EXIST) => path = above.join(target(&dir, name)?),
             Err(error) => return Err(error),
             Ok(()) => {}

@@ -1,5 +1,5 @@
-//! The isolation of a program in a container: its capabilities, user and filter. They also apply to `exec` and
-//! probes.
+//! The isolation of a program in a container: its capabilities, user and system call filter. They also apply to
+//! `exec` and probes.
 
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use rustix::thread::{
@@ -7,7 +7,7 @@ use rustix::thread::{
     remove_capability_from_bounding_set, set_capabilities, set_no_new_privs,
 };
 
-use super::seccomp::{self, Instruction};
+use super::seccomp::{self, Filter};
 use super::setup_error::{Of as _, Part, Result};
 use super::spec::{Container, Seccomp};
 use super::{capabilities as kept, kernel, limits};
@@ -30,15 +30,15 @@ pub(crate) fn hide() {
 /// The system call filter, which is loaded just before the program is executed.
 #[derive(Debug)]
 #[must_use = "the filter of system calls is not loaded yet"]
-pub(crate) struct PendingFilter(Option<Vec<Instruction>>);
+pub(crate) struct PendingFilter(Option<Filter>);
 
 impl PendingFilter {
-    /// Loads it.
+    /// Loads the filter.
     pub(crate) fn load(self) -> Result {
         self.0.map_or(Ok(()), |filter| kernel::load_filter(&filter).of(Part::Walls))
     }
 
-    /// Loads it now if this process can still fork afterwards. A user's profile may forbid that.
+    /// Loads the filter now if this process can still fork afterwards. A user's profile may forbid that.
     pub(crate) fn load_before_fork(self, spec: &Container) -> Result<Self> {
         if spec.seccomp == Seccomp::Default {
             self.load()?;

@@ -1,6 +1,6 @@
-//! Removes the files that programs have written. They could have created any tree: one that is too deep for a
-//! descriptor per level, files with protection against removal, links. Other programs of the same user may still
-//! move its directories elsewhere.
+//! Removes the files that programs have written. Programs may have created any tree: too deep for a descriptor
+//! per level, or with links or files that are protected against removal. Other programs of the same user may
+//! move its directories elsewhere in the meantime.
 
 use std::ffi::{CStr, CString};
 use std::io;
@@ -8,8 +8,8 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 
 use rustix::fs::{
-    AtFlags, CWD, Dir, IFlags, Mode, OFlags, ResolveFlags, fstat, ioctl_getflags, ioctl_setflags,
-    openat, openat2, unlinkat,
+    AtFlags, CWD, Dir, FileType, IFlags, Mode, OFlags, ResolveFlags, fstat, ioctl_getflags,
+    ioctl_setflags, openat, openat2, unlinkat,
 };
 use rustix::io::{Errno, Result};
 
@@ -48,27 +48,29 @@ pub(super) fn remove_at(above: &OwnedFd, name: &CStr) -> io::Result<()> {
 }
 
 fn empty(mut here: OwnedFd) -> io::Result<()> {
-    // The directories above this one, and in each the directories that are not empty yet. The last one is next.
+    // The directories above this one, each with what is left in it.
     let mut above = Vec::new();
-    let mut full = Vec::new();
+    let mut left = clear(&here)?;
     loop {
-        if full.is_empty() {
-            full = clear(&here)?;
-        }
-        if let Some(name) = full.last() {
+        if let Some(name) = left.full.last() {
             let inner = openat2(&here, name.as_c_str(), OPEN, Mode::empty(), BELOW)?;
-            above.push((number(&here)?, full));
-            (here, full) = (inner, Vec::new());
+            above.push((number(&here)?, left));
+            left = clear(&inner)?;
+            here = inner;
             continue;
         }
-        let Some((expected, names)) = above.pop() else { return Ok(()) };
-        full = names;
+        if left.has_more {
+            left = clear(&here)?;
+            continue;
+        }
+        let Some((expected, found)) = above.pop() else { return Ok(()) };
+        left = found;
         here = openat(&here, "..", OPEN, Mode::empty())?;
         // If the directory was moved, this could be any directory of the machine.
         if number(&here)? != expected {
             return Err(io::Error::other("a directory was moved while it was removed"));
         }
-        if let Some(name) = full.pop() {
+        if let Some(name) = left.full.pop() {
             take(&here, &name, AtFlags::REMOVEDIR)?;
         }
     }
@@ -80,8 +82,16 @@ fn number(dir: &OwnedFd) -> Result<(u64, u64)> {
     Ok((about.st_dev, about.st_ino))
 }
 
-/// Removes entries until [`AT_ONCE`] directories that are not empty were found, and returns their names.
-fn clear(here: &OwnedFd) -> Result<Vec<CString>> {
+/// What is left in a directory.
+struct Left {
+    /// Subdirectories that are not empty. The last one follows next.
+    full: Vec<CString>,
+    /// Whether there are entries that were not read yet.
+    has_more: bool,
+}
+
+/// Removes entries until [`AT_ONCE`] directories that are not empty were found.
+fn clear(here: &OwnedFd) -> Result<Left> {
     let mut full = Vec::new();
     for entry in Dir::read_from(here)? {
         let entry = entry?;
@@ -89,8 +99,13 @@ fn clear(here: &OwnedFd) -> Result<Vec<CString>> {
         if name == c"." || name == c".." {
             continue;
         }
-        match take(here, name, AtFlags::empty()) {
-            // Both errors mean that it is a directory.
+        // Some file systems do not tell the type.
+        let taken = match entry.file_type() {
+            FileType::Directory => Err(Errno::ISDIR),
+            _ => take(here, name, AtFlags::empty()),
+        };
+        match taken {
+            // Both errors mean that the entry is a directory.
             Err(Errno::ISDIR | Errno::PERM) => match take(here, name, AtFlags::REMOVEDIR) {
                 Err(Errno::NOTEMPTY | Errno::EXIST) => full.push(name.to_owned()),
                 taken => taken?,
@@ -100,10 +115,10 @@ fn clear(here: &OwnedFd) -> Result<Vec<CString>> {
             taken => taken?,
         }
         if full.len() == AT_ONCE {
-            break;
+            return Ok(Left { full, has_more: true });
         }
     }
-    Ok(full)
+    Ok(Left { full, has_more: false })
 }
 
 fn take(here: &OwnedFd, name: &CStr, flags: AtFlags) -> Result<()> {
@@ -160,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_removed_around_a_directory_that_is_moved_away_meanwhile() {
+    fn moving_a_directory_during_its_removal_removes_nothing_else() {
         const FILES: usize = 3000;
         let home = tempfile::tempdir().unwrap();
         let [tree, elsewhere] = ["tree", "elsewhere"].map(|name| home.path().join(name));

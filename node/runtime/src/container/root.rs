@@ -11,27 +11,25 @@ use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, MountFlags, UnmountFlags, mount, unmount};
 use rustix::process::{chdir, fchdir, pivot_root};
 
+use super::Site;
+use super::check::LAYERS_MAX;
 use super::mounts::{attach, fresh};
 use super::remove::remove;
 use super::spec::{Access, Container};
 
-/// In the task's run directory, accessible to root only: programs in it may be set-user-ID.
-pub(super) const LAYER: &str = "layer";
-/// The mount point until it becomes the root; empty on the host.
-const ROOT: &str = "root";
+/// The writable layer, and the directory for the kernel's own use beside it. Both are in the task's run directory,
+/// to which only root has access: programs in the layer may be set-user-ID.
+const UPPER: &str = "upper";
+const WORK: &str = "work";
 
-/// Creates the directories that the root needs in the task's run directory.
+/// Creates the writable layer in the task's run directory.
 pub(crate) fn prepare(dir: &Path, container: &Container) -> io::Result<()> {
-    let layer = dir.join(LAYER);
-    for path in [&layer, &dir.join(ROOT)] {
-        DirBuilder::new().mode(0o700).create(path)?;
-    }
-    if container.memory.is_none() { make_writable(&layer, container) } else { Ok(()) }
+    if container.memory.is_none() { make_writable(dir, container) } else { Ok(()) }
 }
 
-/// Creates the writable layer in the directory `layer`.
-fn make_writable(layer: &Path, container: &Container) -> io::Result<()> {
-    for path in [layer.join("upper"), layer.join("work")] {
+fn make_writable(dir: &Path, container: &Container) -> io::Result<()> {
+    let upper = dir.join(UPPER);
+    for path in [&upper, &dir.join(WORK)] {
         DirBuilder::new().mode(0o700).create(path)?;
     }
     // Mode and owner of the writable layer become those of the container's `/`.
@@ -43,7 +41,6 @@ fn make_writable(layer: &Path, container: &Container) -> io::Result<()> {
             Access { mode: top.mode(), uid: top.uid(), gid: top.gid() }
         }
     };
-    let upper = layer.join("upper");
     chown(&upper, Some(uid), Some(gid))?;
     fs::set_permissions(upper, fs::Permissions::from_mode(mode & 0o7777))
 }
@@ -56,46 +53,48 @@ pub(crate) fn prepare_anew(dir: &Path, container: &Container) -> io::Result<()> 
     prepare(dir, container)
 }
 
-/// Mounts the root in the task's run directory.
+/// Mounts the root on the task's run directory, until this process enters it.
 pub(super) fn mount_root(
-    dir: &Path,
+    site: &Site<'_>,
     spec: &Container,
     attributes: MountAttrFlags,
 ) -> io::Result<OwnedFd> {
-    if let Some(size) = spec.memory {
-        let layer = dir.join(LAYER);
-        let size = size.0.to_string();
-        let memory = fresh("tmpfs", &[("mode", "700"), ("size", &size)], attributes)?;
-        attach(memory, open(&layer, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?)?;
-        make_writable(&layer, spec)?;
-    }
+    let dir = site.dir;
     let open_dir =
         |path: &Path| open(path, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
-    let lower = spec.layers.iter().map(|layer| open_dir(layer)).collect::<Result<Vec<_>, _>>()?;
-    let (upper, work) = (dir.join(LAYER).join("upper"), dir.join(LAYER).join("work"));
-    let (upper, work) = (open_dir(&upper)?, open_dir(&work)?);
+    if let Some(size) = spec.memory {
+        let size = size.0.to_string();
+        let memory = fresh("tmpfs", &[("mode", "700"), ("size", &size)], attributes)?;
+        attach(memory, open_dir(dir)?)?;
+        make_writable(dir, spec)?;
+    }
+    let mut lower =
+        spec.layers.iter().map(|layer| open_dir(layer)).collect::<Result<Vec<_>, _>>()?;
+    if lower.len() < LAYERS_MAX {
+        lower.extend(site.mount_points.and_then(|layer| open_dir(layer).ok()));
+    }
+    let (upper, work) = (open_dir(&dir.join(UPPER))?, open_dir(&dir.join(WORK))?);
     // Layers are given by descriptor: these names are short enough for the kernel, and real names may contain
     // colons.
     let name = |of: &OwnedFd| format!("/proc/self/fd/{}", of.as_raw_fd());
     let lower: Vec<String> = lower.iter().map(name).collect();
     let (upper, work) = (name(&upper), name(&work));
-    let at = dir.join(ROOT);
     let mut options: Vec<(&str, &str)> = lower.iter().map(|it| ("lowerdir+", &**it)).collect();
     options.extend([("upperdir", upper.as_str()), ("workdir", work.as_str())]);
     options.extend(PLAIN_LAYERS);
     match fresh("overlay", &options, attributes) {
         Ok(root) => {
-            attach(&root, open_dir(&at)?)?;
+            attach(&root, open_dir(dir)?)?;
             Ok(root)
         }
         // Before Linux 6.8, layers cannot be given one by one.
-        Err(Errno::INVAL) => mount_at_once(&at, &lower, &upper, &work, attributes),
+        Err(Errno::INVAL) => mount_at_once(dir, &lower, &upper, &work, attributes),
         Err(error) => Err(error.into()),
     }
 }
 
-/// Without syncs, because the layer is mounted only once. Layers of an image cannot refer to files of other
-/// layers.
+/// Options of the mount. It needs no syncs, because the layer is mounted only once. Layers of an image cannot
+/// refer to files of other layers.
 const PLAIN_LAYERS: [(&str, &str); 3] =
     [("volatile", ""), ("metacopy", "off"), ("redirect_dir", "nofollow")];
 

@@ -1,4 +1,4 @@
-//! Reports which part of a container could not be created, from the process that tried to the user.
+//! Errors of creating a container: which part could not be created, and the message for the user.
 
 use std::io;
 
@@ -41,6 +41,8 @@ pub(crate) enum Part {
     Walls,
     /// The time limit for the whole container.
     Time,
+    /// The interface in the networks of the cluster.
+    Interface,
 }
 
 /// A part that could not be created, and the kernel's error.
@@ -113,6 +115,10 @@ impl Part {
             Self::Workdir => "enter the working directory in the container".to_owned(),
             Self::Program => "find the program in the image".to_owned(),
             Self::Walls => "limit what the container may do".to_owned(),
+            Self::Interface => {
+                "connect the container to its networks (the node's `daemon.log` has the reason)"
+                    .to_owned()
+            }
             Self::Time => {
                 "start the container in time (a network disk that does not answer?)".to_owned()
             }

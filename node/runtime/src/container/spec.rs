@@ -54,7 +54,7 @@ pub struct Container {
     pub dns: Dns,
     /// Size of `/dev/shm`; 64 MiB when `None`.
     pub shm_size: Option<Bytes>,
-    /// Its network.
+    /// Its network; [`Network::None`] for a task with an [`Interface`](crate::Interface).
     pub network: Network,
 }
 
@@ -117,7 +117,7 @@ pub enum Source {
     /// A new directory on the disk for this task. It starts with the image's files at the target, and is removed
     /// with the task.
     Own {},
-    /// An empty directory in memory, which counts to the task's memory.
+    /// An empty directory in memory, which counts towards the task's memory.
     Tmpfs {
         /// Size limit; half of the machine's memory when `None`.
         size: Option<Bytes>,

@@ -8,7 +8,7 @@ use std::path::Path;
 use rustix::fs::{CWD, Gid, Mode, OFlags, ResolveFlags, Uid, fchmod, fchown, mkdirat, openat};
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, MountPropagationFlags, OpenTreeFlags, open_tree};
-use swarm_file::{RESERVE_BYTES, Room};
+use swarm_file::{DiskReserve, RESERVE_BYTES};
 use swarm_model::units::Bytes;
 
 use super::fill::fill;
@@ -16,11 +16,11 @@ use super::kernel::{self, MountChange};
 use super::mounted;
 use super::mounts::{Stage, attach, fresh, is_directory};
 use super::place::{self, Kind};
-use super::root::LAYER;
 use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Container, Content, Mount, Propagation, Source};
 
-/// Volumes with less data are filled on a nearly full disk, too, so that services can be started again.
+/// Volumes with less data than this are filled even on a nearly full disk, so that services can be started
+/// again.
 const SMALL: u64 = 16 << 20;
 
 /// Opens the sources on the host, each at the position of its mount in `mounts`. New directories for the task are
@@ -37,9 +37,10 @@ pub(super) fn open(dir: &Path, mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>>
     mounts.iter().enumerate().map(open).collect()
 }
 
-/// Only root can access the directory above it on the host: programs in it may be set-user-ID.
+/// Creates and opens a new directory for the task. On the host, only root can access its parent directory, since
+/// programs in it may be set-user-ID.
 fn own(dir: &Path, index: usize) -> rustix::io::Result<OwnedFd> {
-    let path = dir.join(LAYER).join(format!("volume-{index}"));
+    let path = dir.join(format!("volume-{index}"));
     match mkdirat(CWD, &path, Mode::from_raw_mode(0o755)) {
         // The task's pre hook has already created it.
         Err(Errno::EXIST) => {}
@@ -121,10 +122,10 @@ pub(super) fn attach_all(
 
 /// The room for the image's files in a new volume. `in_memory`: whether the task's own directories are in memory,
 /// where they have a limit of their own.
-fn room(source: &Source, in_memory: bool) -> Room {
+fn room(source: &Source, in_memory: bool) -> DiskReserve {
     match source {
-        Source::Own {} if in_memory => Room::new(0),
-        _ => Room::beyond(SMALL, RESERVE_BYTES),
+        Source::Own {} if in_memory => DiskReserve::new(0),
+        _ => DiskReserve::beyond(SMALL, RESERVE_BYTES),
     }
 }
 

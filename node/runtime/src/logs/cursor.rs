@@ -38,7 +38,7 @@ impl Filter {
 pub(super) struct End {
     /// The last segment to read.
     sequence: u64,
-    /// Length of the uncompressed part of it that is read.
+    /// Number of bytes to read from it, uncompressed.
     length: u64,
 }
 
@@ -181,7 +181,7 @@ impl Cursor {
             None => u64::MAX,
             Some(end) => match self.sequence.cmp(&end.sequence) {
                 Ordering::Less => u64::MAX,
-                // It was read completely and closed.
+                // The segment was read completely and closed.
                 Ordering::Equal if self.source.is_none() => 0,
                 Ordering::Equal => end.length.saturating_sub(self.offset),
                 Ordering::Greater => 0,
@@ -260,7 +260,7 @@ fn count_lines(
 ) -> io::Result<usize> {
     let Some(source) = open(dir, segment)? else { return Ok(0) };
     let mut cursor = Cursor::at_start(dir.to_owned(), filter, end);
-    // The segment is complete, so its current end is the end of the count.
+    // The segment is complete, so the count ends at its current end.
     (cursor.sequence, cursor.source, cursor.sealed) = (segment.sequence, Some(source), true);
     let (mut lines, mut total) = (VecDeque::new(), 0);
     while cursor.source.is_some() {

@@ -1,7 +1,7 @@
 //! One line of output, and its stored form.
 //!
-//! The format is that of the Kubernetes CRI (`2026-01-31T12:00:00.000Z stdout F text`), so that `cat` and `zcat`
-//! work on a node where nothing else does.
+//! The format is that of the Kubernetes CRI (`2026-01-31T12:00:00.000Z stdout F text`). `cat` and `zcat` can
+//! show it on a node whose daemon does not run.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -114,7 +114,7 @@ mod tests {
         }
 
         #[test]
-        fn damaged_records_are_refused_not_trusted(bytes: Vec<u8>) {
+        fn damaged_records_do_not_panic(bytes: Vec<u8>) {
             let _none_or_line = decode(&bytes);
         }
     }

@@ -15,7 +15,7 @@ struct Lane<T> {
     /// `None` once it has ended.
     stream: Option<BoxStream<'static, T>>,
     head: Option<T>,
-    /// It did not deliver in time: it is not waited for until it delivers again.
+    /// The stream did not deliver in time. The others no longer wait for it, until it delivers again.
     late: bool,
 }
 

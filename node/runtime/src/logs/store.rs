@@ -109,8 +109,8 @@ impl LogStore {
         query::run(self.ring(task), query)
     }
 
-    /// Tells followers that the task has ended, in place of a writer that could not. Blocking. If that fails, a
-    /// follower ends with its client.
+    /// Tells followers that the task has ended, if the writer could not do so. Blocking. If this fails, a
+    /// follower waits until its client disconnects.
     pub(crate) fn mark_end(&self, task: TaskId) {
         ring::mark_end(&self.ring(task)).ok();
     }

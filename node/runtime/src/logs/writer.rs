@@ -7,7 +7,7 @@
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use flate2::Compression;
@@ -52,9 +52,8 @@ impl LogWriter {
     /// # Errors
     /// When the directory or the file cannot be created.
     pub fn open(dir: PathBuf, limits: LogLimits, clock: Arc<dyn Clock>) -> io::Result<Self> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
-        ring::clear_end(&dir)?;
-        let sequence = ring::segments(&dir)?.last().map_or(1, |newest| newest.sequence + 1);
+        let is_new = DirBuilder::new().mode(0o700).create(&dir).is_ok();
+        let sequence = if is_new { 1 } else { next_sequence(&dir)? };
         let file = create(&dir, sequence)?;
         let now = clock.now();
         let writer = Self {
@@ -72,7 +71,9 @@ impl LogWriter {
             torn: false,
             dir,
         };
-        writer.prune();
+        if !is_new {
+            writer.prune();
+        }
         Ok(writer)
     }
 
@@ -151,7 +152,7 @@ impl LogWriter {
             }
         }
         self.flush();
-        // If that fails, a follower ends with its client.
+        // If this fails, a follower waits until its client disconnects.
         ring::mark_end(&self.dir).ok();
     }
 
@@ -226,7 +227,14 @@ impl LogWriter {
     }
 }
 
-fn create(dir: &std::path::Path, sequence: u64) -> io::Result<File> {
+/// Prepares a directory that may have files of earlier runs.
+fn next_sequence(dir: &Path) -> io::Result<u64> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    ring::clear_end(dir)?;
+    Ok(ring::segments(dir)?.last().map_or(1, |newest| newest.sequence + 1))
+}
+
+fn create(dir: &Path, sequence: u64) -> io::Result<File> {
     let path = Segment { sequence, packed: false }.path(dir);
     OpenOptions::new().append(true).create(true).mode(0o600).open(path)
 }

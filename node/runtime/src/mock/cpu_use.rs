@@ -21,7 +21,7 @@ impl CpuUse {
         Self { milli, since: Instant::now(), before: Duration::ZERO }
     }
 
-    /// The same, following `self`.
+    /// Changes the rate from now on, and keeps the time used so far.
     pub(super) fn then(self, milli: u32) -> Self {
         Self { before: self.used(), ..Self::new(milli) }
     }

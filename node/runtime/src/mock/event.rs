@@ -9,7 +9,7 @@ use crate::Exit;
 /// An event of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MockEvent {
-    /// When.
+    /// Its time.
     pub at: Timestamp,
     /// The task.
     pub task: TaskId,

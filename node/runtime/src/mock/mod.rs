@@ -246,17 +246,19 @@ impl MockRuntime {
         let failed = |why: &str| Some(Answer::Failed(why.to_owned()));
         let runs = |task: &&Task| matches!(task.state, State::Running { .. });
         let Some(Task { program, started_at, .. }) = machine.tasks.get(&id).filter(runs) else {
-            return failed("it does not run");
+            return failed("the task does not run");
         };
         let ran = now.since(*started_at);
         let answer = match machine.conditions.get(program) {
             None | Some(Condition::Well) => Some(Answer::Passed),
             Some(Condition::WellAfter(time)) if ran >= *time => Some(Answer::Passed),
-            Some(Condition::WellAfter(_)) => failed("it is not up yet"),
+            Some(Condition::WellAfter(_)) => failed("the task is not up yet"),
             Some(Condition::WellFor(time)) if ran < *time => Some(Answer::Passed),
-            Some(Condition::WellFor(_) | Condition::Ill) => failed("it is ill"),
+            Some(Condition::WellFor(_) | Condition::Ill) => failed("the probe failed"),
             Some(Condition::Hangs) => None,
-            Some(Condition::Unknown) => Some(Answer::Unknown("nobody could ask it".to_owned())),
+            Some(Condition::Unknown) => {
+                Some(Answer::Unknown("the task could not be probed".to_owned()))
+            }
         };
         if answer == Some(Answer::Passed) {
             machine.well.insert(id);
@@ -264,7 +266,7 @@ impl MockRuntime {
         answer
     }
 
-    /// The program handles the signal.
+    /// Records that a running task gets new files, and its program the signal.
     fn renew_now(&self, launch: &Launch, signal: Signal) -> Result<(), Failure> {
         let at = self.clock.now();
         let mut machine = self.machine();
@@ -366,7 +368,7 @@ async fn until<T>(ends: Option<Instant>, changed: impl Future<Output = T>) {
 
 impl TaskRuntime for MockRuntime {
     fn name(&self) -> &'static str {
-        // It replaces the runtime that specs name.
+        // Specs name the process runtime, which the mock replaces.
         "process"
     }
 

@@ -1,4 +1,4 @@
-//! What a test decides about the machine: how programs behave, and what else uses it.
+//! The settings of a simulated machine: the behaviour of programs, and the ports that other programs use.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The part of HTTP that a probe needs: one request, and the first line of its answer. Pure.
+//! The part of HTTP that a probe needs: one request, and the first line of its answer. The functions are pure.
 
 use std::net::SocketAddr;
 

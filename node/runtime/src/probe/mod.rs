@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn spans_read_well() {
+    fn durations_are_written_with_their_unit() {
         let text = |millis| Span(Duration::from_millis(millis)).to_string();
         assert_eq!([text(50), text(5000), text(1500)], ["50ms", "5s", "1.500s"]);
     }

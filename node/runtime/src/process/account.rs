@@ -1,7 +1,7 @@
 //! Users and groups by name or number, from the contents of `/etc/passwd` and `/etc/group`. They are read as
 //! bytes, so that a name in an old encoding does not hide the others.
 //!
-//! Pure. Directory services (LDAP, …) are not used; for their users a number must be given.
+//! The functions are pure. Directory services (LDAP, …) are not used: their users have to be given by number.
 
 use super::launch_record::Account;
 use crate::Failure;

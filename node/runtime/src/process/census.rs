@@ -10,7 +10,7 @@ use swarm_model::id::TaskId;
 use super::processes::{Stat, running};
 use super::record::StartRecord;
 
-/// The environment variable that has a process's task.
+/// The environment variable with the task's id. Every process of a task inherits it.
 const MARK: &str = "SWARM_TASK_ID=";
 
 /// Reads the processes when first needed, and only once for all tasks.
@@ -35,7 +35,7 @@ impl Census {
         let all = self.all.get_or_init(|| running().into_iter().map(resident).collect());
         all.iter()
             .filter(|it| it.stat.pid != own)
-            // Other programs of the task may have started before its own.
+            // Other programs of the task may have started before its own, but not before the supervisor.
             .filter(|it| it.stat.start_ticks >= start.supervisor.start_ticks)
             .filter(|it| it.stat.session == start.program.pid || it.marks().contains(&task))
             .map(|it| it.stat.pid)
@@ -72,7 +72,7 @@ mod tests {
             .spawn()
             .unwrap();
         let pid = i32::try_from(child.id()).unwrap();
-        // This is the case for processes of an earlier program of the task, in another session.
+        // The record of a task whose supervisor started at this time. The child belongs to another session.
         let since = |start_ticks| {
             let supervisor = ProcessRef { pid: i32::MAX, start_ticks };
             let (boot_id, at) = (String::new(), Default::default());

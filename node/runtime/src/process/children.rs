@@ -92,8 +92,8 @@ impl Children {
 }
 
 /// Determines which processes got a SIGTERM from `sender`. When a machine or a session ends, all its processes
-/// then get SIGCONT, since a stopped process would not end. busybox's init does not send it, but that is the first
-/// process.
+/// then get SIGCONT, since a stopped process would not end. busybox's init does not send SIGCONT, but is
+/// recognised as process 1.
 fn reach(sender: libc::pid_t) -> Reach {
     // Sender 0 is a process outside of this pid namespace, for example when the machine around a container shuts
     // down.
@@ -103,6 +103,12 @@ fn reach(sender: libc::pid_t) -> Reach {
     } else {
         Reach::Supervisor
     }
+}
+
+/// Makes the kernel keep ended children until they are reaped, even if the parent of this process ignored their
+/// signal. Otherwise their process ids could belong to others by then.
+pub(super) fn keep_ended() {
+    set_default(libc::SIGCHLD);
 }
 
 /// Resets signals in a child before it becomes a program, regardless of the signals that the supervisor blocks and

@@ -10,6 +10,9 @@ use crate::logs::LogStore;
 /// The directory of run directories in a data directory.
 pub(super) const TASKS: &str = "tasks";
 
+/// The directory of the data plane in a data directory.
+pub const DATA_PLANE: &str = "network";
+
 /// Settings of a [`ProcessRuntime`](super::ProcessRuntime).
 #[derive(Debug, Clone)]
 pub struct ProcessConfig {
@@ -17,7 +20,7 @@ pub struct ProcessConfig {
     pub root: PathBuf,
     /// The store for the tasks' output.
     pub logs: LogStore,
-    /// The binary whose `main` calls [`supervisor::run_if_asked`](super::supervisor::run_if_asked).
+    /// The binary whose `main` calls [`run_if_asked`](super::run_if_asked).
     pub supervisor: PathBuf,
     /// Name of the cgroup that contains all tasks of this machine.
     pub cgroup: String,
@@ -25,6 +28,10 @@ pub struct ProcessConfig {
     pub files: PathBuf,
     /// Parent directory of the tasks' secrets: in memory, and accessible to all users of tasks.
     pub secrets: PathBuf,
+    /// The lowest layer of all containers, on the same file system as the run directories.
+    pub mount_points: PathBuf,
+    /// The directory of the data plane for the networks of containers.
+    pub data_plane: PathBuf,
     /// The clock for lost runs; the supervisors record the time of other ends.
     pub clock: Arc<dyn Clock>,
 }
@@ -46,6 +53,8 @@ impl ProcessConfig {
             cgroup: "swarm".to_owned(),
             files,
             secrets: memory(),
+            mount_points: data_dir.join("mount-points"),
+            data_plane: data_dir.join(DATA_PLANE),
             clock,
         }
     }
@@ -58,8 +67,8 @@ fn memory() -> PathBuf {
     match own.exists() {
         _any if user.is_root() => PathBuf::from("/run/swarm"),
         true => own.join("swarm"),
-        // Without a login session the user has no such directory. Any user can create files in this one, so it has
-        // no directory with a known name: another user could create that first.
+        // Without a login session, the user has no such directory. All users can create files in `/dev/shm`, so
+        // the tasks' directories there have random names: another user could create a known name first.
         false => PathBuf::from("/dev/shm"),
     }
 }

@@ -52,7 +52,7 @@ pub(super) fn ways(
 ) -> Result<Vec<Way>, Failure> {
     let Place { pid, at } = find(inner, task, port, hidden)?;
     let network = match network(pid) {
-        // If the sockets of the task are not visible, use those of the node's network, unless more is known.
+        // If the network of the task cannot be determined, use the node's network.
         Err(error)
             if error.kind() == io::ErrorKind::PermissionDenied && hidden == Hidden::MayHoldAll =>
         {
@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_connection_to_itself_is_none() {
+    async fn a_connection_to_itself_is_refused() {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = socket.local_addr().unwrap();

@@ -29,13 +29,14 @@ use super::fork::{Forked, SpawnOptions, fork_into_group, join, leave, limit_open
 use super::launch_record::{Account, Inside, LaunchRecord, START_DEADLINE};
 use super::processes::now;
 use super::report::{StartError, Step};
-use super::{copy, descriptors, isolate, resolve};
+use super::{copy, descriptors, isolate, network, resolve};
 use crate::container::{self, Of as _, Part, Site, Who};
 use crate::{Failure, Network};
 
-/// The supervisor's time limit is shorter than the daemon's by this, so that it can report the reason.
+/// How much shorter the supervisor's time limit is than the daemon's, so that the supervisor can report the
+/// reason.
 const AHEAD: Duration = Duration::from_secs(2);
-/// The byte before the process id of a program that is not a child of the supervisor's first fork but its sibling.
+/// The byte before the process id of a program that is a sibling of the supervisor's first fork, not its child.
 const SIBLING: u8 = u8::MAX;
 
 /// Starts the program; returns when it is executed. The calling process must have one thread.
@@ -52,7 +53,7 @@ pub(super) fn spawn(
     let namespaces = if options.first { libc::CLONE_NEWPID.unsigned_abs().into() } else { 0 };
     let Forked { child, in_group } = fork_into_group(launch, namespaces).map_err(failed)?;
     let Some(child) = child else {
-        // With its own copy of this end, it would not notice that the supervisor is gone.
+        // If the child kept a copy of this end, it would not notice that the supervisor is gone.
         drop(read);
         let late = launch.group.unified.as_deref().filter(|_group| !in_group);
         let mut report = Some(write);
@@ -67,7 +68,7 @@ pub(super) fn spawn(
     hear(read, child, now() + patience.saturating_sub(AHEAD))
 }
 
-/// Waits until the program is executed, or for the reason why it is not.
+/// Waits until the program is executed, or returns why it is not.
 fn hear(read: OwnedFd, child: Pid, until: Instant) -> Result<Pid, StartError> {
     let reap = |child| waitpid(Some(child), WaitOptions::empty()).ok();
     let mut said = Vec::new();
@@ -198,7 +199,7 @@ fn begin(
     if terminal {
         ioctl_tiocsctty(rustix::stdio::stdin()).map_err(at(Step::Terminal))?;
     }
-    // Repeat this: a change of user and a fork clear it.
+    // A change of user and a fork clear this setting, so it is made again.
     tie(line)?;
     if let Some(transfer) = copy {
         last.load()?;
@@ -257,10 +258,11 @@ fn settle(
             (Vec::new(), None)
         }
         Some(program) => {
-            // A renewer replaces files only where they are mounted. So it waits until this container has them.
+            // A renewer replaces only files that are mounted already, so it has to wait until this container has
+            // mounted them.
             let lock = inside.run_dir().lock_files(FlockOperation::LockShared);
             let lock = lock.of(Part::Namespaces)?;
-            // They may have been replaced since the task's start.
+            // The files may have been replaced since the task's start.
             let files = container::shared(program, &inside.spec.mounts)?;
             join_beside(program).of(Part::Namespaces)?;
             (files, Some(lock))
@@ -268,10 +270,12 @@ fn settle(
     };
     let site = Site {
         dir: &inside.dir,
+        mount_points: inside.mount_points.as_deref(),
         groups: &launch.group,
         workdir: &launch.workdir,
         terminal,
         has_device_rules: inside.has_device_rules,
+        interface: launch.interface.as_ref(),
     };
     Ok(container::build(&inside.spec, &site, shared)?)
 }
@@ -289,11 +293,11 @@ fn found(launch: &LaunchRecord, inside: &Inside) -> Result<(), StartError> {
     if alone {
         isolate::set_loopback_up().of(Part::Namespaces)?;
     }
-    Ok(())
+    Ok(network::connect(launch).of(Part::Interface)?)
 }
 
-/// Joins the namespaces that a container shares with those beside it. Its mount namespace is a copy of the host's,
-/// until it enters its own root.
+/// Joins the namespaces that the containers of a task share. The mount namespace is a copy of the host's, until
+/// the container enters its own root.
 fn join_beside(program: &OwnedFd) -> Result<(), Errno> {
     let kinds = ThreadNameSpaceType::INTER_PROCESS_COMMUNICATION
         | ThreadNameSpaceType::HOST_NAME_AND_NIS_DOMAIN_NAME
@@ -377,12 +381,12 @@ mod tests {
         let expect =
             StartError::from(container::SetupError { part: Part::Time, errno: libc::ETIMEDOUT });
         assert_eq!(error, Err(expect));
-        assert!(child.try_wait().is_err(), "it has ended and was reaped");
+        assert!(child.try_wait().is_err(), "the child has ended and was reaped");
         drop(write);
     }
 
     #[test]
-    fn a_program_s_error_is_heard_before_and_after_its_id() {
+    fn a_program_s_error_is_read_before_and_after_its_id() {
         let error =
             StartError::from(container::SetupError { part: Part::Program, errno: libc::ENOENT });
         let error = error.to_bytes();

@@ -20,10 +20,10 @@ use crate::{Adopted, AdoptedState, Container, Failure, Launch};
 
 /// Time limit for the end of a killed task.
 const KILL_DEADLINE: Duration = Duration::from_secs(10);
-/// How often an adopted supervisor between two states is checked.
+/// Maximum number of checks of an adopted supervisor that is between two states.
 const SETTLE_ROUNDS: u32 = 400;
 const SETTLE_PAUSE: rustix::fs::Timespec = rustix::fs::Timespec { tv_sec: 0, tv_nsec: 5_000_000 };
-/// How often the removal of a group with dying processes is retried.
+/// Maximum number of attempts to remove a group whose processes are still ending.
 const EMPTY_ROUNDS: u32 = 100;
 
 /// Sends a signal to the program. Blocking.
@@ -57,8 +57,8 @@ pub(super) async fn stop(
     let sending = Arc::clone(&inner);
     blocking(move || {
         let dir = sending.run_dir(task);
-        // This comes before the search for its process: the supervisor checks the mark after it has recorded the
-        // process.
+        // Set this mark before looking for the process: the supervisor records its process first, and then
+        // checks the mark.
         dir.unwant().map_err(|source| Failure::at("stop a task in", dir.path(), source))?;
         signal(&sending, task, polite)
     })
@@ -88,11 +88,12 @@ fn kill(inner: &Inner, task: TaskId) -> Result<Duration, Failure> {
 /// Removes everything of the task except its logs. Blocking.
 pub(super) fn remove(inner: &Inner, task: TaskId) -> Result<(), Failure> {
     let dir = inner.run_dir(task);
-    match settled(&dir)? {
+    let state = settled(&dir)?;
+    match state {
         State::Running { .. } | State::Between => return Err(Failure::StillRunning { task }),
         State::Unknown => return Ok(()),
         State::Prepared | State::Exited(_) | State::NotStarted(_) | State::Lost { .. } => {
-            watch::settle(inner, task);
+            watch::settle(inner, task, &state);
         }
     }
     let failed = |source: io::Error| Failure::at("remove run directory", dir.path(), source);
@@ -140,7 +141,7 @@ pub(super) async fn shut_down(inner: Arc<Inner>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Records for each task that has not ended that the shutdown ends it; returns these tasks. Blocking.
+/// Records for all running tasks that the machine's shutdown ends them, and returns these tasks. Blocking.
 fn note_shutdown(inner: &Inner) -> Result<Vec<TaskId>, Failure> {
     let mut found = Vec::new();
     for task in known(inner)? {
@@ -221,28 +222,29 @@ pub(super) fn adopt(inner: &Inner) -> Result<Vec<Adopted>, Failure> {
 
 fn adopt_one(inner: &Inner, task: TaskId) -> Result<Option<AdoptedState>, Failure> {
     let dir = inner.run_dir(task);
-    Ok(match settled(&dir)? {
+    let state = settled(&dir)?;
+    Ok(match &state {
         State::Exited(_) | State::Lost { .. } | State::NotStarted(_) if dir.is_shut_down() => {
-            watch::settle(inner, task);
+            watch::settle(inner, task, &state);
             Some(AdoptedState::Lost { rebooted: true })
         }
         State::Running { start, .. } if start.stage == Stage::Pre => Some(AdoptedState::Starting),
         State::NotStarted(_) => Some(AdoptedState::Starting),
         State::Running { start: StartRecord { stage: Stage::Post(exit), .. }, .. } => {
-            Some(AdoptedState::Outlives(exit))
+            Some(AdoptedState::Outlives(*exit))
         }
         State::Running { start, .. } => Some(AdoptedState::Running {
             pid: start.program.pid.unsigned_abs(),
             started_at: start.at,
         }),
-        State::Exited(exit) => Some(AdoptedState::Exited(exit)),
+        State::Exited(exit) => Some(AdoptedState::Exited(*exit)),
         State::Lost { start } => {
-            watch::settle(inner, task);
+            watch::settle(inner, task, &state);
             let rebooted = start.as_ref().is_none_or(|start| start.boot_id != boot_id());
             let known = start.as_ref().and_then(StartRecord::known_end);
             Some(known.map_or(AdoptedState::Lost { rebooted }, AdoptedState::Exited))
         }
-        // It never started: nothing is lost, and the files that it needs may be gone (`/run`, cgroups).
+        // The task never started: nothing is lost, and the files that it needs may be gone (`/run`, cgroups).
         State::Prepared => {
             if let Err(error) = remove(inner, task) {
                 tracing::warn!(task_id = %task, %error, "cannot remove the files of a task that never \

@@ -1,4 +1,4 @@
-//! Copies files out of or into a task's working directory. A fork of the keeper does it. It runs as the task's
+//! Copies files out of or into a task's working directory, in a fork of the keeper. The fork runs as the task's
 //! user in the task's cgroup, so it can do no more than the task itself.
 
 use std::fs::File;
@@ -20,8 +20,8 @@ const PART: usize = 64 << 10;
 /// The exit code after a panic.
 const PANICKED: i32 = 101;
 
-/// Closes all other descriptors of the keeper: those to the daemon and to the task, and its end of this input,
-/// which would otherwise never reach its end.
+/// Closes all other descriptors of the keeper: those to the daemon and to the task, and the writing end of this
+/// process's own input. With that end open, the input would never end.
 ///
 /// # Errors
 /// When the kernel has no free descriptors.
@@ -33,7 +33,7 @@ pub(super) fn let_go(options: SpawnOptions) -> Result<(), Errno> {
 
 /// Copies between standard input and output, and reports errors on standard error; returns the exit code.
 pub(super) fn run(transfer: &Transfer) -> i32 {
-    // The stack above has the keeper's own frames, and none of their values belong to this process.
+    // A panic must not unwind into the keeper's own frames, whose values do not belong to this process.
     panic::catch_unwind(|| tell(carry(transfer))).unwrap_or(PANICKED)
 }
 

@@ -1,5 +1,5 @@
-//! Closes or hides inherited descriptors. A process may inherit them from a shell or a script. A fork that
-//! executes no program has those of its parent.
+//! Closes or hides inherited descriptors. A process may inherit them from a shell or a script, and a fork that
+//! executes no program keeps all descriptors of its parent.
 
 use std::fs;
 use std::os::fd::{AsRawFd as _, BorrowedFd, IntoRawFd as _, OwnedFd, RawFd};
@@ -8,7 +8,8 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
 
-/// More than supervisors and keepers have: if the kernel cannot close a range, all numbers below are closed.
+/// If the kernel cannot close a range, all descriptors below this number are closed. Supervisors and keepers
+/// have fewer.
 const MANY: libc::c_uint = 1024;
 
 /// The first descriptor after standard input, output and error.
@@ -20,7 +21,8 @@ pub fn close_inherited() {
     close_from(FIRST.unsigned_abs());
 }
 
-/// Prevents programs that this process starts from inheriting its inherited descriptors. Call it first in `main`.
+/// Marks the descriptors that this process has inherited, so that the programs that it starts do not get them.
+/// Call it first in `main`.
 pub(super) fn keep_from_children() {
     #[expect(unsafe_code, reason = "neither std nor rustix marks a range")]
     // SAFETY: the call changes neither memory nor the meaning of a descriptor in this process.

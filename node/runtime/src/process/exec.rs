@@ -137,7 +137,7 @@ pub(super) fn running(task: TaskId, state: State) -> Result<StartRecord, Failure
         State::Exited(exit) => {
             let how = exit.describe(&swarm_model::resources::Limits::default());
             let how = how.unwrap_or_else(|| "exit code 0".to_owned());
-            format!("has ended at {}: {how}", exit.at)
+            format!("ended at {}: {how}", exit.at)
         }
         State::Lost { .. } => "has ended together with its supervisor".to_owned(),
     };

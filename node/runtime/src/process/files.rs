@@ -17,7 +17,7 @@ use super::launch_record::Account;
 use super::passage;
 use crate::{ConfigFile, Failure, container};
 
-/// Flags for opening a directory, but no link to one.
+/// Flags for opening a directory, but not a link to a directory.
 const DIRECTORY: OFlags =
     OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 /// Flags for a file that must not exist yet.
@@ -60,7 +60,7 @@ pub(super) fn replace(
         let exchanged = renameat_with(CWD, &new, CWD, dir, RenameFlags::EXCHANGE);
         exchanged.map_err(|error| failed(error.into()))
     });
-    // This is the old directory now, unless it failed.
+    // After the exchange, this is the old directory. Otherwise, it is the new one that could not be used.
     remove(&new).map_err(failed)?;
     replaced
 }
@@ -98,8 +98,8 @@ pub(super) fn open(dir: &Path) -> io::Result<OwnedFd> {
     Ok(openat(CWD, dir, DIRECTORY, Mode::empty())?)
 }
 
-/// Writes one file below a directory that other users cannot enter yet. `owner` also gets new subdirectories, and
-/// the file if it names no owner.
+/// Writes one file below a directory that other users cannot enter yet. New subdirectories belong to `owner`,
+/// and so does the file unless it names an owner.
 pub(super) fn put(
     dir: &OwnedFd,
     relative: &Path,
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_version_replaces_the_whole_directory_and_nothing_that_links_in_it_lead_to() {
+    fn a_new_version_replaces_the_directory_but_no_targets_of_its_links() {
         let home = tempfile::tempdir().unwrap();
         let (dir, kept) = (home.path().join("configs"), home.path().join("kept"));
         fs::create_dir(&kept).unwrap();
@@ -223,7 +223,7 @@ mod tests {
         assert_eq!(fs::read_to_string(dir.join("sub/file")).unwrap(), "new");
         assert_eq!(io::read_to_string(&mut before).unwrap(), "old", "a reader keeps its file");
         assert!(kept.join("file").exists() && !dir.join("link").exists());
-        assert_eq!(fs::read_dir(home.path()).unwrap().count(), 2, "nothing is left");
+        assert_eq!(fs::read_dir(home.path()).unwrap().count(), 2, "no temporary files are left");
         clear(&dir).unwrap();
         assert!(!dir.exists());
     }

@@ -1,7 +1,7 @@
 //! Forks the supervisor: creates a process in the cgroup of its task.
 //!
-//! It has unsafe code, because the fork creates the child in its cgroup. If a process joins a cgroup later, the
-//! kernel waits for an RCU grace period (measured: 8 ms), which is most of the time of a start.
+//! This module has unsafe code, because the fork creates the child in its cgroup. If a process joins a cgroup
+//! later, the kernel waits for an RCU grace period (measured: 8 ms), which is most of the time of a start.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -82,8 +82,7 @@ pub(super) struct Forked {
 pub(super) fn fork_into_group(launch: &LaunchRecord, namespaces: u64) -> io::Result<Forked> {
     if let Some(group) = &launch.group.unified {
         let directory = File::open(group)?;
-        // It was refused by an old kernel, or by a sandbox that does not allow the call. The child then joins the
-        // group later.
+        // Old kernels and some sandboxes refuse the call. The child then joins the group later.
         if let Ok(child) = clone_into(Some(&directory), namespaces) {
             return Ok(Forked { child, in_group: true });
         }

@@ -1,18 +1,21 @@
 //! The state of the runtime that its operations share.
 
 use std::collections::BTreeMap;
+use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::process::Child;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
+use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use swarm_model::id::TaskId;
 use tokio::sync::Semaphore;
 
 use super::config::ProcessConfig;
+use super::processes;
 use super::record::RunDir;
+use super::zygote::Zygote;
 use crate::cgroup::Cgroups;
 use crate::container::Binary;
-use crate::{Exit, Failure};
+use crate::{Exit, Failure, Interface, Launch};
 
 #[derive(Debug)]
 pub(super) struct Inner {
@@ -24,7 +27,8 @@ pub(super) struct Inner {
     /// The binary for supervisors, keepers and probers.
     pub(super) binary: OnceLock<Binary>,
     /// Supervisors that are children of this process and must be reaped.
-    pub(super) children: Mutex<BTreeMap<TaskId, Child>>,
+    pub(super) children: Mutex<BTreeMap<TaskId, Pid>>,
+    pub(super) zygote: Zygote,
 }
 
 impl Inner {
@@ -40,6 +44,12 @@ impl Inner {
         self.config.secrets.join(format!("{task}.secrets"))
     }
 
+    /// The interface of a task, with the data plane of this node.
+    pub(super) fn interface(&self, launch: &Launch) -> Option<Interface> {
+        let Interface { addresses, data_plane: _ } = launch.interface.clone()?;
+        Some(Interface { addresses, data_plane: self.config.data_plane.clone() })
+    }
+
     pub(super) fn cgroups(&self) -> &Cgroups {
         self.cgroups.get_or_init(|| Cgroups::probe(&self.config.cgroup))
     }
@@ -48,15 +58,22 @@ impl Inner {
         self.binary.get_or_init(|| Binary::seal(&self.config.supervisor))
     }
 
-    pub(super) fn keep(&self, task: TaskId, child: Child) {
+    pub(super) fn keep(&self, task: TaskId, child: Pid) {
         self.children.lock().unwrap_or_else(PoisonError::into_inner).insert(task, child);
+    }
+
+    /// A handle for the task's supervisor if it is a child of this process.
+    pub(super) fn supervisor_of(&self, task: TaskId) -> Option<OwnedFd> {
+        // While this is locked, the supervisor is not reaped, so its process id is valid.
+        let children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
+        pidfd_open(*children.get(&task)?, PidfdFlags::empty()).ok()
     }
 
     /// Reaps the supervisor if it is a child of this process. It ends within moments.
     pub(super) fn reap(&self, task: TaskId) {
         let child = self.children.lock().unwrap_or_else(PoisonError::into_inner).remove(&task);
-        if let Some(mut child) = child {
-            child.wait().ok();
+        if let Some(child) = child {
+            processes::reap(child);
         }
     }
 

@@ -1,7 +1,9 @@
 //! The additional records of a container task.
 
+use std::fs::DirBuilder;
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use swarm_model::lifecycle::{Hook, Sidecar};
@@ -25,13 +27,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
     let spec = Container { mounts: mounts(launch, spec)?, ..spec.clone() };
     container::check(&spec).map_err(|why| Failure::Container { why })?;
     let env = environment(launch.env.clone(), launch, &spec);
-    let apart = |which: &Beside| {
-        let Companion { image, layers, root, env, user, workdir } =
-            launch.companions.get(which)?.clone();
-        let env = environment(env, launch, &spec);
-        let workdir = workdir.as_deref().unwrap_or("/").into();
-        Some(Apart { image, layers, root, env, user, workdir, dir: which.to_string() })
-    };
+    let apart = |which: &Beside| apart(launch, &spec, which);
     let hook = |hook: &Hook, which| {
         let (program, arguments) = program(&hook.command, &env)?;
         let apart = apart(&which);
@@ -55,8 +51,8 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
             the permissions rw";
         return Err(Failure::Container { why: why.to_owned() });
     }
-    let ports = ports::translated(launch, &group);
     let record = LaunchRecord {
+        ports: ports::translated(launch, &group),
         task: launch.task,
         program,
         arguments,
@@ -79,12 +75,13 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
             user: launch.user.clone(),
             groups: launch.groups.clone(),
             dir: dir.path().to_owned(),
+            mount_points: container::make_mount_points(&inner.config.mount_points),
             has_device_rules,
             is_beside: false,
         }),
         secrets: None,
+        interface: inner.interface(launch),
         files_version: launch.files_version.clone(),
-        ports,
     };
     write(&inner.config.root, &dir, &record).map_err(|source| {
         record.group.remove().ok();
@@ -93,11 +90,21 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
     })
 }
 
+/// The container of a hook or sidecar, if it has its own.
+fn apart(launch: &Launch, spec: &Container, which: &Beside) -> Option<Apart> {
+    let companion = launch.companions.get(which)?.clone();
+    let Companion { image, layers, root, env, user, workdir } = companion;
+    let env = environment(env, launch, spec);
+    let workdir = workdir.as_deref().unwrap_or("/").into();
+    Some(Apart { image, layers, root, env, user, workdir, dir: which.to_string() })
+}
+
 fn write(root: &Path, dir: &RunDir, record: &LaunchRecord) -> io::Result<()> {
     passage::make(root)?;
     // Files of an earlier run with this id must not be used.
     container::remove(dir.path())?;
-    passage::make(dir.path())?;
+    // Only root can access it, since programs in the writable layer may be set-user-ID.
+    DirBuilder::new().mode(0o700).create(dir.path())?;
     if let Some(inside) = &record.inside {
         container::prepare(dir.path(), &inside.spec)?;
     }
@@ -150,6 +157,9 @@ pub(super) fn files(launch: &Launch) -> Result<Option<OwnedFd>, Failure> {
         None if launch.secrets.is_empty() => return Ok(None),
         None => secrets::files(&launch.secrets, None)?,
     };
+    if !container::need_contents(&files) {
+        return Ok(None);
+    }
     let packed = container::pack(&files);
     let failed = |source| Failure::io("hand files to the task".to_owned(), source);
     packed.map(Some).map_err(failed)
@@ -195,7 +205,7 @@ pub(super) fn for_exec(
         None => inside,
     });
     if request.user.is_some() && !request.env.iter().any(|(name, _)| name == "HOME") {
-        // It belongs to another user.
+        // The `HOME` of the task belongs to another user.
         env.retain(|(name, _)| name != "HOME");
     }
     let asked = request.workdir.as_ref().map(PathBuf::from);
@@ -234,8 +244,8 @@ impl Inside {
                 format!("program {program} is no file of the image")
             }
             Part::Program => format!(
-                "program {program} cannot be executed: it needs to be a file with execute permission, which \
-                 configs never have: run them with `sh {program}`"
+                "program {program} cannot be executed: it has no execute permission or is not a \
+                 file; configs never have this permission: run them with `sh {program}`"
             ),
             Part::User => format!("its image has no user {user}: give a number"),
             Part::Group => {

@@ -62,7 +62,8 @@ impl Init {
         self.pid
     }
 
-    /// From now on forks stay outside of the namespace. The process needs this to have threads again.
+    /// From now on, forks stay outside of the namespace. The process must call this before it can start threads
+    /// again.
     pub(super) fn let_go() -> io::Result<()> {
         let own = File::open("/proc/self/ns/pid")?;
         Ok(thread::move_into_link_name_space(own.as_fd(), Some(LinkNameSpaceType::ProcessID))?)
@@ -139,7 +140,7 @@ pub(super) fn share_pids(namespaces: &BTreeSet<Namespace>, program: &OwnedFd) ->
 pub(super) fn share(namespaces: &BTreeSet<Namespace>, program: &OwnedFd) -> Result<(), Errno> {
     let asked = |one| namespaces.contains(&one);
     let mut kinds = ThreadNameSpaceType::empty();
-    // The same namespaces as `enter` creates.
+    // These must be the namespaces that `enter` has created.
     let mounts = asked(Namespace::Mount) || asked(Namespace::Pid) || asked(Namespace::Ipc);
     kinds.set(ThreadNameSpaceType::MOUNT, mounts);
     kinds.set(ThreadNameSpaceType::INTER_PROCESS_COMMUNICATION, asked(Namespace::Ipc));

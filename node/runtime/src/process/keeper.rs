@@ -34,6 +34,7 @@ const PART: usize = 16 << 10;
 pub(super) fn run() -> ExitCode {
     let Ok((record, incoming)) = asked() else { return ExitCode::from(2) };
     supervised_task::detach(NAME);
+    supervised_task::protect();
     match start(&record, incoming) {
         Ok(relay) => relay.run(),
         Err(error) => {

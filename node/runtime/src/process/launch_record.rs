@@ -14,7 +14,7 @@ use swarm_model::runtime::{Namespace, Signal};
 use crate::cgroup::Group;
 use crate::launch::STOP_GRACE;
 use crate::logs::LogLimits;
-use crate::{Access, Container, Launch, Mount, Propagation, Source, path_text};
+use crate::{Access, Container, Interface, Launch, Mount, Propagation, Source, path_text};
 
 /// Grace period of sidecars after the program has ended.
 pub(super) const SIDECAR_GRACE: Duration = Duration::from_secs(5);
@@ -22,7 +22,7 @@ pub(super) const SIDECAR_GRACE: Duration = Duration::from_secs(5);
 /// Time limit for a start.
 pub(super) const START_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The same if volumes may have to be filled.
+/// Time limit for a start that may have to fill volumes.
 const FILL_DEADLINE: Duration = Duration::from_secs(600);
 
 /// The program that the supervisor starts.
@@ -31,13 +31,13 @@ pub(super) struct LaunchRecord {
     pub(super) task: TaskId,
     #[serde(with = "path_text")]
     pub(super) program: PathBuf,
-    /// With the program's name as the user wrote it.
+    /// The arguments, beginning with the program's name as the user wrote it.
     pub(super) arguments: Vec<String>,
     pub(super) env: Vec<(String, String)>,
     pub(super) account: Option<Account>,
     #[serde(with = "path_text")]
     pub(super) workdir: PathBuf,
-    /// Whether that is the task's own directory, which other users cannot access by its path.
+    /// Whether the working directory is the task's own one, which other users cannot access by its path.
     pub(super) own_workdir: bool,
     pub(super) hostname: Option<String>,
     /// Its private namespaces; missing in records of older daemons.
@@ -66,10 +66,13 @@ pub(super) struct LaunchRecord {
     /// The secrets of a program of the host, without their contents.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) secrets: Option<Secrets>,
+    /// Its interface in the networks of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) interface: Option<Interface>,
     /// The versions of its configs and secrets, as in [`Launch::files_version`].
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) files_version: String,
-    /// The published ports, if the programs listen on the target ports and the kernel translates these.
+    /// The published ports, if the kernel translates them to the target ports on which the programs listen.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) ports: Vec<Port>,
 }
@@ -222,6 +225,9 @@ pub(super) struct Inside {
     /// The task's run directory, or a directory in it for a container beside the task's.
     #[serde(with = "path_text")]
     pub(super) dir: PathBuf,
+    /// The layer with the mount points that every container needs, if this node has one.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "path_text")]
+    pub(super) mount_points: Option<PathBuf>,
     /// Whether the kernel enforces device rules.
     pub(super) has_device_rules: bool,
     /// Whether this container runs beside the task's container, and shares its network, IPC namespace and host

@@ -4,14 +4,17 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
+use rustix::process::{Pid, Signal, kill_process};
 
+use super::processes::reap;
 use super::record::RunDir;
 use super::report::Report;
+use super::zygote::Home;
 use super::{Inner, inside, supervisor};
 use crate::{Failure, Launch, Started};
 
@@ -32,55 +35,68 @@ pub(super) fn start(inner: &Inner, asked: &Launch) -> Result<Option<Started>, Fa
         return Err(Failure::AlreadyStarted { task });
     };
     let files = inside::files(asked)?;
-    let mut child = spawn(inner, &dir, lock, files)
+    let (supervisor, line) = spawn(inner, &dir, lock, files)
         .map_err(|error| Failure::at("execute the supervisor", &inner.config.supervisor, error))?;
-    match report(&mut child, launch.patience()) {
+    match report(line, launch.patience()) {
         Ok(Report::Started { pid, at }) => {
-            inner.keep(task, child);
+            inner.keep(task, supervisor);
             Ok(Some(Started { pid, at }))
         }
         Ok(Report::Starting) => {
-            inner.keep(task, child);
+            inner.keep(task, supervisor);
             Ok(None)
         }
         Ok(Report::Failed(why)) => {
-            child.wait().ok();
+            reap(supervisor);
             Err(why.into_failure(&launch))
         }
         Err(error) => {
             // The program ends with the supervisor.
-            child.kill().and_then(|()| child.wait()).ok();
+            kill_process(supervisor, Signal::KILL).ok();
+            reap(supervisor);
             launch.group.kill();
             Err(Failure::io("read the report of the task's supervisor".to_owned(), error))
         }
     }
 }
 
-/// The lock becomes the supervisor's standard input: it is held until the supervisor ends, even if this daemon
-/// ends earlier.
-fn spawn(inner: &Inner, dir: &RunDir, lock: File, files: Option<OwnedFd>) -> io::Result<Child> {
-    let supervisor = inner.supervisor();
-    Command::new(supervisor.path())
+/// Starts the supervisor. Returns its process id and the pipe for its report.
+///
+/// The lock becomes its standard input: it is held until the supervisor ends, even if this daemon ends earlier.
+/// Contents that must not be on a disk are passed as its standard error.
+fn spawn(
+    inner: &Inner,
+    dir: &RunDir,
+    lock: File,
+    files: Option<OwnedFd>,
+) -> io::Result<(Pid, File)> {
+    let null = || File::options().read(true).write(true).open("/dev/null").map(OwnedFd::from);
+    let files = files.map_or_else(null, Ok)?;
+    let (binary, root) = (inner.supervisor().path(), &inner.config.root);
+    let home = Home { binary, root, refuge: inner.cgroups().refuge() };
+    if let Some(forked) = inner.zygote.fork(&home, dir.path(), &lock, &files)? {
+        return Ok(forked);
+    }
+    let mut child = Command::new(binary)
         .arg0("swarm")
         .arg(supervisor::ARGUMENT)
         .arg(dir.path())
         .env_clear()
         .current_dir("/")
-        .stdin(Stdio::from(lock))
+        .stdin(lock)
         .stdout(Stdio::piped())
-        // Contents that must not be on a disk are passed through this descriptor.
-        .stderr(files.map_or_else(Stdio::null, Stdio::from))
-        .spawn()
+        .stderr(files)
+        .spawn()?;
+    let line = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+    Ok((Pid::from_child(&child), File::from(OwnedFd::from(line))))
 }
 
-fn report(child: &mut Child, patience: Duration) -> io::Result<Report> {
-    let ended = || io::Error::new(io::ErrorKind::UnexpectedEof, "it ended without a report");
-    let stdout = child.stdout.take().ok_or_else(ended)?;
+fn report(line: File, patience: Duration) -> io::Result<Report> {
     let seconds = i64::try_from(patience.as_secs()).unwrap_or(i64::MAX);
     let timeout = Timespec { tv_sec: seconds, tv_nsec: 0 };
     let ready = loop {
-        match poll(&mut [PollFd::new(&stdout, PollFlags::IN)], Some(&timeout)) {
-            // A signal to this daemon, probably because another child has ended, does not concern this one.
+        match poll(&mut [PollFd::new(&line, PollFlags::IN)], Some(&timeout)) {
+            // A signal has interrupted the wait, probably because another child has ended.
             Err(Errno::INTR) => {}
             polled => break polled?,
         }
@@ -88,10 +104,11 @@ fn report(child: &mut Child, patience: Duration) -> io::Result<Report> {
     if ready == 0 {
         return Err(io::ErrorKind::TimedOut.into());
     }
-    let mut line = String::new();
-    // The line is written at once, so it arrives completely.
-    if BufReader::new(stdout.take(MAX_REPORT)).read_line(&mut line)? == 0 {
-        return Err(ended());
+    let mut text = String::new();
+    // The text is written at once, so it arrives completely.
+    if BufReader::new(line.take(MAX_REPORT)).read_line(&mut text)? == 0 {
+        let why = "it ended without a report";
+        return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
     }
-    Ok(serde_json::from_str(&line)?)
+    Ok(serde_json::from_str(&text)?)
 }

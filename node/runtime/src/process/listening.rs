@@ -36,7 +36,7 @@ pub(super) enum Hidden {
 pub(super) struct Place {
     /// A process in the task's network.
     pub(super) pid: i32,
-    /// Addresses there, the loopback address first.
+    /// Its addresses in that network, the loopback address first.
     pub(super) at: Vec<SocketAddr>,
 }
 
@@ -47,10 +47,11 @@ struct Listener {
     inode: u64,
 }
 
-/// Where a running task listens on `port`, as the task's programs number it. Blocking.
+/// Finds the sockets of a running task that listen on `port`, which is the number that its programs use.
+/// Blocking.
 ///
 /// # Errors
-/// [`Failure::NotListening`] if it does not; with other errors the result is unknown.
+/// [`Failure::NotListening`] if the task does not listen on it; with other errors the result is unknown.
 pub(super) fn find(
     inner: &Inner,
     task: TaskId,
@@ -76,8 +77,8 @@ pub(super) fn find(
     Err(Failure::NotListening { task, port, ports })
 }
 
-/// The processes of a task, its program first. Usually the program is the one that listens, and without a cgroup
-/// the others cost a scan of all processes.
+/// The processes of a task, its program first. Usually the program itself listens. Without a cgroup, finding the
+/// other processes requires a scan of all processes.
 fn processes(start: &StartRecord, group: &Group, task: TaskId) -> impl Iterator<Item = i32> {
     let program = start.program.open().map(|_runs| start.program.pid);
     let all =
@@ -86,8 +87,8 @@ fn processes(start: &StartRecord, group: &Group, task: TaskId) -> impl Iterator<
     program.into_iter().chain(others)
 }
 
-/// Those of the sockets `among` that these processes have open. It stops as early as possible: a server may have
-/// thousands of connections, but opened its listening sockets before them.
+/// The sockets in `among` that these processes have open. The search stops as early as possible: a server may
+/// have thousands of connections, but opened its listening sockets before them.
 fn held(
     processes: impl Iterator<Item = i32>,
     among: &BTreeSet<u64>,
@@ -117,7 +118,8 @@ fn held(
     found
 }
 
-/// Whether a running process refuses examination. An ending process does so, too, when its memory is gone.
+/// Whether a running process must not be examined. A process that is ending causes the same error after its
+/// memory has been freed.
 fn hides(pid: i32, error: &io::Error) -> bool {
     let lives = || Stat::read(pid).is_some_and(|stat| stat.resident_pages > 0);
     error.kind() == io::ErrorKind::PermissionDenied && lives()
@@ -205,7 +207,8 @@ fn reachable(addr: SocketAddr) -> Vec<SocketAddr> {
     ways.into_iter().map(|ip| SocketAddr::new(ip, addr.port())).collect()
 }
 
-/// How well a socket that listens on `on` matches a connection to `to`, if it can get it: the kernel's order.
+/// How well a socket that listens on `on` matches a connection to `to`, in the kernel's order of preference.
+/// `None` if the socket cannot get the connection.
 fn closeness(on: IpAddr, to: IpAddr) -> Option<u8> {
     match (on, to) {
         _ if on == to => Some(2),
@@ -251,7 +254,7 @@ mod tests {
         assert_eq!(ports, [80, 81]);
     }
 
-    /// The ways to port 80 of the owner of the first of these sockets.
+    /// The addresses at which port 80 reaches the owner of the socket `first`.
     fn ways_to(first: &str, others: &[&str]) -> Vec<String> {
         let all = iter::once(&first).chain(others).zip(1..);
         let all: Vec<_> =
@@ -268,7 +271,7 @@ mod tests {
         assert_eq!(ways_to("[::]:80", &["0.0.0.0:80"]), ["[::1]:80"]);
         assert_eq!(ways_to("0.0.0.0:80", &["[::]:80"]), ["127.0.0.1:80"]);
         assert_eq!(ways_to("0.0.0.0:80", &["127.0.0.1:80"]), [""; 0]);
-        // They share the address.
+        // Both processes listen on the same address with `SO_REUSEPORT`.
         assert_eq!(ways_to("0.0.0.0:80", &["0.0.0.0:80"]), ["127.0.0.1:80"]);
     }
 
@@ -284,8 +287,9 @@ mod tests {
             held(processes(i32::MAX), &among.iter().copied().collect(), Hidden::MayHoldAll)
         };
         assert_eq!(held(&[known.inode, nobody]), [known.inode].into());
-        assert_eq!(held(&[nobody]), [].into(), "who is gone hides nothing");
-        let further = iter::once(own).chain(iter::once_with(|| unreachable!("it was found")));
+        assert_eq!(held(&[nobody]), [].into(), "a process that has ended hides no sockets");
+        let further = iter::once(own)
+            .chain(iter::once_with(|| unreachable!("the listener was found already")));
         assert_eq!(super::held(further, &[known.inode].into(), Hidden::HoldsNone).len(), 1);
     }
 }

@@ -23,6 +23,7 @@ mod keeper;
 mod launch_record;
 mod launcher;
 mod listening;
+mod network;
 mod passage;
 mod prepare;
 mod probe;
@@ -34,16 +35,18 @@ mod relay;
 mod renew;
 mod report;
 mod resolve;
+mod role;
 mod secrets;
 mod shutdown;
 mod source;
 mod spawn;
 mod staged;
 mod supervised_task;
-pub mod supervisor;
+mod supervisor;
 mod terminal;
 mod usage;
 mod watch;
+mod zygote;
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -63,9 +66,10 @@ use super::{
     Adopted, Answer, CpuTimes, ExecRequest, ExecSession, Exit, Failure, FileDirs, Launch, Samples,
     Started, TaskRuntime, free_ports,
 };
-pub use config::ProcessConfig;
+pub use config::{DATA_PLANE, ProcessConfig};
 pub use control::containers;
 pub use descriptors::close_inherited;
+pub use role::run_if_asked;
 
 /// Maximum number of concurrent starts: more would only queue in the kernel, and each needs a thread.
 const CONCURRENT_STARTS: usize = 8;
@@ -79,9 +83,10 @@ pub struct ProcessRuntime {
 impl ProcessRuntime {
     /// A runtime with these settings. It changes nothing yet.
     pub fn new(config: ProcessConfig) -> Self {
-        let (cgroups, binary, children) = Default::default();
+        let (cgroups, binary, children, zygote) = Default::default();
         let (starts, looks) = (Semaphore::new(CONCURRENT_STARTS), Semaphore::new(1));
-        Self { inner: Arc::new(Inner { config, cgroups, starts, looks, binary, children }) }
+        let inner = Inner { config, cgroups, starts, looks, binary, children, zygote };
+        Self { inner: Arc::new(inner) }
     }
 
     /// Stops every running task because the machine is shutting down, each with its own signal, grace period and
@@ -213,7 +218,7 @@ impl TaskRuntime for ProcessRuntime {
         let inner = Arc::clone(&self.inner);
         async move {
             let looking = Arc::clone(&inner);
-            // The same as in `processes`.
+            // The semaphore is never closed, as in `processes`.
             let _permit = inner.looks.acquire().await.ok();
             blocking(move || Ok(usage::cpu_times(&looking, &tasks))).await.unwrap_or_default()
         }
@@ -226,7 +231,7 @@ impl TaskRuntime for ProcessRuntime {
 
     fn port_obstacle(&self) -> BoxFuture<'static, Option<String>> {
         let found = self.run(|inner| Ok(inner.cgroups().port_obstacle()));
-        // Nothing is known when the daemon ends meanwhile.
+        // The result is empty if the daemon is ending.
         async move { found.await.unwrap_or_default() }.boxed()
     }
 

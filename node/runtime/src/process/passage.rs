@@ -33,7 +33,10 @@ pub(super) fn make(dir: &Path) -> io::Result<()> {
     let is_shared = found.uid() == 0 && found.mode() & STICKY != 0;
     if found.uid() == user.as_raw() || user.is_root() {
         // This does not depend on the umask of the daemon.
-        opened.set_permissions(Permissions::from_mode(PASSABLE))
+        match found.mode() & 0o7777 {
+            PASSABLE => Ok(()),
+            _ => opened.set_permissions(Permissions::from_mode(PASSABLE)),
+        }
     } else if is_shared {
         Ok(())
     } else {

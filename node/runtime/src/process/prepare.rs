@@ -28,6 +28,11 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
         let why = "only a daemon that runs as root can create them".to_owned();
         return Err(Failure::NotIsolated { names: Namespace::Pid.to_string(), why });
     }
+    if launch.interface.is_some() && !geteuid().is_root() {
+        let what =
+            "connect it to networks of the cluster: only a daemon that runs as root can do that";
+        return Err(Failure::PermissionDenied { what: what.to_owned() });
+    }
     let (account, identity) = whom(launch.user.as_deref(), &launch.groups)?;
     let own_workdir = launch.workdir.is_none();
     let workdir = match &launch.workdir {
@@ -66,6 +71,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
         stop: Some(StopRecord::of(launch)),
         inside: None,
         secrets,
+        interface: inner.interface(launch),
         files_version: launch.files_version.clone(),
         ports,
     };

@@ -62,11 +62,11 @@ pub(super) async fn probe(
     }
 }
 
-/// The possible connections to a port of the task, or the answer if there are none. The time for this search does
-/// not count.
+/// The possible connections to a port of the task, or the answer if there are none. This search does not count
+/// towards the time limit of the probe.
 async fn ways(inner: &Arc<Inner>, task: TaskId, port: u16) -> Result<Vec<Way>, Answer> {
     let looking = Arc::clone(inner);
-    // If nothing is known, a healthy task must not be stopped because of it.
+    // If the search fails, the probe must not report a healthy task as unhealthy.
     let found = blocking(move || connect::ways(&looking, task, port, Hidden::MayHoldAll)).await;
     found.map_err(|failure| match failure {
         Failure::NotListening { port, ports, .. } => Answer::Failed(silence(port, &ports)),

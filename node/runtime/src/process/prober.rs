@@ -36,6 +36,7 @@ const NAME: &std::ffi::CStr = c"task-probe";
 pub(super) fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let Some(question) = Question::parse(arguments) else { return ExitCode::from(2) };
     supervised_task::detach(NAME);
+    supervised_task::protect();
     let answer = question.ask().unwrap_or_else(|answer| answer);
     let mut line = serde_json::to_vec(&answer).unwrap_or_default();
     line.push(b'\n');
@@ -138,7 +139,8 @@ fn not_started(error: StartError, record: &LaunchRecord) -> Answer {
         | Step::Terminal
         | Step::Namespaces
         | Step::Container
-        | Step::Secrets => Answer::Unknown(why),
+        | Step::Secrets
+        | Step::Network => Answer::Unknown(why),
     }
 }
 
@@ -233,7 +235,7 @@ mod tests {
     use crate::process::record::parse;
 
     #[test]
-    fn only_failures_of_the_task_itself_count() {
+    fn only_steps_that_depend_on_the_task_make_it_unhealthy() {
         let record: LaunchRecord = parse(
             br#"{"format":1,"record":{"task":"0000000000000000000000003","program":"/bin/a",
             "arguments":["a"],"env":[],"account":null,"workdir":"/","own_workdir":false,

@@ -6,12 +6,13 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::sync::OnceLock;
 use std::time::Instant;
 
 use rustix::fs::Timespec;
-use rustix::io::Errno;
+use rustix::io::{Errno, retry_on_intr};
 use rustix::process::{
-    Pid, PidfdFlags, Signal, WaitOptions, getpid, kill_process, pidfd_open, wait,
+    Pid, PidfdFlags, Signal, WaitOptions, getpid, kill_process, pidfd_open, wait, waitpid,
 };
 use serde::{Deserialize, Serialize};
 
@@ -148,7 +149,7 @@ pub(super) fn end_tree(at_once: impl Fn() -> bool) {
                 Ok(Some(_reaped)) => {}
                 Ok(None) => break,
                 Err(_no_child) => {
-                    // A task's group may also have probes, which are descendants of the daemon.
+                    // This also kills probes in the task's group, which are descendants of the daemon.
                     at_once();
                     return;
                 }
@@ -198,6 +199,11 @@ pub(super) fn end_part(part: &Part) {
     }
 }
 
+/// Waits for the end of a child.
+pub(super) fn reap(child: Pid) {
+    retry_on_intr(|| waitpid(Some(child), WaitOptions::empty())).ok();
+}
+
 /// Sends a signal by its number, because rustix does not support realtime signals. `pid` must be a child that was
 /// not reaped yet, so that its id is still valid.
 #[expect(unsafe_code, reason = "rustix sends no realtime signals")]
@@ -235,10 +241,17 @@ pub(super) fn now() -> Instant {
     Instant::now()
 }
 
-/// The id of the current boot.
-pub(super) fn boot_id() -> String {
-    let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-    text.trim().to_owned()
+/// The id of the current boot; empty if it cannot be read. It is read once, and forks of this process know it.
+pub(super) fn boot_id() -> &'static str {
+    static READ: OnceLock<String> = OnceLock::new();
+    if let Some(read) = READ.get() {
+        return read;
+    }
+    match fs::read_to_string("/proc/sys/kernel/random/boot_id") {
+        Ok(text) => READ.get_or_init(|| text.trim().to_owned()),
+        // There may be no free descriptors at this moment.
+        Err(_unknown) => "",
+    }
 }
 
 #[cfg(test)]

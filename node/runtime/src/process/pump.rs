@@ -3,12 +3,13 @@
 //! It runs in a separate thread or fork of the supervisor, so that reaping never waits for the disk.
 
 use std::fs::File;
-use std::io::{ErrorKind, Read};
 use std::os::fd::OwnedFd;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::{io, thread};
 
+use rustix::buffer::spare_capacity;
 use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::{Errno, read};
 
 use super::source::Source;
 use crate::logs::{LogStream, LogWriter};
@@ -30,12 +31,13 @@ pub(super) fn start(stdout: OwnedFd, stderr: OwnedFd, log: LogWriter) -> io::Res
 
 /// Copies until all pipes have ended and everything is written.
 pub(super) fn pump(mut open: Vec<(Source, File)>, mut log: LogWriter) {
-    let mut chunk = vec![0; CHUNK];
+    // It is not filled with zeros, so a program with little output takes little memory.
+    let mut chunk = Vec::with_capacity(CHUNK);
     while !open.is_empty() {
         let mut polled: Vec<PollFd<'_>> =
             open.iter().map(|(_, pipe)| PollFd::new(pipe, PollFlags::IN)).collect();
         match poll(&mut polled, None) {
-            Ok(_) | Err(rustix::io::Errno::INTR) => {}
+            Ok(_) | Err(Errno::INTR) => {}
             Err(_broken) => break,
         }
         let ready: Vec<bool> = polled.iter().map(|polled| !polled.revents().is_empty()).collect();
@@ -44,16 +46,17 @@ pub(super) fn pump(mut open: Vec<(Source, File)>, mut log: LogWriter) {
             if !ready.next().unwrap_or(false) {
                 return true;
             }
-            match pipe.read(&mut chunk) {
+            chunk.clear();
+            match read(pipe, spare_capacity(&mut chunk)) {
                 Ok(0) => {
                     source.end(&mut log);
                     false
                 }
-                Ok(count) => {
-                    source.push(&mut log, &chunk[..count]);
+                Ok(_) => {
+                    source.push(&mut log, &chunk);
                     true
                 }
-                Err(error) => error.kind() == ErrorKind::Interrupted,
+                Err(error) => error == Errno::INTR,
             }
         });
         log.flush();

@@ -38,7 +38,7 @@ pub(super) struct StartRecord {
 }
 
 impl StartRecord {
-    /// How the program ended, if that is known although the end of the whole task was not recorded.
+    /// The program's result, if it was recorded before the end of the whole task.
     pub(super) fn known_end(&self) -> Option<Exit> {
         match self.stage {
             Stage::Post(exit) => Some(exit),
@@ -55,7 +55,8 @@ pub(super) enum Stage {
     /// Its program is running.
     #[default]
     Program,
-    /// Its program has ended, and the rest is running. It has the result, in case the rest is not recorded.
+    /// Its program has ended, and its post hook or sidecars still run. Has the program's result, in case the
+    /// supervisor cannot record the end of the task.
     Post(Exit),
 }
 
@@ -166,8 +167,8 @@ impl RunDir {
         ["start", "exit"].iter().any(|name| self.0.join(name).exists())
     }
 
-    /// Waits until the configs and secrets that the task has mounted may be used, or replaced with an exclusive
-    /// lock. The lock ends with the file.
+    /// Locks the configs and secrets that the task has mounted: shared for using them, exclusive for replacing
+    /// them. Waits for other locks. Closing the returned file releases the lock.
     pub(super) fn lock_files(&self, operation: FlockOperation) -> io::Result<File> {
         let dir = File::open(&self.0)?;
         retry_on_intr(|| flock(&dir, operation))?;
@@ -261,7 +262,7 @@ mod tests {
             r#"{"format":1,"record":{"code":null,"signal":9,"oom_killed":true,"at":"2026-01-31T12:00:00.123Z"}}"#
         );
         assert_eq!((dir.start().unwrap(), dir.end().unwrap()), (start.clone(), End::Exited(exit)));
-        // For hooks.
+        // The records of a task with hooks.
         let exit = Exit { post: Some(HookEnd::Late(5)), ..exit };
         dir.write_start(&StartRecord { stage: Stage::Post(exit), ..start }).unwrap();
         let not_started = NotStarted::PreFailed(HookEnd::Code(3));

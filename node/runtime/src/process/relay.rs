@@ -1,7 +1,7 @@
 //! Forwards chunks between a keeper's daemon and the program, until one of them or the task has ended.
 //!
 //! One thread, one poll. Nothing is read while earlier data waits to be written, so memory is limited and each
-//! side can slow down the other. An end is noticed even then.
+//! side can slow down the other. The end of a side is noticed even while data waits.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;

@@ -98,11 +98,11 @@ fn replace(dir: &RunDir) -> io::Result<()> {
     let host = container::namespace_of(getpid().as_raw_pid());
     if let Some(inside) = &mut launch.inside {
         container::unpack(&mut inside.spec.mounts, sent)?;
-        // Its descriptors belong to the host.
+        // Programs in a container must not see this process, because its descriptors belong to the host.
         container::hide();
         isolate::unshare(UnshareFlags::NEWNS)?;
         mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
-        // From here on, the run directory is covered.
+        // This mounts a file system over the run directory, whose files are not accessible afterwards.
         let new = Replacement::of_container(dir.path(), &inside.spec.mounts)?;
         return replace_everywhere(&new, supervisor, &launch, host);
     }
@@ -124,7 +124,7 @@ fn replace_everywhere(
     launch: &LaunchRecord,
     host: Option<(u64, OwnedFd)>,
 ) -> io::Result<()> {
-    // They stay open, so that the kernel does not use their numbers again.
+    // These handles stay open, so that the kernel does not reuse the numbers of the namespaces.
     let mut known = BTreeMap::from_iter(host);
     for _round in 0..ROUNDS {
         let mut processes = descendants(supervisor);

@@ -31,13 +31,13 @@ pub(super) enum Report {
 pub(super) enum NotStarted {
     /// It could not be started.
     Program(StartError),
-    /// The program does not exist, although the pre hook succeeded, which may have had to create it.
+    /// The program does not exist, although the pre hook succeeded. Perhaps the pre hook should have created it.
     Missing,
     /// The pre hook could not be started.
     PreHook(StartError),
     /// The pre hook failed.
     PreFailed(HookEnd),
-    /// The task was stopped before.
+    /// The task was stopped before its program started.
     Stopped,
 }
 
@@ -94,11 +94,13 @@ pub(super) enum Step {
     Container,
     /// Storing the secrets in memory.
     Secrets,
+    /// Connecting the task to networks of the cluster.
+    Network,
 }
 
 impl Step {
     /// All steps. A step is transmitted as its position in this list.
-    pub(super) const ALL: [Self; 17] = [
+    pub(super) const ALL: [Self; 18] = [
         Self::Launch,
         Self::Refuge,
         Self::Log,
@@ -116,6 +118,7 @@ impl Step {
         Self::Namespaces,
         Self::Container,
         Self::Secrets,
+        Self::Network,
     ];
 
     /// An error at this step.
@@ -133,7 +136,7 @@ impl NotStarted {
             Self::Missing => {
                 let program = launch.arguments.first().cloned().unwrap_or_default();
                 let found = resolve::in_task(&program, &launch.env, &launch.workdir);
-                // The program may exist by now.
+                // If the program exists by now, this message is used instead.
                 let hint = " when its pre hook had ended".to_owned();
                 found.err().unwrap_or(Failure::NotFound { program, hint })
             }
@@ -226,6 +229,11 @@ impl StartError {
                 let dir = launch.secrets.as_ref().map(|secrets| secrets.dir.display().to_string());
                 format!("keep the task's secrets in memory at {}", dir.unwrap_or_default())
             }
+            Step::Network => {
+                "connect the program to its networks (/etc/hosts and /etc/resolv.conf must exist; \
+                 the node's `daemon.log` may have the reason)"
+                    .to_owned()
+            }
             Step::Fork | Step::Session | Step::Bond | Step::Container => {
                 format!("start program {}", program())
             }
@@ -242,7 +250,7 @@ fn isolate_failure(launch: &LaunchRecord, source: &io::Error) -> Failure {
              kernel.unprivileged_userns_clone)"
                 .to_owned()
         }
-        Some(libc::ENOSPC) => "too many there are (see user.max_*_namespaces)".to_owned(),
+        Some(libc::ENOSPC) => "there are too many of them (see user.max_*_namespaces)".to_owned(),
         Some(libc::EINVAL | libc::ENOSYS) => "this kernel has no such namespaces".to_owned(),
         _ => source.to_string(),
     };

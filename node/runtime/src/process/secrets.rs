@@ -91,7 +91,7 @@ impl Secrets {
         Ok(true)
     }
 
-    /// Writes the files to the directory, which other users cannot enter yet, or not change.
+    /// Writes the files to the directory, which other users cannot enter yet, or cannot change.
     fn fill(&self, account: Option<&Account>) -> io::Result<OwnedFd> {
         let dir = files::open(&self.dir)?;
         if fstatfs(&dir)?.f_type != TMPFS_MAGIC {

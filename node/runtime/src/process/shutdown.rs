@@ -108,7 +108,7 @@ mod tests {
     fn a_program_gets_its_stop_signal_once() {
         let (term, int) = (Signal::TERM, "INT".parse().unwrap());
         assert!(needs_signal(term, Reach::Supervisor) && needs_signal(int, Reach::Supervisor));
-        assert!(needs_signal(int, Reach::Everyone), "SIGTERM means something else to it");
-        assert!(!needs_signal(term, Reach::Everyone), "it has SIGTERM already");
+        assert!(needs_signal(int, Reach::Everyone), "the program's stop signal is another one");
+        assert!(!needs_signal(term, Reach::Everyone), "the program has SIGTERM already");
     }
 }

@@ -9,7 +9,7 @@ pub(super) struct Source {
     beside: Option<Beside>,
 }
 
-/// Output of another program than the task's own. Its lines are marked, and are written completely, since other
+/// Output of a program other than the task's own. Its lines are marked, and are written completely, since other
 /// programs write to the same log at the same time.
 #[derive(Debug)]
 struct Beside {

@@ -21,7 +21,7 @@ use super::children::reset_signals;
 use super::fork::{Forked, SpawnOptions, fork_into_group, join, leave, limit_open_files};
 use super::launch_record::LaunchRecord;
 use super::report::{StartError, Step};
-use super::{container_spawn, copy, isolate, secrets};
+use super::{container_spawn, copy, isolate, network, secrets};
 
 /// Starts the program; returns when it is executed. The calling process must have one thread.
 ///
@@ -98,10 +98,14 @@ fn prepare_child(
         join(&group.join("cgroup.procs")).map_err(|error| (Step::Group, error))?;
     }
     match &options.beside {
-        None => isolate::enter(&launch.namespaces).map_err(|error| (Step::Isolate, error))?,
+        None => {
+            isolate::enter(&launch.namespaces).map_err(|error| (Step::Isolate, error))?;
+            network::enter(launch).map_err(|error| (Step::Network, error))?;
+        }
         Some(program) => {
             isolate::share(&launch.namespaces, program).map_err(at(Step::Namespaces))?;
             secrets::share(launch, program).map_err(at(Step::Namespaces))?;
+            network::share(launch, program).map_err(at(Step::Namespaces))?;
         }
     }
     // The supervisor is protected from the out-of-memory killer; its program must not be.
@@ -129,9 +133,9 @@ fn prepare_child(
     if !launch.own_workdir {
         enter()?;
     }
-    // This comes after the change of user, which would clear it.
+    // This is set after the change of user, because that change would clear it.
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(at(Step::Bond))?;
-    // From a private pid namespace the parent is not visible unless it has ended.
+    // In a private pid namespace, the parent is not visible while it runs, so `getppid` returns `None`.
     let bond = (!launch.namespaces.contains(&Namespace::Pid)).then_some(supervisor);
     if getppid() != bond {
         return Err((Step::Bond, io::ErrorKind::BrokenPipe.into()));
@@ -139,17 +143,17 @@ fn prepare_child(
     Ok(())
 }
 
-/// Joins the host name of a program that has its own.
+/// Joins the UTS namespace of a program that has its own host name.
 fn share_hostname(program: &OwnedFd) -> rustix::io::Result<()> {
     let hostname = ThreadNameSpaceType::HOST_NAME_AND_NIS_DOMAIN_NAME;
     match move_into_thread_name_spaces(program.as_fd(), hostname) {
-        // A process that may not join one could not create one either.
+        // If this process may not join a UTS namespace, the program could not create one either.
         Err(rustix::io::Errno::PERM) => Ok(()),
         joined => joined,
     }
 }
 
-/// Gives the task its own host name. Without the necessary privilege, only `HOSTNAME` has it.
+/// Gives the task its own host name. Without the necessary privilege, only the variable `HOSTNAME` is set.
 pub(super) fn set_hostname(hostname: &str) -> rustix::io::Result<()> {
     match isolate::unshare(UnshareFlags::NEWUTS) {
         Err(rustix::io::Errno::PERM) => Ok(()),

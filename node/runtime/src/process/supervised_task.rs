@@ -24,6 +24,15 @@ pub(super) const DRAIN: Duration = Duration::from_secs(2);
 /// The terminal size of a program without a user in front of it.
 pub(super) const TERMINAL_SIZE: Size = Size { rows: 24, columns: 80 };
 
+/// How a supervisor was started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// Executed by the daemon.
+    Executed,
+    /// Forked by a zygote, which has already called [`protect`] and is in the groups for supervisors.
+    Forked,
+}
+
 /// The task of a supervisor, and the files that it writes.
 pub(super) struct SupervisedTask {
     pub(super) launch: LaunchRecord,
@@ -32,11 +41,14 @@ pub(super) struct SupervisedTask {
 }
 
 impl SupervisedTask {
-    pub(super) fn take(dir: &RunDir) -> Result<Self, StartError> {
+    pub(super) fn take(dir: &RunDir, origin: Origin) -> Result<Self, StartError> {
         let at = |step: Step| move |error: io::Error| step.failed(&error);
         let mut launch = dir.launch().map_err(at(Step::Launch))?;
         receive_files(&mut launch).map_err(at(Step::Launch))?;
-        shelter(&launch).map_err(at(Step::Refuge))?;
+        match origin {
+            Origin::Executed => shelter(&launch).map_err(at(Step::Refuge))?,
+            Origin::Forked => {}
+        }
         if let Some(secrets) = &mut launch.secrets {
             secrets.place(launch.account.as_ref()).map_err(at(Step::Secrets))?;
         }
@@ -53,6 +65,9 @@ fn receive_files(launch: &mut LaunchRecord) -> io::Result<()> {
         (None, Some(secrets)) => &mut secrets.files,
         (None, None) => return Ok(()),
     };
+    if !container::need_contents(files) {
+        return Ok(());
+    }
     let sent = File::from(rustix::stdio::stderr().try_clone_to_owned()?);
     container::unpack(files, sent)?;
     Ok(rustix::stdio::dup2_stderr(File::options().write(true).open("/dev/null")?)?)
@@ -80,13 +95,18 @@ pub(super) fn wall_clock() -> Timestamp {
     WallClock.now()
 }
 
-/// Leaves everything that could end this process together with the daemon, and sets its name to `name`.
+/// Leaves everything that could end this process together with the daemon, and sets its name to `name`. Forks have
+/// to call it again.
 pub(super) fn detach(name: &std::ffi::CStr) {
     // The process is not a session leader yet. If one of these calls fails, it still works, but with less
     // protection.
     rustix::process::setsid().ok();
     rustix::thread::set_name(name).ok();
     set_child_subreaper(Some(getpid())).ok();
+}
+
+/// Protects this process and its forks from the out-of-memory killer, if it may do that.
+pub(super) fn protect() {
     fs::write("/proc/self/oom_score_adj", "-500").ok();
 }
 
@@ -106,7 +126,7 @@ pub(super) fn record_start(
     dir.write_start(&StartRecord {
         supervisor: ProcessRef::of(getpid()).ok_or_else(gone)?,
         program: ProcessRef::of(program).ok_or_else(gone)?,
-        boot_id: boot_id(),
+        boot_id: boot_id().to_owned(),
         at,
         stage,
     })

@@ -27,45 +27,38 @@ use super::record::{End, RunDir, Stage};
 use super::report::{NotStarted, Report, StartError, Step};
 use super::shutdown::Shutdown;
 use super::supervised_task::{
-    DRAIN, SupervisedTask, TERMINAL_SIZE, detach, exit, record_start, tell, wall_clock,
+    DRAIN, Origin, SupervisedTask, TERMINAL_SIZE, detach, exit, protect, record_start, tell,
+    wall_clock,
 };
 use super::terminal::{self, Terminal};
-use super::{descriptors, keeper, prober, pump, renew, spawn, staged};
+use super::{pump, spawn, staged};
 
 /// The first argument with which this binary becomes a supervisor; the second is the run directory.
-pub const ARGUMENT: &str = "task-supervisor";
+pub(super) const ARGUMENT: &str = "task-supervisor";
 /// The name of its process, so that `killall swarm` does not affect it.
 const NAME: &std::ffi::CStr = c"task-supervisor";
-/// Runs as a supervisor, a keeper, a prober or a renewer if `arguments` (the program's name first) say so. Call it
-/// first in `main`, before any thread is started.
-///
-/// Programs that this process starts later inherit none of its inherited descriptors.
-pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
-    descriptors::keep_from_children();
-    match arguments.nth(1)? {
-        asked if asked == ARGUMENT => Some(run(arguments)),
-        asked if asked == keeper::ARGUMENT => Some(keeper::run()),
-        asked if asked == prober::ARGUMENT => Some(prober::run(arguments)),
-        asked if asked == renew::ARGUMENT => Some(renew::run(arguments)),
-        _ => None,
-    }
+
+/// Runs as an executed supervisor. The first of `arguments` is the run directory.
+pub(super) fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
+    let Some(dir) = arguments.next() else { return ExitCode::from(2) };
+    protect();
+    supervise(PathBuf::from(dir), Origin::Executed)
 }
 
-/// Supervises the task whose run directory is the first of `arguments`. Its standard input holds the directory's
-/// lock; it writes one [`Report`] to its standard output.
-pub fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
-    let Some(path) = arguments.next() else { return ExitCode::from(2) };
-    let dir = RunDir::new(PathBuf::from(path));
+/// Supervises the task of the run directory `dir`. Standard input holds the directory's lock; one [`Report`] is
+/// written to standard output.
+pub(super) fn supervise(dir: PathBuf, origin: Origin) -> ExitCode {
+    let dir = RunDir::new(dir);
     let children = Children::watch();
     detach(NAME);
-    let task = SupervisedTask::take(&dir);
+    let task = SupervisedTask::take(&dir, origin);
     let secrets = task.as_ref().ok().and_then(|task| task.launch.secrets.clone());
     let supervised = match task {
         Ok(task) if task.launch.is_staged() => staged::run(&dir, children, task),
         Ok(task) => start(&dir, task).map(|running| {
             let pid = running.program.as_raw_pid().unsigned_abs();
             tell(&Report::Started { pid, at: running.at });
-            supervise(&dir, &children, running)
+            await_end(&dir, &children, running)
         }),
         Err(error) => Err(error),
     };
@@ -137,7 +130,7 @@ fn wire(launch: &LaunchRecord) -> io::Result<(OwnedFd, OwnedFd, SpawnOptions)> {
 }
 
 /// Waits for the program's end, kills its remaining processes, and records the end.
-fn supervise(dir: &RunDir, children: &Children, running: Running) -> io::Result<()> {
+fn await_end(dir: &RunDir, children: &Children, running: Running) -> io::Result<()> {
     let program = running.program;
     let mut shutdown = Shutdown::new(running.launch.stop.unwrap_or_default());
     let status = loop {

@@ -59,7 +59,7 @@ pub(super) fn pids(inner: &Inner, task: TaskId, census: &Census) -> Result<BTree
 /// The records of a running task.
 pub(super) fn running(inner: &Inner, task: TaskId) -> Result<(StartRecord, LaunchRecord), Failure> {
     let dir = inner.run_dir(task);
-    // This applies to every stage, including hooks.
+    // A task also runs while its hooks run.
     let start = match control::look(&dir)? {
         State::Running { start, .. } => start,
         state => exec::running(task, state)?,

@@ -12,7 +12,7 @@ use tokio::io::unix::AsyncFd;
 use super::census::Census;
 use super::launch_record::LaunchRecord;
 use super::processes::{boot_id, kill_all};
-use super::record::{End, RunDir, Stage, StartRecord};
+use super::record::{self, RunDir, Stage, StartRecord};
 use super::report::NotStarted;
 use super::{Inner, blocking, files};
 use crate::{Exit, Failure, HookEnd, Started};
@@ -52,8 +52,8 @@ pub(super) fn look(dir: &RunDir) -> io::Result<State> {
     }
     let locked = dir.is_locked()?;
     match dir.end() {
-        Ok(End::Exited(exit)) => return Ok(State::Exited(exit)),
-        Ok(End::NotStarted { not_started }) => return Ok(State::NotStarted(not_started)),
+        Ok(record::End::Exited(exit)) => return Ok(State::Exited(exit)),
+        Ok(record::End::NotStarted { not_started }) => return Ok(State::NotStarted(not_started)),
         Err(_missing) => {}
     }
     let start = dir.start();
@@ -71,8 +71,10 @@ pub(super) fn look(dir: &RunDir) -> io::Result<State> {
 
 /// Waits until the task has ended and the machine is not shutting down.
 pub(super) async fn wait(inner: Arc<Inner>, task: TaskId) -> Exit {
-    let exit = ended(Arc::clone(&inner), task).await;
-    outlast_shutdown(inner, task).await;
+    let End { exit, by_shutdown } = end(inner, task).await;
+    if by_shutdown {
+        tokio::time::sleep(SHUTDOWN_WITHIN).await;
+    }
     exit
 }
 
@@ -86,27 +88,57 @@ async fn outlast_shutdown(inner: Arc<Inner>, task: TaskId) {
 
 /// Waits until the task has ended.
 pub(super) async fn ended(inner: Arc<Inner>, task: TaskId) -> Exit {
+    end(inner, task).await.exit
+}
+
+/// The end of a task.
+struct End {
+    exit: Exit,
+    /// Whether the machine's shutdown has ended it.
+    by_shutdown: bool,
+}
+
+async fn end(inner: Arc<Inner>, task: TaskId) -> End {
+    if let Some(supervisor) = inner.supervisor_of(task) {
+        end_of(supervisor).await;
+    }
     loop {
         let looking = Arc::clone(&inner);
         let looked = blocking(move || {
-            let state = look(&looking.run_dir(task));
-            if !matches!(state, Ok(State::Running { .. } | State::Between)) {
-                settle(&looking, task);
+            let dir = looking.run_dir(task);
+            let state =
+                look(&dir).map_err(|error| Failure::io("look at the task".to_owned(), error))?;
+            if matches!(state, State::Running { .. } | State::Between) {
+                return Ok((state, false));
             }
-            state.map_err(|error| Failure::io("look at the task".to_owned(), error))
+            settle(&looking, task, &state);
+            Ok((state, dir.is_shut_down()))
         });
-        match looked.await {
-            Ok(State::Exited(exit)) => return exit,
-            Ok(State::Running { supervisor, .. }) => end_of(supervisor).await,
-            Ok(State::Between) => tokio::time::sleep(LOOK_AGAIN).await,
+        let (state, by_shutdown) = match looked.await {
+            Ok(looked) => looked,
             // No free file handles, or a failing disk: this is not the task's end.
-            Err(_unknown) => tokio::time::sleep(RETRY).await,
-            Ok(State::Lost { start }) => {
-                let known = start.as_ref().and_then(StartRecord::known_end);
-                return known.unwrap_or_else(|| inner.lost());
+            Err(_unknown) => {
+                tokio::time::sleep(RETRY).await;
+                continue;
             }
-            Ok(State::Unknown | State::Prepared | State::NotStarted(_)) => return inner.lost(),
-        }
+        };
+        let exit = match state {
+            State::Exited(exit) => exit,
+            State::Running { supervisor, .. } => {
+                end_of(supervisor).await;
+                continue;
+            }
+            State::Between => {
+                tokio::time::sleep(LOOK_AGAIN).await;
+                continue;
+            }
+            State::Lost { start } => {
+                let known = start.as_ref().and_then(StartRecord::known_end);
+                known.unwrap_or_else(|| inner.lost())
+            }
+            State::Unknown | State::Prepared | State::NotStarted(_) => inner.lost(),
+        };
+        return End { exit, by_shutdown };
     }
 }
 
@@ -123,7 +155,7 @@ pub(super) async fn program_end(inner: Arc<Inner>, task: TaskId) -> Exit {
                 (Some(exit), _) => return exit,
                 (None, Some(program)) => {
                     end_of(program).await;
-                    // Its supervisor is writing the record.
+                    // The supervisor is about to write the record of the program's end.
                     tokio::time::sleep(LOOK_AGAIN).await;
                 }
                 (None, None) => tokio::time::sleep(RETRY).await,
@@ -144,7 +176,7 @@ enum Progress {
     Soon,
 }
 
-/// Waits until a program runs that waits for its pre hook.
+/// Waits until the task's pre hook has ended and its program runs.
 pub(super) async fn started(inner: Arc<Inner>, task: TaskId) -> Result<Started, Failure> {
     loop {
         let looking = Arc::clone(&inner);
@@ -172,23 +204,24 @@ fn progress(inner: &Inner, task: TaskId) -> Result<Progress, Failure> {
         let pid = start.program.pid.unsigned_abs();
         Progress::Started(Started { pid, at: start.at })
     };
-    let why = match look(&dir).map_err(failed)? {
+    let state = look(&dir).map_err(failed)?;
+    let why = match &state {
         State::Unknown | State::Prepared => return Err(Failure::UnknownTask { task }),
         State::Between => return Ok(Progress::Soon),
         State::Running { start, .. } => {
             return Ok(match (start.stage, start.program.open()) {
                 (Stage::Pre, Some(hook)) => Progress::Behind(hook),
                 (Stage::Pre, None) => Progress::Soon,
-                (Stage::Program | Stage::Post(_), _) => at(&start),
+                (Stage::Program | Stage::Post(_), _) => at(start),
             });
         }
         // The result is reported to callers that wait for the end.
         State::Exited(_) => return dir.start().map(|start| at(&start)).map_err(failed),
-        State::Lost { start: Some(start) } if start.stage != Stage::Pre => return Ok(at(&start)),
+        State::Lost { start: Some(start) } if start.stage != Stage::Pre => return Ok(at(start)),
         State::Lost { .. } => NotStarted::PreFailed(HookEnd::Lost),
-        State::NotStarted(why) => why,
+        State::NotStarted(why) => *why,
     };
-    settle(inner, task);
+    settle(inner, task, &state);
     Err(why.into_failure(&dir.launch().map_err(failed)?))
 }
 
@@ -208,15 +241,15 @@ async fn end_of(process: OwnedFd) {
     }
 }
 
-/// After the end: reaps the supervisor, and kills the remaining processes of a lost one. Blocking.
-pub(super) fn settle(inner: &Inner, task: TaskId) {
+/// After the end with this `state`: reaps the supervisor, and kills the remaining processes of a lost one.
+/// Blocking.
+pub(super) fn settle(inner: &Inner, task: TaskId, state: &State) {
     inner.reap(task);
-    let dir = inner.run_dir(task);
-    if let Ok(State::Lost { start }) = look(&dir) {
-        if let Ok(launch) = dir.launch() {
+    if let State::Lost { start } = state {
+        if let Ok(launch) = inner.run_dir(task).launch() {
             kill_leftovers(&launch, start.as_ref());
         }
-        // If the supervisor could not mount them for the task alone, they still exist.
+        // If the supervisor could not mount the secrets for the task alone, they still exist here.
         files::remove(&inner.secrets_dir(task)).ok();
         inner.config.logs.mark_end(task);
     }

@@ -12,7 +12,7 @@ use swarm_runtime::{AdoptedState, Answer, Failure, HookEnd, Launch, TaskRuntime}
 /// No step may take longer.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 const GRACE: Duration = Duration::from_secs(10);
-/// For programs that ignore the stop signal.
+/// Grace period for programs that ignore the stop signal.
 const SHORT_GRACE: Duration = Duration::from_millis(100);
 
 /// One runtime with its own machine.
@@ -99,7 +99,7 @@ pub(crate) async fn only_prepared_tasks_start_and_only_ended_ones_are_removed(be
     let unknown = |failure| matches!(failure, Err(Failure::UnknownTask { .. }));
     assert!(unknown(within(runtime.start(launch.clone())).await.map(drop)));
     assert!(unknown(within(runtime.stop(bench.task(1), Signal::TERM, GRACE)).await));
-    within(runtime.remove(bench.task(1))).await.expect("nothing to remove is fine");
+    within(runtime.remove(bench.task(1))).await.expect("removing an unknown task succeeds");
     begin(&*runtime, bench.launch(1, bench.runs())).await;
     let refused = within(runtime.remove(bench.task(1))).await;
     assert!(matches!(refused, Err(Failure::StillRunning { .. })), "{refused:?}");
@@ -149,7 +149,9 @@ pub(crate) async fn a_restarted_daemon_finds_what_runs_and_what_has_ended(mut be
     assert_eq!(within(runtime.adopt()).await.expect("adopted"), []);
 }
 
-pub(crate) async fn a_running_task_is_asked_also_after_its_daemon_s_restart(mut bench: impl Bench) {
+pub(crate) async fn a_running_task_is_probed_even_after_a_restart_of_its_daemon(
+    mut bench: impl Bench,
+) {
     let runtime = bench.runtime();
     begin(&*runtime, bench.launch(1, bench.runs())).await;
     let check = Arc::new(Check::Command(bench.exits(0)));
@@ -167,7 +169,7 @@ pub(crate) async fn a_running_task_is_asked_also_after_its_daemon_s_restart(mut 
     within(runtime.wait(bench.task(1))).await;
     within(runtime.remove(bench.task(1))).await.expect("removed");
     let answer = within(runtime.probe(bench.task(1), check, DEADLINE)).await;
-    assert_ne!(answer, Answer::Passed, "it is gone");
+    assert_ne!(answer, Answer::Passed, "the task has ended");
 }
 
 fn hook(command: Vec<String>) -> Option<Hook> {
@@ -185,7 +187,7 @@ pub(crate) async fn a_program_starts_when_the_hook_before_it_has_ended_well(benc
         within(runtime.prepare(launch.clone())).await.expect("prepared");
     }
     within(runtime.start(good)).await.expect("started");
-    let failed = within(runtime.start(bad.clone())).await.expect_err("its hook fails");
+    let failed = within(runtime.start(bad.clone())).await.expect_err("the pre hook fails");
     let end = HookEnd::Code(7);
     assert!(matches!(&failed, Failure::PreHook { end: it, .. } if *it == end), "{failed}");
     let again = within(runtime.start(bad)).await;
@@ -245,7 +247,7 @@ macro_rules! conformance {
             only_prepared_tasks_start_and_only_ended_ones_are_removed
             a_missing_program_is_refused_for_good_and_leaves_nothing
             a_restarted_daemon_finds_what_runs_and_what_has_ended
-            a_running_task_is_asked_also_after_its_daemon_s_restart
+            a_running_task_is_probed_even_after_a_restart_of_its_daemon
             a_program_starts_when_the_hook_before_it_has_ended_well
             a_start_that_waits_for_its_hook_is_found_again_and_can_be_stopped
             a_failed_post_hook_is_reported_with_the_exit

@@ -25,7 +25,7 @@ pub(super) async fn told(bench: &ProcessBench, task: TaskId, script: &str) -> (E
     let mut said = Vec::new();
     let ended = async {
         loop {
-            match output.next().await.unwrap().expect("the last one is the end") {
+            match output.next().await.unwrap().expect("the last chunk has the result") {
                 Chunk::Ended(ended) => return ended,
                 Chunk::Output(data) if said.len() < 4096 => said.extend_from_slice(&data),
                 _ => {}
@@ -108,7 +108,7 @@ pub(super) async fn copied(bench: &ProcessBench, task: TaskId, archive: &[u8]) -
     let mut said = Vec::new();
     let ended = async {
         loop {
-            match output.next().await.unwrap().expect("the last one is the end") {
+            match output.next().await.unwrap().expect("the last chunk has the result") {
                 Chunk::Ended(ended) => return ended,
                 Chunk::Errors(text) => said.extend_from_slice(&text),
                 _ => {}
@@ -142,7 +142,7 @@ async fn process(bench: &ProcessBench, task: TaskId, command: &str) -> u32 {
     within(async {
         loop {
             let mut all = bench.runtime.processes(vec![task]).await;
-            let all = all.remove(&task).expect("it is known").expect("it runs");
+            let all = all.remove(&task).expect("the task is known").expect("the task runs");
             if let Some(found) = all.iter().find(|it| it.command.contains(command)) {
                 return found.pid;
             }
@@ -162,7 +162,11 @@ async fn additional_programs_are_listed_as_processes_of_the_task() {
         process(&bench, task, &format!("sleep {seconds}")).await;
         drop(session);
         let known = within(bench.runtime.processes(vec![draw(), task])).await;
-        assert_eq!(known.into_keys().collect::<Vec<_>>(), [task], "one is no task of it");
+        assert_eq!(
+            known.into_keys().collect::<Vec<_>>(),
+            [task],
+            "the runtime does not know the other task"
+        );
         ends(&bench, task).await;
     }
 }
@@ -179,7 +183,7 @@ async fn the_copying_process_has_no_descriptor_of_its_keeper() {
         let entries = fs::read_dir(&fds).into_iter().flatten().flatten();
         entries.flat_map(|entry| fs::read_link(entry.path())).collect::<BTreeSet<_>>()
     };
-    wait_until("it has three pipes and the directory", || {
+    wait_until("the program has three pipes and the directory", || {
         let open = open();
         let pipes = open.iter().filter(|it| it.to_string_lossy().starts_with("pipe:"));
         pipes.count() == 3 && open.len() == 4 && open.contains(&work)

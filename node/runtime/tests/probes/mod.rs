@@ -140,7 +140,7 @@ async fn a_command_runs_as_a_part_of_its_task() {
     }
     let task = started(&bench, launch).await;
     let here = bench.work(task).join("here");
-    wait_until("it touched its file", || here.exists()).await;
+    wait_until("the probe has created its file", || here.exists()).await;
     assert_eq!(asked(&bench, task, "test -e here && test $COLOUR = blue").await, Answer::Passed);
     if is_root() {
         assert_eq!(asked(&bench, task, "test $(id -u) = 1234").await, Answer::Passed);
@@ -204,11 +204,11 @@ async fn a_cancelled_probe_ends_and_does_not_delay_the_end_of_the_task() {
         let seconds = long_sleep();
         let probe = bench.runtime.probe(task, script(&hanging(&seconds)), DEADLINE);
         tokio::select! {
-            answer = probe => unreachable!("it hangs: {answer:?}"),
-            () = wait_until("it hangs", || sleepers(&seconds) == 4) => {}
+            answer = probe => unreachable!("the probe hangs: {answer:?}"),
+            () = wait_until("the probe hangs", || sleepers(&seconds) == 4) => {}
         }
         ends(&bench, task).await;
-        wait_until("it was ended", || sleepers(&seconds) == 0).await;
+        wait_until("the processes of the probe have ended", || sleepers(&seconds) == 0).await;
     }
 }
 
@@ -219,14 +219,14 @@ async fn a_probe_ends_with_its_task() {
     let seconds = long_sleep();
     let probe = bench.runtime.probe(task, script(&hanging(&seconds)), DEADLINE);
     let stop = async {
-        wait_until("it hangs", || sleepers(&seconds) == 4).await;
+        wait_until("the probe hangs", || sleepers(&seconds) == 4).await;
         within(bench.runtime.stop(task, Signal::KILL, GRACE)).await.unwrap();
     };
     let (answer, ()) = within(futures::future::join(probe, stop)).await;
     if is_root() {
         assert_eq!(failed(answer), "ended by SIGKILL: stuck");
     }
-    wait_until("it was ended", || sleepers(&seconds) == 0).await;
+    wait_until("the processes of the probe have ended", || sleepers(&seconds) == 0).await;
     within(bench.runtime.wait(task)).await;
     within(bench.runtime.remove(task)).await.unwrap();
     let answer = asked(&bench, task, "true").await;

@@ -38,7 +38,7 @@ pub(super) async fn refused(bench: &ProcessBench, launch: Launch) -> Failure {
 }
 
 /// Starts a task with a slow pre hook; the handle has the result.
-#[expect(clippy::disallowed_methods, reason = "the test that owns it waits for it")]
+#[expect(clippy::disallowed_methods, reason = "the test waits for the task")]
 fn starts(
     bench: &ProcessBench,
     launch: Launch,
@@ -103,7 +103,7 @@ async fn hooks_share_the_cgroup_and_the_private_namespaces_of_the_task() {
         assert_eq!((&lines[0], &lines[2]), (&lines[2], &lines[4]), "{namespaces:?}");
         let alone =
             bench.script(isolation::apart([], &format!("({say}; echo box) | md5sum"))).await;
-        assert_eq!(alone[0] == lines[0], namespaces.is_empty(), "they are private");
+        assert_eq!(alone[0] == lines[0], namespaces.is_empty(), "the namespaces are private");
     }
 }
 
@@ -234,17 +234,17 @@ async fn no_stage_leaves_a_process() {
             let leave = |at: usize| {
                 format!("(setsid sleep {0} & sleep {0} &) >/dev/null 2>&1; sleep 0.1", all[at])
             };
-            // Afterwards no process is left: the sleeps are visible in the machine's own list.
+            // The machine's own list of processes shows whether a `sleep` is left.
             let mut launch = isolation::apart(namespaces.iter().copied(), &leave(1));
             launch.pre = hook(&leave(0), LONG);
             launch.post = hook(&format!("{}; touch over; sleep 0.3", leave(2)), LONG);
             let task = launch.task;
             begin(&*bench.runtime, launch).await;
-            assert_eq!(sleepers(&all[0]), 0, "what the first hook left runs on");
+            assert_eq!(sleepers(&all[0]), 0, "a process of the first hook still runs");
             wait_until("the last hook runs", || sleepers(&all[2]) == 2).await;
-            assert_eq!(sleepers(&all[1]), 0, "what the program left runs on");
+            assert_eq!(sleepers(&all[1]), 0, "a process of the program still runs");
             assert_eq!(within(bench.runtime.wait(task)).await.code, Some(0));
-            assert_eq!(sleepers(&all[2]), 0, "what the last hook left runs on");
+            assert_eq!(sleepers(&all[2]), 0, "a process of the last hook still runs");
             within(bench.runtime.remove(task)).await.unwrap();
         }
     }
@@ -267,9 +267,12 @@ async fn a_supervisor_that_is_killed_at_any_stage_leaves_no_process() {
             let (launch, count) = hangs(stage, &seconds);
             let task = launch.task;
             let start = starts(&bench, launch);
-            wait_until("it hangs", || sleepers(&seconds) == count).await;
-            // Its processes may be visible before its record is.
-            wait_until("it is on record", || !pid_of(&bench, task, "supervisor").is_empty()).await;
+            wait_until("the program hangs", || sleepers(&seconds) == count).await;
+            // The task's processes may be visible before its record is written.
+            wait_until("the supervisor has recorded its process", || {
+                !pid_of(&bench, task, "supervisor").is_empty()
+            })
+            .await;
             kill(&pid_of(&bench, task, "supervisor"), Signal::KILL);
             let started = within(start).await.unwrap();
             let exit = within(bench.runtime.wait(task)).await;
@@ -282,7 +285,7 @@ async fn a_supervisor_that_is_killed_at_any_stage_leaves_no_process() {
                 // The result of the program was known.
                 _ => assert_eq!((exit.code, exit.post), (Some(0), Some(HookEnd::Lost))),
             }
-            wait_until("nothing is left", || sleepers(&seconds) == 0).await;
+            wait_until("no process is left", || sleepers(&seconds) == 0).await;
             within(bench.runtime.remove(task)).await.unwrap();
         }
     }
@@ -300,7 +303,7 @@ async fn a_restarted_daemon_completes_a_start() {
         let task = launch.task;
         let start = starts(&bench, launch);
         bench.first_line(task).await;
-        // The start is no longer waited for.
+        // Stop waiting for the start.
         start.abort();
         let next = again();
         let adopted = within(next.adopt()).await.unwrap();
@@ -309,7 +312,7 @@ async fn a_restarted_daemon_completes_a_start() {
         let started = within(next.started(task)).await;
         fs::remove_file(&go).unwrap();
         assert_eq!(started.is_ok(), goes_well, "{started:?}");
-        // The state that the daemon after the next one finds.
+        // Restart the daemon once more, and read the state that it finds.
         let adopted = within(again().adopt()).await.unwrap()[0].state;
         match goes_well {
             true => assert!(matches!(adopted, AdoptedState::Running { .. }), "{adopted:?}"),
@@ -343,7 +346,7 @@ async fn the_result_of_the_program_is_known_while_its_post_hook_runs() {
     let mut whole = next.wait(task);
     assert!(futures::poll!(&mut whole).is_pending());
     let early = tokio::time::timeout(Duration::from_millis(300), &mut whole).await;
-    assert!(early.is_err(), "its hook runs: {early:?}");
+    assert!(early.is_err(), "ended during its post hook: {early:?}");
     fs::write(&go, "").unwrap();
     let exit = within(whole).await;
     assert_eq!((exit.code, exit.post), (Some(5), None));
@@ -357,7 +360,7 @@ async fn slow_hooks_do_not_delay_other_starts() {
     let slow: Vec<_> = (0..20).map(slow).collect();
     let tasks: Vec<_> = slow.iter().map(|launch| launch.task).collect();
     let starts: Vec<_> = slow.into_iter().map(|launch| starts(&bench, launch)).collect();
-    wait_until("all their hooks run", || {
+    wait_until("all pre hooks run", || {
         tasks.iter().all(|task| !pid_of(&bench, *task, "program").is_empty())
     })
     .await;

@@ -31,7 +31,7 @@ pub(super) async fn alone(bench: &ProcessBench) -> (TaskId, String) {
     begin(&*bench.runtime, launch).await;
     let file = bench.work(task).join("ns");
     let own = || fs::read_to_string(&file).unwrap_or_default();
-    wait_until("it has written its namespaces", || own().lines().count() == 4).await;
+    wait_until("the program has printed its namespaces", || own().lines().count() == 4).await;
     (task, own())
 }
 
@@ -66,7 +66,7 @@ async fn mounts_in_a_task_do_not_appear_on_the_machine() {
         return;
     }
     let bench = ProcessBench::new();
-    // This must never affect the machine, even if the namespace were shared.
+    // The script must never affect the machine, even if the namespace were shared.
     let script = format!(
         "[ $(readlink /proc/self/ns/mnt) != {} ] && mount -t tmpfs mine . && \
          grep -c ^mine /proc/self/mounts; grep -c ^mine /proc/$PPID/mounts",
@@ -128,9 +128,9 @@ async fn all_processes_of_a_private_namespace_end_with_its_program_or_its_superv
         let task = launch.task;
         begin(&*bench.runtime, launch).await;
         bench.first_line(task).await;
-        let hidden = asleep(&killed).expect("it sleeps");
+        let hidden = asleep(&killed).expect("the program runs");
         kill(&supervisor_of(&bench, task), Signal::KILL);
-        wait_until("it ended without any daemon", || !is_alive(&hidden)).await;
+        wait_until("the program ended without a daemon", || !is_alive(&hidden)).await;
         assert!(within(bench.runtime.wait(task)).await.is_lost());
     }
 }

@@ -39,7 +39,7 @@ async fn can_translate(bench: &ProcessBench) -> bool {
     obstacle.as_deref().map(skip).is_none()
 }
 
-/// A port that nobody has.
+/// A free port.
 fn free() -> u16 {
     TcpListener::bind("[::]:0")
         .or_else(|_no_ipv6| TcpListener::bind("0.0.0.0:0"))
@@ -89,12 +89,12 @@ async fn a_program_that_listens_on_its_target_is_reached_at_the_published_port()
             assert!(is_open(ip, published).await && !is_open(ip, target).await, "{host} by {ip}");
             assert!(reaches(&bench, task, ip, target).await, "{host} by {ip}, from inside");
         }
-        // Probes and `swarm forward` speak of the target.
+        // Probes and `swarm forward` use the target port.
         let probe = bench.runtime.probe(task, Arc::new(Check::Tcp { port: target }), super::GRACE);
         assert_eq!(within(probe).await, Answer::Passed, "{host}");
         within(bench.runtime.connect(task, target)).await.unwrap();
         let refused = within(bench.runtime.connect(task, free())).await.unwrap_err();
-        assert!(refused.to_line().ends_with(&format!("it does on {target}")), "{refused}");
+        assert!(refused.to_line().ends_with(&format!("only on {target}")), "{refused}");
         ends(&bench, task).await;
     }
 }
@@ -111,7 +111,7 @@ async fn a_program_that_listens_on_the_published_port_itself_is_left_alone() {
     let task = started(&bench, launch).await;
     assert_eq!(bench.first_line(task).await, format!("{published} {published}"));
     assert!(is_open("127.0.0.1", published).await);
-    // Whoever has the target on this machine is reached there, as before.
+    // A program of the machine that listens on the target port is still reached there.
     assert!(reaches(&bench, task, "127.0.0.1", target).await);
     other.set_nonblocking(true).unwrap();
     assert!(other.accept().is_ok());
@@ -148,7 +148,7 @@ async fn without_a_cgroup_a_program_has_the_port_that_it_takes() {
     ends(&bench, task).await;
 }
 
-/// What a web server answers, as soon as it does.
+/// The answer of a web server, as soon as it answers.
 async fn page(port: u16) -> String {
     let ask = async || {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
@@ -182,7 +182,7 @@ async fn two_containers_on_one_node_both_listen_on_port_80() {
     for name in ["one", "two"] {
         let published = free();
         let launch = Launch {
-            // The kernel asks for rights by the port that is really taken.
+            // The kernel checks the privileges for the published port, so this user may listen on port 80.
             user: Some("web".to_owned()),
             ports: vec![port(Protocol::Tcp, published, 80)],
             ..image.shell(&format!("exec httpd -f -p 80 -h /{name}"))

@@ -62,7 +62,7 @@ async fn follows(bench: &mut ProcessBench, launch: Launch, read: &str) {
     renew(bench, &launch, 1).await;
     renew(bench, &launch, 2).await;
     says(bench, task, &["up", "conf 2.", "key 2."]).await;
-    // The next daemon continues.
+    // The next daemon can replace the files, too.
     bench.restart();
     within(bench.runtime.adopt()).await.unwrap();
     renew(bench, &launch, 2).await;
@@ -107,7 +107,7 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_have_the_same_files() {
     let tell = "cat /conf /run/secrets/key; stat -c '%u %g %a' /conf /run/secrets/key | sort -u";
     let words = |script: &str| ["sh", "-c", script].map(str::to_owned).to_vec();
     let name: swarm_model::name::Name = "side".parse().unwrap();
-    // Its second run begins with the second version.
+    // The sidecar exits when it sees the second version, and is started again.
     let beside = format!(
         "{tell}; [ $(cut -c 5 /run/secrets/key) = 2 ] && exec sleep 1000; \
          while grep -q 1 /run/secrets/key; do sleep 0.01; done; {tell}; exit 7"
@@ -141,13 +141,14 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_have_the_same_files() {
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
-/// Ends when it is told to, and starts again at once. Then it tells its secret when that was replaced.
+/// Exits once `go` exists, and is started again at once. The next run prints its secret when the secret is
+/// replaced.
 const RESTARTED: &str = "[ -e /shared/go ] || { until [ -e /shared/go ]; do sleep 0.01; done; exit; }; \
     until [ -e /shared/replaced ]; do sleep 0.01; done; cat /run/secrets/key; exec sleep 1000";
 
 #[tokio::test]
 async fn a_sidecar_that_starts_while_files_are_replaced_has_the_new_ones() {
-    // They are mounted before the secret, so the sidecar needs some time between finding and mounting it.
+    // Mounts before that of the secret: they delay the sidecar between finding and mounting the secret.
     const MOUNTS: usize = 1_500;
     if !can_run() {
         return;

@@ -56,7 +56,7 @@ async fn a_secret_is_a_file_of_the_task_and_on_no_disk() {
     begin(&*bench.runtime, launch).await;
     let log = bench.home.path().join("logs").join(task.to_string()).join("00000001.log");
     let said = || fs::read_to_string(&log).unwrap_or_default();
-    wait_until("it has said all", || said().lines().count() == 4).await;
+    wait_until("the program has printed everything", || said().lines().count() == 4).await;
     let said: Vec<_> =
         said().lines().map(|line| line.rsplit_once(' ').unwrap().1.to_owned()).collect();
     let twice = format!("{SECRET}{SECRET}");
@@ -73,7 +73,7 @@ async fn a_secret_is_a_file_of_the_task_and_on_no_disk() {
 }
 
 #[tokio::test]
-async fn hooks_sidecars_and_private_namespaces_share_it() {
+async fn hooks_sidecars_and_private_namespaces_share_the_secret() {
     let bench = ProcessBench::new();
     let show = "cat $SWARM_SECRETS_DIR/key; echo";
     let long = Duration::from_secs(60);
@@ -93,7 +93,7 @@ async fn hooks_sidecars_and_private_namespaces_share_it() {
 }
 
 #[tokio::test]
-async fn a_path_that_leads_out_is_refused() {
+async fn a_secret_outside_of_its_directory_is_refused() {
     let bench = ProcessBench::new();
     let launch = Launch { secrets: vec![secret("../key", None)], ..shell("true") };
     let failure = bench.refusal(launch).await;

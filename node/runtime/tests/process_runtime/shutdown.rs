@@ -28,7 +28,7 @@ async fn start(bench: &ProcessBench, launch: Launch) -> (TaskId, String, String)
 }
 
 /// The output of a task after its first line, once its supervisor has ended.
-async fn last_words(bench: &ProcessBench, task: TaskId, supervisor: &str) -> Vec<String> {
+async fn last_lines(bench: &ProcessBench, task: TaskId, supervisor: &str) -> Vec<String> {
     wait_until("the supervisor has ended", || !is_alive(supervisor)).await;
     bench.output(task, LogStream::Stdout).await.split_off(1)
 }
@@ -44,10 +44,14 @@ async fn a_shutdown_gives_a_program_its_stop_signal_grace_period_and_post_hook()
         let launch = Launch { stop_signal: "INT".parse().unwrap(), post, ..shell(script) };
         let (task, supervisor, program) = start(&bench, launch).await;
         shut_down(&[&supervisor, &program]);
-        assert_eq!(last_words(&bench, task, &supervisor).await, expect);
+        assert_eq!(last_lines(&bench, task, &supervisor).await, expect);
         bench.restart();
         let adopted = within(bench.runtime.adopt()).await.unwrap();
-        assert_eq!(adopted[0].state, AdoptedState::Lost { rebooted: true }, "it did not crash");
+        assert_eq!(
+            adopted[0].state,
+            AdoptedState::Lost { rebooted: true },
+            "the shutdown counts as a reboot"
+        );
         within(bench.runtime.remove(task)).await.unwrap();
     }
 }
@@ -60,7 +64,7 @@ async fn a_task_without_an_assignment_is_stopped_with_its_own_signal() {
     let (task, supervisor, _program) = start(&bench, launch).await;
     bench.restart();
     within(bench.runtime.end(task)).await.unwrap();
-    assert_eq!(last_words(&bench, task, &supervisor).await, ["saved"]);
+    assert_eq!(last_lines(&bench, task, &supervisor).await, ["saved"]);
 }
 
 #[tokio::test]
@@ -69,7 +73,7 @@ async fn a_supervisor_stops_its_task_before_it_ends() {
     let launch = shell("trap 'echo asked; exit 0' TERM; echo up; while :; do sleep 0.01; done");
     let (task, supervisor, _program) = start(&bench, launch).await;
     kill(&supervisor, Signal::TERM);
-    assert_eq!(last_words(&bench, task, &supervisor).await, ["asked"]);
+    assert_eq!(last_lines(&bench, task, &supervisor).await, ["asked"]);
 }
 
 #[tokio::test]
@@ -81,7 +85,7 @@ async fn a_program_that_ignores_the_shutdown_is_killed_after_its_grace_period() 
         let launch = Launch { stop_grace: Duration::from_millis(100), post, ..shell(script) };
         let (task, supervisor, program) = start(&bench, launch).await;
         shut_down(&[&supervisor, &program]);
-        assert_eq!(last_words(&bench, task, &supervisor).await, expect);
+        assert_eq!(last_lines(&bench, task, &supervisor).await, expect);
     }
 }
 
@@ -99,7 +103,7 @@ async fn a_shutdown_during_the_first_hook_keeps_the_program_from_starting() {
     }
     let [supervisor, hook] = ["supervisor", "program"].map(|role| pid_of(&bench, task, role));
     shut_down(&[&supervisor, &hook]);
-    assert!(last_words(&bench, task, &supervisor).await.is_empty());
+    assert!(last_lines(&bench, task, &supervisor).await.is_empty());
     bench.restart();
     let adopted = within(bench.runtime.adopt()).await.unwrap();
     assert_eq!(adopted[0].state, AdoptedState::Lost { rebooted: true });

@@ -62,7 +62,11 @@ async fn a_sidecar_is_a_part_of_its_task_and_its_lines_are_marked() {
     writes(&bench, task, &[&a, &b, "[a] oops", "[b] oops", "program"]).await;
     if is_root() {
         let used = within(bench.runtime.processes(vec![task])).await;
-        assert_eq!(used[&task].as_ref().unwrap().len(), 3, "all of it is shown: {used:?}");
+        assert_eq!(
+            used[&task].as_ref().unwrap().len(),
+            3,
+            "all programs of the task are shown: {used:?}"
+        );
     }
     within(bench.runtime.stop(task, Signal::TERM, GRACE)).await.unwrap();
     assert_eq!(within(bench.runtime.wait(task)).await.signal, Some(Signal::TERM.number()));
@@ -79,14 +83,15 @@ async fn a_sidecar_shares_private_namespaces_also_when_it_is_started_again() {
     let bench = ProcessBench::new();
     let say = format!("({}; cat /proc/sys/kernel/hostname) | md5sum", isolation::KINDS);
     for namespaces in [&Namespace::ALL[..], &[Namespace::Net], &[]] {
-        // It ends twice at once, then keeps running.
+        // The sidecar ends twice at once, then keeps running.
         let twice = format!("{say}; [ -e again ] && exec sleep 1000; touch again");
         let mut launch = beside(&format!("{say}; exec sleep 1000"), &[("s", &twice)]);
         launch.namespaces = namespaces.iter().copied().collect();
         launch.hostname = Some("box".to_owned());
         let task = launch.task;
         begin(&*bench.runtime, launch).await;
-        wait_until("it was started again", || bench.work(task).join("again").exists()).await;
+        wait_until("the sidecar was started again", || bench.work(task).join("again").exists())
+            .await;
         let mut lines = Vec::new();
         let deadline = Instant::now() + conformance::DEADLINE;
         while lines.len() < 3 && Instant::now() < deadline {
@@ -107,7 +112,7 @@ async fn a_sidecar_that_crashes_for_ever_is_started_later_and_later_and_is_seen_
     let mut launch = beside("exec sleep 1000", &[("bad", "printf dying; exit 3")]);
     let missing = Sidecar::new("none".parse().unwrap(), vec!["./none".to_owned()]);
     launch.sidecars.push(missing);
-    // The program may still be created: only then is a missing path accepted.
+    // A missing program is accepted only if a pre hook could create it.
     launch.pre = hook("true", Duration::from_secs(10));
     let task = launch.task;
     begin(&*bench.runtime, launch).await;
@@ -123,13 +128,13 @@ async fn a_sidecar_that_crashes_for_ever_is_started_later_and_later_and_is_seen_
     assert!(seen.iter().any(|line| line.contains("sidecar none was not started")), "{seen:?}");
     tokio::time::sleep(Duration::from_secs(2)).await;
     let runs = bench.output(task, LogStream::Stdout).await.len();
-    // At 0, 0, 0.1, 0.3, 0.7, 1.5 and 3.1 s.
+    // Starts after 0, 0, 0.1, 0.3, 0.7, 1.5 and 3.1 s.
     assert!((4..=7).contains(&runs), "{runs} runs");
     within(bench.runtime.stop(task, Signal::TERM, GRACE)).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_sidecar_that_leaves_programs_behind_does_not_pile_them_up() {
+async fn programs_that_a_sidecar_leaves_behind_do_not_accumulate() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         let seconds = long_sleep();
         let leaves = format!("(setsid sleep {seconds} &) >/dev/null 2>&1; sleep 0.1; echo run");
@@ -145,7 +150,7 @@ async fn a_sidecar_that_leaves_programs_behind_does_not_pile_them_up() {
 }
 
 #[tokio::test]
-async fn sidecars_end_after_the_program_and_keep_no_task_from_its_end() {
+async fn sidecars_end_after_the_program_and_the_task_ends_with_them() {
     for bench in [ProcessBench::new(), ProcessBench::without_cgroup()] {
         let polite = "trap 'echo told; exit 0' TERM; echo up; while :; do sleep 0.05; done";
         let mut launch = beside("while ! [ -e go ]; do sleep 0.05; done; exit 4", &[("s", polite)]);
@@ -178,11 +183,11 @@ async fn no_sidecar_outlives_its_task_whichever_process_is_killed() {
                 launch.namespaces = namespaces.iter().copied().collect();
                 let task = launch.task;
                 begin(&*bench.runtime, launch).await;
-                wait_until("all run", || sleepers(&seconds) == 4).await;
+                wait_until("all programs run", || sleepers(&seconds) == 4).await;
                 kill(&pid_of(&bench, task, role), Signal::KILL);
                 let exit = within(bench.runtime.wait(task)).await;
                 assert_eq!(exit.is_lost(), role == "supervisor", "{exit:?}");
-                wait_until("nothing is left", || sleepers(&seconds) == 0).await;
+                wait_until("no process is left", || sleepers(&seconds) == 0).await;
                 within(bench.runtime.remove(task)).await.unwrap();
             }
         }
@@ -217,7 +222,7 @@ async fn a_killed_sidecar_is_started_again_and_the_program_never_notices() {
 }
 
 #[tokio::test]
-async fn sidecars_count_to_the_limits_of_their_task() {
+async fn sidecars_count_towards_the_limits_of_their_task() {
     if !is_root() {
         return;
     }
@@ -232,7 +237,7 @@ async fn sidecars_count_to_the_limits_of_their_task() {
 }
 
 #[tokio::test]
-async fn a_sidecar_that_took_too_much_memory_is_not_the_program_s_end() {
+async fn a_sidecar_killed_for_its_memory_does_not_change_the_program_s_result() {
     if !is_root() {
         return;
     }
@@ -268,8 +273,10 @@ async fn goes_on_without_its_writer(bench: ProcessBench, namespaces: &[Namespace
     for _ in 0..2 {
         let killed = writer(&bench, task).unwrap();
         kill(&killed, Signal::KILL);
-        wait_until("another one writes", || writer(&bench, task).is_some_and(|it| it != killed))
-            .await;
+        wait_until("another output process writes", || {
+            writer(&bench, task).is_some_and(|it| it != killed)
+        })
+        .await;
         let before = bench.output(task, LogStream::Stdout).await.len();
         let query = LogQuery { follow: true, ..LogQuery::default() };
         within(bench.logs.query(task, query).take(before + 20).collect::<Vec<_>>()).await;
@@ -279,7 +286,10 @@ async fn goes_on_without_its_writer(bench: ProcessBench, namespaces: &[Namespace
     assert_eq!(notes, [note, note]);
     let asked = Instant::now();
     within(bench.runtime.stop(task, Signal::TERM, GRACE)).await.unwrap();
-    assert!(asked.elapsed() < Duration::from_secs(2), "its end was waited for in vain");
+    assert!(
+        asked.elapsed() < Duration::from_secs(2),
+        "the daemon waited for a process that had ended"
+    );
     assert_eq!(within(bench.runtime.wait(task)).await.signal, Some(15));
 }
 

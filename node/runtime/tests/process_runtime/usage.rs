@@ -28,13 +28,15 @@ async fn ended_processes_count_towards_the_cpu_time_of_a_task() {
         let task = launch.task;
         begin(&*bench.runtime, launch).await;
         let file = bench.work(task).join("spent");
-        wait_until("it told what it used", || file.exists()).await;
+        wait_until("the program has printed its CPU time", || file.exists()).await;
         let spent: u64 = fs::read_to_string(&file).unwrap().split_whitespace().map(micros).sum();
         let times = bench.runtime.cpu_times(vec![draw(), task]).await;
         let known: Vec<_> = times.into_iter().collect();
-        let [(known, used)] = known[..] else { panic!("one of them is known: {known:?}") };
+        let [(known, used)] = known[..] else {
+            panic!("only the running task is known: {known:?}")
+        };
         assert_eq!(known, task);
-        assert!(spent > 100_000, "it did nothing: {spent}");
+        assert!(spent > 100_000, "the task used too little CPU time: {spent}");
         // Some kernels count each process in ticks, others exactly.
         assert!((spent / 2..spent * 2).contains(&used), "{used} us, it says {spent}");
     }

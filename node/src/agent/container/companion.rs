@@ -18,12 +18,12 @@ pub(super) fn companions(launch: &Launch) -> Vec<(Beside, String)> {
     hooks.chain(sidecars).collect()
 }
 
-/// Completes the launch of a hook or sidecar from its image. `asked` is the launch of the task before its own
-/// image was applied. Returns the lease, which keeps the image on this node.
+/// Completes the launch of a hook or sidecar from its image. `asked` is the launch of the task without the
+/// defaults of the task's own image. Returns the lease, which keeps the image on this node.
 ///
 /// # Errors
 /// When neither the service nor the image names a program.
-pub(super) fn accompany(
+pub(super) fn add_companion(
     made: &mut Launch,
     asked: &Launch,
     which: Beside,
@@ -91,7 +91,7 @@ mod tests {
             let layers = vec![image.clone().into()];
             let digest = Digest::of(image.as_bytes());
             let image_here = Image { digest, layers, root, config, lease: Box::new(()) };
-            accompany(&mut made, &launch, which, &image, image_here).expect("names a program");
+            add_companion(&mut made, &launch, which, &image, image_here).expect("names a program");
         }
         assert_eq!(made.companions.len(), 2);
         assert_eq!(made.sidecars[0].command, words("start it"));

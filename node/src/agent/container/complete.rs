@@ -46,7 +46,7 @@ pub(in crate::agent) fn complete(
         let named = !config.working_dir.is_empty();
         launch.workdir = Some(if named { config.working_dir.clone() } else { "/".to_owned() });
     }
-    // TERM is the default of a service.
+    // A service without a stop signal has TERM, so the image's signal replaces only TERM.
     if launch.stop_signal == Signal::TERM
         && let Some(signal) = config.stop_signal.as_deref().and_then(|text| text.parse().ok())
     {
@@ -168,7 +168,7 @@ mod tests {
     }
 
     fn filled(spec: &ContainerSpec, asked: &Launch, config: ImageConfig) -> Ready {
-        complete(spec, asked, &Probes::default(), image(config)).expect("it names a program")
+        complete(spec, asked, &Probes::default(), image(config)).expect("the image names a program")
     }
 
     fn launch(command: &str) -> Launch {
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_service_has_the_last_word() {
+    fn settings_of_the_service_override_the_image() {
         let asked = Launch {
             env: vec![("LANG".to_owned(), "de".to_owned())],
             user: Some("root".to_owned()),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_point_of_the_service_leaves_the_images_arguments_out() {
+    fn an_entrypoint_of_the_service_discards_the_arguments_of_the_image() {
         let spec = ContainerSpec { entrypoint: Some(words("/bin/sh")), ..ContainerSpec::default() };
         assert_eq!(filled(&spec, &launch(""), postgres()).launch.command, words("/bin/sh"));
         assert_eq!(

@@ -52,6 +52,7 @@ pub(in crate::agent) fn isolation(spec: &ContainerSpec) -> runtime::Container {
         dns: runtime::Dns { servers: dns.servers, search: dns.search, options: dns.options },
         shm_size: spec.shm_size,
         network: match spec.network {
+            _ if !spec.program.networks.is_empty() => runtime::Network::None,
             Some(Network::Host) | None => runtime::Network::Host,
             Some(Network::None) => runtime::Network::None,
         },
@@ -71,7 +72,7 @@ fn mount(mount: &Mount) -> runtime::Mount {
             },
         },
         MountSource::Volume(volume) if volume.name.is_empty() => runtime::Source::Own {},
-        // Its directory is found, or made, when the image is here.
+        // The volume's directory is set later, when the image is on this node.
         MountSource::Volume(volume) => runtime::Source::Volume {
             path: PathBuf::new(),
             subpath: volume.subpath.as_ref().map(PathBuf::from),

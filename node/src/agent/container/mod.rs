@@ -1,6 +1,6 @@
 //! Containers in the agent: the settings of the service, combined with those of the image.
 //!
-//! [`ImageSupply`] hides where images come from; the runtime gets everything resolved.
+//! [`ImageSupply`] hides where images come from; the runtime gets only local directories.
 
 mod companion;
 mod complete;
@@ -16,14 +16,14 @@ use swarm_model::container::ContainerSpec;
 use super::probe::Probes;
 use swarm_runtime::Launch;
 
-use self::companion::{accompany, companions};
+use self::companion::{add_companion, companions};
 pub(super) use self::complete::{Ready, complete};
 pub(super) use self::isolation::isolation;
 pub use self::supply::{Image, ImageSupply, NoImages, Progress};
 pub(super) use self::volumes::FreshVolumes;
 pub use self::volumes::VolumeDisk;
 
-/// The data for a task's container, besides its launch.
+/// What a task's container needs besides the launch.
 #[derive(Debug)]
 pub(super) struct Order {
     pub(super) spec: ContainerSpec,
@@ -35,7 +35,7 @@ impl Order {
     /// Provides the image and completes the task with its defaults.
     ///
     /// # Errors
-    /// Why the task cannot run, for people.
+    /// The reason why the task cannot run, for users.
     pub(super) async fn fill(
         &self,
         launch: &Launch,
@@ -48,10 +48,10 @@ impl Order {
         Ok(ready)
     }
 
-    /// The same for a running task: its image is on this node, and nothing is downloaded.
+    /// Completes a running task with the defaults of its image, which is already on this node.
     ///
     /// # Errors
-    /// When the image is not complete here.
+    /// When the image on this node is incomplete.
     pub(super) async fn again(&self, launch: &Launch, probes: &Probes) -> Result<Ready, String> {
         let find = |name: String| self.supply.find(name);
         self.complete(launch, probes, &find).await
@@ -69,7 +69,7 @@ impl Order {
         let mut leases = vec![lease];
         for (which, name) in companions(launch) {
             let image = get(name.clone()).await?;
-            leases.push(accompany(&mut made, launch, which, &name, image)?);
+            leases.push(add_companion(&mut made, launch, which, &name, image)?);
         }
         Ok(Ready { launch: made, probes, lease: Box::new(leases), fresh })
     }

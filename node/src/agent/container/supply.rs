@@ -14,26 +14,27 @@ pub type Progress = Arc<dyn Fn(String) + Send + Sync>;
 
 /// The source of this node's images.
 pub trait ImageSupply: Debug + Send + Sync + 'static {
-    /// Provides the image of that name, unpacked on this node. Pulls missing parts from any source.
+    /// Provides the image with that name, unpacked on this node. Pulls missing parts from any
+    /// source.
     ///
     /// # Errors
-    /// Why that failed, for people. Downloaded parts are kept for the next attempt.
+    /// The reason, for users. Downloaded parts are kept for the next attempt.
     ///
     /// # Cancel safety
-    /// The same as after an error.
+    /// Downloaded parts are kept.
     fn provide(
         &self,
         image: String,
         progress: Progress,
     ) -> BoxFuture<'static, Result<Image, String>>;
 
-    /// The same for an image that is already on this node.
+    /// Returns an image that is already on this node.
     ///
     /// # Errors
-    /// When it is not complete here.
+    /// When the image on this node is incomplete.
     fn find(&self, image: String) -> BoxFuture<'static, Result<Image, String>>;
 
-    /// Called with the layers of a container that has failed: one of their files may be damaged.
+    /// Reports the layers of a container that has failed, because one of their files may be damaged.
     fn suspect(&self, layers: Vec<PathBuf>);
 }
 
@@ -42,13 +43,13 @@ pub trait ImageSupply: Debug + Send + Sync + 'static {
 pub struct Image {
     /// The digest of the image.
     pub digest: Digest,
-    /// Directories of its layers, the top one first.
+    /// Directories of the image's layers, the top one first.
     pub layers: Vec<PathBuf>,
-    /// Owner and mode of its `/`.
+    /// Owner and mode of the image's `/`.
     pub root: Access,
-    /// Its defaults for containers.
+    /// The image's defaults for containers.
     pub config: ImageConfig,
-    /// Keeps it on this node until it is dropped.
+    /// Keeps the image on this node until the lease is dropped.
     pub lease: Box<dyn Any + Send + Sync>,
 }
 

@@ -1,10 +1,11 @@
 //! Provides the directories for a task's volumes on this node.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::ObjectId;
+use swarm_model::mount::MountSource;
 use swarm_runtime::work::Work;
 use swarm_runtime::{Launch, Propagation, Source, is_half_filled};
 use swarm_volumes::Volumes;
@@ -34,10 +35,11 @@ pub(in crate::agent) struct FreshVolumes {
 }
 
 impl VolumeDisk {
-    /// Sets the directories of the volumes that `launch` mounts, and creates missing ones.
+    /// Sets the directories of the volumes that `launch` mounts, and creates missing ones. Also creates
+    /// directories of the node that are mounted, if the service wants that.
     ///
     /// # Errors
-    /// Why a volume is not available, for users.
+    /// The reason why a volume or a directory is not available, for users.
     pub(super) async fn place(
         &self,
         spec: &ContainerSpec,
@@ -49,6 +51,13 @@ impl VolumeDisk {
         };
         for mount in &mut container.mounts {
             let asked = spec.program.mounts.iter().find(|asked| asked.target == mount.target);
+            if let (Some(MountSource::Bind(bind)), Source::Bind { path, .. }) =
+                (asked.map(|asked| &asked.source), &mount.source)
+                && bind.create
+            {
+                let path = path.clone();
+                self.work.run(move || create(&path)).await?;
+            }
             let Some(volume) = asked.and_then(|asked| asked.volume()) else { continue };
             let id = volume.volume.ok_or_else(|| format!("volume {} has no id", volume.name))?;
             let (volumes, name) = (self.volumes.clone(), volume.name.clone());
@@ -66,6 +75,15 @@ impl VolumeDisk {
         }
         Ok(FreshVolumes { disk: self.clone(), fresh })
     }
+}
+
+/// Creates a directory of the node, unless there is something at its path.
+fn create(path: &Path) -> Result<(), String> {
+    if path.exists() {
+        return Ok(());
+    }
+    std::fs::create_dir_all(path)
+        .map_err(|error| format!("cannot create {}: {error}", path.display()))
 }
 
 impl FreshVolumes {

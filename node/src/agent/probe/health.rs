@@ -8,7 +8,7 @@ use swarm_model::probe::Probe;
 
 use swarm_runtime::Answer;
 
-/// The first interval before a success. It doubles, because most programs start quickly.
+/// The interval between the first probes. It doubles until the first success: most programs start quickly.
 pub(super) const PAUSE_FIRST: Duration = Duration::from_millis(50);
 
 /// The state that follows from the answers so far.
@@ -16,7 +16,7 @@ pub(super) const PAUSE_FIRST: Duration = Duration::from_millis(50);
 pub(super) enum Standing {
     /// No success yet.
     Starting,
-    /// The last success was followed by fewer failures than the threshold.
+    /// There was a success, and fewer consecutive failures since then than the threshold.
     Passing,
     /// The number of consecutive failures has reached the threshold.
     Failing,
@@ -27,19 +27,19 @@ pub(super) enum Standing {
 pub(super) struct Health {
     /// The state that follows from the answers so far.
     pub(super) standing: Standing,
-    /// Number of consecutive failures that count.
+    /// Number of consecutive failures, as far as they count.
     pub(super) streak: u32,
     /// The message of the newest failure; empty after a success.
     pub(super) message: String,
     /// A failure only counts if its probe begins at least an interval after this time.
     since: Duration,
-    /// Number of probes so far, as long as it affects the first intervals.
+    /// Number of probes so far. It is only counted while it affects the interval.
     asked: u32,
 }
 
 impl Health {
-    /// The initial state. `now` is the time of the first probe, which is later than the start after a restart of
-    /// the daemon.
+    /// The initial state. `now` is the time of the first probe. After a restart of the daemon, the task has been
+    /// running for some time by then.
     pub(super) fn new(probe: &Probe, now: Duration) -> Self {
         let start_period = Duration::from_millis(probe.start_period_ms);
         Self {
@@ -51,15 +51,15 @@ impl Health {
         }
     }
 
-    /// Whether there was an answer yet.
+    /// Whether there has been an answer.
     pub(super) fn was_asked(&self) -> bool {
         self.asked > 0
     }
 
     /// Handles the answer of the probe that began at `began`.
     ///
-    /// At most one failure per interval counts. Before the first success, probes are more frequent, to detect the
-    /// success early and not to count more failures.
+    /// At most one failure per interval counts. Before the first success, probes are more frequent. This detects
+    /// the success early, and does not count more failures.
     pub(super) fn step(&mut self, probe: &Probe, began: Duration, answer: Answer) {
         self.asked = self.asked.saturating_add(1);
         match answer {
@@ -79,12 +79,13 @@ impl Health {
                     self.standing = Standing::Failing;
                 }
             }
-            // This is not the task's fault: a problem of the node must not restart its tasks.
+            // The probe could not run. A problem of the node must not restart its tasks.
             Answer::Unknown(_) => {}
         }
     }
 
-    /// The time from the start of the last probe (at first: of monitoring) to the start of the next one.
+    /// The time from the start of the last probe to the start of the next one. For the first probe, it is the time
+    /// from the start of monitoring.
     pub(super) fn pause(&self, probe: &Probe) -> Duration {
         let interval = Duration::from_millis(probe.interval_ms);
         match self.standing {
@@ -114,8 +115,8 @@ mod tests {
         Answer::Failed("port 80: connection refused".to_owned())
     }
 
-    /// Probes at the right times; each probe takes the time that it returns. Returns the start of each probe and
-    /// the state after it.
+    /// Simulates probes at the right times. Each answer comes with the duration of its probe. Returns the start of
+    /// each probe and the state after it.
     fn run(
         probe: &Probe,
         from: Duration,
@@ -137,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_is_up_soon_is_found_well_soon() {
+    fn a_fast_start_is_detected_quickly() {
         let probe = probe(10_000, 3, 0);
         let seen = run(&probe, Duration::ZERO, instantly(vec![failed(), failed(), Answer::Passed]));
         let began: Vec<_> = seen.iter().map(|(began, ..)| began.as_millis()).collect();
@@ -152,7 +153,7 @@ mod tests {
         let probe = probe(10_000, 3, 5000);
         let seen = run(&probe, Duration::ZERO, instantly(vec![failed(); 60]));
         let fails = seen.iter().find(|(_, _, health)| health.standing == Standing::Failing);
-        let at = fails.map(|(began, ..)| began.as_millis()).expect("it fails in the end");
+        let at = fails.map(|(began, ..)| began.as_millis()).expect("the task becomes unhealthy");
         assert!((35_000..39_000).contains(&at), "{at}");
         assert_eq!(seen[0].2.message, "port 80: connection refused");
         // At most a second between probes during the start.
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restarted_daemon_gives_a_task_its_whole_time_again() {
+    fn after_a_restart_of_the_daemon_all_retries_are_available_again() {
         let probe = probe(1000, 3, 0);
         let late = Duration::from_secs(3600);
         let seen = run(&probe, late, instantly(vec![failed(); 20]));
@@ -190,7 +191,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 4000, ..ProptestConfig::default() })]
 
         #[test]
-        fn it_never_fails_faster_than_its_retries_and_never_in_its_start_period(
+        fn a_task_never_fails_before_its_retries_or_during_its_start_period(
             interval in 100u64..20_000,
             retries in 1u32..6,
             start_period in 0u64..60_000,
@@ -203,8 +204,8 @@ mod tests {
             let took = |millis: u64| Duration::from_millis(millis).min(interval);
             let answers = answers.into_iter().map(|(answer, millis)| (answer, took(millis)));
             let seen = run(&probe, from, answers.collect::<Vec<_>>());
-            // Failures may count from here on: after the start, or after the newest success.
-            let mut calm = start_period.max(from);
+            // Only failures after this time count: after the start period, or after the newest success.
+            let mut counts_from = start_period.max(from);
             let mut failures = 0;
             let mut before = Standing::Starting;
             for (began, answer, health) in seen {
@@ -212,14 +213,14 @@ mod tests {
                     Answer::Passed => {
                         prop_assert_eq!(health.standing, Standing::Passing);
                         prop_assert_eq!(health.streak, 0);
-                        (calm, failures) = (began, 0);
+                        (counts_from, failures) = (began, 0);
                     }
                     Answer::Failed(_) => failures += 1,
                     Answer::Unknown(_) => prop_assert_eq!(health.standing, before),
                 }
                 if health.standing == Standing::Failing && before != Standing::Failing {
                     prop_assert!(failures >= retries, "{failures} of {retries}");
-                    prop_assert!(began >= calm + interval * retries, "{began:?} {calm:?}");
+                    prop_assert!(began >= counts_from + interval * retries, "{began:?} {counts_from:?}");
                 }
                 prop_assert!(health.standing != Standing::Starting || before == Standing::Starting);
                 before = health.standing;
@@ -238,8 +239,8 @@ mod tests {
             answers.extend(vec![failed(); 5000]);
             let seen = run(&probe, Duration::ZERO, instantly(answers));
             let found = seen.iter().find(|(_, _, health)| health.standing == Standing::Failing);
-            let (at, ..) = found.expect("it fails for ever");
-            // One more interval per failure, since the first failures may just be too early.
+            let (at, ..) = found.expect("the task becomes unhealthy");
+            // One additional interval, because the first failures may come too early to count.
             let latest = start_period + (interval + 1000) * u64::from(retries + 1) + 1000;
             prop_assert!(at.as_millis() <= u128::from(latest), "{at:?} {latest}");
         }

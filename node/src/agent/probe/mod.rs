@@ -23,8 +23,9 @@ use swarm_runtime::{Answer, Started, TaskRuntime};
 
 /// Additional time for a runtime to end a probe after its time limit.
 const SLACK: Duration = Duration::from_secs(5);
-/// Minimum time between two updates of only the message: each one is a change of the replicated state.
-const WORDS_AGAIN: Duration = Duration::from_secs(5);
+/// Minimum time between two updates that only change the message, because each one is a change of the replicated
+/// state.
+const MESSAGE_PAUSE: Duration = Duration::from_secs(5);
 
 /// The probes of a task, with expanded templates.
 #[derive(Debug, Clone, Default)]
@@ -58,12 +59,12 @@ pub(super) struct Watcher {
     runtime: Arc<dyn TaskRuntime>,
     board: Arc<Board>,
     clock: Arc<dyn Clock>,
-    /// The cluster's record of the task.
+    /// The replica, with the cluster's record of the task.
     views: watch::Receiver<Arc<View>>,
     probes: Probes,
     started: Started,
     origin: Origin,
-    /// When monitoring began, and how long the program had run before.
+    /// When monitoring began.
     began: Instant,
     head_start: Duration,
     seen: Mutex<Seen>,
@@ -74,15 +75,16 @@ pub(super) struct Watcher {
 struct Seen {
     health: Option<Health>,
     ready: Option<Health>,
-    /// Since when it counts as running.
+    /// Since when the task counts as running.
     runs_since: Option<Timestamp>,
     draining: bool,
     posted: Option<(TaskStatus, Instant)>,
 }
 
 impl Watcher {
-    /// Starts to monitor `task`, which is running since `started`. Posts that it is running, or that it waits for
-    /// its first success. An adopted task with a readiness probe keeps its posted status until that probe answers.
+    /// Starts to monitor `task`, which has been running since `started`. Posts that the task is running, or that
+    /// it waits for its first success. An adopted task with a readiness probe keeps its posted status until that
+    /// probe answers.
     pub(super) fn begin(
         (task, runtime): (TaskId, Arc<dyn TaskRuntime>),
         (board, clock, views): (Arc<Board>, Arc<dyn Clock>, watch::Receiver<Arc<View>>),
@@ -185,8 +187,8 @@ impl Watcher {
         self.post(&mut seen);
     }
 
-    /// Since when a task counts as running whose health probe has just succeeded for the first time here. For an
-    /// adopted task, the first success may have been long ago.
+    /// The time since which a task counts as running, after its first successful health probe under this daemon.
+    /// For an adopted task, the first success may have been long ago.
     fn runs_since(&self) -> Timestamp {
         let now = self.clock.now();
         match (self.origin, self.views.borrow().tasks.get(&self.task)) {
@@ -199,7 +201,7 @@ impl Watcher {
         }
     }
 
-    /// If the task is ready, posts that it no longer is. Returns whether it was.
+    /// Posts that a ready task is no longer ready. Returns whether it was ready.
     pub(super) fn drain(&self) -> bool {
         let mut seen = self.lock();
         let was_ready = self.is_unasked(&seen)
@@ -211,7 +213,7 @@ impl Watcher {
         was_ready
     }
 
-    /// Whether the readiness of an adopted task is still unknown: it may well be ready.
+    /// Whether the readiness of an adopted task is still unknown. The task may be ready.
     fn is_unasked(&self, seen: &Seen) -> bool {
         let unasked = seen.ready.as_ref().is_some_and(|ready| !ready.was_asked());
         self.origin == Origin::Adopted && unasked && !seen.draining
@@ -227,7 +229,7 @@ impl Watcher {
         let status = self.status(seen);
         let is_well = status.health.as_ref().is_none_or(|health| is_well(health.status));
         if self.is_unasked(seen) && status.state == ObservedState::Running && is_well {
-            // It only counts as not ready because there is no answer yet: until then the recorded status stays.
+            // There is no answer yet. The recorded status stays until the first one.
             return;
         }
         if let Some((before, at)) = &seen.posted {
@@ -237,7 +239,7 @@ impl Watcher {
                 (status.state, health.map(gist))
             };
             let only_words = gist(before) == gist(&status);
-            if *before == status || only_words && at.elapsed() < WORDS_AGAIN {
+            if *before == status || only_words && at.elapsed() < MESSAGE_PAUSE {
                 return;
             }
         }

@@ -45,7 +45,7 @@ fn needs_cameras(task: u128, count: u64, desired: DesiredState) -> Assignment {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_device_is_one_task_s_until_that_has_ended() {
+async fn a_device_belongs_to_one_task_until_the_task_ends() {
     let lab = Lab::new(&["a", "b"]);
     let mut daemon = lab.machine.boot().await;
     let two = [1, 2].map(|task| needs_cameras(task, 1, DesiredState::Running));
@@ -65,7 +65,7 @@ async fn a_device_is_one_task_s_until_that_has_ended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restart_forgets_no_device_and_no_refusal() {
+async fn assigned_devices_and_refusals_survive_a_restart() {
     let mut lab = Lab::new(&["a", "b"]);
     let mut daemon = lab.machine.boot().await;
     daemon.assign(vec![needs_cameras(1, 1, DesiredState::Running)]).await;
@@ -95,7 +95,7 @@ async fn an_unplugged_device_is_not_given_to_a_task() {
     assert_eq!(lab.told(1), Some(lab.path("b")));
     daemon.assign(vec![needs_cameras(2, 1, DesiredState::Running)]).await;
     let refused = daemon.until(2, Some(ObservedState::Rejected)).await.expect("a status");
-    let why = format!("{} is not there", lab.path("a"));
+    let why = format!("{} does not exist", lab.path("a"));
     assert!(refused.error.contains(&why), "{}", refused.error);
     lab.plug("a");
     daemon.assign(vec![needs_cameras(3, 1, DesiredState::Running)]).await;

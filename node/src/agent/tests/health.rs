@@ -58,7 +58,7 @@ fn signals(machine: &Machine) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_runs_from_its_first_success_on() {
+async fn a_task_counts_as_running_after_its_first_successful_probe() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::WellAfter(Duration::from_secs(2)));
     let mut daemon = machine.boot().await;
@@ -69,7 +69,7 @@ async fn a_task_runs_from_its_first_success_on() {
         .sees("told why", |it| it.health.as_ref().is_some_and(|health| !health.message.is_empty()));
     let waits = waits.await.health.expect("has one");
     assert_eq!((waits.status, waits.ready), (HealthState::Starting, false));
-    assert_eq!(waits.message, "it is not up yet");
+    assert_eq!(waits.message, "the task is not up yet");
     let running = daemon.until(1, RUNNING).await.expect("a status");
     assert!((2000..3100).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
     assert_eq!(daemon.health(), Some((HealthState::Healthy, true)));
@@ -77,21 +77,21 @@ async fn a_task_runs_from_its_first_success_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_that_never_gets_well_fails_and_is_ended() {
+async fn a_task_that_never_becomes_healthy_fails_and_is_stopped() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::Ill);
     let mut daemon = machine.boot().await;
     let began = Instant::now();
     daemon.assign(vec![watched("web")]).await;
     let end = daemon.until(1, FAILED).await.expect("a status");
-    assert_eq!(end.error, "unhealthy: it is ill (3 times in a row)");
+    assert_eq!(end.error, "unhealthy: the probe failed (3 times in a row)");
     assert_eq!(end.health.map(|health| health.status), Some(HealthState::Unhealthy));
     assert!((3000..6000).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
-    assert!(machine.runtime.running().is_empty(), "it was not stopped");
+    assert!(machine.runtime.running().is_empty(), "the task was not stopped");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_program_that_ends_well_before_it_was_found_well_has_succeeded() {
+async fn a_program_that_succeeds_before_its_first_probe_does_is_complete() {
     let machine = Machine::new();
     let half_a_second = Duration::from_millis(500);
     machine.runtime.program("job", Behaviour::Exits { after: half_a_second, code: 0 });
@@ -115,7 +115,7 @@ async fn failures_in_the_start_period_do_not_count() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_that_falls_ill_is_taken_out_then_killed_if_it_must_be() {
+async fn an_unhealthy_task_is_stopped_and_killed_after_its_grace_period() {
     let machine = Machine::new();
     machine.runtime.program("web", Behaviour::Stubborn);
     machine.runtime.condition("web", Condition::WellFor(Duration::from_secs(30)));
@@ -128,11 +128,11 @@ async fn one_that_falls_ill_is_taken_out_then_killed_if_it_must_be() {
     let ill = ill.await;
     assert_eq!((ill.state, ill.is_ready()), (ObservedState::Running, false));
     daemon.until(1, FAILED).await;
-    assert_eq!(signals(&machine), 2, "its stop signal, then the end of its grace");
+    assert_eq!(signals(&machine), 2, "the stop signal, and a kill after the grace period");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_probe_that_hangs_fails_and_one_that_could_not_be_made_does_not() {
+async fn a_probe_that_hangs_counts_as_a_failure_and_one_that_cannot_run_does_not() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     daemon.assign(vec![watched("web")]).await;
@@ -146,7 +146,7 @@ async fn a_probe_that_hangs_fails_and_one_that_could_not_be_made_does_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn readiness_gates_traffic_and_nothing_else() {
+async fn readiness_only_affects_traffic() {
     let machine = Machine::new();
     machine.runtime.condition("web", Condition::Ill);
     let mut daemon = machine.boot().await;
@@ -156,7 +156,7 @@ async fn readiness_gates_traffic_and_nothing_else() {
     let status = daemon.board.status(id(1)).expect("known");
     let said = status.health.clone().expect("has a probe");
     assert_eq!((status.state, said.ready), (ObservedState::Running, false));
-    assert_eq!((said.status, said.message.as_str()), (HealthState::None, "it is ill"));
+    assert_eq!((said.status, said.message.as_str()), (HealthState::None, "the probe failed"));
     machine.runtime.condition("web", Condition::Well);
     daemon.sees("ready", TaskStatus::is_ready).await;
     machine.runtime.condition("web", Condition::Ill);
@@ -167,13 +167,13 @@ async fn readiness_gates_traffic_and_nothing_else() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_ready_task_is_drained_before_its_signal() {
+async fn only_a_ready_task_is_drained_before_its_stop_signal() {
     let drained = |template: &mut TaskTemplate| template.drain_delay_ms = 5000;
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     daemon.assign(vec![with("web", drained)]).await;
     daemon.until(1, RUNNING).await;
-    assert_eq!(daemon.health(), None, "without probes there is nothing to tell");
+    assert_eq!(daemon.health(), None, "a task without probes has no health");
     let began = Instant::now();
     daemon.assign(vec![wanted(with("web", drained), DesiredState::Shutdown)]).await;
     daemon.sees("drained", |it| !it.is_ready()).await;
@@ -193,7 +193,7 @@ async fn only_a_ready_task_is_drained_before_its_signal() {
     let began = Instant::now();
     daemon.assign(vec![wanted(with("web", unready), DesiredState::Shutdown)]).await;
     daemon.until(1, SHUTDOWN).await;
-    assert!(began.elapsed() < Duration::from_secs(1), "nobody sent it anything");
+    assert!(began.elapsed() < Duration::from_secs(1), "a task without traffic was drained");
 }
 
 #[tokio::test(start_paused = true)]
@@ -225,7 +225,7 @@ async fn a_stop_does_not_wait_for_a_probe_nor_for_a_first_success() {
     daemon.until(1, SHUTDOWN).await;
     assert!(began.elapsed() < Duration::from_millis(100), "{:?}", began.elapsed());
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(machine.runtime.probes(id(1)), 1, "nobody asks an ended task");
+    assert_eq!(machine.runtime.probes(id(1)), 1, "an ended task was probed");
 }
 
 #[tokio::test(start_paused = true)]
@@ -291,7 +291,7 @@ fn on_record(status: TaskStatus) -> Task {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_adopted_task_runs_since_when_it_ran_before() {
+async fn an_adopted_task_keeps_the_time_since_which_it_runs() {
     for is_on_record in [true, false] {
         let machine = Machine::new();
         machine.runtime.condition("web", Condition::WellAfter(Duration::from_secs(2)));
@@ -309,12 +309,12 @@ async fn an_adopted_task_runs_since_when_it_ran_before() {
         if is_on_record {
             assert_eq!(adopted.since, before.since);
         } else {
-            assert!(adopted.since < before.since, "since its program started");
+            assert!(adopted.since < before.since, "running since the start of its program");
         }
     }
 }
 
-/// A restarted daemon with a task that is ready.
+/// A restarted daemon that has adopted a ready task.
 async fn started_again(machine: &Machine, change: impl Fn(&mut TaskTemplate)) -> Daemon {
     let mut daemon = machine.boot().await;
     daemon.assign(vec![with("web", change)]).await;
@@ -365,7 +365,7 @@ async fn an_adopted_task_is_drained_even_before_its_first_probe() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_same_answer_again_is_no_news() {
+async fn repeated_answers_cause_no_new_status() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     daemon.assign(vec![watched("web")]).await;
@@ -373,5 +373,5 @@ async fn the_same_answer_again_is_no_news() {
     daemon.board.take(10);
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(machine.runtime.probes(id(1)) >= 60);
-    assert!(daemon.board.take(10).is_empty(), "each would be a change of the replicated state");
+    assert!(daemon.board.take(10).is_empty(), "the status was reported again");
 }

@@ -29,7 +29,7 @@ fn machine() -> Machine {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_runs_when_its_hook_has_ended_and_says_so_until_then() {
+async fn a_task_counts_as_running_after_its_pre_hook_has_ended() {
     let machine = machine();
     let mut daemon = machine.boot().await;
     daemon.assign(vec![hooked(hook("slow"), None, DesiredState::Running)]).await;
@@ -54,7 +54,7 @@ async fn a_hook_that_fails_is_a_failed_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_does_not_wait_for_the_hook_s_end() {
+async fn a_stop_does_not_wait_for_the_end_of_the_hook() {
     for (program, at_least) in [("slow", 0), ("never", 100)] {
         let machine = machine();
         let mut daemon = machine.boot().await;
@@ -71,7 +71,7 @@ async fn a_stop_does_not_wait_for_the_hook_s_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restarted_daemon_sees_the_hook_through_or_stops_it() {
+async fn a_restarted_daemon_waits_for_the_hook_or_stops_it() {
     for last in [DesiredState::Running, DesiredState::Shutdown] {
         let machine = machine();
         let mut daemon = machine.boot().await;
@@ -110,7 +110,7 @@ async fn a_hook_that_failed_without_a_daemon_is_reported_by_the_next_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_post_hook_is_reported_and_changes_no_outcome() {
+async fn a_failed_post_hook_is_reported_and_does_not_change_the_result() {
     let machine = machine();
     let after = Duration::from_secs(1);
     machine.runtime.program("web", Behaviour::Exits { after, code: 0 });
@@ -122,7 +122,7 @@ async fn a_failed_post_hook_is_reported_and_changes_no_outcome() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_whose_program_has_ended_is_no_running_one() {
+async fn a_task_whose_program_has_ended_does_not_count_as_running() {
     let machine = machine();
     let after = Duration::from_secs(1);
     machine.runtime.program("web", Behaviour::Exits { after, code: 1 });
@@ -145,7 +145,7 @@ async fn a_task_whose_program_has_ended_is_no_running_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_changes_no_end_that_came_before_it() {
+async fn a_stop_after_the_end_does_not_change_the_result() {
     let machine = machine();
     let after = Duration::from_secs(1);
     machine.runtime.program("web", Behaviour::Exits { after, code: 0 });

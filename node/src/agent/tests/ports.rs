@@ -1,4 +1,4 @@
-//! Free ports of a machine: each task gets one of its own, and its successor gets it, too.
+//! Free ports of a machine: each task gets its own port, and its replacement gets the same one.
 
 use swarm_model::fuzz::sample;
 use swarm_model::meta::{Meta, Version};
@@ -17,16 +17,16 @@ fn publishes(task: u128, ports: &[Port], desired: DesiredState) -> Assignment {
     assignment
 }
 
-/// The port in the environment of a running task, which has to be the one in its status.
+/// The port in the environment of a running task, which must be the same as in its status.
 async fn told(machine: &Machine, daemon: &Daemon, task: u128) -> HostPort {
-    let status = daemon.until(task, RUNNING).await.expect("it runs");
+    let status = daemon.until(task, RUNNING).await.expect("the task runs");
     let told = machine.runtime.variable(id(task), "SWARM_PORT_80");
     assert_eq!(told, Some(status.ports[0].published.to_string()));
     status.ports[0].host()
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_task_has_a_free_port_until_it_has_ended() {
+async fn each_task_has_its_own_port_until_it_has_ended() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     let free = [port(80, ANY)];
@@ -35,11 +35,11 @@ async fn each_task_has_a_free_port_until_it_has_ended() {
     daemon.assign(vec![publishes(2, &free, DesiredState::Running)]).await;
     let second = told(&machine, &daemon, 2).await;
     assert_ne!(first, second);
-    // A fixed port counts as well.
+    // A fixed port of another task is taken, too.
     let fixed = port(443, second.number + 1);
     daemon.assign(vec![publishes(3, &[fixed], DesiredState::Running)]).await;
-    let status = daemon.until(3, RUNNING).await.expect("it runs");
-    assert!(status.ports.is_empty(), "nothing was chosen");
+    let status = daemon.until(3, RUNNING).await.expect("the task runs");
+    assert!(status.ports.is_empty(), "the node chose a port");
     daemon.assign(vec![publishes(4, &free, DesiredState::Running)]).await;
     assert_eq!(told(&machine, &daemon, 4).await.number, second.number + 2);
     daemon.assign(vec![publishes(1, &free, DesiredState::Shutdown)]).await;
@@ -49,7 +49,7 @@ async fn each_task_has_a_free_port_until_it_has_ended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restart_keeps_the_port_and_a_reboot_does_unless_another_program_has_it() {
+async fn a_task_keeps_its_port_unless_another_program_takes_it_during_a_reboot() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     daemon.assign(vec![publishes(1, &[port(80, ANY)], DesiredState::Running)]).await;
@@ -72,7 +72,7 @@ async fn a_restart_keeps_the_port_and_a_reboot_does_unless_another_program_has_i
     assert_ne!(moved, first);
     daemon.stop().await;
     let daemon = machine.boot().await;
-    assert_eq!(told(&machine, &daemon, 1).await, moved, "the choice was stored");
+    assert_eq!(told(&machine, &daemon, 1).await, moved, "the new port was not stored");
 }
 
 #[tokio::test(start_paused = true)]
@@ -81,20 +81,72 @@ async fn a_port_that_another_program_takes_before_the_start_is_replaced() {
     let mut daemon = machine.boot().await;
     let free = [port(80, ANY)];
     daemon.assign(vec![publishes(1, &free, DesiredState::Ready)]).await;
-    let ready = daemon.until(1, Some(ObservedState::Ready)).await.expect("it waits for its turn");
+    let ready = daemon.until(1, Some(ObservedState::Ready)).await.expect("the task is prepared");
     let first = ready.ports[0].host();
     machine.runtime.occupy([first]);
     daemon.assign(vec![publishes(1, &free, DesiredState::Running)]).await;
     let second = told(&machine, &daemon, 1).await;
     assert_ne!(second, first);
-    assert_eq!(machine.starts(1), 1, "it has not failed");
+    assert_eq!(machine.starts(1), 1, "the task was started twice");
     daemon.stop().await;
     let daemon = machine.boot().await;
-    assert_eq!(told(&machine, &daemon, 1).await, second, "the choice was stored");
+    assert_eq!(told(&machine, &daemon, 1).await, second, "the new port was not stored");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_successor_gets_the_port_that_the_cluster_remembers() {
+async fn a_port_that_another_program_takes_during_the_start_is_replaced_without_a_failed_task() {
+    let machine = Machine::new();
+    let mut daemon = machine.boot().await;
+    daemon.assign(vec![publishes(1, &[port(80, ANY)], DesiredState::Running)]).await;
+    let first = told(&machine, &daemon, 1).await;
+    machine.runtime.occupy([first]);
+    machine.runtime.crash(id(1), 1);
+    let status = loop {
+        let status = daemon.board.status(id(1)).expect("the task was assigned");
+        assert_eq!(status.state, ObservedState::Running, "{status:?}");
+        if status.ports[0].host() != first {
+            break status;
+        }
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    };
+    assert_eq!(machine.starts(1), 2);
+    // The second choice is final. Otherwise a program that ends for another reason could start for ever.
+    machine.runtime.occupy([first, status.ports[0].host()]);
+    machine.runtime.crash(id(1), 1);
+    let end = daemon.until(1, Some(ObservedState::Rejected)).await.expect("the task was assigned");
+    assert!(end.error.contains("in use by another program"), "{}", end.error);
+    // If a program ends after a while, the port is not the reason: the program had it until then.
+    daemon.assign(vec![publishes(2, &[port(81, ANY)], DesiredState::Running)]).await;
+    let running = daemon.until(2, RUNNING).await.expect("the task was assigned");
+    tokio::time::sleep(Duration::from_secs(90)).await;
+    machine.runtime.occupy([running.ports[0].host()]);
+    machine.runtime.crash(id(2), 1);
+    daemon.until(2, FAILED).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_where_another_program_has_a_fixed_port_rejects_the_task() {
+    let machine = Machine::new();
+    let mut daemon = machine.boot().await;
+    let web = port(80, 8080);
+    for (task, taken, state) in [
+        (1, vec![web.host()], ObservedState::Rejected),
+        (2, vec![port(80, 8081).host()], ObservedState::Failed),
+    ] {
+        daemon.assign(vec![publishes(task, &[web], DesiredState::Running)]).await;
+        daemon.until(task, RUNNING).await;
+        machine.runtime.occupy(taken);
+        machine.runtime.crash(id(task), 98);
+        let end = daemon.until(task, Some(state)).await.expect("the task was assigned");
+        let is_named =
+            end.error.contains("port 8080/tcp is in use by another program of this node");
+        assert_eq!(is_named, state == ObservedState::Rejected, "{}", end.error);
+        assert!(end.error.contains("exit code 98"), "{}", end.error);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replacement_gets_the_port_that_the_cluster_has_recorded() {
     let machine = Machine::new();
     let mut daemon = machine.boot().await;
     let mut status = sample::status(ObservedState::Failed);

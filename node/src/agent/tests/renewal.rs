@@ -50,19 +50,19 @@ impl Machine {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_new_version_causes_one_signal_also_if_the_node_missed_it() {
+async fn each_new_version_causes_one_signal_even_if_it_arrives_during_a_restart() {
     let machine = Machine::new();
     machine.learn(7);
     let mut daemon = machine.boot().await;
     daemon.assign(vec![uses(7, OnChange::Signal)]).await;
     daemon.until(1, RUNNING).await;
-    assert_eq!(machine.signals().await, 0, "it started with this version");
+    assert_eq!(machine.signals().await, 0, "the task already has this version");
     machine.learn(8);
     for _again in 0..2 {
         daemon.assign(vec![uses(8, OnChange::Signal)]).await;
         assert_eq!(machine.signals().await, 1);
     }
-    // The leader is faster than the replica.
+    // The assignment arrives before the config reaches the replica.
     daemon.assign(vec![uses(9, OnChange::Signal)]).await;
     assert_eq!(machine.signals().await, 1);
     machine.learn(9);
@@ -72,7 +72,7 @@ async fn each_new_version_causes_one_signal_also_if_the_node_missed_it() {
     machine.learn(10);
     let mut daemon = machine.boot().await;
     daemon.until(1, RUNNING).await;
-    assert_eq!(machine.signals().await, 2, "the task has what the node knows");
+    assert_eq!(machine.signals().await, 2, "no new version is assigned yet");
     daemon.assign(vec![uses(10, OnChange::Signal)]).await;
     assert_eq!((machine.signals().await, machine.starts(1)), (3, 1));
 }

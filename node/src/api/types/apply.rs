@@ -3,9 +3,10 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use swarm_control::forecast::Forecast;
 use swarm_model::config::ConfigSpec;
+use swarm_model::forecast::Forecast;
 use swarm_model::meta::{Revision, Version};
+use swarm_model::network::NetworkSpec;
 use swarm_model::secret::SecretSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::volume::VolumeSpec;
@@ -22,15 +23,17 @@ pub struct ApplyRequest {
     pub secrets: Vec<SecretSpec>,
     /// Volumes.
     pub volumes: Vec<VolumeSpec>,
+    /// Networks.
+    pub networks: Vec<NetworkSpec>,
     /// Services.
     pub services: Vec<ServiceSpec>,
 }
 
 /// The changes that were made, or that a dry run would make.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ApplyAnswer {
-    /// The revision of the change. If nothing changed, that of the compared state.
+    /// The revision of the change. If nothing changed, the revision of the compared state.
     pub revision: Revision,
     /// All objects of the request, and those that were removed.
     pub objects: Vec<AppliedObject>,
@@ -41,7 +44,7 @@ pub struct ApplyAnswer {
 }
 
 /// The result for one object.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct AppliedObject {
     /// `service`, `config` and so on.
@@ -60,7 +63,7 @@ pub struct AppliedObject {
 }
 
 /// The change of an object.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ObjectChange {
     /// It did not exist.
@@ -71,4 +74,6 @@ pub enum ObjectChange {
     Removed,
     /// It already matched the declaration.
     Unchanged,
+    /// It is no longer declared, but tasks that have not ended yet use it. Repeat the request to remove it.
+    Ending,
 }

@@ -14,7 +14,7 @@ pub struct CaStatus {
     pub certificate: String,
     /// How often the CA was replaced.
     pub number: u64,
-    /// Whether certificates of the CA before still count, because reachable nodes have some.
+    /// Whether certificates of the previous CA are still valid, because some reachable nodes use them.
     pub is_being_replaced: bool,
     /// The nodes with certificates of earlier CAs, by host name.
     pub outdated: Vec<CaNode>,
@@ -29,6 +29,6 @@ pub struct CaNode {
     pub node_id: NodeId,
     /// Its host name.
     pub hostname: String,
-    /// Whether it is reachable. Otherwise it gets its certificate when it is back.
+    /// Whether the node is reachable. An unreachable node gets its new certificate when it is back.
     pub reachability: Reachability,
 }

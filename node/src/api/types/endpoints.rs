@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::port::Protocol;
 
-/// An address at which a ready task is reached.
+/// An address at which a ready task can be reached.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct EndpointEntry {

@@ -15,8 +15,19 @@ pub struct Field {
     pub about: String,
     /// Whether it has no default.
     pub is_required: bool,
-    /// Whether its value is a text.
-    pub is_text: bool,
+    /// What its value is.
+    pub form: Form,
+}
+
+/// What the value of a field is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Form {
+    /// A text.
+    Text,
+    /// True or false.
+    Switch,
+    /// Anything else.
+    Json,
 }
 
 impl Field {
@@ -34,7 +45,11 @@ impl Field {
             name: name.clone(),
             about: schema["description"].as_str().unwrap_or_default().to_owned(),
             is_required: is_in(&spec["required"], name),
-            is_text: is_in(&schema["type"], "string"),
+            form: match &schema["type"] {
+                form if is_in(form, "string") => Form::Text,
+                form if is_in(form, "boolean") => Form::Switch,
+                _ => Form::Json,
+            },
         };
         fields.map(field).collect()
     }
@@ -48,8 +63,12 @@ mod tests {
     fn the_fields_of_a_spec_are_known_with_their_types() {
         let fields = Field::all(Kind::Volume);
         let fields: Vec<_> =
-            fields.iter().map(|it| (it.name.as_str(), it.is_required, it.is_text)).collect();
-        assert_eq!(fields, [("Driver", false, true), ("Options", false, false)]);
+            fields.iter().map(|it| (it.name.as_str(), it.is_required, it.form)).collect();
+        assert_eq!(fields, [("Driver", false, Form::Text), ("Options", false, Form::Json)]);
+        let fields = Field::all(Kind::Network);
+        let fields: Vec<_> = fields.iter().map(|it| (it.name.as_str(), it.form)).collect();
+        let network = [("Driver", Form::Text), ("Internal", Form::Switch), ("Subnet", Form::Text)];
+        assert_eq!(fields, network);
         assert!(Field::all(Kind::Volume)[0].about.contains("driver"));
         assert_eq!(Field::all(Kind::Config), []);
         assert_eq!(Field::all(Kind::Node), []);

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use swarm_control::Move;
+use swarm_model::forecast::Move;
 use swarm_model::meta::Version;
 use swarm_model::service::ServiceSpec;
 
@@ -59,7 +59,7 @@ pub enum Planned {
 }
 
 /// The result of a rebalance.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct Rebalanced {
     /// The moves that would be an improvement.

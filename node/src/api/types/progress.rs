@@ -12,7 +12,7 @@ use swarm_model::units::Timestamp;
 pub enum ProgressState {
     /// Tasks are being started or stopped.
     Starting,
-    /// An update replaces tasks.
+    /// An update replaces tasks, or nodes get certificates of a new certificate authority (CA).
     Updating,
     /// A rollback replaces tasks.
     RollingBack,
@@ -20,9 +20,9 @@ pub enum ProgressState {
     Running,
     /// The tasks of a node move to other nodes.
     Draining,
-    /// The end: the service is as wanted, or the node is drained.
+    /// The end: the service is as wanted, the node is drained, or the CA was replaced.
     Done,
-    /// The end: that does not happen by itself.
+    /// The end: the service or the node will not reach the wanted state without a user.
     Failed,
     /// The end: the update failed, and the previous version runs again.
     RolledBack,
@@ -42,7 +42,7 @@ impl ProgressState {
     }
 }
 
-/// The progress of a service, or of a node's drain.
+/// The progress of a service, of a node's drain, or of a new CA.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ProgressEntry {
@@ -50,16 +50,16 @@ pub struct ProgressEntry {
     pub state: ProgressState,
     /// At the end, how it ended: `converged`, `canary_waits`, `run_complete`, `no_run`, `rolled_back`,
     /// `update_paused`, `replaced`, `given_up`, `rejected`, `run_failed`, `run_replaced`, `run_stopped`,
-    /// `run_forgotten`, `drained`, `not_drained`. Empty until then.
+    /// `run_forgotten`, `drained`, `not_drained`, `ca_replaced`. Empty until then.
     pub code: String,
     /// The state in words.
     pub message: String,
-    /// Number of tasks that are as wanted: that run, have the new version, or succeeded. For a node, the number of
-    /// tasks that it still has.
+    /// Number of tasks that are as declared: they run, have the new version, or have succeeded. For a node, the
+    /// number of tasks that it still has.
     pub ready_tasks: u32,
-    /// Number of tasks that should be; 0 for a node.
+    /// Number of desired tasks; 0 for a node.
     pub desired_tasks: u32,
-    /// Why tasks are not as wanted.
+    /// The reasons why tasks are not as declared.
     pub reasons: Vec<ProgressReason>,
     /// The images that nodes are downloading for tasks.
     pub downloads: Vec<ProgressReason>,
@@ -67,7 +67,7 @@ pub struct ProgressEntry {
     pub next_at: Option<Timestamp>,
 }
 
-/// Why a task is not as wanted.
+/// The reason why a task is not as declared.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ProgressReason {

@@ -1,7 +1,7 @@
-//! Volumes as JSON, beyond what all objects have.
+//! The fields that only volumes have, as JSON.
 
 use serde::{Deserialize, Serialize};
-use swarm_control::places::Place;
+use swarm_model::place::Place;
 use utoipa::ToSchema;
 
 pub use crate::reach::request::VolumeTransfer;
@@ -10,12 +10,12 @@ pub use crate::reach::request::VolumeTransfer;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct VolumeStatus {
-    /// The nodes that have data of it.
+    /// The nodes that have data of the volume.
     #[schema(value_type = Vec<Object>)]
     pub nodes: Vec<Place>,
-    /// Services that mount it, or would after a rollback.
+    /// Services that mount the volume, or would mount it after a rollback.
     pub services: Vec<String>,
-    /// Whether it was removed: its nodes delete the data.
+    /// Whether the volume was removed, and its nodes are deleting the data.
     pub removing: bool,
 }
 

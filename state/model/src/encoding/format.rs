@@ -5,20 +5,23 @@ use crate::release::Release;
 /// A format of the encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Format {
-    /// Version byte of commands 1, snapshots 2, messages 1.
+    /// Version byte: 1 in commands, 2 in snapshots, 1 in messages.
     First,
-    /// Version byte of commands 2, snapshots 3, messages 2.
+    /// Version byte: 2 in commands, 3 in snapshots, 2 in messages.
     Second,
-    /// Version byte of commands 3, snapshots 4, messages 3.
+    /// Version byte: 3 in commands, 4 in snapshots, 3 in messages.
     Third,
-    /// Version byte of commands 4, snapshots 5, messages 4.
+    /// Version byte: 4 in commands, 5 in snapshots, 4 in messages.
     Fourth,
-    /// Version byte of commands 5, snapshots 6, messages 5.
+    /// Version byte: 5 in commands, 6 in snapshots, 5 in messages.
     Fifth,
+    /// Version byte: 6 in commands, 7 in snapshots, 6 in messages.
+    Sixth,
 }
 
 /// The formats since the third, newest first, each with the first version that reads it.
-const SINCE: [(Release, Format); 3] = [
+const SINCE: [(Release, Format); 4] = [
+    (Release(0, 5), Format::Sixth),
     (Release(0, 4), Format::Fifth),
     (Release(0, 3), Format::Fourth),
     (Release(0, 2), Format::Third),
@@ -26,16 +29,17 @@ const SINCE: [(Release, Format); 3] = [
 
 impl Format {
     /// All formats, oldest first.
-    pub const ALL: [Self; 5] = [Self::First, Self::Second, Self::Third, Self::Fourth, Self::Fifth];
+    pub const ALL: [Self; 6] =
+        [Self::First, Self::Second, Self::Third, Self::Fourth, Self::Fifth, Self::Sixth];
     /// The newest format, which can express every value.
-    pub const NEWEST: Self = Self::Fifth;
+    pub const NEWEST: Self = Self::Sixth;
 
-    /// Its version byte, if that of the first format is `first`.
+    /// The version byte of this format. `first` is the version byte of the first format.
     pub const fn version(self, first: u8) -> u8 {
         first + self as u8
     }
 
-    /// The format with that version byte.
+    /// The format with the version byte `version`. `first` is the version byte of the first format.
     pub fn of_version(version: u8, first: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|format| format.version(first) == version)
     }
@@ -53,13 +57,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_tells_what_a_program_reads() {
+    fn program_version_determines_the_newest_readable_format() {
         for old in ["", "0.1.0", "0.1.9", "x"] {
             assert_eq!(Format::of_program(old), Format::Second, "{old}");
         }
         assert_eq!(Format::of_program("0.2.0"), Format::Third);
         assert_eq!(Format::of_program("0.3.9"), Format::Fourth);
-        for new in ["0.4.0", "0.10.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
+
+        assert_eq!(Format::of_program("0.4.2"), Format::Fifth);
+        for new in ["0.5.0", "0.10.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
             assert_eq!(Format::of_program(new), Format::NEWEST, "{new}");
         }
     }

@@ -55,13 +55,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_list_says_since_when_a_name_is_known() {
+    fn list_has_the_oldest_format_of_each_name() {
         let since = |owner, name| fields(owner).map(|names| names.since(name));
         assert_eq!(since(("Command", ""), "op"), Some(Format::First));
         assert_eq!(since(("Command", ""), "if_revision"), Some(Format::Second));
         assert_eq!(since(("ProcessSpec", ""), "Mounts"), Some(Format::Third));
         assert_eq!(since(("ClusterSpec", ""), "WorkerChanges"), Some(Format::Third));
         assert_eq!(since(("TaskTemplate", ""), "OnChange"), Some(Format::Fourth));
+        assert_eq!(since(("TaskTemplate", ""), "ReloadSignal"), Some(Format::Fifth));
         assert_eq!(since(("Command", ""), "colour"), Some(Format::NEWEST));
         assert_eq!(since(("Op", "UpdateService"), "steered"), Some(Format::Second));
         assert_eq!(since(("ServiceMode", "Global"), "colour"), Some(Format::NEWEST));
@@ -70,6 +71,7 @@ mod tests {
         assert_eq!(variant_since("Op", "StopRun"), Format::Second);
         assert_eq!(variant_since("RuntimeSpec", "Container"), Format::Third);
         assert_eq!(variant_since("Op", "EditAll"), Format::Fourth);
+        assert_eq!(variant_since("Op", "ReplaceCa"), Format::Fifth);
         assert_eq!(variant_since("Op", "Paint"), Format::NEWEST);
         assert_eq!(variant_since("Result", "Ok"), Format::First);
     }

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | first, second | the values of the fields that it had in that format | its number |
 //! | later ones | the number of its fields, then their values | its number |
-//! | the same, in a declaration | name and value of each non-default field, then an empty name | its name |
+//! | later ones, in a declaration | name and value of each non-default field, then an empty name | its name |
 //!
 //! A declaration is a struct whose name ends with `Spec`, or a [`TaskTemplate`]: people write them. Everything
 //! else is the same in all formats: numbers below 251 are one byte, larger ones follow a byte with their width;
@@ -38,7 +38,7 @@ pub use format::Format;
 pub(crate) use type_names::NEW_WORD;
 
 /// Writes `value` in the oldest format that can express it, but none older than `oldest`. The version byte is
-/// written first; it is `first` for the first format.
+/// written first. `first` is the version byte of the first format.
 ///
 /// # Errors
 /// For a list or map of unknown length, which plain data never has.
@@ -66,7 +66,7 @@ pub fn beyond<T: Serialize + ?Sized>(format: Format, value: &T) -> Option<String
 
 /// Reads a value in `format`; also returns the number of bytes after it.
 ///
-/// A length that exceeds the input costs no memory.
+/// A length that exceeds the input is refused before memory is allocated for it.
 ///
 /// # Errors
 /// When the bytes are not a valid value. The error names fields and variants that this program does not know.

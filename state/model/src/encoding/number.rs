@@ -73,7 +73,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn numbers_are_as_short_as_they_can_be() {
+    fn numbers_use_the_fewest_bytes() {
         let written = |value| {
             let mut bytes = Vec::new();
             put(&mut bytes, value);

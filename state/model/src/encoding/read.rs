@@ -12,8 +12,8 @@ use super::number::{array, split, take, take_signed};
 use super::type_names::is_declaration;
 use super::{Error, Format, defaults};
 
-/// A struct without any written field is one byte, and may take hundreds in memory. The reader accepts this many
-/// of them in any case.
+/// A struct without written fields is one byte of input, but may take hundreds of bytes in memory. The reader
+/// always accepts this number of such structs.
 const EMPTY_MIN: usize = 4096;
 /// The reader accepts one more such struct per this number of input bytes.
 const EMPTY_COST: usize = 16;
@@ -66,7 +66,7 @@ impl<'de> Reader<'de> {
         match array(&mut self.bytes)? {
             [0] => Ok(false),
             [1] => Ok(true),
-            [byte] => Err(Error::invalid(format!("{byte} is neither no nor yes"))),
+            [byte] => Err(Error::invalid(format!("the byte {byte} is not a boolean"))),
         }
     }
 
@@ -91,7 +91,7 @@ impl<'de> Reader<'de> {
     ) -> Result<V::Value, Error> {
         let known = match self.format {
             Format::First | Format::Second => Known::Listed(known::fields(owner)),
-            Format::Third | Format::Fourth | Format::Fifth => {
+            Format::Third | Format::Fourth | Format::Fifth | Format::Sixth => {
                 let outer = self.named;
                 self.named |= is_declaration(owner.0);
                 if self.named {
@@ -133,10 +133,10 @@ macro_rules! values {
     )*};
 }
 
-macro_rules! untold {
+macro_rules! self_describing_only {
     ($($method:ident)*) => {$(
         fn $method<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value, Error> {
-            Err(Error::invalid("the bytes do not tell what they are"))
+            Err(Error::invalid("the format does not contain the types of values"))
         }
     )*};
 }
@@ -165,7 +165,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         deserialize_byte_buf visit_borrowed_bytes(Reader::take_bytes)
     }
 
-    untold! { deserialize_any deserialize_ignored_any deserialize_identifier }
+    self_describing_only! { deserialize_any deserialize_ignored_any deserialize_identifier }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         if self.flag()? { visitor.visit_some(self) } else { visitor.visit_none() }
@@ -295,15 +295,15 @@ impl<'de> MapAccess<'de> for Elements<'_, 'de> {
     }
 }
 
-/// The current fields that the bytes contain.
+/// Which of a struct's fields the bytes contain.
 enum Known {
-    /// Those in a list; all of them without a list.
+    /// The fields that the format of the bytes knows; `None` means all fields.
     Listed(Option<&'static Names>),
-    /// The first ones, up to this number.
+    /// This number of fields, from the first one.
     First(usize),
 }
 
-/// Today's fields by position; missing ones get their default.
+/// The fields of a struct by position; missing ones get their default.
 struct Places<'r, 'de> {
     reader: &'r mut Reader<'de>,
     owner: Owner,
@@ -333,7 +333,7 @@ impl<'de> SeqAccess<'de> for Places<'_, 'de> {
     }
 }
 
-/// Fields by name, in any order; then those that were left out.
+/// Fields by name, in any order; then the omitted fields with their defaults.
 struct Pairs<'r, 'de> {
     reader: &'r mut Reader<'de>,
     owner: Owner,
@@ -362,7 +362,7 @@ impl Pairs<'_, '_> {
         self.ended = true;
         if !self.seen.contains(&true) {
             let left = self.reader.empty.checked_sub(1);
-            let many = || Error::invalid(format!("too many {} say nothing", self.owner.0));
+            let many = || Error::invalid(format!("too many {} have no fields", self.owner.0));
             self.reader.empty = left.ok_or_else(many)?;
         }
         Ok(())
@@ -403,14 +403,14 @@ struct Chosen<'r, 'de> {
     reader: &'r mut Reader<'de>,
     owner: Owner,
     at: usize,
-    /// Whether its name was left out: then it has no content.
+    /// Whether its name was omitted. It then has no content.
     bare: bool,
 }
 
 impl Chosen<'_, '_> {
-    fn holds_something(&self) -> Result<(), Error> {
+    fn expect_name(&self) -> Result<(), Error> {
         if self.bare {
-            Err(Error::invalid(format!("no {} is named", self.owner.0)))
+            Err(Error::invalid(format!("{} has no variant name", self.owner.0)))
         } else {
             Ok(())
         }
@@ -436,12 +436,12 @@ impl<'de> VariantAccess<'de> for Chosen<'_, 'de> {
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Error> {
-        self.holds_something()?;
+        self.expect_name()?;
         seed.deserialize(self.reader)
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
-        self.holds_something()?;
+        self.expect_name()?;
         self.reader.deserialize_tuple(len, visitor)
     }
 
@@ -450,7 +450,7 @@ impl<'de> VariantAccess<'de> for Chosen<'_, 'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.holds_something()?;
+        self.expect_name()?;
         self.reader.fields(self.owner, fields, visitor)
     }
 }

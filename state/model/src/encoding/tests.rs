@@ -88,7 +88,7 @@ fn newer(colour: Option<&str>, kind: two::Kind) -> two::ThingSpec {
 }
 
 #[test]
-fn a_declaration_is_read_by_another_version_as_long_as_that_knows_all_it_says() {
+fn declaration_is_read_by_each_version_that_knows_its_fields() {
     let parts = vec![one::Part { kind: one::Kind::Axle { length: 3 } }];
     let old = one::ThingSpec { name: "cart".to_owned(), size: 0, parts };
     let new = newer(None, two::Kind::Axle { length: 3 });
@@ -97,7 +97,7 @@ fn a_declaration_is_read_by_another_version_as_long_as_that_knows_all_it_says() 
 }
 
 #[test]
-fn what_a_version_does_not_know_is_refused_by_name() {
+fn unknown_fields_and_variants_are_refused_by_name() {
     let refused = |spec| {
         let error = read::<one::ThingSpec>(&written(Format::Third, &spec)).expect_err("is newer");
         error.to_string()
@@ -128,7 +128,7 @@ fn a_struct_outside_of_declarations_may_grow_at_its_end() {
 }
 
 #[test]
-fn every_kind_of_value_is_written_alike_in_all_formats() {
+fn plain_values_have_the_same_bytes_in_all_formats() {
     type All = (
         (bool, char, i8, i16, i32, i64, i128),
         (u8, u16, u32, u64, u128, f32, f64),
@@ -154,7 +154,7 @@ fn every_kind_of_value_is_written_alike_in_all_formats() {
     }
 }
 
-/// The format that a declaration in the API's JSON needs if it has no field with its default.
+/// The oldest format that can express the declaration in `json`.
 fn needed<T: DeserializeOwned + Serialize + PartialEq + std::fmt::Debug>(json: &str) -> Format {
     let spec: T = serde_json::from_str(json).expect(json);
     assert_eq!(read(&written(Format::Third, &spec)).as_ref(), Ok(&spec));
@@ -164,7 +164,7 @@ fn needed<T: DeserializeOwned + Serialize + PartialEq + std::fmt::Debug>(json: &
 /// A new field whose default is not zero would require the newest format for everything, so it needs a line in
 /// `defaults.rs`.
 #[test]
-fn the_default_of_every_field_is_what_it_holds_when_it_is_not_written() {
+fn omitted_fields_are_read_with_their_defaults() {
     assert_eq!(needed::<ClusterSpec>("{}"), Format::First);
     assert_eq!(needed::<NodeSpec>(r#"{"Role":"worker"}"#), Format::First);
     assert_eq!(needed::<ConfigSpec>(r#"{"Name":"a","Data":""}"#), Format::First);
@@ -179,7 +179,7 @@ fn the_default_of_every_field_is_what_it_holds_when_it_is_not_written() {
 }
 
 #[test]
-fn a_declaration_has_names_and_nothing_that_can_be_left_out() {
+fn declaration_contains_names_and_no_default_values() {
     let least = r#"{"Name":"a","Mode":{"Global":{}},"TaskTemplate":{"Runtime":{"Process":{}}}}"#;
     assert_eq!(needed::<ServiceSpec>(least), Format::First);
     let least: ServiceSpec = serde_json::from_str(least).expect("valid");
@@ -261,7 +261,7 @@ fn clear(spec: &mut ServiceSpec, part: u8) {
 
 proptest! {
     #[test]
-    fn a_service_reads_as_it_was_written_in_each_format_that_can_say_it(seed: u64) {
+    fn service_round_trips_in_each_format_that_can_express_it(seed: u64) {
         let spec = drawn(seed);
         for oldest in Format::ALL {
             let bytes = encode(1, oldest, &spec).expect("plain data");
@@ -290,11 +290,11 @@ fn a_claimed_length_is_checked_before_it_is_allocated() {
 }
 
 #[test]
-fn structs_that_say_nothing_are_not_believed_without_end() {
+fn number_of_structs_without_fields_is_limited() {
     let many = |count: u32| {
         let bytes = [&[252][..], &count.to_le_bytes(), &vec![0; count as usize]].concat();
         read::<Vec<ClusterSpec>>(&bytes).map(|all| all.len())
     };
     assert_eq!(many(4096), Ok(4096));
-    assert!(many(1 << 20).expect_err("too many").to_string().contains("say nothing"));
+    assert!(many(1 << 20).expect_err("too many").to_string().contains("have no fields"));
 }

@@ -1,7 +1,8 @@
-//! Names of types that are encoded in a way of their own.
+//! Names of types with a special encoding.
 
-/// The name of the transparent newtype around a text that the first format cannot parse. A text that the second
-/// format cannot parse either needs another name here, and a line in `write.rs`.
+/// The name of the transparent newtype around texts that the second format added, such as new operators of
+/// constraints. Programs that know only the first format cannot parse these texts. Texts that a later format adds
+/// need another name here, and a line in `write.rs`.
 pub(crate) const NEW_WORD: &str = "NewWord";
 
 /// Whether a struct of that name is a declaration, whose fields are written by name.

@@ -50,8 +50,8 @@ impl Writer {
         self.bytes.extend(text.as_bytes());
     }
 
-    /// Writes the variant. If the variant `is_bare`, the first one is written without its name, so that it can be
-    /// a default.
+    /// Writes the variant. The first variant is written without its name if it `is_bare`, that is, has no fields.
+    /// So it can be a default.
     fn variant(
         &mut self,
         name: &'static str,
@@ -77,7 +77,7 @@ impl Writer {
         let outer = self.named;
         let layout = match self.format {
             Format::First | Format::Second => Layout::Places,
-            Format::Third | Format::Fourth | Format::Fifth => {
+            Format::Third | Format::Fourth | Format::Fifth | Format::Sixth => {
                 self.named |= is_declaration(owner.0);
                 if self.named {
                     Layout::Named
@@ -216,7 +216,7 @@ impl<'w> Serializer for &'w mut Writer {
     }
 
     fn serialize_seq(self, length: Option<usize>) -> Result<Elements<'w>, Error> {
-        self.length(length.ok_or_else(|| Error::invalid("a list does not know its length"))?);
+        self.length(length.ok_or_else(|| Error::invalid("the length of a list is unknown"))?);
         Ok(Elements(self))
     }
 
@@ -315,7 +315,7 @@ impl SerializeMap for Elements<'_> {
 struct Fields<'w> {
     writer: &'w mut Writer,
     owner: Owner,
-    /// The formats that know its fields; all formats do if it is not listed.
+    /// The oldest format that knows each field; `None` if all formats know all fields.
     known: Option<&'static Names>,
     layout: Layout,
     /// Whether the enclosing value is written by name.

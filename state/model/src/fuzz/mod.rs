@@ -1,4 +1,4 @@
-//! The interface between a decoder and the fuzz driver: the decoder's name, a function that feeds it, and valid
+//! The interface between a decoder and the fuzz driver: the decoder's name, a function that calls it, and valid
 //! inputs.
 //!
 //! Every crate that reads bytes from a peer, a disk or a client lists its decoders in its own `fuzz` module; the
@@ -12,10 +12,10 @@ pub use text::TARGETS;
 /// One decoder.
 #[derive(Debug, Clone, Copy)]
 pub struct Target {
-    /// `crate.what`, as listed by the driver.
+    /// The crate and the type of value, such as `model.id`. The driver lists it.
     pub name: &'static str,
-    /// Feeds it; true if the bytes were valid. Panics when an invariant is broken, for example if a decoded value
-    /// changes when it is encoded and decoded again.
+    /// Passes bytes to the decoder; true if they were valid. Panics when an invariant is broken, for example if a
+    /// decoded value changes when it is encoded and decoded again.
     pub feed: fn(&[u8]) -> bool,
     /// Valid inputs, which the driver mutates.
     pub samples: fn() -> Vec<Vec<u8>>,

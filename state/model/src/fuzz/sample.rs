@@ -267,6 +267,7 @@ pub fn assignments() -> [AssignmentMessage; 2] {
         desired: DesiredState::Running,
         node_labels: labels(),
         configs: BTreeMap::from([(CONFIG, Version(7))]),
+        addresses: BTreeMap::new(),
     };
     [
         AssignmentMessage::Full { generation, tasks: vec![TASK] },

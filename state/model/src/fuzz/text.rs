@@ -48,7 +48,10 @@ fn same<T: FromStr + Display + PartialEq>(bytes: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(bytes) else { return false };
     let Ok(value) = text.parse::<T>() else { return false };
     let printed = value.to_string();
-    assert!(printed.parse().ok() == Some(value), "{text:?} reads as {printed:?}, which does not");
+    assert!(
+        printed.parse().ok() == Some(value),
+        "{text:?} is printed as {printed:?}, which is not parsed as the same value"
+    );
     true
 }
 

@@ -16,7 +16,7 @@ pub trait Declaration:
     fn of(spec: &ObjectSpec) -> Option<&Self>;
 }
 
-/// A function that takes the spec's type of a kind: see [`Kind::visit`].
+/// A generic function over the spec types of the kinds: see [`Kind::visit`].
 pub trait SpecVisitor {
     /// Its result.
     type Output;

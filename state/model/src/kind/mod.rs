@@ -1,8 +1,8 @@
 //! The kinds of objects.
 //!
-//! Configs, secrets and volumes are *named objects*: their ids, versions, events, snapshots, permissions, API
-//! routes and command lines follow from the table below. A new kind needs a file here with its spec, which
-//! implements [`Named`], and a row at the end of the table.
+//! Configs, secrets, volumes and networks are *named objects*: their ids, versions, events, snapshots,
+//! permissions, API routes and command lines follow from the table below. A new kind needs a file here with its
+//! spec, which implements [`Named`], and a row at the end of the table.
 
 pub mod config;
 mod declaration;
@@ -10,17 +10,19 @@ mod named;
 pub mod secret;
 #[macro_use]
 mod table;
+pub mod network;
 pub mod volume;
 
 pub use declaration::{Declaration, SpecVisitor};
 pub use named::Named;
 
 use config::ConfigSpec;
+use network::NetworkSpec;
 use secret::SecretSpec;
 use volume::VolumeSpec;
 
-// Kind, its name, a command that shows such objects, and the spec if they are named objects. Stored data refer to
-// the number of a row.
+// Kind, its name, a command that shows such objects, and the spec if they are named objects. Stored data contain
+// the number of a row, so the order must not change.
 kinds! {
     /// The cluster itself.
     Cluster("cluster", "swarm status"),
@@ -38,4 +40,6 @@ kinds! {
     Secret("secret", "swarm secret ls") = SecretSpec,
     /// A directory that outlives tasks.
     Volume("volume", "swarm volume ls") = VolumeSpec,
+    /// Connects the containers of services.
+    Network("network", "swarm network ls") = NetworkSpec,
 }

@@ -1,4 +1,4 @@
-//! What the specs of all named objects have in common.
+//! The common interface of the specs of all named objects.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -8,11 +8,11 @@ use crate::spec_error::SpecError;
 
 /// The spec of a named object.
 pub trait Named {
-    /// What the objects are, for people: it completes "Manage configs: ". Further paragraphs may follow.
+    /// A description for help texts, where it follows "Manage configs: ". It may have further paragraphs.
     const ABOUT: &'static str;
 
-    /// How many bytes the content of an object has. Users give it as a file, and the spec has it in `Data`. Specs
-    /// with the default have no content.
+    /// The valid sizes of an object's content in bytes. Users provide the content as a file, and the spec has it
+    /// in `Data`. The default is for kinds without content.
     const CONTENT_BYTES: RangeInclusive<usize> = 0..=0;
 
     /// Unique among the objects of its kind. It never changes.

@@ -1,4 +1,4 @@
-//! What the table of kinds becomes: the types `Kind` and `ObjectSpec`.
+//! The macro that makes the types `Kind` and `ObjectSpec` from the table of kinds.
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident($word:literal, $command:literal) $(= $spec:ident)?,)*) => {
@@ -21,7 +21,7 @@ macro_rules! kinds {
                 match self { $(Self::$kind => concat!(": see `", $command, "`"),)* }
             }
 
-            /// Calls a function with the type of this kind's spec; `None` if it is no kind of named objects.
+            /// Calls a function with the type of this kind's spec; `None` if it is not a kind of named objects.
             pub fn visit<V: SpecVisitor>(self, visitor: V) -> Option<V::Output> {
                 $($(if self == Self::$kind {
                     return Some(visitor.visit::<$spec>());
@@ -73,7 +73,7 @@ macro_rules! kinds {
                 match self { $($(Self::$kind(spec) => $spec::labels(spec),)?)* }
             }
 
-            /// The same, to change them.
+            /// The same labels, mutable.
             pub fn labels_mut(&mut self) -> &mut std::collections::BTreeMap<String, String> {
                 match self { $($(Self::$kind($spec { labels, .. }) => labels,)?)* }
             }

@@ -43,7 +43,7 @@ impl Named for VolumeSpec {
 
     fn validate(&self) -> Result<(), SpecError> {
         if !matches!(&*self.driver, "" | LOCAL) {
-            let reason = format!("\"{}\" is no driver: the only one is {LOCAL}", self.driver);
+            let reason = format!("\"{}\" is not a driver: the only one is {LOCAL}", self.driver);
             return Err(SpecError::new("Driver", reason));
         }
         if let Some(option) = self.options.keys().next() {

@@ -37,7 +37,7 @@ pub struct Cron {
 
 /// Why a text is not a cron expression.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("\"{text}\" is no schedule: {reason}")]
+#[error("\"{text}\" is not a schedule: {reason}")]
 pub struct CronError {
     /// The text that was given.
     text: String,
@@ -60,7 +60,7 @@ impl FromStr for Cron {
             let known = SHORTHANDS.iter().find(|(short, _)| text.eq_ignore_ascii_case(short));
             let known = known.map(|(_, long)| (*long).to_owned());
             known.ok_or_else(|| {
-                refuse("known are @yearly, @monthly, @weekly, @daily, @hourly".to_owned())
+                refuse("use @yearly, @monthly, @weekly, @daily or @hourly".to_owned())
             })?
         } else {
             text.clone()
@@ -139,9 +139,9 @@ impl Cron {
         Some((hour, self.minutes.next(0, 59)?, self.seconds.next(0, 59)?))
     }
 
-    /// Whether it matches every hour, in any notation. Such a schedule follows elapsed time through changes of
-    /// daylight saving, and not the time of day.
-    pub fn follows_clock(&self) -> bool {
+    /// Whether it matches every hour, in any notation. When daylight saving time begins or ends, such a schedule
+    /// follows the elapsed time instead of the time of day.
+    pub fn matches_every_hour(&self) -> bool {
         (0..24).all(|hour| self.hours.has(hour))
     }
 
@@ -184,12 +184,12 @@ mod tests {
     }
 
     #[test]
-    fn all_hours_follow_the_clock_however_they_are_written() {
+    fn every_hour_is_recognized_in_any_notation() {
         for text in ["@Hourly", "0 0-23 * * *", "30 */1 * * *", "0 12-23,0-11 * * *"] {
-            assert!(cron(text).follows_clock(), "{text}");
+            assert!(cron(text).matches_every_hour(), "{text}");
         }
         for text in ["@daily", "0 */2 * * *", "0 1-23 * * *", "0 */7,5 * * *"] {
-            assert!(!cron(text).follows_clock(), "{text}");
+            assert!(!cron(text).matches_every_hour(), "{text}");
         }
     }
 
@@ -198,19 +198,19 @@ mod tests {
         for (text, said) in [
             ("", "0 fields"),
             ("* * * *", "4 fields instead of five"),
-            ("a b c d e", "\"a\" is no minute: 0 to 59"),
-            ("60 * * * *", "\"60\" is no minute"),
-            ("* 24 * * *", "is no hour: 0 to 23"),
-            ("* * 0 * *", "is no day of the month: 1 to 31"),
-            ("* * * 13 *", "is no month: 1 to 12, or jan to dec"),
-            ("* * * * 8", "is no day of the week: 0 to 7, or sun to sat"),
+            ("a b c d e", "\"a\" is not a valid minute: 0 to 59"),
+            ("60 * * * *", "\"60\" is not a valid minute"),
+            ("* 24 * * *", "is not a valid hour: 0 to 23"),
+            ("* * 0 * *", "is not a valid day of the month: 1 to 31"),
+            ("* * * 13 *", "is not a valid month: 1 to 12, or jan to dec"),
+            ("* * * * 8", "is not a valid day of the week: 0 to 7, or sun to sat"),
             ("* * * * fri-mon", "ends before it begins"),
             ("*/0 * * * *", "a step is a number above 0"),
             ("*/ * * * *", "a step is a number above 0"),
-            ("5/10 * * * *", "a step goes with a range: 5-59/"),
-            ("1,,2 * * * *", "\"\" is no minute"),
-            ("+1 * * * *", "\"+1\" is no minute"),
-            ("@reboot", "known are @yearly"),
+            ("5/10 * * * *", "a step needs a range: 5-59/"),
+            ("1,,2 * * * *", "\"\" is not a valid minute"),
+            ("+1 * * * *", "\"+1\" is not a valid minute"),
+            ("@reboot", "use @yearly"),
         ] {
             assert!(refused(text).contains(said), "{text}: {}", refused(text));
         }

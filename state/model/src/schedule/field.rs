@@ -54,7 +54,7 @@ impl Kind {
             (Some(first), Some(last)) => format!(", or {first} to {last}"),
             (None, _) | (_, None) => String::new(),
         };
-        number.ok_or_else(|| format!("\"{text}\" is no {name}: {least} to {most}{words}"))
+        number.ok_or_else(|| format!("\"{text}\" is not a valid {name}: {least} to {most}{words}"))
     }
 
     /// One part of a list: `*`, a number or a range. All but a single number may have a step.
@@ -74,10 +74,7 @@ impl Kind {
         } else {
             let number = self.number(range)?;
             if step.is_some() {
-                return Err(format!(
-                    "\"{text}\": a step goes with a range: {number}-{}/…",
-                    self.most
-                ));
+                return Err(format!("\"{text}\": a step needs a range: {number}-{}/…", self.most));
             }
             (number, number)
         };

@@ -115,7 +115,7 @@ impl ScheduleSpec {
         }
         if !self.cron.is_ever_due() {
             let reason =
-                format!("\"{}\" never comes: none of its months has such a day", self.cron);
+                format!("\"{}\" is never due: none of its months has such a day", self.cron);
             return Err(SpecError::new("Schedule.Cron", reason));
         }
         Ok(())

@@ -26,7 +26,7 @@ fn cluster(log: &Log) -> &Cluster {
 }
 
 #[test]
-fn both_cas_count_until_the_former_one_is_retired() {
+fn both_cas_are_trusted_until_the_former_one_is_retired() {
     let mut log = Log::with_cluster();
     let before = cluster(&log).clone();
     let old = token(9, Role::Manager);
@@ -57,7 +57,7 @@ fn only_managers_may_hold_the_key_of_a_new_ca() {
     log.apply(Op::AddNode(new_node(2, Role::Worker))).expect("new");
     for holders in [&[1, 2][..], &[1, 3]] {
         let refused = log.apply(new(&before.ca_certificate, 1, holders)).expect_err("no manager");
-        assert!(refused.to_string().contains("no manager any more"), "{refused}");
+        assert!(refused.to_string().contains("not a manager any more"), "{refused}");
     }
     log.apply(new(&before.ca_certificate, 1, &[1])).expect("only managers");
     let refused = log.apply(new(&before.ca_certificate, 2, &[1])).expect_err("it was replaced");
@@ -85,7 +85,7 @@ fn a_node_reports_the_ca_of_its_certificate_and_no_later_one() {
 }
 
 #[test]
-fn a_ca_that_still_counts_is_not_forgotten() {
+fn trusted_ca_is_not_forgotten() {
     let mut log = Log::with_cluster();
     let mut former = cluster(&log).ca_certificate.clone();
     for number in 1..=3 {

@@ -35,7 +35,7 @@ fn dependents(log: &Log, name: &str) -> Vec<String> {
 fn a_service_may_wait_for_one_that_comes_later_or_never() {
     let mut log = Log::with_cluster();
     declare(&mut log, 7, "web", &["db", "cache"]).expect("db may come later");
-    declare(&mut log, 8, "db", &["cache"]).expect("no circle");
+    declare(&mut log, 8, "db", &["cache"]).expect("no cycle");
     log.apply(Op::RemoveService { id: ServiceId::from_raw(8) }).expect("others wait then");
     declare(&mut log, 9, "db", &[]).expect("the name is free");
 }
@@ -59,7 +59,7 @@ fn rollback_that_would_close_a_cycle_is_refused() {
     let mut log = Log::with_cluster();
     declare(&mut log, 7, "web", &["db"]).expect("new");
     change(&mut log, 7, "web", &[]).expect("it depends on no service any more");
-    declare(&mut log, 8, "db", &["web"]).expect("no circle");
+    declare(&mut log, 8, "db", &["web"]).expect("no cycle");
     let (id, version) = (ServiceId::from_raw(7), Some(Version(2)));
     let said = refusal(log.apply(Op::RollbackService { id, version: None, to: version }));
     assert!(said.ends_with("web → db → web"), "{said}");

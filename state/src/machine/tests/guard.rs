@@ -194,7 +194,7 @@ fn replica_restored_from_an_older_snapshot_decides_the_same() {
     let mut other = Log { machine: early, next: log.next, ..Log::default() };
     for log in [&mut log, &mut other] {
         assert_eq!(guarded(log, 4, scaled(2)), conflict(5, 4));
-        log.apply(Op::RemoveConfig { id: ObjectId::from_raw(1) }).expect("nobody uses it");
+        log.apply(Op::RemoveConfig { id: ObjectId::from_raw(1) }).expect("it is not used");
     }
     assert_eq!(log.machine.view(), other.machine.view());
     let late = Machine::restore(&log.machine.snapshot().expect("small")).expect("whole");

@@ -70,7 +70,7 @@ fn stale_plans_create_no_task_for_a_successful_slot_or_an_ended_run() {
     let changes = vec![in_slot(53, 1, 1)];
     assert_eq!(log.apply(Op::ApplyPlan { term: TERM, base, changes }), REFUSED);
     for wrong in [in_slot(54, 1, 3), in_slot(55, 1, 0), in_slot(56, 2, 1)] {
-        assert_eq!(log.plan(wrong), REFUSED, "there is no such slot");
+        assert_eq!(log.plan(wrong), REFUSED, "the slot does not exist");
     }
     assert_eq!(log.plan(new_task(57, 7, Version(2), Some(1))), REFUSED, "a job has no replicas");
     log.apply(Op::StopRun { id: JOB, run: None }).expect("it is active");
@@ -78,7 +78,7 @@ fn stale_plans_create_no_task_for_a_successful_slot_or_an_ended_run() {
 }
 
 #[test]
-fn plans_never_take_more_seats_than_there_are() {
+fn plans_never_exceed_the_limit_of_concurrent_tasks() {
     let mut log = created(9, 2);
     let changes = vec![in_slot(50, 1, 1), in_slot(51, 1, 2), in_slot(52, 1, 3)];
     let base = Revision(log.next);
@@ -140,7 +140,7 @@ fn a_new_template_replaces_the_run_and_nothing_is_rolled_out() {
     assert_eq!(log.machine.view().services[&JOB].update, None);
     spec.mode = ServiceMode::ReplicatedJob { completions: 5, max_concurrent: 1 };
     log.apply(update(spec)).expect("is valid");
-    assert_eq!(phases(&log).len(), 2, "numbers count from the next run on");
+    assert_eq!(phases(&log).len(), 2, "the new numbers apply from the next run on");
     log.apply(Op::RollbackService { id: JOB, version: None, to: None }).expect("there is one");
     assert_eq!(phases(&log), [RunPhase::Replaced, RunPhase::Replaced, RunPhase::Active]);
     assert_eq!(run(&log).template_version, Version(2));

@@ -129,7 +129,7 @@ fn objects_of_different_kinds_can_have_the_same_name() {
     assert!(matches!(log.apply(remove), Err(Rejection::NotFound { kind: Kind::Config, .. })));
     let found = log.machine.view().object_named(Kind::Volume, &volume.name);
     assert_eq!(found.map(|object: &std::sync::Arc<Object>| object.id), Some(id));
-    log.apply(Op::remove_object(Kind::Volume, id)).expect("nobody uses it");
+    log.apply(Op::remove_object(Kind::Volume, id)).expect("it is not used");
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn a_service_whose_tasks_get_new_versions_always_uses_the_newest_one() {
     change(&mut log, b"better");
     assert_eq!((service(&log), content(&log)), (before.clone(), b"better".to_vec()), "no update");
 
-    // Neither a version that a client has read before nor a rollback brings an earlier content back.
+    // An earlier content is never used again, even if a client names its version or the service is rolled back.
     let mut spec = web(Some(Version(2)), 0, OnChange::Signal);
     spec.task_template.stop_grace_ms = 7;
     log.apply(Op::UpdateService { id: WEB, version: None, spec, steered: true }).expect("valid");

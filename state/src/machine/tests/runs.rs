@@ -137,7 +137,7 @@ fn changed_schedule_never_returns_to_times_that_were_handled() {
 }
 
 #[test]
-fn of_several_due_times_only_the_newest_starts_if_runs_replace_each_other() {
+fn only_the_newest_due_time_starts_a_run_if_runs_replace_each_other() {
     let mut log = scheduled(Overlap::Replace, 10, 1);
     assert_eq!(fire(&mut log, &[2, 3, 4]), APPLIED);
     let phases: Vec<_> = log.machine.view().runs_of(JOB).map(|run| run.phase.word()).collect();
@@ -154,8 +154,8 @@ fn template_is_proven_only_if_all_tasks_of_a_run_have_it() {
         let op = Op::UpdateService { id: JOB, version: None, spec: spec.into(), steered: true };
         log.apply(op).expect("valid");
     };
-    let stood = |log: &Log| -> Vec<bool> {
-        log.machine.view().histories[&JOB].records().iter().map(|record| record.stood).collect()
+    let proven = |log: &Log| -> Vec<bool> {
+        log.machine.view().histories[&JOB].records().iter().map(|record| record.proven).collect()
     };
     update(&mut log, 1);
     let Decision::CreateTask(mut new) = in_slot(50, 1, 1) else { unreachable!("it makes one") };
@@ -163,7 +163,11 @@ fn template_is_proven_only_if_all_tasks_of_a_run_have_it() {
     assert_eq!(log.plan(Decision::CreateTask(new)), APPLIED);
     end(&mut log, 50, ObservedState::Complete);
     assert_eq!(run(&log).phase, RunPhase::Complete);
-    assert_eq!(stood(&log), [false, false], "a run of two templates proves neither");
+    assert_eq!(
+        proven(&log),
+        [false, false],
+        "a run with tasks of two templates proves neither of them"
+    );
     update(&mut log, 2);
-    assert_eq!(stood(&log), [false, false, false]);
+    assert_eq!(proven(&log), [false, false, false]);
 }

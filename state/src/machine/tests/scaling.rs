@@ -59,11 +59,11 @@ fn service_is_scaled_within_its_limits_and_only_at_its_newest_version() {
     }
     assert_eq!(step(&mut log, to(4)), APPLIED);
     assert_eq!(replicas(&log), 4);
-    let said = log.events.last().expect("it is told");
+    let said = log.events.last().expect("there is an event");
     let said = ["replicas", "reason"].map(|key| said.attributes[key].as_str());
     assert_eq!(said, ["4", "busy"]);
     assert_eq!(log.plan(at(first, to(3))), REFUSED, "decided on the previous version");
-    assert!(log.machine.view().histories.is_empty(), "nobody declared anything");
+    assert!(log.machine.view().histories.is_empty(), "no user changed the spec");
 }
 
 #[test]

@@ -58,7 +58,7 @@ fn new_template_starts_an_update_and_both_specs_are_kept() {
     assert_eq!((begun.kind, begun.phase), (UpdateKind::Update, UpdatePhase::Rolling));
     assert_eq!((begun.id, begun.from, begun.to), (Revision(5), Version(2), Version(5)));
     let history = &log.machine.view().histories[&WEB];
-    let kept: Vec<_> = history.records().iter().map(|it| (it.version, it.stood)).collect();
+    let kept: Vec<_> = history.records().iter().map(|it| (it.version, it.proven)).collect();
     assert_eq!(kept, [(Version(2), true), (Version(5), false)]);
     assert_eq!(history.records()[1].cause, Cause::Updated);
     // Other fields do not affect the tasks, so the update continues.
@@ -71,7 +71,7 @@ fn new_template_starts_an_update_and_both_specs_are_kept() {
 }
 
 #[test]
-fn history_begins_with_the_creation_whatever_changed_the_service_since() {
+fn history_begins_with_the_creation_even_if_the_service_was_scaled() {
     let mut scaled = spec("web", 2);
     scaled.autoscale = Some(Autoscale { min: 1, max: 5, cpu_percent: 70, window_ms: 0 });
     let mut job = spec("web", 1);
@@ -119,7 +119,7 @@ fn an_update_without_tasks_has_nothing_to_replace() {
 }
 
 #[test]
-fn updates_from_before_there_were_policies_are_applied_as_they_were_then() {
+fn updates_of_programs_without_policies_have_no_progress_and_no_history() {
     let mut log = running();
     let op = Op::UpdateService { id: WEB, version: None, spec: forced(1), steered: false };
     log.apply(op).expect("is valid");
@@ -159,7 +159,7 @@ fn failed_update_returns_to_the_template_that_ran_and_its_version() {
     assert_eq!(state(&log).reason, because(), "why stays");
     let newest = log.machine.view().histories[&WEB].records().last().cloned();
     let newest = newest.expect("there is one");
-    assert_eq!((newest.cause, newest.stood), (Cause::RolledBack { to: Version(2) }, true));
+    assert_eq!((newest.cause, newest.proven), (Cause::RolledBack { to: Version(2) }, true));
 }
 
 #[test]
@@ -218,7 +218,7 @@ fn failed_update_does_not_return_to_a_spec_whose_config_is_gone() {
     assert_eq!(log.plan(new_task(50, 7, Version(3), Some(1))), APPLIED);
     log.apply(report(1, 50, ObservedState::Running)).expect("reported");
     log.apply(update(1)).expect("is valid");
-    log.apply(Op::RemoveConfig { id: config }).expect("nobody uses it");
+    log.apply(Op::RemoveConfig { id: config }).expect("it is not used");
     let asked = log.apply(rollback(None));
     assert!(matches!(asked, Err(Rejection::Invalid { .. })), "{asked:?}");
     let failed = step(&log, UpdateStep::RollBack { reason: because() });
@@ -254,7 +254,7 @@ fn a_canary_is_tried_waits_and_is_promoted_once() {
     log.apply(asked).expect("is valid");
     assert_eq!((state(&log).canary, state(&log).word()), (Some(Canary::Trying), "updating"));
     let early = log.apply(promote()).expect_err("it is tried").to_string();
-    assert!(early.contains("has no update that could be promoted: updating"), "{early}");
+    assert!(early.contains("has no update to promote: updating"), "{early}");
     let proved = step(&log, UpdateStep::Prove { promoted: false });
     assert_eq!(log.plan(proved.clone()), APPLIED);
     assert_eq!((state(&log).canary, state(&log).word()), (Some(Canary::Waiting), "canary"));
@@ -266,7 +266,7 @@ fn a_canary_is_tried_waits_and_is_promoted_once() {
     log.apply(Op::PauseUpdate { id: WEB, paused: false }).expect("it is paused");
     log.apply(promote()).expect("it waits");
     assert_eq!((state(&log).canary, state(&log).word()), (Some(Canary::Promoted), "updating"));
-    assert!(matches!(log.apply(promote()), Err(Rejection::NoUpdate { .. })), "it goes on");
+    assert!(matches!(log.apply(promote()), Err(Rejection::NoUpdate { .. })), "it is active");
     log.apply(rollback(None)).expect("there is one before");
     assert_eq!(state(&log).canary, None, "a rollback has no canary");
 }
@@ -285,7 +285,7 @@ fn changed_canary_starts_again_until_it_is_promoted() {
         log.apply(given(Some(canary), auto)).expect("is valid");
         assert_eq!(state(&log).canary, Some(Canary::Trying), "{canary} {auto}");
         assert_eq!(log.plan(step(&log, UpdateStep::Prove { promoted: false })), APPLIED);
-        log.apply(given(Some(canary), auto)).expect("the same once more");
+        log.apply(given(Some(canary), auto)).expect("the same update again");
         assert_eq!(state(&log).canary, Some(Canary::Waiting), "{canary} {auto}");
     }
     log.apply(given(None, false)).expect("is valid");
@@ -301,14 +301,14 @@ fn user_pauses_and_resumes_an_update() {
     let mut log = running();
     let pause = |paused| Op::PauseUpdate { id: WEB, paused };
     let none = log.apply(pause(true)).expect_err("there is none").to_string();
-    assert!(none.contains("has no update that could stop: there was none yet"), "{none}");
+    assert!(none.contains("has no update to pause: there was none yet"), "{none}");
     log.apply(update(1)).expect("is valid");
-    assert!(matches!(log.apply(pause(false)), Err(Rejection::NoUpdate { .. })), "it goes on");
-    log.apply(pause(true)).expect("it goes on");
+    assert!(matches!(log.apply(pause(false)), Err(Rejection::NoUpdate { .. })), "it is active");
+    log.apply(pause(true)).expect("it is active");
     assert_eq!((state(&log).phase, state(&log).id.0), (UpdatePhase::Paused, 6));
     log.apply(pause(false)).expect("it is paused");
     assert_eq!((state(&log).phase, state(&log).id.0), (UpdatePhase::Rolling, 9), "a new one");
-    log.apply(pause(true)).expect("it goes on");
+    log.apply(pause(true)).expect("it is active");
     log.apply(update(1)).expect("the same spec");
     assert_eq!((state(&log).phase, state(&log).id.0), (UpdatePhase::Rolling, 11), "another one");
 }

@@ -60,7 +60,7 @@ fn snapshot_keeps_the_location_of_data() {
 }
 
 #[test]
-fn a_used_volume_is_refused_with_what_frees_it() {
+fn removal_of_a_used_volume_is_refused_with_advice() {
     let mut log = Log::with_cluster();
     log.apply(Op::CreateService { id: DB, spec: db("pgdata") }).expect("new");
     let version = log.machine.view().services[&DB].template_version;

@@ -76,12 +76,12 @@ impl MemDisk {
         self.platter().cut_after = Some(changes);
     }
 
-    /// The same, counted from the next creation of a file in `dir`.
+    /// The same as [`MemDisk::cut_power_at`], but the count starts when the next file is created in `dir`.
     pub fn cut_power_in(&self, dir: &Path, changes: u64) {
         self.platter().trap = Some((dir.to_owned(), changes));
     }
 
-    /// Whether the power was cut in this way.
+    /// Whether the cut of [`MemDisk::cut_power_at`] or [`MemDisk::cut_power_in`] has happened.
     pub fn is_cut(&self) -> bool {
         self.platter().dead
     }

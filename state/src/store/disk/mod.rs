@@ -17,7 +17,7 @@ pub use real::RealDisk;
 
 /// The part of a file system that the tables need.
 pub trait Disk: Debug + Send + Sync + 'static {
-    /// Creates a folder and its parents, durably; an existing one is no error.
+    /// Creates a folder and its parents, durably; an existing one is not an error.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
     /// The file names in a folder, sorted; empty if the folder does not exist.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;

@@ -1,7 +1,6 @@
 //! An overlay over a disk that is not writable: tables are read from the disk, and changed only in memory.
 //!
-//! It is for a node that must answer reads while it cannot promise anything: all changes are lost when its process
-//! ends.
+//! It is for a node that only has to answer reads: all changes are lost when its process ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -19,7 +18,7 @@ use crate::store::Error;
 #[derive(Debug)]
 pub struct Overlay {
     _lock: File,
-    /// Every file that was opened, created or removed (`None`) since.
+    /// Every file that was opened, created or removed (`None`).
     files: Mutex<BTreeMap<PathBuf, Option<Arc<Page>>>>,
 }
 

@@ -1,16 +1,21 @@
 //! The machine's own file system, and the lock that prevents two daemons from using one data directory.
 
-use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Write};
+use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
 use super::{Disk, DiskFile};
 use crate::store::Error;
 
 /// Name of the lock file in a data directory.
 pub(super) const LOCK: &str = "lock";
+/// Time in which a killed process releases the lock.
+const EXIT: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 
 /// Real files, readable for their owner only. A locked disk holds the lock of its data directory. All tables share
 /// the disk, so the lock is released with the last table.
@@ -28,7 +33,7 @@ impl RealDisk {
     /// A disk that holds the lock `dir/lock`; creates the folder if necessary.
     ///
     /// # Errors
-    /// [`Error::InUse`] if another process (or this one) holds it.
+    /// [`Error::InUse`] if a running process, perhaps this one, holds it.
     pub fn locked(dir: &Path) -> Result<Self, Error> {
         Self::new().create_dir(dir).map_err(Error::io("make", dir))?;
         let path = dir.join(LOCK);
@@ -40,13 +45,18 @@ impl RealDisk {
             .mode(0o600)
             .open(&path)
             .map_err(Error::io("open", &path))?;
-        match file.try_lock() {
+        let mut tried = file.try_lock();
+        if let Err(TryLockError::WouldBlock) = &tried
+            && let Some(pid) = holder(&mut file)
+            && pid != std::process::id()
+        {
+            wait_for_exit(pid);
+            tried = file.try_lock();
+        }
+        match tried {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                let mut text = String::new();
-                let pid =
-                    file.read_to_string(&mut text).ok().and_then(|_| text.trim().parse().ok());
-                return Err(Error::InUse { dir: dir.to_owned(), pid });
+                return Err(Error::InUse { dir: dir.to_owned(), pid: holder(&mut file) });
             }
             Err(TryLockError::Error(source)) => return Err(Error::io("lock", &path)(source)),
         }
@@ -60,6 +70,22 @@ impl RealDisk {
     /// Whether this disk holds a data directory's lock.
     pub fn is_locked(&self) -> bool {
         self.lock.is_some()
+    }
+}
+
+/// The process that wrote its id into the lock file.
+fn holder(file: &mut File) -> Option<u32> {
+    let mut text = String::new();
+    file.rewind().and_then(|()| file.read_to_string(&mut text)).ok()?;
+    text.trim().parse().ok()
+}
+
+/// Waits until the process has closed its files, but not longer than [`EXIT`].
+fn wait_for_exit(pid: u32) {
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    if let Some(Ok(process)) = pid.map(|pid| pidfd_open(pid, PidfdFlags::empty())) {
+        let mut exited = [PollFd::new(&process, PollFlags::IN)];
+        poll(&mut exited, Some(&EXIT)).ok();
     }
 }
 
@@ -77,7 +103,7 @@ impl Disk for RealDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let entries = match std::fs::read_dir(dir) {
+        let entries = match fs::read_dir(dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             other => other?,
         };
@@ -103,11 +129,11 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        std::fs::rename(from, to)
+        fs::rename(from, to)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        std::fs::remove_file(path)
+        fs::remove_file(path)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! Both disks behave alike, and the one in memory loses data as documented.
+//! Both disks behave in the same way, and the one in memory loses data as documented.
 
 use std::path::PathBuf;
 
@@ -103,7 +103,7 @@ fn injected_faults_happen_once_and_a_full_disk_accepts_no_writes() {
     disk.set_free(Some(4));
     let full = file.write_at(0, b"123456").expect_err("two bytes too many");
     assert_eq!(full.kind(), io::ErrorKind::StorageFull);
-    assert_eq!(file.size().expect("open"), 4, "what fitted is there");
+    assert_eq!(file.size().expect("open"), 4, "the bytes that fitted were written");
     file.write_at(0, b"abcd").expect("no growth");
     disk.set_free(None);
     file.write_at(0, b"123456").expect("room again");

@@ -18,7 +18,7 @@ pub(in crate::store) type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 pub enum Write {
     /// Sets a key.
     Put(Vec<u8>, Vec<u8>),
-    /// Removes a key; a missing one is no error.
+    /// Removes a key; a missing one is not an error.
     Remove(Vec<u8>),
 }
 
@@ -52,7 +52,7 @@ pub(super) fn split(mut writes: &[Write]) -> Vec<&[Write]> {
     parts
 }
 
-/// `key length u16, value length u32 or all ones, key, value` for each write.
+/// For each write: `key length u16, value length u32 (all ones for a removal), key, value`.
 pub(in crate::store) fn encode(writes: &[Write]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(writes.iter().map(Write::size).sum());
     for write in writes {

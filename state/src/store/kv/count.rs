@@ -29,7 +29,7 @@ pub(in crate::store) fn write(count: u64) -> Write {
     Write::Put(OWN.to_vec(), count.to_le_bytes().to_vec())
 }
 
-/// Sets the number of the other one.
+/// Sets the number of the other map.
 pub(super) fn partner_write(count: u64) -> Write {
     Write::Put(PARTNER.to_vec(), count.to_le_bytes().to_vec())
 }

@@ -14,8 +14,8 @@ pub struct Digest {
     pub end: u64,
     /// The term of that last record; 0 before the first one.
     pub term: u64,
-    /// The sum of the records' hashes. The difference of the sums at two positions is the same on two replicas if
-    /// the records between them are, and practically only then.
+    /// The sum of the records' hashes. If two replicas have the same records between two positions, the difference
+    /// of the sums there is the same. If the records differ, so does the difference, almost certainly.
     pub sum: u64,
 }
 

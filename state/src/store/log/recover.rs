@@ -1,10 +1,9 @@
 //! Reads the log after a restart and classifies its end.
 //!
-//! The first index of a segment invalidates that record and all later ones in older segments, so cutting off
-//! records takes one new file. If records end too early, there are three possible causes. An incomplete write
-//! whose sync never finished is cut off with a warning; damage and old copies are refused. They are distinguished
-//! by the high-water mark, by the durable position in later records, and by the zeros that an incomplete write
-//! leaves.
+//! A segment invalidates all records of older segments from its own first index on. So one new file is enough to
+//! cut off records. If records end too early, there are three possible causes. An incomplete write whose sync
+//! never finished is cut off with a warning; damage and old copies are refused. They are distinguished by the
+//! high-water mark, by the durable position in later records, and by the zeros that an incomplete write leaves.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -99,7 +98,7 @@ impl Recovery<'_> {
             if early {
                 self.judge_end(&found, end, files, at)?;
                 if !is_last || self.cut.is_some() {
-                    self.cut.get_or_insert("a segment that never became whole");
+                    self.cut.get_or_insert("an incomplete segment");
                     return Ok(());
                 }
             }

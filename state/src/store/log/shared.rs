@@ -271,7 +271,8 @@ impl Shared {
         self.remove(&gone);
     }
 
-    /// Their records no longer count, so a file that remains only costs space: the next start tries again.
+    /// Removes the files of segments whose records no longer count. A file that cannot be removed only costs
+    /// space, and the next start tries again.
     fn remove(&self, gone: &[Segment]) {
         for segment in gone {
             if let Err(error) = self.disk.remove(&segment.path) {

@@ -57,7 +57,8 @@ impl SyncHandle {
             shared.fault.watch(&shared.dir, shared.disk.sync_dir(&shared.dir))?;
         }
         shared.durable_end.store(end, Ordering::Release);
-        // A segment is full, which happens once in some thousand records: a good time to save the mark.
+        // A new segment has begun, which happens once in some thousand records. This is a good time to save the
+        // mark.
         let noted = if dir_dirty { self.save(saved, last) } else { self.hint(saved, last) };
         if let Err(error) = noted {
             tracing::warn!(%error, "high-water mark not saved; the older one stays valid");
@@ -74,7 +75,7 @@ impl SyncHandle {
     /// a second. It writes nothing if nothing changed.
     ///
     /// # Errors
-    /// Errors of the disk; the older mark stays, which is valid.
+    /// Errors of the disk; the older mark stays valid.
     pub fn save_high_water(&self) -> Result<(), Error> {
         let mut saved = self.pause()?;
         let last = self.sync_paused(&mut saved)?;
@@ -88,7 +89,7 @@ impl SyncHandle {
     /// not a power cut.
     ///
     /// # Errors
-    /// Errors of the disk; the older note stays, which is valid.
+    /// Errors of the disk; the older index stays valid.
     pub fn hint_committed(&self) -> Result<(), Error> {
         self.shared.meta.hint_committed(self.durable_end())
     }
@@ -97,8 +98,8 @@ impl SyncHandle {
         if planted(Mistake::LoseHighWater) {
             return Ok(());
         }
-        // Even after a failed write, the new mark may be found later: cutting off records must then lower the
-        // higher one.
+        // A restart may find the new mark even if writing it failed. So the higher of both marks counts when
+        // records are cut off.
         let at = saved.at.max(mark);
         *saved = Mark { at, durable: false };
         self.shared.meta.set_high_water(mark)?;
@@ -106,15 +107,16 @@ impl SyncHandle {
         Ok(())
     }
 
-    /// Writes the mark without a sync, if no record was appended after `last`: later records also show what was
-    /// durable. With the mark, the start after a kill recognizes a broken end of the log as damage.
+    /// Writes the mark without a sync, if no record was appended after `last`. Later records would also show that
+    /// `last` was durable. With the mark, the next start after a kill recognizes a broken end of the log as
+    /// damage.
     fn hint(&self, saved: &mut Mark, last: Option<Position>) -> Result<(), Error> {
         let Some(last) = last.filter(|last| Some(*last) != saved.at) else { return Ok(()) };
         if planted(Mistake::LoseHighWater) {
             return Ok(());
         }
         if self.shared.state().end == last.index + 1 {
-            // As in `save`.
+            // As in `save`, the mark counts even if writing it fails.
             *saved = Mark { at: Some(last), durable: false };
             self.shared.meta.hint_high_water(last)?;
         }

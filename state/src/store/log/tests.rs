@@ -171,7 +171,7 @@ fn log_continues_after_a_purge_beyond_its_end_that_failed_half_way() {
     let mut log = open(&disk);
     log.append(&records(0..3, 1)).expect("room");
     disk.set_free(Some(100));
-    let error = log.purge_upto(Position { index: 4, term: 2 }).expect_err("no room to go on");
+    let error = log.purge_upto(Position { index: 4, term: 2 }).expect_err("the disk is full");
     assert!(matches!(error, Error::DiskFull { .. }), "{error}");
     assert_eq!((log.last(), log.first_index()), (None, 5));
     disk.set_free(None);

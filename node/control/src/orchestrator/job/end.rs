@@ -27,7 +27,7 @@ pub(super) fn is_gone(facts: Facts<'_>, slot: Slot) -> bool {
     }
 }
 
-/// The result with which the run ends now, if it does; otherwise requests a wake-up at its deadline.
+/// The result of the run if it ends now. Otherwise requests a wake-up at its deadline.
 pub(super) fn end_of(
     round: &mut Round<'_, '_>,
     run: &Run,
@@ -44,7 +44,7 @@ pub(super) fn end_of(
         return Some(failure(format!("task {}{said}; {why}", plan.slot)));
     }
     if run.open_slots().all(|(_, slot)| is_gone(round.facts, slot)) {
-        // The last success ends a run by itself, so this run waits for nodes that were removed.
+        // The state machine ends a run with its last success. So this run only waits for nodes that were removed.
         let none = run.succeeded.count() == 0;
         let reason = "all its nodes were removed from the cluster".to_owned();
         return Some(if none { RunPhase::Failed { reason } } else { RunPhase::Complete });
@@ -54,7 +54,7 @@ pub(super) fn end_of(
     let (due, now) = (run.started_at.after(deadline), round.facts.now);
     if due <= now {
         if let Some(heard) = heard_at(round.facts, run.started_at) {
-            // It may have ended in time while there was no leader.
+            // The run's tasks may have ended in time while there was no leader.
             round.wake(heard);
             return None;
         }
@@ -62,7 +62,9 @@ pub(super) fn end_of(
         let why = kept_from_starting(round, plans);
         let why = why.map(|why| format!(": {why}")).unwrap_or_default();
         let of = run.completions;
-        return Some(failure(format!("its deadline is over and {left} of {of} are left{why}")));
+        return Some(failure(format!(
+            "its deadline has passed, and {left} of {of} tasks have not succeeded{why}"
+        )));
     }
     // A start in the future was recorded by another clock.
     round.wake(due.min(now.after(deadline)));
@@ -74,7 +76,8 @@ fn failure(mut reason: String) -> RunPhase {
     RunPhase::Failed { reason }
 }
 
-/// Why tasks of an active run have not started yet. Nothing else records that after the run has ended.
+/// Why tasks of an active run have not started yet. The reason is stored with the run, because the waiting tasks
+/// are removed.
 fn kept_from_starting(round: &Round<'_, '_>, plans: &[(&[&Task], SlotPlan<'_>)]) -> Option<String> {
     if let Some(whom) = waits_for(round.facts.view, round.service) {
         return Some(format!("it waited for {whom}"));
@@ -85,7 +88,7 @@ fn kept_from_starting(round: &Round<'_, '_>, plans: &[(&[&Task], SlotPlan<'_>)])
     tasks.find(told).map(|task| format!("task {}: {}", task.slot, task.status.error))
 }
 
-/// The tasks for whose end the runs of `service` wait before they start anything, as text.
+/// Names the tasks of earlier runs that must end before a run of `service` starts its tasks.
 pub fn waits_for(view: &View, service: &Service) -> Option<String> {
     let tasks = held_up_by(view, service);
     let first = tasks.first()?;
@@ -96,5 +99,5 @@ pub fn waits_for(view: &View, service: &Service) -> Option<String> {
         more => format!(" and {more} more"),
     };
     let (name, slot) = (&service.spec.name, first.slot);
-    Some(format!("the end of {name}.{slot}{host}{more}, left of runs that are over"))
+    Some(format!("the end of {name}.{slot}{host}{more}, from earlier runs"))
 }

@@ -80,7 +80,7 @@ fn fire(round: &mut Round<'_, '_>) -> bool {
     let active = round.facts.view.runs_of(service.id).filter(|run| run.is_active());
     let busy = active.map(|run| run.started_at).max();
     if let Some(heard) = busy.and_then(|began| heard_at(round.facts, began)) {
-        // It may have ended while there was no leader.
+        // The active run may have ended while there was no leader.
         round.wake(heard);
         return false;
     }
@@ -92,7 +92,7 @@ fn fire(round: &mut Round<'_, '_>) -> bool {
     cursor.is_some()
 }
 
-/// Stops the remaining tasks of a slot that needs nothing any more.
+/// Stops the remaining tasks of a slot that needs no task any more.
 fn finish<'a>(round: &mut Round<'a, '_>, slot: Slot, tasks: &[&'a Task]) {
     // Nearly all slots of a long job have a single ended task.
     if let [task] = tasks
@@ -135,14 +135,14 @@ fn plan_run<'a>(
     }
     // Tasks of an earlier run may still be doing the same work.
     let may_start = !ending || may_overlap(round.service);
-    let mut free = if may_start { seats(round.service).saturating_sub(taken) } else { 0 };
+    let mut free = if may_start { max_concurrent(round.service).saturating_sub(taken) } else { 0 };
     let mut waiting = 0;
     for (tasks, mut plan) in plans {
         waiting += usize::from(plan.keep.is_some_and(|keep| keep.node.is_none()));
         if let Next::Create { .. } = plan.next {
-            let seated = is_taken(tasks);
-            if may_start && (seated || free > 0) {
-                free -= usize::from(!seated);
+            let counted = is_taken(tasks);
+            if may_start && (counted || free > 0) {
+                free -= usize::from(!counted);
                 waiting += 1;
             } else {
                 plan.next = Next::Nothing;
@@ -154,7 +154,7 @@ fn plan_run<'a>(
     create_missing(round, run, needed, free.min(WAITING_MAX.saturating_sub(waiting)));
 }
 
-/// Whether `task` belongs to a run that has ended, stored or not, and may still be working.
+/// Whether `task` may still be working although its run has ended. The run may no longer be stored.
 fn ends_for_next(view: &View, task: &Task) -> bool {
     // Most tasks of a job have ended.
     if !still_there(view, task) {
@@ -165,7 +165,7 @@ fn ends_for_next(view: &View, task: &Task) -> bool {
     !run.is_some_and(|run| run.is_active() && run.index_of(task.slot).is_some())
 }
 
-/// The tasks of ended runs for whose end the runs of `service` wait.
+/// The tasks of ended runs that have to end before the next run of `service` starts its own tasks.
 fn held_up_by<'a>(view: &'a View, service: &Service) -> Vec<&'a Task> {
     if !service.spec.mode.is_job() || may_overlap(service) {
         return Vec::new();
@@ -180,7 +180,7 @@ fn may_overlap(service: &Service) -> bool {
 }
 
 /// Maximum number of concurrent tasks of one run.
-fn seats(service: &Service) -> usize {
+fn max_concurrent(service: &Service) -> usize {
     match service.spec.mode {
         ServiceMode::ReplicatedJob { max_concurrent, .. } if max_concurrent > 0 => {
             usize::try_from(max_concurrent).unwrap_or(usize::MAX)

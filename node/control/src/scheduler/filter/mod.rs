@@ -4,6 +4,7 @@
 
 mod constraint;
 mod max_per_node;
+mod platform;
 mod ready;
 mod refusal;
 mod resources;
@@ -14,7 +15,7 @@ pub(crate) use refusal::{Candidate, Refusal};
 type Filter = for<'a> fn(&Candidate<'a>) -> Result<(), Refusal<'a>>;
 
 /// Filters whose result does not change during placement.
-const LASTING: [Filter; 2] = [ready::check, constraint::check];
+const LASTING: [Filter; 3] = [ready::check, constraint::check, platform::check];
 /// Filters whose result may change with each placement.
 const CHANGING: [Filter; 2] = [max_per_node::check, resources::check];
 

@@ -8,6 +8,8 @@ use swarm_model::resources::{DEVICE_PREFIX, PORT_PREFIX, Resources};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::{Bytes, MilliCpu};
 
+use crate::platforms::Lacks;
+
 /// A node as a candidate for one more task.
 #[derive(Debug, Clone)]
 pub(crate) struct Candidate<'a> {
@@ -23,6 +25,8 @@ pub(crate) struct Candidate<'a> {
     pub(crate) held: u32,
     /// The template of the task.
     pub(crate) template: &'a TaskTemplate,
+    /// The machines that cannot run its images.
+    pub(crate) lacks: &'a Lacks<&'a str>,
 }
 
 impl Candidate<'_> {
@@ -44,6 +48,8 @@ pub(crate) enum Refusal<'a> {
     Closed(Availability),
     /// It does not meet a constraint.
     Constraint(&'a Constraint),
+    /// An image of the task does not exist for this platform, which the node needs.
+    Platform(&'a str),
     /// It has the maximum number of tasks of the service.
     MaxPerNode(u32),
     /// It rejected this version of the service. `explain` reports it; the scheduler ranks such nodes last.
@@ -99,6 +105,7 @@ impl fmt::Display for Refusal<'_> {
             Self::Closed(Availability::Pause) => f.write_str("paused"),
             Self::Closed(Availability::Drain) => f.write_str("drained"),
             Self::Constraint(constraint) => write!(f, "constraint {constraint} not met"),
+            Self::Platform(platform) => write!(f, "no image for {platform}"),
             Self::MaxPerNode(1) => f.write_str("has a task of this service, at most 1 allowed"),
             Self::MaxPerNode(most) => {
                 write!(f, "has {most} tasks of this service, at most {most} allowed")

@@ -123,9 +123,9 @@ fn a_link_that_leads_out_by_way_of_another_is_refused() {
     let by_name = (symlink, "l", "up/up/../../x");
     let upwards = (symlink, "d/e", "../x");
     for (entries, word) in [
-        (vec![up, by_name], "behind a name"),
+        (vec![up, by_name], "after a name"),
         // The link is replaced before its target could be determined.
-        (vec![by_name, up], "behind a name"),
+        (vec![by_name, up], "after a name"),
         (vec![(symlink, "d", "."), upwards], "outside"),
         (vec![upwards, (EntryType::Link, "h", "d/e")], "no file"),
     ] {
@@ -230,7 +230,7 @@ proptest! {
         drop(unpack(&inner, "", Naming::Kept, &bytes[..]));
         let left: Vec<_> = fs::read_dir(home.path()).unwrap().map(|it| it.unwrap().file_name()).collect();
         prop_assert_eq!(left, ["inner"]);
-        prop_assert!(at.join("first").is_file(), "nothing was written");
+        prop_assert!(at.join("first").is_file(), "the first file was not written");
         prop_assert_eq!(leaks(&inner, &at, Path::new("")), [""; 0]);
     }
 }

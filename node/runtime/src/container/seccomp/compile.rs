@@ -34,6 +34,10 @@ const X32: u32 = 0x4000_0000;
 /// thread pointer. Every program needs them, although profiles do not list them.
 const ARM_OWN: u32 = 0x000F_0000;
 
+/// Number of ranges that are skipped together. The kernel runs a new filter for each system call once, to remember
+/// those that are always allowed, which takes longer than loading it.
+const GROUP: usize = 6;
+
 fn instruction(code: u16, value: u32, yes: u8, no: u8) -> Instruction {
     Instruction { code, yes, no, value }
 }
@@ -71,12 +75,8 @@ pub(super) fn compile(rules: &Rules, arch: Arch) -> Vec<Instruction> {
         instruction(IF_GREATER, newest, 0, 1),
         verdict(newer),
     ];
-    for (from, to, then) in ranges(rules) {
-        program.extend([
-            instruction(IF_AT_LEAST, from, 0, 2),
-            instruction(IF_GREATER, to, 1, 0),
-            verdict(then),
-        ]);
+    for group in ranges(rules).chunks(GROUP) {
+        program.extend(grouped(group));
     }
     for (number, rules) in &rules.by_number {
         if whole(rules).is_none() {
@@ -86,6 +86,22 @@ pub(super) fn compile(rules: &Rules, arch: Arch) -> Vec<Instruction> {
         }
     }
     program.push(verdict(rules.otherwise));
+    program
+}
+
+/// The code for ranges that follow each other. It is skipped at once for numbers beyond them.
+fn grouped(ranges: &[(u32, u32, Verdict)]) -> Vec<Instruction> {
+    let body = ranges.iter().flat_map(|(from, to, then)| {
+        [instruction(IF_AT_LEAST, *from, 0, 2), instruction(IF_GREATER, *to, 1, 0), verdict(*then)]
+    });
+    let body: Vec<_> = body.collect();
+    let [(first, ..), .., (_, last, _)] = ranges else { return body };
+    let skip = length(&body);
+    let mut program = vec![
+        instruction(IF_AT_LEAST, *first, 0, skip + 1),
+        instruction(IF_GREATER, *last, skip, 0),
+    ];
+    program.extend(body);
     program
 }
 
@@ -123,7 +139,8 @@ fn conditional(number: u32, rule: &Rule) -> Vec<Instruction> {
 }
 
 fn length(program: &[Instruction]) -> u8 {
-    u8::try_from(program.len()).expect("a call has six arguments, and a test seven instructions")
+    u8::try_from(program.len())
+        .expect("a call has six arguments, a test seven instructions, and a group 18")
 }
 
 /// Continues with the next instruction if the condition holds, otherwise skips `skip` more.
@@ -264,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_arguments_are_compared_as_numbers() {
+    fn all_64_bits_of_an_argument_are_compared() {
         let big = 5 << 32 | 7;
         let near = [big - (1 << 32), big - 1, big, big + 1, big + (1 << 32)];
         let check = |test, expect: [bool; 5]| {

@@ -78,8 +78,8 @@ pub(super) fn read(text: &str, arch: Arch, held: CapabilitySet) -> Result<Rules,
     Ok(Rules { by_number, otherwise })
 }
 
-/// The sets of conditions of which one must hold. All conditions of an entry must hold together, unless two of
-/// them refer to the same argument: then each one counts separately, as in runc.
+/// Alternative sets of conditions: all conditions of one set must hold. An entry is one set, unless two of its
+/// conditions refer to the same argument: then each condition is a set of its own, as in runc.
 fn alternatives(when: Vec<Condition>) -> Vec<Vec<Condition>> {
     let arguments: BTreeSet<u8> = when.iter().map(|condition| condition.argument).collect();
     if arguments.len() == when.len() {

@@ -91,7 +91,7 @@ mod tests {
         let text = fs::read_to_string(header).ok()?;
         let one = |line: &str| {
             let (name, value) = line.strip_prefix("#define __NR")?.split_once([' ', '\t'])?;
-            // `__NR3264_lseek` has a name of its own for programs of 32 bits. The base of arm is 0.
+            // Some names begin with `__NR3264_`, because 32-bit programs use another call. The base of arm is 0.
             let name = name.trim_start_matches("3264").strip_prefix('_')?;
             let value = value.trim().trim_start_matches("(__NR_SYSCALL_BASE");
             let value = value.trim_start_matches([' ', '+']).trim_end_matches(')');
@@ -124,7 +124,7 @@ mod tests {
             };
             let ours = table(arch);
             for (name, number) in &theirs {
-                // Some have a second name, and the generic header ends with their count.
+                // Some calls have a second name. The generic header also defines the number of calls.
                 let is_there = ours.get(&**name).is_some_and(|it| it == number)
                     || !ours.contains_key(&**name) && ours.values().any(|it| it == number);
                 let is_foreign = arch == Arch::Aarch64
@@ -135,7 +135,7 @@ mod tests {
             let newest = theirs.values().max().copied().unwrap_or_default();
             for (name, number) in ours {
                 let is_known = theirs.get(name).is_none_or(|it| *it == number);
-                // `uretprobe` came late, with a number from a gap.
+                // `uretprobe` was added late, with a number that had been unused.
                 let is_there = theirs.values().any(|it| *it == number) || name == "uretprobe";
                 assert!(is_known && (is_there || number > newest), "{arch:?}: {name} {number}");
             }

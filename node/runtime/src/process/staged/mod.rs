@@ -28,7 +28,7 @@ use super::record::{End, RunDir, Stage, StartRecord};
 use super::report::{NotStarted, Report, StartError, Step};
 use super::shutdown::Shutdown;
 use super::supervised_task::{SupervisedTask, exit, open_log, record_start, tell, wall_clock};
-use super::{resolve, spawn};
+use super::{network, resolve, spawn};
 use crate::container::{self, terminal_path};
 use crate::{Exit, HookEnd};
 
@@ -95,7 +95,8 @@ impl Staged<'_> {
         let child = self.spawn(&launch, self.output.own()).map_err(NotStarted::PreHook)?;
         self.record(child, Stage::Pre)?;
         self.tell(&Report::Starting);
-        // The daemon may be stopping the task. Either it has seen the record, or its mark is seen here.
+        // The daemon may be stopping the task at this moment. Either it has seen the hook's record, or this
+        // check sees its mark.
         self.check_wanted()?;
         let ended = self.finish(child, hook);
         self.foremost = None;
@@ -121,7 +122,9 @@ impl Staged<'_> {
         let door = shared.door().map_err(failed)?;
         let Some(child) = fork::fork().map_err(failed)? else {
             // If joining fails, the start of the program reports the reason.
-            let is_there = isolate::share(&launch.namespaces, &door).is_err() || look();
+            let joined = isolate::share(&launch.namespaces, &door)
+                .and_then(|()| network::share(launch, &door));
+            let is_there = joined.is_err() || look();
             fork::leave(i32::from(!is_there))
         };
         let status = self.children.end_of(child, None);
@@ -184,7 +187,7 @@ impl Staged<'_> {
                 Some((ended, status)) if ended == program => return Some(status),
                 Some((ended, status)) => {
                     let is_it = |sidecar: &Sidecar| sidecar.pid() == Some(ended);
-                    // Otherwise it is an orphan of the task.
+                    // Any other process is an orphan of the task.
                     if let Some(place) = self.sidecars.iter().position(is_it) {
                         self.sidecars[place].clear(ended);
                         self.end_sidecar(place, &sidecars::how(status));
@@ -219,7 +222,8 @@ impl Staged<'_> {
         }
         let is_alone = self.launch.namespaces.contains(&Namespace::Pid);
         if is_alone {
-            // It must not end with the task's pid namespace. If this fails, it is started there.
+            // The process that writes the log must not end with the task's pid namespace. If leaving it fails,
+            // that process is started inside.
             Init::let_go().ok();
         }
         self.output.go_on(|| open_log(&self.launch));

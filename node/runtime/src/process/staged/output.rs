@@ -104,7 +104,7 @@ impl Output {
             poll(&mut [], Some(&PAUSE)).ok();
         }
         let Self { to, notes, from, writer } = self;
-        // If no process can be created, it is tried again when another child ends.
+        // If no process can be created, the next attempt follows when another child ends.
         if let Ok(next) = Writer::start(to, notes, from, open) {
             *writer = next;
             self.note(REPLACED);
@@ -157,10 +157,10 @@ impl Writer {
             let process = pidfd_open(pid, PidfdFlags::empty())?;
             return Ok(Self { pid, process, since: now() });
         }
-        // With its own copies of the writing ends, it would never notice the end.
+        // If this process kept the writing ends open, it would never notice the end of the output.
         drop((take(to), take(notes)));
         rustix::thread::set_name(NAME).ok();
-        // It holds the run directory's lock, so it must not outlive its supervisor.
+        // This process holds the run directory's lock, so it must not outlive its supervisor.
         set_parent_process_death_signal(Some(Signal::KILL)).ok();
         let null = File::options().write(true).open("/dev/null");
         null.and_then(|null| Ok(rustix::stdio::dup2_stdout(&null)?)).ok();

@@ -15,6 +15,7 @@ use crate::process::container_spawn;
 use crate::process::fork::leave;
 use crate::process::isolate::{self, Init};
 use crate::process::launch_record::LaunchRecord;
+use crate::process::network;
 use crate::process::report::{StartError, Step};
 use crate::process::spawn::set_hostname;
 
@@ -35,7 +36,8 @@ impl SharedNamespaces {
     ) -> Result<Option<Self>, StartError> {
         // Without root the host name cannot be set.
         let named = launch.hostname.is_some() && geteuid().is_root();
-        if launch.namespaces.is_empty() && !named && launch.inside.is_none() {
+        let is_joined = launch.inside.is_some() || launch.interface.is_some();
+        if launch.namespaces.is_empty() && !named && !is_joined {
             return Ok(None);
         }
         let failed = |error: io::Error| Step::Isolate.failed(&error);
@@ -52,7 +54,7 @@ impl SharedNamespaces {
         })
         .map_err(failed)?;
         if has_init {
-            // Programs join it after dropping their privileges.
+            // Programs join the pid namespace after dropping their privileges.
             Init::let_go().map_err(failed)?;
         }
         let mut message = Vec::new();
@@ -64,7 +66,7 @@ impl SharedNamespaces {
         Ok(Some(Self { door: door.map_err(|error| failed(error.into()))?, keeper }))
     }
 
-    /// The handle with which a program joins it.
+    /// The handle with which a program joins the namespaces.
     pub(super) fn door(&self) -> io::Result<OwnedFd> {
         self.door.try_clone()
     }
@@ -75,7 +77,7 @@ impl SharedNamespaces {
         isolate::share_pids(&[Namespace::Pid].into(), &self.door).ok();
     }
 
-    /// The process that keeps it.
+    /// The process that keeps the namespaces.
     pub(super) fn keeper(&self) -> Pid {
         self.keeper.pid()
     }
@@ -87,6 +89,7 @@ fn set_up(launch: &LaunchRecord, terminal: Option<&Path>) -> Result<(), StartErr
         return container_spawn::set_up(launch, inside, terminal);
     }
     isolate::enter(&launch.namespaces).map_err(|error| Step::Isolate.failed(&error))?;
+    network::enter(launch).map_err(|error| Step::Network.failed(&error))?;
     match &launch.hostname {
         Some(name) => set_hostname(name).map_err(|error| Step::Hostname.failed(&error.into())),
         None => Ok(()),

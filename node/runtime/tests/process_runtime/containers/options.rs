@@ -89,7 +89,7 @@ async fn capabilities_are_the_default_ones_with_changes() {
 }
 
 #[tokio::test]
-async fn a_profile_of_one_s_own_decides_about_system_calls() {
+async fn a_custom_profile_decides_about_system_calls() {
     if !can_run() {
         return;
     }
@@ -149,9 +149,9 @@ async fn a_root_in_memory_leaves_nothing_on_the_disk_and_has_a_limit() {
         it.memory = Some(Bytes(1 << 20));
         it.root = Some(Access { mode: 0o751, uid: 0, gid: 0 });
     });
-    let layer = bench.home.path().join("tasks").join(launch.task.to_string()).join("layer");
+    let layer = bench.home.path().join("tasks").join(launch.task.to_string()).join("upper");
     assert_eq!(bench.script(launch).await, ["kept", "751", "700", "No space left"]);
-    assert_eq!(fs::read_dir(layer).unwrap().count(), 0);
+    assert!(!layer.exists());
 }
 
 #[tokio::test]
@@ -207,7 +207,7 @@ async fn a_new_volume_gets_the_files_of_the_image() {
 }
 
 #[tokio::test]
-async fn secrets_and_configs_are_files_in_memory_alone() {
+async fn secrets_and_configs_are_files_in_memory_only() {
     if !can_run() {
         return;
     }
@@ -230,7 +230,7 @@ async fn secrets_and_configs_are_files_in_memory_alone() {
     let task = launch.task;
     super::begin(&*bench.runtime, launch).await;
     let expect = [secret, "33 34 400", "Read-only", "a=1"];
-    super::super::wait_until("it has said all", || {
+    super::super::wait_until("the program has printed everything", || {
         let log = fs::read_to_string(log_file(&bench, task)).unwrap_or_default();
         log.lines().count() == 4 && log.lines().zip(expect).all(|(line, it)| line.contains(it))
     })
@@ -273,7 +273,7 @@ async fn names_limits_and_settings_are_as_requested() {
 }
 
 #[tokio::test]
-async fn a_device_is_there_as_far_as_it_was_given() {
+async fn a_requested_device_has_the_requested_access() {
     if !can_run() {
         return;
     }

@@ -54,7 +54,7 @@ async fn exec(bench: &ProcessBench, launch: &Launch, asked: ExecRequest) -> (u8,
     let mut session = within(bench.runtime.exec(launch.task, asked)).await.unwrap();
     let mut said = String::new();
     loop {
-        match within(session.output.next()).await.unwrap().expect("the last one is the end") {
+        match within(session.output.next()).await.unwrap().expect("the last chunk has the result") {
             Chunk::Output(data) => said += &String::from_utf8_lossy(&data),
             Chunk::Ended(ended) => return (ended.code, said + &ended.message),
             _ => {}
@@ -256,7 +256,7 @@ async fn a_container_keeps_running_when_its_daemon_is_restarted() {
 }
 
 #[tokio::test]
-async fn run_directories_name_the_layers_and_go_even_if_a_removal_was_killed_in_the_middle() {
+async fn run_directories_name_the_layers_and_an_interrupted_removal_can_be_repeated() {
     if !can_run() {
         return;
     }

@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::Path;
 use std::sync::Arc;
 
-use conformance::{begin, within};
+use conformance::{Bench as _, begin, within};
 use swarm_model::id::TaskId;
 use swarm_model::runtime::Signal;
 use swarm_runtime::{
@@ -64,7 +64,7 @@ async fn links_in_mount_targets_lead_to_places_in_the_container() {
     let script = format!("cat {} && grep -c localhost /etc/hosts", targets.join(" "));
     let launch = image.with(&script, |it| it.mounts = targets.map(file).to_vec());
     assert_eq!(bench.script(launch).await[..3], ["in", "in", "in"]);
-    assert_eq!(entries(victim.path()), 0, "nothing was made on the host");
+    assert_eq!(entries(victim.path()), 0, "a file was created on the host");
 }
 
 #[tokio::test]
@@ -78,11 +78,8 @@ async fn users_of_the_host_cannot_enter_directories_that_a_container_writes_to()
     let launch = image.with(script, |it| it.mounts.push(own));
     let work = bench.work(launch.task);
     assert_eq!(bench.script(launch).await, ["made"]);
-    for entry in fs::read_dir(work.parent().unwrap()).unwrap().map(Result::unwrap) {
-        let about = entry.metadata().unwrap();
-        let is_open = about.is_dir() && about.mode() & 0o007 != 0;
-        assert!(!is_open, "{} is open to all users", entry.path().display());
-    }
+    let run_dir = fs::metadata(work.parent().unwrap()).unwrap();
+    assert_eq!(run_dir.mode() & 0o077, 0, "other users can enter it");
 }
 
 #[tokio::test]
@@ -125,7 +122,7 @@ async fn nobody_can_write_to_the_binary_that_starts_containers() {
         return;
     }
     let (mut bench, image) = (ProcessBench::new(), Image::new());
-    // No other process executes it, which would protect it as well.
+    // A copy that no other process executes: the kernel refuses writes to a program that is being executed.
     let own = bench.home.path().join("supervisor");
     fs::copy(supervisor(), &own).unwrap();
     let config = config(bench.home.path(), &bench.logs, bench.cgroup);
@@ -137,7 +134,9 @@ async fn nobody_can_write_to_the_binary_that_starts_containers() {
     let supervisor = pid_of(&bench, task, "supervisor");
     let held = File::open(format!("/proc/{supervisor}/exe")).unwrap();
     within(bench.runtime.stop(task, Signal::KILL, GRACE)).await.unwrap();
-    wait_until("no process runs it", || !is_alive(&supervisor)).await;
+    // The runtime keeps a process of it for further tasks.
+    bench.restart();
+    wait_until("no process runs the binary", || !is_alive(&supervisor)).await;
     let again = format!("/proc/self/fd/{}", held.as_raw_fd());
     let refused = File::options().write(true).open(again).unwrap_err();
     assert_eq!(refused.kind(), std::io::ErrorKind::ReadOnlyFilesystem);
@@ -177,7 +176,7 @@ async fn no_working_directory_leads_to_open_files_of_the_host() {
 }
 
 #[tokio::test]
-async fn a_program_has_nothing_of_the_host_s_open() {
+async fn a_program_has_no_open_files_of_the_host() {
     if !can_run() {
         return;
     }
@@ -213,7 +212,7 @@ async fn files_that_reveal_or_change_the_host_are_not_accessible() {
 }
 
 #[tokio::test]
-async fn a_node_of_a_device_opens_nothing() {
+async fn device_nodes_that_a_container_creates_cannot_be_opened() {
     if !can_run() {
         return;
     }
@@ -311,7 +310,7 @@ async fn a_killed_supervisor_leaves_no_mount_and_no_process() {
             let environments = all.flat_map(|it| fs::read(it.path().join("environ")));
             environments.filter(|it| String::from_utf8_lossy(it).contains(&mark)).count()
         };
-        wait_until("so does what it has started", || runs() == 0).await;
+        wait_until("the processes that the program started have ended", || runs() == 0).await;
         assert!(within(bench.runtime.wait(task)).await.is_lost());
         within(bench.runtime.remove(task)).await.unwrap();
     }

@@ -1,0 +1,227 @@
+//! Docker's client and other programs that speak its API, on a node's own socket.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use http::{Method, StatusCode};
+use serde_json::{Value, json};
+use swarm_chaos::real::spec::{STAYS, service};
+use swarm_chaos::real::{Client, Cluster, Output, Swarm, busybox, wait_until};
+use swarm_net::task::TaskGroup;
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use crate::images::can_run;
+use crate::networks::run;
+use crate::support::{SOON, create, skip};
+
+/// Maximum time for a command of Docker's client.
+const PATIENCE: Duration = Duration::from_secs(90);
+/// The program of the image: prints a line, and runs until it is stopped.
+const PROGRAM: &str = "echo ready $COLOUR; trap 'exit 0' TERM; while :; do busybox sleep 0.1; done";
+
+/// Early clients need the version.
+const SHOP: &str = "
+version: '3.8'
+services:
+  web:
+    image: app:1
+    command: /bin/app
+    stop_grace_period: 5s
+    configs: [{source: page, target: /page}]
+    secrets: [key]
+    volumes: ['data:/data']
+    deploy: {replicas: 2}
+volumes: {data: }
+configs: {page: {file: page.html}}
+secrets: {key: {file: key.txt}}
+";
+
+/// Docker's client, with the variables of `swarm docker-env`.
+struct Docker {
+    host: String,
+    config: PathBuf,
+}
+
+impl Docker {
+    async fn of(dir: &Path, scratch: &Path) -> Result<Self> {
+        let shown = Swarm::at(dir, &["docker-env"]).run().await?.ok()?;
+        let host = shown.lines().find_map(|line| line.strip_prefix("export DOCKER_HOST='"));
+        let host = host.context("no DOCKER_HOST")?.trim_end_matches('\'').to_owned();
+        Ok(Self { host, config: scratch.join("docker") })
+    }
+
+    /// Whether this machine has the client.
+    fn exists() -> bool {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        std::env::split_paths(&path).any(|dir| dir.join("docker").is_file())
+    }
+
+    async fn try_run(&self, line: &str) -> Result<Output> {
+        let mut command = Command::new("docker");
+        command.args(line.split(' ')).env("DOCKER_HOST", &self.host).kill_on_drop(true);
+        command
+            .env("DOCKER_CONFIG", &self.config)
+            .env_remove("DOCKER_CONTEXT")
+            .stdin(Stdio::null());
+        let output = timeout(PATIENCE, command.output()).await;
+        let output = output.with_context(|| format!("docker {line}: no end"))??;
+        Ok(Output {
+            code: output.status.code().unwrap_or(-1),
+            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+        })
+    }
+
+    /// The output of a successful command.
+    async fn run(&self, line: &str) -> Result<String> {
+        let output = self.try_run(line).await?;
+        output.ok().with_context(|| format!("docker {line}"))
+    }
+
+    /// Waits until the output of a command has these lines.
+    async fn shows(&self, line: &str, expected: &[&str]) -> Result<()> {
+        let mut last = None;
+        let found = wait_until(&format!("docker {line} shows {expected:?}"), SOON, async || {
+            let output = self.try_run(line).await.ok()?;
+            let is_found = output.stdout.lines().eq(expected.iter().copied());
+            last = Some(output);
+            is_found.then_some(())
+        })
+        .await;
+        found.map_err(|error| error.context(format!("{last:?}")))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dockers_client_manages_services_nodes_and_objects() -> Result<()> {
+    if !can_run() || !Docker::exists() {
+        return skip(
+            "Docker's client needs root, the program docker, and an image of /bin/busybox",
+        );
+    }
+    let cluster = Cluster::start(1, 0).await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    let docker = Docker::of(&dir, cluster.scratch()).await?;
+    let image = busybox(cluster.scratch(), "app", PROGRAM)?;
+    run(&dir, &format!("image import {} app:1", image.display())).await?;
+
+    ensure!(docker.run("version --format {{.Server.APIVersion}}").await?.trim() == "1.47");
+    ensure!(docker.run("info --format {{.Swarm.ControlAvailable}}").await?.trim() == "true");
+    docker.shows("node ls --format {{.Status}}/{{.ManagerStatus}}", &["Ready/Leader"]).await?;
+    docker.run("node update --label-add zone=a self").await?;
+    let label = "node inspect self --format {{.Spec.Labels.zone}}";
+    ensure!(docker.run(label).await?.trim() == "a");
+
+    // Without `--detach`, the client waits until the tasks have run for this time.
+    let options =
+        "--name web --replicas 2 --network none --update-monitor 1s --stop-grace-period 5s";
+    let created = format!("service create {options} --env COLOUR=red app:1 /bin/app");
+    let waited = docker.run(&created).await?;
+    ensure!(waited.contains("converged"), "{waited}");
+    docker
+        .shows("service ls --format {{.Name}}:{{.Replicas}}:{{.Image}}", &["web:2/2:app:1"])
+        .await?;
+    docker.run("service scale --detach web=3").await?;
+    let states = "service ps web --format {{.CurrentState}} --filter desired-state=running";
+    wait_until("three tasks run", SOON, async || {
+        let states = docker.run(states).await.ok()?;
+        (states.lines().filter(|state| state.starts_with("Running")).count() == 3).then_some(())
+    })
+    .await?;
+    docker.shows("service logs --raw web", &["ready red"; 3]).await?;
+    ensure!(docker.run("service logs web").await?.contains("| ready red"), "with the task's name");
+
+    docker.run("service update --env-add COLOUR=blue web").await?;
+    let env = "service inspect web --format {{.Spec.TaskTemplate.ContainerSpec.Env}}";
+    ensure!(docker.run(env).await?.trim() == "[COLOUR=blue]");
+    docker.run("service rollback web").await?;
+    ensure!(docker.run(env).await?.trim() == "[COLOUR=red]");
+    docker.run("service rm web").await?;
+    docker.shows("service ls -q", &[]).await?;
+
+    docker.run("volume create data").await?;
+    ensure!(docker.run("volume ls -q").await?.trim() == "data");
+    docker.run("volume rm data").await?;
+    let refused = docker.try_run("ps").await?;
+    ensure!(refused.stderr.contains("is not supported by swarm yet"), "{refused:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dockers_client_deploys_and_removes_a_stack() -> Result<()> {
+    if !can_run() || !Docker::exists() || !Path::new("/dev/net/tun").exists() {
+        return skip("stacks of Docker's client need root, /dev/net/tun, docker, and /bin/busybox");
+    }
+    let cluster = Cluster::start(1, 0).await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    let docker = Docker::of(&dir, cluster.scratch()).await?;
+    let image = busybox(cluster.scratch(), "app", PROGRAM)?;
+    run(&dir, &format!("image import {} app:1", image.display())).await?;
+    for (name, text) in [("shop.yaml", SHOP), ("page.html", "hello"), ("key.txt", "swordfish")] {
+        fs::write(cluster.scratch().join(name), text)?;
+    }
+    let deploy = format!("stack deploy -c {}/shop.yaml shop", cluster.scratch().display());
+    docker.run(&deploy).await?;
+    docker.shows("stack services shop --format {{.Name}}:{{.Replicas}}", &["shop_web:2/2"]).await?;
+    docker.shows("stack ls --format {{.Name}}:{{.Services}}", &["shop:1"]).await?;
+    let tasks = "stack ps shop -q";
+    let before = docker.run(tasks).await?;
+    docker.run(&deploy).await?;
+    ensure!(docker.run(tasks).await? == before, "the same file changes nothing");
+    let key = run(&dir, "exec shop_web.1 busybox cat /run/secrets/key /page").await?;
+    ensure!(key == "swordfishhello", "{key}");
+    docker.run("stack rm shop").await?;
+    for list in ["service ls -q", "secret ls -q", "config ls -q"] {
+        docker.shows(list, &[]).await?;
+    }
+    docker.shows("network ls --format {{.Name}} --filter type=custom", &[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_have_dockers_versions_errors_and_bodies() -> Result<()> {
+    let cluster = Cluster::start(1, 0).await?;
+    create(&cluster, &service("web", 1, &STAYS)?).await?;
+    let socket = cluster.nodes()[0].dir.join("docker.sock");
+    let mut client = Client::new(&socket, TaskGroup::new());
+    let mut send = async |method: Method, target: &str, body: &Value| {
+        let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
+        let reply = client.send(method, target, body).await?;
+        let read = serde_json::from_slice::<Value>(&reply.body).unwrap_or_default();
+        anyhow::Ok((reply.status, read, reply.headers))
+    };
+    for target in ["/_ping", "/v1.24/_ping"] {
+        let (status, _, headers) = send(Method::GET, target, &Value::Null).await?;
+        ensure!(status == StatusCode::OK && headers["api-version"] == "1.47", "{headers:?}");
+        ensure!(headers["swarm"] == "active/manager", "{headers:?}");
+    }
+    for (target, expected, word) in [
+        ("/v1.51/info", StatusCode::BAD_REQUEST, "too new"),
+        ("/v1.41/services/none", StatusCode::NOT_FOUND, "none"),
+        ("/v1.41/containers/json", StatusCode::NOT_IMPLEMENTED, "not supported by swarm"),
+    ] {
+        let (status, body, _) = send(Method::GET, target, &Value::Null).await?;
+        let message = body["message"].as_str().unwrap_or_default();
+        ensure!(status == expected && message.contains(word), "{target}: {status} {body}");
+    }
+
+    // A program of the host has settings that Docker does not know. They stay.
+    let (_, mut web, _) = send(Method::GET, "/v1.41/services/web", &Value::Null).await?;
+    web["Spec"]["Mode"]["Replicated"]["Replicas"] = json!(2);
+    let update =
+        |web: &Value| format!("/v1.41/services/web/update?version={}", web["Version"]["Index"]);
+    let (status, body, _) = send(Method::POST, &update(&web), &web["Spec"]).await?;
+    ensure!(status == StatusCode::OK, "{body}");
+    let (_, body, _) = send(Method::POST, &update(&web), &web["Spec"]).await?;
+    let message = body["message"].as_str().unwrap_or_default();
+    ensure!(message.contains("update out of sequence"), "{body}");
+    cluster.converged(0, "web", SOON).await?;
+    let (_, tasks, _) = send(Method::GET, "/tasks", &Value::Null).await?;
+    let tasks = tasks.as_array().context("a list")?;
+    ensure!(tasks.iter().all(|task| task["Status"]["State"] == "running"), "{tasks:?}");
+    ensure!(tasks.len() == 2, "{tasks:?}");
+    Ok(())
+}

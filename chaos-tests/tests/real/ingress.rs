@@ -1,0 +1,168 @@
+//! Ports on which every node answers, seen by a client that only reaches one of them.
+
+use std::fs::File;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::os::fd::AsFd as _;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use swarm_chaos::real::{BUSYBOX, Cluster, Swarm, busybox, wait_until};
+use swarm_model::node::Role;
+use tokio::process::{Child, Command};
+use tokio::sync::oneshot;
+
+use crate::images::can_run;
+use crate::networks::run;
+use crate::site::{Site, can_build, ip};
+use crate::support::{SOON, fails, skip};
+
+/// Answers with the number of its task and the address of the client.
+const SERVER: &str = "mkdir -p /www/cgi-bin; cd /www/cgi-bin
+    printf '#!/bin/sh\necho; echo \"%s $REMOTE_ADDR\"' \"$SWARM_TASK_SLOT\" >who; chmod +x who
+    exec busybox httpd -f -p 0.0.0.0:8080 -h /www";
+const CLIENT: &str = "10.99.0.9";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_node_answers_at_an_ingress_port_and_tasks_see_the_client() -> Result<()> {
+    if !can_run() || !can_build() || !Path::new("/dev/net/tun").exists() {
+        return skip(
+            "ports of containers need root, ip, /dev/net/tun, and their image /bin/busybox",
+        );
+    }
+    let site = Site::build(3)?;
+    let mut cluster = Cluster::empty()?;
+    for role in [None, Some(Role::Manager), Some(Role::Manager)] {
+        site.start(&mut cluster, role).await?;
+    }
+    cluster.settled().await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    let image = busybox(cluster.scratch(), "app", SERVER)?;
+    run(&dir, &format!("image import {} app:1", image.display())).await?;
+    let other = on(&site, 2, &["httpd", "-f", "-p", "80", "-h", "/proc/self"]).spawn()?;
+    // The delay is longer than the nodes need to hear that a task ends, also on a busy machine.
+    let create = "service create --name web --replicas 2 --publish 80:8080 --health-tcp 8080 --drain-delay 5s";
+    run(&dir, &format!("{create} app:1 /bin/app")).await?;
+    let networks = run(&dir, "network ls -q --filter name=ingress").await?;
+    ensure!(networks.lines().count() == 1, "{networks}");
+    let ports = run(&dir, "service ls --format {{.Ports}}").await?;
+    ensure!(ports.trim() == "*:80->8080/tcp", "{ports}");
+    let refused = "service create --publish 80:81 --detach --name other app:1 /bin/app";
+    let refused = Swarm::at(&dir, &refused.split(' ').collect::<Vec<_>>()).run().await?;
+    fails(&refused, 4, "port 80/tcp is in use by service web")?;
+    a_program_keeps_its_port(&dir, other).await?;
+
+    // Each machine has a door for the client, who is not on the site. No other machine knows the way to the client.
+    for machine in 0..3 {
+        let (own, client) = (site.network(&machine.to_string()), format!("client{machine}"));
+        let _outside = Outside::build(&own, &site.network(&client))?;
+        for slot in 1..=2 {
+            let expected = format!("{slot} {CLIENT}");
+            let mut last = String::new();
+            let answered = wait_until("a task answers", SOON, async || {
+                last = ask(&site.network(&client)).await.ok()?;
+                (last == expected).then_some(())
+            });
+            let answered = answered.await;
+            answered.map_err(|error| error.context(format!("machine {machine}: {last}")))?;
+        }
+    }
+    neighbours_are_apart(&dir).await?;
+    updates_lose_no_request(&site, &dir).await
+}
+
+/// A command of busybox on a machine. It ends with the value.
+fn on(site: &Site, machine: usize, words: &[&str]) -> Command {
+    let mut command = Command::new("nsenter");
+    command.arg(format!("--net=/run/netns/{}", site.network(&machine.to_string())));
+    command.arg(BUSYBOX).args(words).kill_on_drop(true);
+    command
+}
+
+/// `service ps` names a program that has a port of the service. Afterwards it ends.
+async fn a_program_keeps_its_port(dir: &Path, mut program: Child) -> Result<()> {
+    let process = program.id().context("it runs")?;
+    let wanted = format!("does not publish port 80/tcp: busybox (process {process}) has it");
+    let mut last = String::new();
+    let named = wait_until("the program is named", SOON, async || {
+        last = Swarm::at(dir, &["service", "ps", "web"]).run().await.ok()?.stderr;
+        last.contains(&wanted).then_some(())
+    });
+    let named = named.await;
+    named.map_err(|error| error.context(last))?;
+    Ok(program.kill().await?)
+}
+
+/// Containers that only have ports do not reach each other.
+async fn neighbours_are_apart(dir: &Path) -> Result<()> {
+    let address = run(dir, "exec web.2 busybox hostname -i").await?;
+    let reach = ["exec", "web.1", "busybox", "nc", address.trim(), "8080"];
+    let reached = Swarm::at(dir, &reach).run().await?;
+    ensure!(reached.stderr.contains("No route to host"), "{address}: {reached:?}");
+    Ok(())
+}
+
+/// Asks without a pause while all tasks are replaced.
+async fn updates_lose_no_request(site: &Site, dir: &Path) -> Result<()> {
+    let client = site.network("client");
+    let _outside = Outside::build(&site.network("0"), &client)?;
+    let update = run(dir, "service update --force web");
+    let mut update = std::pin::pin!(update);
+    let mut answered = 0;
+    loop {
+        tokio::select! {
+            biased;
+            done = &mut update => {
+                done?;
+                ensure!(answered > 0, "there was no request during the update");
+                return Ok(());
+            }
+            answer = ask(&client) => {
+                let answer = answer?;
+                ensure!(answer.contains(CLIENT), "request {answered} has the answer {answer:?}");
+                answered += 1;
+            }
+        }
+    }
+}
+
+/// What port 80 of the machine behind the door answers to a client.
+async fn ask(client: &str) -> Result<String> {
+    let network = File::open(format!("/run/netns/{client}"))?;
+    let ask = move || {
+        move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?;
+        let mut stream = TcpStream::connect_timeout(&"10.99.0.1:80".parse()?, SOON)?;
+        stream.set_read_timeout(Some(SOON))?;
+        stream.write_all(b"GET /cgi-bin/who HTTP/1.0\r\n\r\n")?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer)?;
+        Ok(answer.lines().last().unwrap_or_default().to_owned())
+    };
+    // This thread does not return from the client's network, so it is used once.
+    let (tell, told) = oneshot::channel();
+    std::thread::spawn(move || tell.send(ask()));
+    told.await?
+}
+
+/// A machine that is only connected to one machine of the site.
+struct Outside(String);
+
+impl Outside {
+    fn build(machine: &str, client: &str) -> Result<Self> {
+        ip(&format!("netns add {client}"))?;
+        let outside = Self(client.to_owned());
+        ip(&format!("-n {client} link add door type veth peer name door netns {machine}"))?;
+        for (network, address) in [(client, CLIENT), (machine, "10.99.0.1")] {
+            ip(&format!("-n {network} addr add {address}/24 dev door"))?;
+            ip(&format!("-n {network} link set door up"))?;
+        }
+        Ok(outside)
+    }
+}
+
+impl Drop for Outside {
+    fn drop(&mut self) {
+        ip(&format!("netns del {}", self.0)).ok();
+    }
+}

@@ -1,0 +1,134 @@
+//! Networks of containers on several nodes: names, virtual addresses, and who reaches whom.
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
+
+use crate::images::can_run;
+use crate::support::{SOON, fails, skip};
+
+/// Answers with the number of its task.
+const SERVER: &str = "mkdir /www; echo \"web $SWARM_TASK_SLOT\" >/www/index.html; exec busybox httpd -f -p 80 -h /www";
+
+/// Runs a command line on a node.
+pub(crate) async fn run(dir: &Path, line: &str) -> Result<String> {
+    Swarm::at(dir, &line.split(' ').collect::<Vec<_>>()).run().await?.ok()
+}
+
+/// Waits until a command in a container prints this.
+pub(crate) async fn prints(dir: &Path, line: &str, expected: &str) -> Result<()> {
+    let mut last = None;
+    let found = wait_until(&format!("`{line}` prints {expected}"), SOON, async || {
+        let output = Swarm::at(dir, &line.split(' ').collect::<Vec<_>>()).run().await.ok()?;
+        let is_found = output.stdout.trim() == expected;
+        last = Some(output);
+        is_found.then_some(())
+    })
+    .await;
+    found.map_err(|error| error.context(format!("{last:?}")))
+}
+
+fn hostname() -> Result<String> {
+    Ok(std::fs::read_to_string("/etc/hostname")?.trim().to_owned())
+}
+
+/// Programs of the host are in networks like containers.
+async fn programs_of_the_host_are_in_networks(dir: &Path) -> Result<()> {
+    let program = "service create --name native --runtime process --network shop \
+        -- /bin/busybox httpd -f -p 80 -h /etc";
+    run(dir, program).await?;
+    prints(dir, "exec native hostname", "native-1").await?;
+    prints(dir, "exec client busybox wget -qO- http://native/hostname", &hostname()?).await?;
+    prints(dir, "exec native /bin/busybox wget -qO- http://web.3/", "web 3").await?;
+    let alone = run(dir, "exec native ls /proc/self").await?;
+    ensure!(alone.contains("status"), "/proc is there again: {alone}");
+    Ok(())
+}
+
+/// With `--endpoint-mode dnsrr`, the name of a service has the addresses of its tasks, which continue to run.
+async fn names_can_have_all_addresses(dir: &Path) -> Result<()> {
+    let tasks = run(dir, "service ps -q web").await?;
+    run(dir, "service update --endpoint-mode dnsrr web").await?;
+    wait_until("the name has three addresses", SOON, async || {
+        let found = run(dir, "exec client busybox nslookup -type=a web 127.0.0.11").await.ok()?;
+        (found.matches("Address: 10.").count() == 3).then_some(())
+    })
+    .await?;
+    ensure!(run(dir, "service ps -q web").await? == tasks, "the tasks were replaced");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn services_reach_each_other_by_name_on_all_nodes_and_only_in_their_network() -> Result<()> {
+    if !can_run() || !Path::new("/dev/net/tun").exists() {
+        return skip(
+            "networks of containers need root, /dev/net/tun, and their image /bin/busybox",
+        );
+    }
+    let mut cluster = Cluster::start(3, 0).await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    let image = busybox(cluster.scratch(), "app", SERVER)?;
+    run(&dir, &format!("image import {} app:1", image.display())).await?;
+    run(&dir, "network create shop").await?;
+    run(&dir, "network create other --subnet 10.9.0.0/24").await?;
+    let refused =
+        Swarm::at(&dir, &["network", "create", "third", "--subnet", "10.9.0.0/16"]).run().await?;
+    fails(&refused, 2, "overlaps with 10.9.0.0/24 of network other")?;
+
+    run(&dir, "service create --name web --replicas 3 --network shop,alias=site app:1 /bin/app")
+        .await?;
+    run(&dir, "service create --name client --network shop app:1 sleep 86400").await?;
+    run(&dir, "service create --name stranger --network other app:1 sleep 86400").await?;
+    // One of the tasks runs on the node of the client, the others on other nodes.
+    for slot in 1..=3 {
+        prints(
+            &dir,
+            &format!("exec client busybox wget -qO- http://web.{slot}/"),
+            &format!("web {slot}"),
+        )
+        .await?;
+    }
+    for slot in 1..=3 {
+        prints(&dir, "exec client busybox wget -qO- http://site/", &format!("web {slot}")).await?;
+    }
+    // Tasks have host names, by which the others find them.
+    prints(&dir, "exec client hostname", "client-1").await?;
+    prints(&dir, "exec client busybox wget -qO- http://web-2/", "web 2").await?;
+    let outside = Swarm::at(&dir, &["exec", "stranger", "busybox", "wget", "-qO-", "http://web/"])
+        .run()
+        .await?;
+    ensure!(outside.code != 0, "another network resolves the name: {outside:?}");
+    fails(&Swarm::at(&dir, &["network", "rm", "shop"]).run().await?, 4, "in use by service")?;
+
+    programs_of_the_host_are_in_networks(&dir).await?;
+    names_can_have_all_addresses(&dir).await?;
+    // The daemons find their data planes again.
+    for at in 0..cluster.len() {
+        cluster.node(at).kill()?;
+        cluster.node(at).restart()?;
+    }
+    cluster
+        .settled()
+        .await
+        .context("the cluster does not recover after all daemons were killed")?;
+    prints(&dir, "exec client busybox wget -qO- http://web/", "web 2").await?;
+
+    for service in ["web", "client", "stranger", "native"] {
+        run(&dir, &format!("service rm {service}")).await?;
+    }
+    for network in ["shop", "other"] {
+        wait_until("the network is unused", SOON, async || {
+            run(&dir, &format!("network rm {network}")).await.ok()
+        })
+        .await?;
+    }
+    let ids = run(&dir, "node ls -q").await?;
+    let left = async || {
+        let names = std::fs::read_dir("/run/netns").ok()?.filter_map(Result::ok);
+        let is_own = |name: &str| ids.lines().any(|id| name == format!("swarm-{}", &id[..8]));
+        let count = names.filter(|entry| is_own(&entry.file_name().to_string_lossy())).count();
+        (count == 0).then_some(())
+    };
+    wait_until("the nodes remove their networks", SOON, left).await
+}

@@ -1,0 +1,52 @@
+//! A cluster of different machines: tasks are placed where their image can run.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, ensure};
+use swarm_chaos::real::{Cluster, Swarm, busybox, wait_until};
+use swarm_node::api::types::NodeEntry;
+
+use crate::images::can_run;
+use crate::support::{SOON, skip};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_an_image_for_its_platform_gets_no_task() -> Result<()> {
+    if !can_run() || std::env::consts::ARCH != "x86_64" {
+        return skip(
+            "containers need root and /bin/busybox, and only x86_64 can simulate another architecture",
+        );
+    }
+    let mut cluster = Cluster::start(2, 0).await?;
+    // On this node, the kernel reports the architecture i686.
+    let other = cluster.node(1);
+    other.stop().await?;
+    other.wrap(["setarch", "i686"].map(str::to_owned).to_vec());
+    other.restart()?;
+    other.serving().await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    let run = async |words: &[&str]| Swarm::at(&dir, words).run().await?.ok();
+    wait_until("the cluster knows the machine", SOON, async || {
+        let nodes: Vec<NodeEntry> = cluster.client(0).get("/v1/nodes").await.ok()?;
+        nodes.iter().any(|it| it.node.description.arch == "i686").then_some(())
+    })
+    .await?;
+
+    let files = busybox(cluster.scratch(), "one", "exec sleep 86400")?;
+    run(&["image", "import", &files.to_string_lossy(), "app:1"]).await?;
+    run(&["service", "create", "--name", "web", "--replicas", "4", "app:1", "/bin/app"]).await?;
+    let shown = run(&["service", "ps", "web", "--format", "{{.Node}} {{.CurrentState}}"]).await?;
+    let places: BTreeSet<_> = shown.lines().filter_map(|line| line.split(' ').next()).collect();
+    ensure!(shown.lines().count() == 4 && places.len() == 1, "{shown}");
+    let explained = run(&["service", "explain", "web"]).await?;
+    ensure!(explained.contains("no image for linux/386"), "{explained}");
+
+    let there = "node.platform.arch==i686";
+    let create = ["service", "create", "-d", "--name", "lost", "--constraint", there, "app:1"];
+    run(&create).await?;
+    let mut last = String::new();
+    let told = wait_until("the reason is shown", SOON, async || {
+        last = run(&["service", "ps", "--no-trunc", "lost"]).await.ok()?;
+        last.contains("no image for linux/386").then_some(())
+    });
+    told.await.with_context(|| last)
+}

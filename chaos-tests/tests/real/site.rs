@@ -1,0 +1,90 @@
+//! Machines on one site, each in a network namespace of its own.
+
+use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use anyhow::{Context as _, Result, ensure};
+use swarm_chaos::real::Cluster;
+use swarm_model::node::Role;
+
+/// Machines that are connected to one switch. Dropping the value removes them.
+pub(crate) struct Site {
+    name: String,
+    machines: usize,
+}
+
+/// Whether this machine has what a site needs.
+pub(crate) fn can_build() -> bool {
+    rustix::process::geteuid().is_root() && ip("netns list").is_ok()
+}
+
+/// Runs `ip`.
+pub(crate) fn ip(words: &str) -> Result<()> {
+    let done = Command::new("ip").args(words.split(' ')).output().context("run ip")?;
+    let said = String::from_utf8_lossy(&done.stderr);
+    ensure!(done.status.success(), "ip {words}: {said}");
+    Ok(())
+}
+
+impl Site {
+    /// Creates `machines` machines with the addresses `10.66.0.N`.
+    pub(crate) fn build(machines: usize) -> Result<Self> {
+        static SITES: AtomicUsize = AtomicUsize::new(0);
+        let number = SITES.fetch_add(1, Ordering::Relaxed);
+        let site = Self { name: format!("site-{}-{number}", std::process::id()), machines };
+        let switch = site.network("switch");
+        ip(&format!("netns add {switch}"))?;
+        ip(&format!("-n {switch} link add name br0 type bridge"))?;
+        ip(&format!("-n {switch} link set br0 up"))?;
+        for number in 0..machines {
+            let own = site.network(&number.to_string());
+            ip(&format!("netns add {own}"))?;
+            ip(&format!("-n {own} link set lo up"))?;
+            ip(&format!("-n {own} link add lan type veth peer name p{number} netns {switch}"))?;
+            ip(&format!("-n {switch} link set p{number} master br0 up"))?;
+            ip(&format!("-n {own} link set lan up"))?;
+            site.give(number, &format!("10.66.0.{}", number + 1))?;
+        }
+        Ok(site)
+    }
+
+    /// The network namespace of a part: a machine by its number, or `switch`.
+    pub(crate) fn network(&self, part: &str) -> String {
+        format!("{}-{part}", self.name)
+    }
+
+    /// Replaces the address of a machine.
+    pub(crate) fn give(&self, number: usize, addr: &str) -> Result<()> {
+        let own = self.network(&number.to_string());
+        ip(&format!("-n {own} addr flush dev lan"))?;
+        ip(&format!("-n {own} addr add {addr}/24 dev lan"))
+    }
+
+    /// Starts the next node on the next machine.
+    pub(crate) async fn start(&self, cluster: &mut Cluster, role: Option<Role>) -> Result<()> {
+        let token = match role {
+            Some(role) => cluster.token(role).await?,
+            None => String::new(),
+        };
+        let number = cluster.len();
+        let enter = format!("--net=/run/netns/{}", self.network(&number.to_string()));
+        let node = cluster.add_place()?;
+        node.wrap(vec!["nsenter".to_owned(), enter]);
+        match role {
+            None => node.spawn(&["init", "--foreground"])?,
+            Some(_) => node.spawn(&["join", "--foreground", "--token", &token, "10.66.0.1"])?,
+        }
+        node.serving().await
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        let machines = (0..self.machines).map(|number| number.to_string());
+        for part in machines.chain(["switch".to_owned()]) {
+            if let Err(error) = ip(&format!("netns del {}", self.network(&part))) {
+                tracing::error!(%error, "a network is left");
+            }
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! The rule that at most two files of a crate depend on each other. A file depends on the files that define what
+//! it names; modules and re-exports only give a path to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::expect_none;
+use super::tree::{Text, files};
+
+/// The segments of a path: of a module from the root of its crate, or as the code has them.
+type Path = Vec<String>;
+/// The files of one crate by their modules.
+type Crate = BTreeMap<Path, Source>;
+
+/// A file with its imported names, and with every path in its code.
+struct Source {
+    file: Text,
+    imports: BTreeMap<String, Path>,
+    paths: BTreeSet<Path>,
+}
+
+/// The words and symbols of the production code, without strings. `::` is replaced by `§`.
+fn tokens(file: &Text) -> Vec<String> {
+    let code: Vec<&str> = file.code_lines().map(|(_, line)| line).collect();
+    let code = code.join("\n").replace("\\\\", "").replace("\\\"", "").replace("'\"'", "");
+    let (code, symbol) = (code.replace("::", "§"), |c: char| !c.is_alphanumeric() && c != '_');
+    let pieces = code.split('"').step_by(2).flat_map(|part| part.split_inclusive(symbol));
+    let tokens = pieces.flat_map(|piece| {
+        let (word, symbol) = piece.split_at(piece.trim_end_matches(symbol).len());
+        [word, symbol.trim()].map(str::to_owned)
+    });
+    tokens.filter(|token| !token.is_empty()).collect()
+}
+
+/// Reads an import from `at` on: adds its names with their paths to `found`.
+fn import(tokens: &[String], at: &mut usize, mut path: Path, found: &mut BTreeMap<String, Path>) {
+    let is = |at: usize, symbol: &str| tokens.get(at).is_some_and(|token| token == symbol);
+    while *at < tokens.len() {
+        if is(*at, "{") {
+            *at += 1;
+            while !is(*at, "}") && *at < tokens.len() {
+                import(tokens, at, path.clone(), found);
+                *at += usize::from(is(*at, ","));
+            }
+            *at += 1;
+            return;
+        }
+        if !is(*at, "self") || path.is_empty() {
+            path.push(tokens[*at].clone());
+        }
+        *at += 1;
+        if !is(*at, "§") {
+            break;
+        }
+        *at += 1;
+    }
+    let renamed = is(*at, "as").then(|| tokens[*at + 1].clone());
+    *at += if renamed.is_some() { 2 } else { 0 };
+    let name = renamed.or_else(|| path.last().cloned()).filter(|name| name != "*");
+    found.extend(name.map(|name| (name, path)));
+}
+
+impl Source {
+    fn new(file: Text) -> Self {
+        let (tokens, mut at) = (tokens(&file), 0);
+        let (mut imports, mut paths) = (BTreeMap::new(), BTreeSet::new());
+        while at < tokens.len() {
+            at += 1;
+            if tokens[at - 1] == "use" {
+                import(&tokens, &mut at, Path::new(), &mut imports);
+                continue;
+            }
+            let mut path = vec![tokens[at - 1].clone()];
+            while tokens.get(at).is_some_and(|token| token == "§") && at + 1 < tokens.len() {
+                path.push(tokens[at + 1].clone());
+                at += 2;
+            }
+            // A lower-case name alone may be a variable or a method, unless it is called.
+            let is_called = tokens.get(at).is_some_and(|token| token == "(");
+            let is_method = at > 1 && tokens[at - 2] == ".";
+            if path.len() > 1 || path[0] != path[0].to_lowercase() || is_called && !is_method {
+                paths.insert(path);
+            }
+        }
+        Self { file, imports, paths }
+    }
+}
+
+/// The module that defines what `path` names in `module`; `None` for a module, and for other crates.
+fn definition(all: &Crate, module: &[String], path: &[String], depth: usize) -> Option<Path> {
+    let mut at = None;
+    for (index, name) in path.iter().enumerate() {
+        let here = at.clone().unwrap_or_else(|| module.to_vec());
+        let child = [&here[..], std::slice::from_ref(name)].concat();
+        at = Some(match name.as_str() {
+            "crate" => Path::new(),
+            "self" => here,
+            "super" => here.split_last()?.1.to_vec(),
+            _ if all.contains_key(&child) => child,
+            _ => match all.get(&here)?.imports.get(name).filter(|_| depth < 20) {
+                Some(from) => {
+                    let path = [&from[..], &path[index + 1..]].concat();
+                    return definition(all, &here, &path, depth + 1);
+                }
+                None => return at,
+            },
+        });
+    }
+    None
+}
+
+/// The production files of each crate, by folder.
+fn crates() -> BTreeMap<String, Crate> {
+    let mut crates = BTreeMap::<String, Crate>::new();
+    for file in files(&[".rs"]) {
+        let Some((folder, path)) = file.path.split_once("/src/") else { continue };
+        if file.is_test() || path.starts_with("bin/") {
+            continue;
+        }
+        let mut module: Path = path.trim_end_matches(".rs").split('/').map(Into::into).collect();
+        module.pop_if(|last| ["mod", "lib", "main"].contains(&last.as_str()));
+        crates.entry(folder.to_owned()).or_default().insert(module, Source::new(file));
+    }
+    crates
+}
+
+#[test]
+fn at_most_two_files_depend_on_each_other() {
+    let mut findings = BTreeSet::new();
+    for all in crates().values() {
+        let needs = |module: &Path| -> BTreeSet<Path> {
+            let paths = all[module].paths.iter();
+            paths.filter_map(|path| definition(all, module, path, 0)).collect()
+        };
+        let needs: BTreeMap<&Path, _> = all.keys().map(|module| (module, needs(module))).collect();
+        let mut reached = BTreeMap::<&Path, BTreeSet<&Path>>::new();
+        for from in all.keys() {
+            let mut open = vec![from];
+            while let Some(next) = open.pop() {
+                let there = reached.entry(from).or_default();
+                open.extend(needs[next].iter().filter(|next| there.insert(next)));
+            }
+        }
+        for (from, there) in &reached {
+            let cycle: Vec<_> = there.iter().filter(|to| reached[**to].contains(from)).collect();
+            if cycle.len() > 2 {
+                let names: Vec<_> = cycle.iter().map(|to| all[**to].file.path.as_str()).collect();
+                findings.insert(names.join(", "));
+            }
+        }
+    }
+    expect_none("files that depend on each other", &findings.into_iter().collect::<Vec<_>>());
+}

@@ -1,0 +1,201 @@
+//! The container of a service: program, identity, rights and limits.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use swarm_model::container::{ContainerSpec, DeviceMapping, Dns, HostEntry, Seccomp, Ulimit};
+
+use super::command;
+use super::host::Host;
+use super::item::{Field, Item, Value};
+use super::place::{Fault, Notes};
+use super::section::Section;
+use crate::docker::capability;
+use crate::docker::templates::expanded;
+use crate::quantity;
+
+/// The container of a service, without its mounts, networks and files.
+pub(super) fn container(
+    image: String,
+    service: &Section<'_>,
+    host: &dyn Host,
+    notes: &mut Notes,
+) -> ContainerSpec {
+    let mut spec = ContainerSpec { image, ..ContainerSpec::default() };
+    let program = &mut spec.program;
+    program.command = service.read("command", notes, command::words).unwrap_or_default();
+    program.user = service.text("user", notes).filter(|user| !user.is_empty());
+    program.groups = service.texts("group_add", notes);
+    program.workdir = service.text("working_dir", notes).filter(|path| !path.is_empty());
+    program.hostname = service.parsed("hostname", notes, expanded);
+    spec.entrypoint = service.read("entrypoint", notes, command::words);
+    let is_cleared = service.item("command").is_some() && spec.program.command.is_empty();
+    if is_cleared && spec.entrypoint.is_none() {
+        let reason =
+            "an empty command has no effect without entrypoint: the image's own command runs";
+        notes.warn(service.place_of("command"), reason);
+    }
+    spec.read_only = service.flag("read_only", notes);
+    spec.init = service.flag("init", notes);
+    spec.tty = service.flag("tty", notes);
+    spec.privileged = service.flag("privileged", notes);
+    spec.capability_add = service.texts("cap_add", notes).iter().map(|it| capability(it)).collect();
+    spec.capability_drop =
+        service.texts("cap_drop", notes).iter().map(|it| capability(it)).collect();
+    spec.new_privileges = true;
+    for item in service.item("security_opt").map(Item::items).unwrap_or_default() {
+        let secured = secure(&mut spec, item, host, notes);
+        notes.kept(secured.map_err(|fault| fault.within("security_opt")));
+    }
+    spec.labels = service.labels("labels", notes);
+    spec.sysctls = service.labels("sysctls", notes);
+    spec.ulimits = service.read("ulimits", notes, |item, _| ulimits(item)).unwrap_or_default();
+    spec.devices = service.read("devices", notes, |item, _| devices(item)).unwrap_or_default();
+    spec.hosts = service.read("extra_hosts", notes, |item, _| hosts(item)).unwrap_or_default();
+    spec.dns = dns(service, notes);
+    spec.shm_size = service.parsed("shm_size", notes, quantity::bytes);
+    namespaces(service, notes);
+    spec
+}
+
+/// Refuses namespaces that would be shared with other containers or the node.
+fn namespaces(service: &Section<'_>, notes: &mut Notes) {
+    for (key, allowed, reason) in [
+        ("ipc", &["private", "shareable", "none"][..], "a container has its own IPC namespace"),
+        ("cgroup", &["private"], "a container has its own control group"),
+        ("userns_mode", &["host"], "root in a container is root of the node"),
+        ("runtime", &["runc"], "there is one runtime: leave it out"),
+    ] {
+        let given = service.text(key, notes).filter(|given| !given.is_empty());
+        if let Some(given) = given.filter(|given| !allowed.contains(&given.as_str())) {
+            let reason = format!("{key}: {given} is not supported: {reason}");
+            notes.refuse(service.fault(service.place_of(key), &reason));
+        }
+    }
+}
+
+/// Applies an item of `security_opt`.
+fn secure(
+    spec: &mut ContainerSpec,
+    item: &Item,
+    host: &dyn Host,
+    notes: &mut Notes,
+) -> Result<(), Fault> {
+    let text = item.text()?;
+    let (name, value) = text.split_once(['=', ':']).unwrap_or((text, "true"));
+    match (name, value) {
+        ("no-new-privileges", "true") => spec.new_privileges = false,
+        ("no-new-privileges", "false") => spec.new_privileges = true,
+        ("seccomp", "default" | "builtin") => spec.seccomp = None,
+        ("seccomp", "unconfined") => spec.seccomp = Some(Seccomp::Unconfined {}),
+        ("seccomp", file) => {
+            let profile = host.text(Path::new(file)).map_err(|reason| item.fault(reason))?;
+            spec.seccomp = Some(Seccomp::Profile(profile));
+        }
+        ("apparmor", "unconfined") | ("label", _) => {}
+        ("apparmor", profile) => notes.warn(
+            &item.place,
+            format!("the AppArmor profile {profile} has no effect: containers have none"),
+        ),
+        _ => return Err(item.fault(format!("{text} is not supported"))),
+    }
+    Ok(())
+}
+
+fn ulimits(item: &Item) -> Result<BTreeMap<String, Ulimit>, Fault> {
+    let limit = |item: &Item| match item.number::<i64>()? {
+        -1 => Ok(None),
+        number => match u64::try_from(number) {
+            Ok(number) => Ok(Some(number)),
+            Err(_negative) => Err(item.fault(format!("{number} is not a limit"))),
+        },
+    };
+    let each = |field: &Field| {
+        let (soft, hard) = match &field.item.value {
+            Value::Fields(_) => (field.item.field("soft"), field.item.field("hard")),
+            _ => (Some(&field.item), Some(&field.item)),
+        };
+        let (soft, hard) = (soft.or(hard), hard.or(soft));
+        let value = match (soft, hard) {
+            (Some(soft), Some(hard)) => Ulimit { soft: limit(soft)?, hard: limit(hard)? },
+            _ => return Err(field.item.fault("it needs soft and hard")),
+        };
+        Ok((field.name.clone(), value))
+    };
+    item.fields()?.iter().map(|field| each(field).map_err(|it| it.within(&field.name))).collect()
+}
+
+fn devices(item: &Item) -> Result<Vec<DeviceMapping>, Fault> {
+    let mut devices: Vec<DeviceMapping> = Vec::new();
+    for item in item.items() {
+        let device = match &item.value {
+            Value::Fields(_) => {
+                let text = |key: &str| item.field(key).and_then(Item::scalar).map(str::to_owned);
+                let path = text("source").ok_or_else(|| item.fault("source is missing"))?;
+                let target = text("target").unwrap_or_else(|| path.clone());
+                let permissions = text("permissions").unwrap_or_else(|| "rwm".to_owned());
+                DeviceMapping { path, target, permissions }
+            }
+            _ => device(item)?,
+        };
+        devices.retain(|other| other.target != device.target);
+        devices.push(device);
+    }
+    Ok(devices)
+}
+
+/// A device like `/dev/video0:/dev/camera:rw`.
+fn device(item: &Item) -> Result<DeviceMapping, Fault> {
+    let text = item.text()?;
+    let parts: Vec<&str> = text.split(':').collect();
+    let (path, target, permissions) = match parts.as_slice() {
+        [path] => (*path, *path, "rwm"),
+        [path, target] if target.starts_with('/') => (*path, *target, "rwm"),
+        [path, permissions] => (*path, *path, *permissions),
+        [path, target, permissions] => (*path, *target, *permissions),
+        _ => return Err(item.fault(format!("\"{text}\" is not a device like /dev/video0"))),
+    };
+    let [path, target, permissions] = [path, target, permissions].map(str::to_owned);
+    Ok(DeviceMapping { path, target, permissions })
+}
+
+/// The lines of `/etc/hosts`: `NAME:ADDRESS`, `NAME=ADDRESS`, or an object.
+fn hosts(item: &Item) -> Result<Vec<HostEntry>, Fault> {
+    let mut pairs = Vec::new();
+    if let Value::Fields(fields) = &item.value {
+        for field in fields {
+            let addresses = field.item.items().iter().map(|item| (field.name.clone(), item));
+            pairs
+                .extend(addresses.map(|(name, item)| (name, item.text().map(str::to_owned), item)));
+        }
+    } else {
+        for item in item.items() {
+            let text = item.text()?;
+            let pair = text.split_once('=').or_else(|| text.split_once(':'));
+            let (name, addresses) =
+                pair.ok_or_else(|| item.fault(format!("\"{text}\" is not NAME:ADDRESS")))?;
+            let each = addresses.split(',').map(|it| (name.to_owned(), Ok(it.to_owned()), item));
+            pairs.extend(each);
+        }
+    }
+    let entry = |(name, address, item): (String, Result<String, Fault>, &Item)| {
+        let address = address?;
+        HostEntry::new(&name, &address)
+            .map_err(|_text| item.fault(format!("\"{address}\" is not an IP address")))
+    };
+    pairs.into_iter().map(entry).collect()
+}
+
+fn dns(service: &Section<'_>, notes: &mut Notes) -> Option<Dns> {
+    let servers = service.read("dns", notes, |item, _| {
+        let address = |item: &Item| {
+            item.parsed(|text| {
+                text.parse().map_err(|_text| format!("\"{text}\" is not an IP address"))
+            })
+        };
+        item.items().iter().map(address).collect()
+    });
+    let (search, options) = (service.texts("dns_search", notes), service.texts("dns_opt", notes));
+    let dns = Dns { servers: servers.unwrap_or_default(), search, options };
+    (dns != Dns::default()).then_some(dns)
+}

@@ -1,0 +1,24 @@
+//! The machine that reads a Compose file.
+
+use std::path::Path;
+
+/// Files and variables of the machine that reads a Compose file.
+pub trait Host {
+    /// The text of a file.
+    ///
+    /// # Errors
+    /// Why it cannot be read, with its name.
+    fn text(&self, file: &Path) -> Result<String, String>;
+
+    /// The bytes of a file.
+    ///
+    /// # Errors
+    /// Why it cannot be read, with its name.
+    fn bytes(&self, file: &Path) -> Result<Vec<u8>, String>;
+
+    /// Whether a file exists.
+    fn has(&self, file: &Path) -> bool;
+
+    /// A variable of the environment.
+    fn variable(&self, name: &str) -> Option<String>;
+}

@@ -1,0 +1,193 @@
+//! The content of Compose files as a tree. Each value knows its file and line, since several files are merged.
+
+use std::str::FromStr;
+
+use super::place::{Fault, Place};
+use crate::tree::{self, Mark};
+
+/// A value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Item {
+    pub(super) place: Place,
+    pub(super) value: Value,
+}
+
+/// The types of values, as in [`tree::Value`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Value {
+    Nothing,
+    /// A scalar without quotes, which may be a number or a bool.
+    Word(String),
+    Text(String),
+    List(Vec<Item>),
+    Fields(Vec<Field>),
+    Marked(Mark, Box<Item>),
+}
+
+/// A value with a name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Field {
+    pub(super) name: String,
+    pub(super) place: Place,
+    pub(super) item: Item,
+}
+
+impl Item {
+    /// The tree of a file. `replace` returns the new text of a scalar that has variables.
+    pub(super) fn new(
+        node: tree::Node,
+        file: &Place,
+        replace: &mut dyn FnMut(&Place, &str) -> Option<String>,
+    ) -> Self {
+        let place = file.at(node.line);
+        let value = match node.value {
+            tree::Value::Nothing => Value::Nothing,
+            // A text with variables is a text, even if a number takes their place.
+            tree::Value::Word(word) => match replace(&place, &word) {
+                Some(text) => Value::Text(text),
+                None => Value::Word(word),
+            },
+            tree::Value::Text(text) => Value::Text(replace(&place, &text).unwrap_or(text)),
+            tree::Value::List(items) => {
+                Value::List(items.into_iter().map(|item| Self::new(item, file, replace)).collect())
+            }
+            tree::Value::Fields(fields) => {
+                let field = |field: tree::Field| Field {
+                    name: field.name,
+                    place: file.at(field.line),
+                    item: Self::new(field.node, file, replace),
+                };
+                Value::Fields(fields.into_iter().map(field).collect())
+            }
+            tree::Value::Marked(mark, node) => {
+                Value::Marked(mark, Box::new(Self::new(*node, file, replace)))
+            }
+        };
+        Self { place, value }
+    }
+
+    /// A text at this position.
+    pub(super) fn written(place: &Place, text: impl Into<String>) -> Self {
+        Self { place: place.clone(), value: Value::Text(text.into()) }
+    }
+
+    /// An object at this position.
+    pub(super) fn object(place: &Place, fields: Vec<Field>) -> Self {
+        Self { place: place.clone(), value: Value::Fields(fields) }
+    }
+
+    /// A mistake in this value.
+    pub(super) fn fault(&self, reason: impl Into<String>) -> Fault {
+        Fault::new(&self.place, reason)
+    }
+
+    /// What the value is, for messages.
+    fn kind(&self) -> String {
+        match &self.value {
+            Value::Nothing => "nothing".to_owned(),
+            Value::Word(text) | Value::Text(text) => format!("\"{}\"", text.escape_debug()),
+            Value::List(_) => "a list".to_owned(),
+            Value::Fields(_) => "an object with fields".to_owned(),
+            Value::Marked(_, item) => item.kind(),
+        }
+    }
+
+    fn unfit(&self, expected: &str) -> Fault {
+        self.fault(format!("{} is not {expected}", self.kind()))
+    }
+
+    /// Whether it is missing, or has the value that all keys have by default.
+    pub(super) fn is_default(&self) -> bool {
+        match &self.value {
+            Value::Nothing => true,
+            Value::Word(text) => matches!(text.as_str(), "false" | "0"),
+            Value::Text(text) => text.is_empty(),
+            Value::List(items) => items.is_empty(),
+            Value::Fields(fields) => fields.is_empty(),
+            Value::Marked(_, item) => item.is_default(),
+        }
+    }
+
+    /// The text of a scalar, if it is one.
+    pub(super) fn scalar(&self) -> Option<&str> {
+        match &self.value {
+            Value::Word(text) | Value::Text(text) => Some(text),
+            Value::Nothing | Value::List(_) | Value::Fields(_) | Value::Marked(..) => None,
+        }
+    }
+
+    /// The text of a scalar.
+    ///
+    /// # Errors
+    /// When it is something else.
+    pub(super) fn text(&self) -> Result<&str, Fault> {
+        self.scalar().ok_or_else(|| self.unfit("a text"))
+    }
+
+    /// A scalar as `true` or `false`.
+    ///
+    /// # Errors
+    /// When it is something else.
+    pub(super) fn flag(&self) -> Result<bool, Fault> {
+        match self.scalar().map(str::to_lowercase).as_deref() {
+            Some("true" | "yes" | "on" | "y" | "1") => Ok(true),
+            Some("false" | "no" | "off" | "n" | "0") => Ok(false),
+            Some(_) | None => Err(self.unfit("true or false")),
+        }
+    }
+
+    /// A whole number.
+    ///
+    /// # Errors
+    /// When it is something else, or out of range.
+    pub(super) fn number<T: FromStr>(&self) -> Result<T, Fault> {
+        let number = self.scalar().and_then(|text| text.trim().parse().ok());
+        number.ok_or_else(|| self.unfit("a whole number in range"))
+    }
+
+    /// Reads a scalar with a parser of texts.
+    ///
+    /// # Errors
+    /// When it is not a scalar, or the parser refuses it.
+    pub(super) fn parsed<T>(
+        &self,
+        parse: impl FnOnce(&str) -> Result<T, String>,
+    ) -> Result<T, Fault> {
+        parse(self.text()?).map_err(|reason| self.fault(reason))
+    }
+
+    /// The items of a list; a single value is a list with one item.
+    pub(super) fn items(&self) -> &[Self] {
+        match &self.value {
+            Value::List(items) => items,
+            Value::Nothing => &[],
+            _ => std::slice::from_ref(self),
+        }
+    }
+
+    /// The texts of a list, or a single text.
+    ///
+    /// # Errors
+    /// For an item that is something else.
+    pub(super) fn texts(&self) -> Result<Vec<String>, Fault> {
+        self.items().iter().map(|item| item.text().map(str::to_owned)).collect()
+    }
+
+    /// The fields of an object. Nothing is an object without fields.
+    ///
+    /// # Errors
+    /// When it is something else.
+    pub(super) fn fields(&self) -> Result<&[Field], Fault> {
+        match &self.value {
+            Value::Fields(fields) => Ok(fields),
+            Value::Nothing => Ok(&[]),
+            _ => Err(self.unfit("an object with fields")),
+        }
+    }
+
+    /// The field `name` of an object.
+    pub(super) fn field(&self, name: &str) -> Option<&Self> {
+        let fields = self.fields().ok()?;
+        fields.iter().find(|field| field.name == name).map(|field| &field.item)
+    }
+}

@@ -1,0 +1,293 @@
+//! Reads Compose files, and those that they include or extend, into one tree.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::dotenv;
+use super::host::Host;
+use super::item::{Field, Item, Value};
+use super::merge::{merged, settled};
+use super::paths::Folders;
+use super::place::{Fault, Notes, Place};
+use super::variables::{Variables, replace};
+use crate::yaml;
+
+/// The file with variables beside a Compose file.
+const DOT_ENV: &str = ".env";
+/// The warning about variables without a value.
+const UNSET: &str = "these variables are not set, and count as empty";
+/// The most files that include or extend each other.
+const DEPTH_MAX: usize = 16;
+/// The lists of objects that an included file adds.
+const LISTS: [&str; 5] = ["services", "networks", "volumes", "configs", "secrets"];
+
+/// Reads files, and notes their mistakes.
+pub(super) struct Loader<'a, 'n> {
+    pub(super) host: &'a dyn Host,
+    pub(super) notes: &'n mut Notes,
+    /// Whether variables are replaced.
+    pub(super) replaces: bool,
+    /// The files that others extend, by path. Their variables are replaced.
+    pub(super) extended: BTreeMap<PathBuf, Option<Item>>,
+}
+
+/// What the values of a file depend on.
+#[derive(Clone)]
+struct Context<'a> {
+    variables: Variables<'a>,
+    /// The folder of the project, from which paths begin.
+    folder: PathBuf,
+    /// The files that led here.
+    ancestors: Vec<PathBuf>,
+}
+
+/// The services of a file, which others extend.
+struct Base {
+    services: Item,
+    folder: PathBuf,
+    file: PathBuf,
+}
+
+impl<'a> Loader<'a, '_> {
+    /// The tree of several files, each merged into the earlier ones.
+    pub(super) fn project(
+        &mut self,
+        files: &[PathBuf],
+        folder: &Path,
+        variables: &Variables<'a>,
+    ) -> Item {
+        let context = Context {
+            variables: variables.clone(),
+            folder: folder.to_owned(),
+            ancestors: Vec::new(),
+        };
+        settled(self.files(files, &context))
+    }
+
+    fn files(&mut self, files: &[PathBuf], context: &Context<'a>) -> Item {
+        let mut all = Item { place: Place::file(""), value: Value::Nothing };
+        for file in files {
+            let Some(item) = self.file(file, context) else { continue };
+            let both = merged(all.clone(), item, &[]);
+            all = self.notes.kept(both).unwrap_or(all);
+        }
+        all
+    }
+
+    /// Adds the variables of a file, as `.env`.
+    pub(super) fn add_variables(&mut self, file: &Path, variables: &mut Variables<'a>) {
+        let place = Place::file(&file.display().to_string());
+        let text = self.host.text(file).map_err(|reason| Fault::new(&place, reason));
+        let Some(text) = self.notes.kept(text) else { return };
+        let found = dotenv::parse(&text, &|name| variables.value(name));
+        let found = found.map_err(|(line, reason)| Fault::new(&place.at(line), reason));
+        variables.add(self.notes.kept(found).unwrap_or_default());
+    }
+
+    /// The variables of a project: those of `.env` in its folder, and of the environment.
+    pub(super) fn variables(&mut self, folder: &Path, known: &Variables<'a>) -> Variables<'a> {
+        let mut variables = known.clone();
+        let file = folder.join(DOT_ENV);
+        if self.host.has(&file) {
+            self.add_variables(&file, &mut variables);
+        }
+        variables
+    }
+
+    /// The tree of a file, with the files that it includes and extends.
+    fn file(&mut self, file: &Path, context: &Context<'a>) -> Option<Item> {
+        let mut item = self.own(file, &context.variables, &context.folder)?;
+        let mut context = context.clone();
+        context.ancestors.push(file.to_owned());
+        let included = take(&mut item, "include");
+        for entry in included.iter().flat_map(Item::items) {
+            let Some(other) = self.included(entry, &context) else { continue };
+            let both = merged(other, item.clone(), &[]);
+            item = self.notes.kept(both).unwrap_or(item);
+        }
+        self.extend(&mut item, file, &context);
+        Some(item)
+    }
+
+    /// The tree of a file alone. Its variables are replaced, and its paths are complete.
+    fn own(&mut self, file: &Path, variables: &Variables<'a>, folder: &Path) -> Option<Item> {
+        let place = Place::file(&match file.to_str() {
+            Some("-") => "stdin".to_owned(),
+            _ => file.display().to_string(),
+        });
+        let text = self.host.text(file).map_err(|reason| Fault::new(&place, reason));
+        let text = self.notes.kept(text)?;
+        let documents = yaml::documents(&text);
+        let documents = documents.map_err(|fault| Fault::new(&place.at(fault.line), fault.reason));
+        let mut all = Item { place: place.clone(), value: Value::Nothing };
+        for document in self.notes.kept(documents)? {
+            let item = Item::new(document, &place, &mut |place, text| {
+                self.replaced(place, text, variables)
+            });
+            let is_object = matches!(item.value, Value::Fields(_) | Value::Nothing);
+            if !is_object {
+                self.notes.refuse(item.fault("a Compose file is an object with services"));
+                return None;
+            }
+            all = self.notes.kept(merged(all, item, &[]))?;
+        }
+        let home = self.host.variable("HOME");
+        Folders { own: folder.to_owned(), home }.complete(&mut all);
+        Some(all)
+    }
+
+    /// The text of a scalar without its variables; `None` if it has none.
+    fn replaced(&mut self, place: &Place, text: &str, variables: &Variables<'_>) -> Option<String> {
+        if !self.replaces || !text.contains('$') {
+            return None;
+        }
+        let replaced = replace(text, &|name| variables.value(name));
+        let replaced = self.notes.kept(replaced.map_err(|reason| Fault::new(place, reason)))?;
+        for name in &replaced.unset {
+            self.notes.warn_about(place, UNSET, name);
+        }
+        Some(replaced.text)
+    }
+
+    /// The tree of an item of `include`.
+    fn included(&mut self, entry: &Item, context: &Context<'a>) -> Option<Item> {
+        let paths = match entry.field("path") {
+            Some(paths) => paths.texts(),
+            None => entry.texts(),
+        };
+        let paths = self.notes.kept(paths.map_err(|fault| fault.within("include")))?;
+        let own = Folders { own: context.folder.clone(), home: self.host.variable("HOME") };
+        let mut files = Vec::with_capacity(paths.len());
+        for path in &paths {
+            let file = PathBuf::from(own.absolute(path));
+            let reason = if path.contains("://") || path.starts_with("git@") {
+                Some(format!("include: {path} is not a file: download it first"))
+            } else if context.ancestors.contains(&file) || context.ancestors.len() > DEPTH_MAX {
+                Some(format!("include: {path} includes itself"))
+            } else {
+                None
+            };
+            if let Some(reason) = reason {
+                self.notes.refuse(entry.fault(reason));
+                return None;
+            }
+            files.push(file);
+        }
+        let folder = match entry.field("project_directory").and_then(Item::scalar) {
+            Some(folder) => PathBuf::from(own.absolute(folder)),
+            None => files.first()?.parent()?.to_owned(),
+        };
+        let variables = match entry.field("env_file") {
+            Some(given) => {
+                let given = self.notes.kept(given.texts())?;
+                let mut variables = context.variables.clone();
+                for file in given.iter().filter(|file| *file != "/dev/null") {
+                    self.add_variables(Path::new(&own.absolute(file)), &mut variables);
+                }
+                variables
+            }
+            None => self.variables(&folder, &context.variables),
+        };
+        let mut all = self
+            .files(&files, &Context { variables, folder, ancestors: context.ancestors.clone() });
+        if let Value::Fields(fields) = &mut all.value {
+            fields.retain(|field| LISTS.contains(&field.name.as_str()));
+        }
+        Some(all)
+    }
+
+    /// Merges services into those that they extend.
+    fn extend(&mut self, item: &mut Item, file: &Path, context: &Context<'a>) {
+        let Some(services) = item.field("services").cloned() else { return };
+        let extends = |field: &Field| field.item.field("extends").is_some();
+        if !services.fields().is_ok_and(|fields| fields.iter().any(extends)) {
+            return;
+        }
+        let base = Base { services, folder: context.folder.clone(), file: file.to_owned() };
+        let names = base.services.fields().unwrap_or_default().iter().map(|field| &field.name);
+        let mut extended = BTreeMap::new();
+        for name in names {
+            let service = self.extended_service(name, &base, context, &mut Vec::new());
+            extended.extend(service.map(|service| (name.clone(), service)));
+        }
+        if let Value::Fields(lists) = &mut item.value
+            && let Some(list) = lists.iter_mut().find(|list| list.name == "services")
+            && let Value::Fields(services) = &mut list.item.value
+        {
+            for service in services {
+                if let Some(item) = extended.remove(&service.name) {
+                    service.item = item;
+                }
+            }
+        }
+    }
+
+    /// The service `name` of a file, merged into the one that it extends. `ancestors` has the services that led
+    /// here.
+    fn extended_service(
+        &mut self,
+        name: &str,
+        from: &Base,
+        context: &Context<'a>,
+        ancestors: &mut Vec<(PathBuf, String)>,
+    ) -> Option<Item> {
+        let mut service = from.services.field(name)?.clone();
+        let Some(extends) = take(&mut service, "extends") else { return Some(service) };
+        let here = (from.file.clone(), name.to_owned());
+        if ancestors.contains(&here) || ancestors.len() > DEPTH_MAX {
+            self.notes.refuse(extends.fault(format!("service {name} extends itself")));
+            return None;
+        }
+        ancestors.push(here);
+        let target = extends.field("service").unwrap_or(&extends).text().map(str::to_owned);
+        let target = self.notes.kept(target.map_err(|fault| fault.within("extends")))?;
+        let other = match extends.field("file").and_then(Item::scalar) {
+            Some(file) => Some(self.base(file, &from.folder, &extends, context)?),
+            None => None,
+        };
+        let base = other.as_ref().unwrap_or(from);
+        if base.services.field(&target).is_none() {
+            let file = base.file.display();
+            self.notes.refuse(extends.fault(format!("extends: {file} has no service {target}")));
+            return None;
+        }
+        let base = self.extended_service(&target, base, context, ancestors)?;
+        let both = merged(base, service, &["services", name]);
+        self.notes.kept(both)
+    }
+
+    /// The services of a file that another one extends.
+    fn base(
+        &mut self,
+        file: &str,
+        folder: &Path,
+        extends: &Item,
+        context: &Context<'a>,
+    ) -> Option<Base> {
+        let own = Folders { own: folder.to_owned(), home: self.host.variable("HOME") };
+        let file = PathBuf::from(own.absolute(file));
+        let folder = file.parent().unwrap_or(Path::new("/")).to_owned();
+        if !self.extended.contains_key(&file) {
+            if !self.host.has(&file) {
+                let reason = format!("extends: the file {} does not exist", file.display());
+                self.notes.refuse(extends.fault(reason));
+            } else {
+                let read = self.own(&file, &context.variables, &folder);
+                self.extended.insert(file.clone(), read);
+            }
+        }
+        let read = self.extended.get(&file)?.as_ref()?;
+        let services = read
+            .field("services")
+            .cloned()
+            .unwrap_or_else(|| Item { place: read.place.clone(), value: Value::Nothing });
+        Some(Base { services, folder, file })
+    }
+}
+
+/// Removes a key from an object and returns its value.
+fn take(item: &mut Item, key: &str) -> Option<Item> {
+    let Value::Fields(fields) = &mut item.value else { return None };
+    let at = fields.iter().position(|field| field.name == key)?;
+    Some(fields.remove(at).item)
+}

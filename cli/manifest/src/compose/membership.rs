@@ -1,0 +1,119 @@
+//! The networks that a service joins, and its names there.
+
+use swarm_model::container;
+use swarm_model::id::ObjectId;
+use swarm_model::name::Name;
+use swarm_model::runtime::NetworkReference;
+
+use super::item::{Field, Item, Value};
+use super::keys::MEMBERSHIP;
+use super::objects::{DEFAULT, Network, Objects};
+use super::place::{Fault, Notes, Place};
+use super::section::Section;
+
+/// The network of a service.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Joined {
+    /// That of the node, or none.
+    Own(container::Network),
+    /// Those of the cluster.
+    Cluster(Vec<NetworkReference>),
+}
+
+/// The networks of the service `key`. `links` has the names that other services use for it.
+pub(super) fn joined(
+    key: &str,
+    service: &Section<'_>,
+    links: &[Name],
+    objects: &Objects,
+    notes: &mut Notes,
+) -> Joined {
+    let mode = service.text("network_mode", notes).filter(|mode| !mode.is_empty());
+    match mode.as_deref() {
+        None | Some("bridge" | "default") => {}
+        Some("host") => return Joined::Own(container::Network::Host),
+        Some("none") => return Joined::Own(container::Network::None),
+        Some(other) => {
+            let reason = format!(
+                "network_mode: {other} is not supported: services share networks, which `networks` lists"
+            );
+            notes.refuse(service.fault(service.place_of("network_mode"), &reason));
+        }
+    }
+    let mut names = vec![key.to_owned()];
+    names.extend(service.text("container_name", notes));
+    names.extend(service.text("hostname", notes));
+    // Names that are not valid here cannot be looked up in Docker either.
+    let mut aliases: Vec<Name> = names.iter().filter_map(|name| name.parse().ok()).collect();
+    aliases.extend(links.iter().cloned());
+    let item = service.item("networks").filter(|_| mode.is_none());
+    let given = item.map(members).unwrap_or_else(|| Ok(Vec::new()));
+    let given = given.map_err(|fault| fault.within("networks"));
+    let mut given = notes.kept(given.map_err(|it| service.fault(&it.place, &it.reason)));
+    let default = [(DEFAULT.to_owned(), service.place(), None)];
+    let given = given.take().filter(|given| !given.is_empty()).unwrap_or(default.into());
+    let (mut joined, count) = (Vec::new(), given.len());
+    for (name, place, item) in given {
+        let network = network_named(&name, objects, place);
+        let network = network.map_err(|fault| service.fault(&fault.place, &fault.reason));
+        let mut aliases = aliases.clone();
+        if let Some(item) = item {
+            let section = service.entry("networks", item, MEMBERSHIP, notes);
+            let own = section.read("aliases", notes, |item, _| {
+                let alias =
+                    |item: &Item| item.parsed(|text| text.parse().map_err(|it| format!("{it}")));
+                item.items().iter().map(alias).collect::<Result<Vec<Name>, _>>()
+            });
+            aliases.extend(own.into_iter().flatten());
+        }
+        match notes.kept(network) {
+            Some(Network::Own(own)) if count == 1 => return Joined::Own(*own),
+            Some(Network::Own(_)) => {
+                let reason = format!(
+                    "{name} is the network of the nodes: it cannot be combined with others"
+                );
+                notes.refuse(service.fault(place, &reason));
+            }
+            Some(Network::Cluster(network)) => {
+                let mut distinct: Vec<Name> = Vec::new();
+                aliases.retain(|alias| {
+                    let is_new = !distinct.contains(alias);
+                    distinct.push(alias.clone());
+                    is_new
+                });
+                let (network, name) = (ObjectId::default(), network.name.to_string());
+                joined.push(NetworkReference { network, name, aliases });
+            }
+            None => {}
+        }
+    }
+    Joined::Cluster(joined)
+}
+
+/// The network that a service names.
+fn network_named<'a>(
+    name: &str,
+    objects: &'a Objects,
+    place: &Place,
+) -> Result<&'a Network, Fault> {
+    objects.networks.get(name).ok_or_else(|| {
+        let reason = format!(
+            "the network {name} is not declared: add it to networks at the top of the file"
+        );
+        Fault::new(place, reason)
+    })
+}
+
+/// A network by its name in the file, and the settings of the service in it.
+type Member<'a> = (String, &'a Place, Option<&'a Item>);
+
+/// The networks of a list or an object.
+fn members<'a>(item: &'a Item) -> Result<Vec<Member<'a>>, Fault> {
+    if let Value::List(items) = &item.value {
+        let each = |item: &'a Item| item.text().map(|text| (text.to_owned(), &item.place, None));
+        return items.iter().map(each).collect();
+    }
+    let own = item.fields()?.iter().filter(|field| !field.name.starts_with("x-"));
+    let each = |field: &'a Field| (field.name.clone(), &field.place, Some(&field.item));
+    Ok(own.map(each).collect())
+}

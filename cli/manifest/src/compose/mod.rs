@@ -1,0 +1,209 @@
+//! Compose files: translates the services, networks, volumes, configs and secrets of a stack into their specs.
+//!
+//! A pure translation: files and variables come in through [`Host`], and the cluster compares the result with what
+//! exists. Nothing in a file is dropped in silence: a key without effect gives a warning with its line. A key is
+//! refused if the file would mean something else without it. `keys` lists them all.
+
+mod command;
+mod container;
+mod dependencies;
+mod deploy;
+mod dotenv;
+mod environment;
+mod files;
+mod health;
+mod host;
+mod item;
+mod keys;
+mod load;
+mod membership;
+mod merge;
+mod mounts;
+mod objects;
+mod paths;
+mod place;
+mod ports;
+mod scalar;
+mod section;
+mod service;
+#[cfg(test)]
+mod tests;
+mod variables;
+mod write;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use swarm_model::config::ConfigSpec;
+use swarm_model::name::Name;
+use swarm_model::network::NetworkSpec;
+use swarm_model::runtime::Program;
+use swarm_model::secret::SecretSpec;
+use swarm_model::service::ServiceSpec;
+use swarm_model::volume::VolumeSpec;
+
+use self::dependencies::Dependencies;
+use self::item::{Field, Item};
+use self::load::Loader;
+use self::objects::{Network, Objects, Scope, Volume};
+use self::place::Notes;
+use self::section::Section;
+use self::variables::Variables;
+
+pub use self::host::Host;
+pub use self::place::{Fault, Place, Warning};
+
+/// The files of a stack.
+#[derive(Debug, Clone)]
+pub struct Request<'a> {
+    /// The name of the stack.
+    pub stack: &'a Name,
+    /// The files. Later ones are merged into earlier ones.
+    pub files: &'a [PathBuf],
+    /// The folder of the project as a complete path. Relative paths begin there, and it may have a file `.env`.
+    pub folder: &'a Path,
+    /// The active profiles; `*` is all.
+    pub profiles: &'a BTreeSet<String>,
+}
+
+/// The specs of a stack.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Stack {
+    /// The configs that its services use.
+    pub configs: Vec<ConfigSpec>,
+    /// The secrets that its services use.
+    pub secrets: Vec<SecretSpec>,
+    /// The volumes that its services use.
+    pub volumes: Vec<VolumeSpec>,
+    /// The networks that its services use.
+    pub networks: Vec<NetworkSpec>,
+    /// Its services.
+    pub services: Vec<ServiceSpec>,
+    /// What is different here, or has no effect.
+    pub warnings: Vec<Warning>,
+}
+
+/// Why files cannot be translated.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub struct Error {
+    /// All mistakes; at least one.
+    pub faults: Vec<Fault>,
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let faults: Vec<_> = self.faults.iter().map(ToString::to_string).collect();
+        f.write_str(&faults.join("\n"))
+    }
+}
+
+/// Translates the files of a stack.
+///
+/// # Errors
+/// All mistakes in the files, with their lines.
+pub fn translate(request: &Request<'_>, host: &dyn Host) -> Result<Stack, Error> {
+    let mut notes = Notes::default();
+    let own = |name: &str| own(request.stack, host, name);
+    let (file, variables) = load(request, host, &own, true, &mut notes);
+    let scope = Scope { stack: request.stack, host, variables: &variables };
+    let stack = stack(&scope, &file, request.profiles, &mut notes);
+    match notes.faults.is_empty() {
+        true => Ok(Stack { warnings: notes.warnings, ..stack }),
+        false => Err(Error { faults: notes.faults }),
+    }
+}
+
+/// The content of all files as one Compose file. Without `replaces`, variables stay as they are.
+///
+/// # Errors
+/// All mistakes that prevent this, with their lines.
+pub fn merged(
+    request: &Request<'_>,
+    host: &dyn Host,
+    replaces: bool,
+) -> Result<(String, Vec<Warning>), Error> {
+    let mut notes = Notes::default();
+    let own = |name: &str| own(request.stack, host, name);
+    let (file, _variables) = load(request, host, &own, replaces, &mut notes);
+    match notes.faults.is_empty() {
+        true => Ok((write::yaml(&file, replaces), notes.warnings)),
+        false => Err(Error { faults: notes.faults }),
+    }
+}
+
+/// A variable of the environment, or the name of the stack.
+fn own(stack: &Name, host: &dyn Host, name: &str) -> Option<String> {
+    let value = host.variable(name);
+    value.or_else(|| (name == "COMPOSE_PROJECT_NAME").then(|| stack.to_string()))
+}
+
+/// Reads all files, and the variables of the project.
+fn load<'a>(
+    request: &Request<'_>,
+    host: &'a dyn Host,
+    own: &'a dyn Fn(&str) -> Option<String>,
+    replaces: bool,
+    notes: &mut Notes,
+) -> (Item, Variables<'a>) {
+    let mut loader = Loader { host, notes, replaces, extended: BTreeMap::new() };
+    let variables = loader.variables(request.folder, &Variables::new(own));
+    let file = loader.project(request.files, request.folder, &variables);
+    (file, variables)
+}
+
+/// The specs of the objects that `file` declares.
+fn stack(scope: &Scope<'_>, file: &Item, profiles: &BTreeSet<String>, notes: &mut Notes) -> Stack {
+    let top = Section::new(file, "", keys::FILE, notes);
+    let services = top.read("services", notes, |item, _| item.fields()).unwrap_or_default();
+    let services = services.iter().filter(|field| !field.name.starts_with("x-"));
+    let is_active = |field: &&Field| match field.item.field("profiles").map(Item::texts) {
+        Some(Ok(own)) if !own.is_empty() => {
+            profiles.contains("*") || own.iter().any(|profile| profiles.contains(profile))
+        }
+        Some(_) | None => true,
+    };
+    let (active, inactive): (Vec<&Field>, Vec<&Field>) = services.partition(is_active);
+    let inactive = inactive.iter().map(|field| field.name.as_str()).collect();
+    if active.is_empty() && notes.faults.is_empty() {
+        notes.refuse(top.fault(top.place(), "there are no services to deploy"));
+    }
+    let others = Dependencies::new(&active, &inactive, notes);
+    let used = |list: &str| -> BTreeSet<&str> {
+        let items = active.iter().filter_map(|field| field.item.field(list)).flat_map(Item::items);
+        items.filter_map(files::source).collect()
+    };
+    let objects = scope.objects(&top, (&used("configs"), &used("secrets")), notes);
+    let specs = active.iter().filter_map(|field| scope.service(field, &objects, &others, notes));
+    let services = specs.collect();
+    created(objects, services)
+}
+
+/// The services, with the objects that they use and that do not exist outside of the stack.
+fn created(objects: Objects, services: Vec<ServiceSpec>) -> Stack {
+    let programs = || services.iter().map(|spec| spec.task_template.runtime.program());
+    let networks = programs().flat_map(|program| &program.networks);
+    let networks: BTreeSet<&str> = networks.map(|network| network.name.as_str()).collect();
+    let volumes = programs().flat_map(Program::volumes);
+    let volumes: BTreeSet<&str> = volumes.map(|volume| volume.name.as_str()).collect();
+    let network = |network| match network {
+        Network::Cluster(declared) => declared.spec,
+        Network::Own(_) => None,
+    };
+    let volume = |volume| match volume {
+        Volume::Named(declared) => declared.spec,
+        Volume::Directory(_) => None,
+    };
+    let mut specs: Vec<NetworkSpec> = objects.networks.into_values().filter_map(network).collect();
+    specs.retain(|spec| networks.contains(spec.name.as_str()));
+    let mut stores: Vec<VolumeSpec> = objects.volumes.into_values().filter_map(volume).collect();
+    stores.retain(|spec| volumes.contains(spec.name.as_str()));
+    Stack {
+        configs: objects.configs.into_values().filter_map(|declared| declared.spec).collect(),
+        secrets: objects.secrets.into_values().filter_map(|declared| declared.spec).collect(),
+        networks: specs,
+        volumes: stores,
+        services,
+        warnings: Vec::new(),
+    }
+}

@@ -1,0 +1,201 @@
+//! The mounts of a service: volumes, directories of the nodes, and memory.
+
+use swarm_model::mount::{BindSource, Mount, MountSource, TmpfsSource, VolumeSource};
+
+use super::item::{Item, Value};
+use super::keys::{BIND, MOUNT, TMPFS, VOLUME_USE};
+use super::objects::{Objects, Volume};
+use super::paths::is_path;
+use super::place::{Fault, Notes};
+use super::section::Section;
+use crate::docker::parse_propagation;
+use crate::docker::templates::expanded;
+use crate::quantity;
+
+/// The socket of Docker, which many files mount.
+const SOCKET: &str = "/docker.sock";
+/// The socket with Docker's API of a node.
+const OWN_SOCKET: &str = "/var/lib/swarm/docker.sock";
+
+/// All mounts of a service. Of several at one place, the last counts.
+pub(super) fn mounts(service: &Section<'_>, objects: &Objects, notes: &mut Notes) -> Vec<Mount> {
+    let mut mounts: Vec<Mount> = Vec::new();
+    let mut add = |mount: Mount| {
+        let plain = |mount: &Mount| mount.target.trim_end_matches('/').to_owned();
+        mounts.retain(|other| plain(other) != plain(&mount));
+        mounts.push(mount);
+    };
+    for item in service.item("volumes").map(Item::items).unwrap_or_default() {
+        let mount = match &item.value {
+            Value::Fields(_) => long(service, item, objects, notes),
+            _ => short(item, objects, notes),
+        };
+        let mount = mount.and_then(|mount| settled(mount, item, notes));
+        let mount = mount.map_err(|fault| service.fault(&fault.place, &fault.reason));
+        notes.kept(mount).into_iter().for_each(&mut add);
+    }
+    let memory = service.read("tmpfs", notes, |item, _| {
+        item.items().iter().map(|item| item.parsed(tmpfs)).collect::<Result<Vec<_>, _>>()
+    });
+    memory.into_iter().flatten().for_each(&mut add);
+    mounts
+}
+
+/// Completes a mount: templates in its source, and a warning about Docker's socket.
+fn settled(mut mount: Mount, item: &Item, notes: &mut Notes) -> Result<Mount, Fault> {
+    if let MountSource::Bind(bind) = &mut mount.source {
+        if bind.path.ends_with(SOCKET) && bind.path != OWN_SOCKET {
+            let reason = format!(
+                "{} only exists on nodes with a Docker engine: {OWN_SOCKET} has the API of this cluster",
+                bind.path
+            );
+            notes.warn(&item.place, reason);
+        }
+        bind.path = expanded(&bind.path).map_err(|reason| item.fault(reason))?;
+    }
+    Ok(mount)
+}
+
+/// The source of a mount of the volume `name`.
+fn volume(
+    name: &str,
+    options: VolumeSource,
+    item: &Item,
+    objects: &Objects,
+) -> Result<MountSource, Fault> {
+    match objects.volumes.get(name) {
+        Some(Volume::Named(declared)) => {
+            Ok(MountSource::Volume(VolumeSource { name: declared.name.to_string(), ..options }))
+        }
+        Some(Volume::Directory(path)) => {
+            let (path, read_only) = (path.clone(), options.read_only);
+            Ok(MountSource::Bind(BindSource { path, read_only, ..BindSource::default() }))
+        }
+        None => Err(item.fault(format!(
+            "the volume {name} is not declared: add it to volumes at the top of the file, or write ./{name} for a \
+             directory"
+        ))),
+    }
+}
+
+/// Reads `[SOURCE:]TARGET[:OPTIONS]`.
+fn short(item: &Item, objects: &Objects, notes: &mut Notes) -> Result<Mount, Fault> {
+    let text = item.text()?;
+    let mut parts = text.split(':');
+    let first = parts.next().unwrap_or_default();
+    if first.len() == 1
+        && first != "/"
+        && text[1..].starts_with([':'])
+        && text[2..].starts_with(['\\', '/'])
+        && !objects.volumes.contains_key(first)
+    {
+        return Err(item.fault(format!("\"{text}\" is a path of Windows")));
+    }
+    let Some(target) = parts.next() else {
+        let source = MountSource::Volume(VolumeSource::default());
+        return Ok(Mount { target: first.to_owned(), source });
+    };
+    let (mut read_only, mut no_copy, mut propagation) = (false, false, None);
+    for option in parts.flat_map(|options| options.split(',')) {
+        match option {
+            "ro" => read_only = true,
+            "nocopy" => no_copy = true,
+            // SELinux labels are not used, and the others are about macOS.
+            "rw" | "z" | "Z" | "" | "consistent" | "cached" | "delegated" => {}
+            other => match parse_propagation(other) {
+                Ok(found) => propagation = Some(found),
+                Err(_unknown) => {
+                    notes.warn(&item.place, format!("the option {other} has no effect"));
+                }
+            },
+        }
+    }
+    let source = if is_path(first) {
+        // Docker Compose creates missing directories, but a socket cannot be created.
+        let create = !first.ends_with(".sock");
+        MountSource::Bind(BindSource { path: first.to_owned(), read_only, propagation, create })
+    } else {
+        volume(
+            first,
+            VolumeSource { read_only, no_copy, ..VolumeSource::default() },
+            item,
+            objects,
+        )?
+    };
+    Ok(Mount { target: target.to_owned(), source })
+}
+
+/// Reads a mount that is an object.
+fn long(
+    service: &Section<'_>,
+    item: &Item,
+    objects: &Objects,
+    notes: &mut Notes,
+) -> Result<Mount, Fault> {
+    let section = service.entry("volumes", item, MOUNT, notes);
+    let target = section.item("target").ok_or_else(|| item.fault("target is missing"))?;
+    let target = target.text()?.to_owned();
+    let read_only = section.flag("read_only", notes);
+    let given = section.text("source", notes).unwrap_or_default();
+    let source = match section.text("type", notes).as_deref() {
+        Some("bind") => {
+            let bind = section.section("bind", BIND, notes);
+            let propagation = bind.parsed("propagation", notes, parse_propagation);
+            if given.is_empty() {
+                return Err(item.fault("source is missing"));
+            }
+            let create = bind.flag("create_host_path", notes);
+            MountSource::Bind(BindSource { path: given, read_only, propagation, create })
+        }
+        Some("volume") | None => {
+            let options = section.section("volume", VOLUME_USE, notes);
+            let options = VolumeSource {
+                read_only,
+                no_copy: options.flag("nocopy", notes),
+                subpath: options.text("subpath", notes),
+                labels: options.labels("labels", notes),
+                ..VolumeSource::default()
+            };
+            match given.as_str() {
+                "" => MountSource::Volume(VolumeSource::default()),
+                name => volume(name, options, item, objects)?,
+            }
+        }
+        Some("tmpfs") => {
+            let options = section.section("tmpfs", TMPFS, notes);
+            let size = options.parsed("size", notes, quantity::bytes);
+            let mode = options.read("mode", notes, |item, _| item.parsed(octal));
+            MountSource::Tmpfs(TmpfsSource { size, mode })
+        }
+        Some(other) => {
+            return Err(item.fault(format!(
+                "mounts of the type {other} are not supported: there are volume, bind and tmpfs"
+            )));
+        }
+    };
+    Ok(Mount { target, source })
+}
+
+/// Reads `PATH[:size=64m,mode=1777]`.
+fn tmpfs(text: &str) -> Result<Mount, String> {
+    let (target, options) = text.split_once(':').unwrap_or((text, ""));
+    let mut source = TmpfsSource::default();
+    for option in options.split(',').filter(|option| !option.is_empty()) {
+        match option.split_once('=') {
+            Some(("size", size)) => source.size = Some(quantity::bytes(size)?),
+            Some(("mode", mode)) => source.mode = Some(octal(mode)?),
+            // Memory is always mounted like this, and belongs to root.
+            Some(("uid" | "gid", "0")) => {}
+            None if ["rw", "noexec", "nosuid", "nodev", "exec"].contains(&option) => {}
+            Some(_) | None => return Err(format!("the option {option} is not supported")),
+        }
+    }
+    Ok(Mount { target: target.to_owned(), source: MountSource::Tmpfs(source) })
+}
+
+/// Reads permission bits like `0755`, `0o755` or `755`.
+pub(super) fn octal(text: &str) -> Result<u32, String> {
+    let digits = text.strip_prefix("0o").unwrap_or(text);
+    let mode = u32::from_str_radix(digits, 8).ok().filter(|mode| *mode <= 0o7777);
+    mode.ok_or_else(|| format!("\"{text}\" are not permission bits like 0755"))
+}

@@ -1,0 +1,300 @@
+//! The networks, volumes, configs and secrets of a stack, under the names that Docker gives them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use swarm_model::config::{ConfigSpec, Data};
+use swarm_model::container;
+use swarm_model::kind::Named;
+use swarm_model::labels::STACK_LABEL;
+use swarm_model::name::Name;
+use swarm_model::network::NetworkSpec;
+use swarm_model::secret::SecretSpec;
+use swarm_model::subnet::Subnet;
+use swarm_model::volume::VolumeSpec;
+
+use super::host::Host;
+use super::item::Item;
+use super::keys::{NETWORK, OBJECT, VOLUME};
+use super::place::{Notes, Place};
+use super::section::Section;
+use super::variables::Variables;
+
+/// The network of services that name none.
+pub(super) const DEFAULT: &str = "default";
+
+/// What a stack's names begin with, and where its contents come from.
+#[derive(Clone, Copy)]
+pub(super) struct Scope<'a> {
+    pub(super) stack: &'a Name,
+    pub(super) host: &'a dyn Host,
+    pub(super) variables: &'a Variables<'a>,
+}
+
+/// An object that services can use.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Declared<S> {
+    pub(super) name: Name,
+    /// Its spec; `None` if it exists outside of the stack.
+    pub(super) spec: Option<S>,
+}
+
+/// A network that services can name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Network {
+    /// One of the cluster.
+    Cluster(Declared<NetworkSpec>),
+    /// That of the node, or none.
+    Own(container::Network),
+}
+
+/// A volume that services can name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Volume {
+    Named(Declared<VolumeSpec>),
+    /// A directory of the nodes.
+    Directory(String),
+}
+
+/// All objects by the names that the files give them.
+#[derive(Debug, Default)]
+pub(super) struct Objects {
+    pub(super) networks: BTreeMap<String, Network>,
+    pub(super) volumes: BTreeMap<String, Volume>,
+    pub(super) configs: BTreeMap<String, Declared<ConfigSpec>>,
+    pub(super) secrets: BTreeMap<String, Declared<SecretSpec>>,
+}
+
+impl Scope<'_> {
+    /// The name of a stack's object.
+    ///
+    /// # Errors
+    /// When it would be too long, or has other characters than names have.
+    pub(super) fn name(&self, own: &str) -> Result<Name, String> {
+        let name = format!("{}_{own}", self.stack);
+        name.parse().map_err(|error| format!("{error}"))
+    }
+
+    /// Labels with that of the stack.
+    pub(super) fn labels(&self, mut labels: BTreeMap<String, String>) -> BTreeMap<String, String> {
+        labels.insert(STACK_LABEL.to_owned(), self.stack.to_string());
+        labels
+    }
+
+    /// The name of an object, and whether it exists outside of the stack.
+    fn identity(
+        &self,
+        key: &str,
+        section: &Section<'_>,
+        notes: &mut Notes,
+    ) -> Option<(Name, bool)> {
+        let external = section.item("external");
+        // The old form has the name within: `external: {name: data}`.
+        let old_name = external.and_then(|item| item.field("name")).and_then(Item::scalar);
+        let is_external = match external {
+            None => false,
+            Some(_) if old_name.is_some() => true,
+            Some(_) => section.flag("external", notes),
+        };
+        let given = section.text("name", notes).or(old_name.map(str::to_owned));
+        let name = match given {
+            Some(name) => name.parse().map_err(|error| format!("name: {error}")),
+            None if is_external => key.parse().map_err(|error| format!("{error}")),
+            None => self.name(key),
+        };
+        let fault = |reason: String| section.fault(section.place(), &reason);
+        Some((notes.kept(name.map_err(fault))?, is_external))
+    }
+
+    /// The objects that `file` declares. Only those configs and secrets are read that are `used`.
+    pub(super) fn objects(
+        &self,
+        file: &Section<'_>,
+        used: (&BTreeSet<&str>, &BTreeSet<&str>),
+        notes: &mut Notes,
+    ) -> Objects {
+        let mut objects = Objects::default();
+        let fault = |reason: String| file.fault(file.place(), &reason);
+        let default = notes.kept(self.default_network().map_err(fault));
+        objects.networks.extend(default.map(|network| (DEFAULT.to_owned(), network)));
+        for (key, item) in list(file, "networks", notes) {
+            let network = self.network(key, item, notes);
+            objects.networks.extend(network.map(|network| (key.to_owned(), network)));
+        }
+        for (key, item) in list(file, "volumes", notes) {
+            let volume = self.volume(key, item, notes);
+            objects.volumes.extend(volume.map(|volume| (key.to_owned(), volume)));
+        }
+        for (key, item) in list(file, "configs", notes) {
+            if !used.0.contains(key) {
+                continue;
+            }
+            let spec = |name, labels, data| ConfigSpec { name, labels, data };
+            let config = self.content(("config", key), item, notes, spec);
+            objects.configs.extend(config.map(|config| (key.to_owned(), config)));
+        }
+        for (key, item) in list(file, "secrets", notes) {
+            if !used.1.contains(key) {
+                continue;
+            }
+            let spec = |name, labels, data| SecretSpec { name, labels, data };
+            let secret = self.content(("secret", key), item, notes, spec);
+            objects.secrets.extend(secret.map(|secret| (key.to_owned(), secret)));
+        }
+        objects
+    }
+
+    /// The network of services that name none, if the files do not declare it.
+    fn default_network(&self) -> Result<Network, String> {
+        let name = self.name(DEFAULT)?;
+        let spec = NetworkSpec {
+            name: name.clone(),
+            labels: self.labels(BTreeMap::new()),
+            driver: String::new(),
+            subnet: None,
+            internal: false,
+        };
+        Ok(Network::Cluster(Declared { name, spec: Some(spec) }))
+    }
+
+    fn network(&self, key: &str, item: &Item, notes: &mut Notes) -> Option<Network> {
+        let section = Section::new(item, &format!("network {key}"), NETWORK, notes);
+        let driver = section.text("driver", notes).unwrap_or_default();
+        let (name, is_external) = self.identity(key, &section, notes)?;
+        // Docker Swarm calls these predefined networks external, too.
+        match (name.as_str(), driver.as_str(), is_external) {
+            ("host", _, true) | (_, "host", false) => {
+                return Some(Network::Own(container::Network::Host));
+            }
+            ("none", _, true) | (_, "none" | "null", false) => {
+                return Some(Network::Own(container::Network::None));
+            }
+            (_, _, true) => return Some(Network::Cluster(Declared { name, spec: None })),
+            (_, "" | "bridge" | "overlay" | "default", false) => {}
+            (_, other, false) => {
+                let reason = format!(
+                    "the driver {other} does not exist here: leave it out for a network of the cluster, or use \
+                     `network_mode: host`"
+                );
+                notes.refuse(section.fault(section.place_of("driver"), &reason));
+            }
+        }
+        let subnet = section.item("ipam").and_then(|ipam| subnet(&section, ipam, notes));
+        let labels = self.labels(section.labels("labels", notes));
+        let internal = section.flag("internal", notes);
+        let spec =
+            NetworkSpec { name: name.clone(), labels, driver: String::new(), subnet, internal };
+        check(&section, &spec, notes);
+        Some(Network::Cluster(Declared { name, spec: Some(spec) }))
+    }
+
+    fn volume(&self, key: &str, item: &Item, notes: &mut Notes) -> Option<Volume> {
+        let section = Section::new(item, &format!("volume {key}"), VOLUME, notes);
+        let (name, is_external) = self.identity(key, &section, notes)?;
+        if is_external {
+            return Some(Volume::Named(Declared { name, spec: None }));
+        }
+        let driver = section.text("driver", notes).unwrap_or_default();
+        let options = section.labels("driver_opts", notes);
+        let option = |key: &str| options.get(key).map_or("", String::as_str);
+        let is_bind = matches!(option("type"), "none" | "") && option("o") == "bind";
+        let is_local = matches!(&*driver, "" | "local" | "default");
+        if is_local && is_bind && option("device").starts_with('/') {
+            return Some(Volume::Directory(option("device").to_owned()));
+        }
+        if !is_local || options.values().any(|value| !value.is_empty()) {
+            let reason = "volumes are directories of the nodes: mount NFS and the like on the nodes, and use \
+                          that directory instead of the volume";
+            let key = if is_local { "driver_opts" } else { "driver" };
+            notes.refuse(section.fault(section.place_of(key), reason));
+        }
+        let labels = self.labels(section.labels("labels", notes));
+        let (driver, options) = (String::new(), BTreeMap::new());
+        let spec = VolumeSpec { name: name.clone(), labels, driver, options };
+        check(&section, &spec, notes);
+        Some(Volume::Named(Declared { name, spec: Some(spec) }))
+    }
+
+    /// A config or secret, with its content.
+    fn content<S: Named>(
+        &self,
+        (kind, key): (&str, &str),
+        item: &Item,
+        notes: &mut Notes,
+        spec: impl FnOnce(Name, BTreeMap<String, String>, Data) -> S,
+    ) -> Option<Declared<S>> {
+        let section = Section::new(item, &format!("{kind} {key}"), OBJECT, notes);
+        let (name, is_external) = self.identity(key, &section, notes)?;
+        if is_external {
+            return Some(Declared { name, spec: None });
+        }
+        let given = ["file", "content", "environment"];
+        let given = given.into_iter().filter(|key| section.item(key).is_some());
+        let data = match given.collect::<Vec<_>>().as_slice() {
+            ["file"] => section.parsed("file", notes, |file| self.host.bytes(Path::new(file))),
+            ["content"] => section.text("content", notes).map(String::into_bytes),
+            ["environment"] => section.parsed("environment", notes, |name| {
+                let value = self.variables.value(name).map(String::into_bytes);
+                value.ok_or_else(|| format!("the variable {name} is not set"))
+            }),
+            _ => {
+                let reason = "it needs one of file, content, environment and external";
+                notes.refuse(section.fault(section.place(), reason));
+                None
+            }
+        };
+        // The mistake has been noted. The object still counts as declared, so that the services that use it are
+        // not reported, too.
+        let Some(data) = data else { return Some(Declared { name, spec: None }) };
+        let length = data.len();
+        if !S::CONTENT_BYTES.contains(&length) {
+            let (least, most) = S::CONTENT_BYTES.into_inner();
+            let reason = format!("it has {length} bytes: from {least} to {most} are allowed");
+            notes.refuse(section.fault(section.place(), &reason));
+        }
+        let spec = spec(name.clone(), self.labels(section.labels("labels", notes)), data.into());
+        check(&section, &spec, notes);
+        Some(Declared { name, spec: Some(spec) })
+    }
+}
+
+/// The objects of a list, by name.
+fn list<'a>(file: &Section<'a>, key: &str, notes: &mut Notes) -> Vec<(&'a str, &'a Item)> {
+    let fields = file.read(key, notes, |item, _| item.fields()).unwrap_or_default();
+    let own = fields.iter().filter(|field| !field.name.starts_with("x-"));
+    own.map(|field| (field.name.as_str(), &field.item)).collect()
+}
+
+/// The first IPv4 subnet of `ipam`.
+fn subnet(section: &Section<'_>, ipam: &Item, notes: &mut Notes) -> Option<Subnet> {
+    let mut found: Option<Subnet> = None;
+    let ignored = |notes: &mut Notes, place: &Place, key: &str| {
+        let reason = match key {
+            "subnet" => "a network has one IPv4 subnet: a further one has no effect".to_owned(),
+            _ => format!("ipam.config.{key} has no effect: the cluster chooses the addresses"),
+        };
+        notes.warn(place, reason);
+    };
+    for config in ipam.field("config").map(Item::items).unwrap_or_default() {
+        for field in config.fields().unwrap_or_default() {
+            let text = field.item.scalar().unwrap_or_default();
+            if field.name != "subnet" || text.contains(':') || found.is_some() {
+                ignored(notes, &field.place, &field.name);
+                continue;
+            }
+            let subnet = field.item.parsed(|text| text.parse().map_err(|error| format!("{error}")));
+            let subnet = subnet.map_err(|fault| section.fault(&fault.place, &fault.reason));
+            found = notes.kept(subnet);
+        }
+    }
+    found
+}
+
+/// Checks a spec as a whole.
+fn check<S: Named>(section: &Section<'_>, spec: &S, notes: &mut Notes) {
+    let fault = |error: swarm_model::spec_error::SpecError| {
+        let key = error.field.to_lowercase();
+        section.fault(section.place_of(&key), &error.to_string())
+    };
+    notes.kept(spec.validate().map_err(fault));
+}

@@ -1,0 +1,138 @@
+//! Paths in Compose files. They are relative to the folder of the project, or of the file that another one
+//! extends.
+
+use std::path::{Component, Path, PathBuf};
+
+use super::item::{Field, Item, Value};
+
+/// The folders from which relative paths begin.
+#[derive(Debug, Clone)]
+pub(super) struct Folders {
+    /// That of the project or file.
+    pub(super) own: PathBuf,
+    /// That of the user, for paths that begin with `~`.
+    pub(super) home: Option<String>,
+}
+
+impl Folders {
+    /// The complete path of `text`, without `.` and `..`.
+    pub(super) fn absolute(&self, text: &str) -> String {
+        let home = self.home.as_deref().filter(|_| text == "~" || text.starts_with("~/"));
+        let path = match home {
+            Some(home) => Path::new(home).join(text.trim_start_matches(['~', '/'])),
+            None => self.own.join(text),
+        };
+        plain(&path)
+    }
+
+    /// Completes the paths of a whole file.
+    pub(super) fn complete(&self, file: &mut Item) {
+        for (list, key) in [("configs", "file"), ("secrets", "file")] {
+            for object in objects(file, list) {
+                self.rewrite(&mut object.item, key);
+            }
+        }
+        for volume in objects(file, "volumes") {
+            if let Some(options) = field(&mut volume.item, "driver_opts") {
+                let is_bind = options.field("o").and_then(Item::scalar) == Some("bind");
+                if is_bind
+                    && field(options, "device").and_then(|it| it.scalar()).is_some_and(is_path)
+                {
+                    self.rewrite(options, "device");
+                }
+            }
+        }
+        for service in objects(file, "services") {
+            self.rewrite(&mut service.item, "env_file");
+            self.rewrite(&mut service.item, "label_file");
+            if let Some(options) = field(&mut service.item, "security_opt") {
+                each(options, |item| self.profile(item));
+            }
+            if let Some(mounts) = field(&mut service.item, "volumes") {
+                each(mounts, |item| self.mount(item));
+            }
+        }
+    }
+
+    /// Completes the paths in the value of `key`: a text, a list, or objects with a `path`.
+    fn rewrite(&self, item: &mut Item, key: &str) {
+        let Some(value) = field(item, key) else { return };
+        each(value, |item| match &mut item.value {
+            Value::Word(text) | Value::Text(text) => *text = self.absolute(text),
+            _ => self.rewrite_path(item),
+        });
+    }
+
+    fn rewrite_path(&self, item: &mut Item) {
+        if let Some(Value::Word(text) | Value::Text(text)) =
+            field(item, "path").map(|path| &mut path.value)
+        {
+            *text = self.absolute(text);
+        }
+    }
+
+    /// Completes the file of `seccomp=FILE`.
+    fn profile(&self, item: &mut Item) {
+        if let Value::Word(text) | Value::Text(text) = &mut item.value
+            && let Some((name, file)) = text.split_once(['=', ':'])
+            && name == "seccomp"
+            && !matches!(file, "unconfined" | "default")
+        {
+            *text = format!("seccomp={}", self.absolute(file));
+        }
+    }
+
+    /// Completes the source of a mount, if it is a path.
+    fn mount(&self, item: &mut Item) {
+        if item.field("type").and_then(Item::scalar) == Some("bind") {
+            self.rewrite(item, "source");
+        } else if let Value::Word(text) | Value::Text(text) = &mut item.value
+            && let Some((source, rest)) = text.split_once(':').filter(|(path, _)| is_path(path))
+        {
+            *text = format!("{}:{rest}", self.absolute(source));
+        }
+    }
+}
+
+/// Whether the source of a mount is a path and not the name of a volume.
+pub(super) fn is_path(text: &str) -> bool {
+    text.starts_with(['/', '.', '~'])
+}
+
+/// A path without `.` and `..`.
+fn plain(path: &Path) -> String {
+    let mut out = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::ParentDir => drop(out.pop()),
+            Component::CurDir => {}
+            other => out.push(other),
+        }
+    }
+    out.to_string_lossy().into_owned()
+}
+
+fn objects<'a>(file: &'a mut Item, list: &str) -> &'a mut [Field] {
+    match field(file, list).map(|item| &mut item.value) {
+        Some(Value::Fields(fields)) => fields,
+        Some(_) | None => &mut [],
+    }
+}
+
+fn field<'a>(item: &'a mut Item, name: &str) -> Option<&'a mut Item> {
+    match &mut item.value {
+        Value::Fields(fields) => {
+            fields.iter_mut().find(|field| field.name == name).map(|field| &mut field.item)
+        }
+        _ => None,
+    }
+}
+
+/// Calls `change` for each item of a list, or for a single value.
+fn each(item: &mut Item, change: impl Fn(&mut Item)) {
+    match &mut item.value {
+        Value::List(items) => items.iter_mut().for_each(change),
+        Value::Marked(_, inner) => each(inner, change),
+        _ => change(item),
+    }
+}

@@ -1,0 +1,171 @@
+//! The published ports of a service.
+
+use std::ops::RangeInclusive;
+
+use swarm_model::port::{ANY, Port, Protocol, PublishMode};
+
+use super::item::{Item, Value};
+use super::keys::PORT;
+use super::place::{Fault, Notes};
+use super::section::Section;
+
+/// The forms of a port, for messages.
+const FORM: &str = "\"8080:80\", \"8080:80/udp\" or \"8080-8089:80-89\"";
+
+/// An item of `ports`, before its ranges are resolved.
+#[derive(Debug, PartialEq, Eq)]
+struct Published<'a> {
+    address: &'a str,
+    /// The ports of the node; `None` for any free ones.
+    published: Option<RangeInclusive<u16>>,
+    target: RangeInclusive<u16>,
+    protocol: Protocol,
+    mode: PublishMode,
+}
+
+/// The ports of a service. Repeated ones count once.
+pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> Vec<Port> {
+    let mut ports: Vec<Port> = Vec::new();
+    for item in service.item("ports").map(Item::items).unwrap_or_default() {
+        let found = match &item.value {
+            Value::Fields(_) => long(&service.entry("ports", item, PORT, notes), item, notes),
+            _ => item.text().and_then(|text| short(text).map_err(|reason| item.fault(reason))),
+        };
+        let found = found.and_then(|port| each(&port, item, notes));
+        let found = found.map_err(|fault| service.fault(&fault.place, &fault.reason));
+        for port in notes.kept(found).unwrap_or_default() {
+            if !ports.contains(&port) {
+                ports.push(port);
+            }
+        }
+    }
+    ports
+}
+
+/// The single ports of an item.
+fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port>, Fault> {
+    let Published { address, published, target, protocol, mode } = port;
+    let all = ["", "0.0.0.0", "::", "[::]", "*"];
+    if !all.contains(address) {
+        let reason = format!(
+            "the port is not published, because nodes publish ports at all their addresses, not at {address} \
+             alone: `swarm forward` reaches it from one machine"
+        );
+        notes.warn(&item.place, reason);
+        return Ok(Vec::new());
+    }
+    let one = |published: u16, target: u16| Port {
+        protocol: *protocol,
+        target,
+        published,
+        // Each node chooses its free ports alone.
+        mode: if published == ANY { PublishMode::Host } else { *mode },
+    };
+    let Some(published) = published else {
+        return Ok(target.clone().map(|target| one(ANY, target)).collect());
+    };
+    if published.len() == target.len() {
+        return Ok(published.clone().zip(target.clone()).map(|(it, to)| one(it, to)).collect());
+    }
+    if target.len() > 1 {
+        let reason = format!("{} ports cannot lead to {}", published.len(), target.len());
+        return Err(item.fault(reason));
+    }
+    let first = *published.start();
+    let reason = format!("only the first port of the range is published, {first}");
+    notes.warn(&item.place, reason);
+    Ok(vec![one(first, *target.start())])
+}
+
+/// An item that is an object.
+fn long<'a>(section: &Section<'a>, item: &Item, notes: &mut Notes) -> Result<Published<'a>, Fault> {
+    let target = section.item("target").ok_or_else(|| item.fault("ports: target is missing"))?;
+    let target = target.parsed(range)?;
+    let published = section.parsed("published", notes, |text| match text {
+        "" | "0" => Ok(None),
+        text => range(text).map(Some),
+    });
+    let mode = match section.text("mode", notes).as_deref() {
+        Some("host") => PublishMode::Host,
+        Some("ingress") | None => PublishMode::Ingress,
+        Some(other) => {
+            return Err(item.fault(format!("ports.mode: {other} is neither ingress nor host")));
+        }
+    };
+    Ok(Published {
+        mode,
+        address: section.item("host_ip").and_then(Item::scalar).unwrap_or_default(),
+        published: published.flatten(),
+        target,
+        protocol: section.parsed("protocol", notes, protocol).unwrap_or_default(),
+    })
+}
+
+/// Reads `[[ADDRESS:][PUBLISHED]:]TARGET[/PROTOCOL]`.
+fn short(text: &str) -> Result<Published<'_>, String> {
+    let (ports, own) = text.split_once('/').unwrap_or((text, "tcp"));
+    let (before, target) = ports.rsplit_once(':').unwrap_or(("", ports));
+    let (address, published) = before.rsplit_once(':').unwrap_or(("", before));
+    // An IPv6 address is in brackets. It may stand alone before the target.
+    let (address, published) = match published.ends_with(']') {
+        true => (before, ""),
+        false => (address, published),
+    };
+    let published = match published {
+        "" | "0" => None,
+        text => Some(range(text)?),
+    };
+    let (target, protocol) = (range(target)?, protocol(own)?);
+    Ok(Published { address, published, target, protocol, mode: PublishMode::Ingress })
+}
+
+fn protocol(text: &str) -> Result<Protocol, String> {
+    text.to_lowercase().parse().map_err(|error| format!("protocol: {error}"))
+}
+
+/// Reads a port, or a range like `8000-8009`.
+fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let number = |text: &str| text.trim().parse::<u16>().ok().filter(|number| *number > 0);
+    match (number(first), number(last)) {
+        (Some(first), Some(last)) if first <= last => Ok(first..=last),
+        _ => Err(format!("\"{text}\" is not a port: write it like {FORM}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::place::Place;
+    use super::*;
+
+    fn read(text: &str) -> Result<(Vec<String>, usize), String> {
+        let mut notes = Notes::default();
+        let item = Item::written(&Place::file("a"), text);
+        let ports = each(&short(text)?, &item, &mut notes).map_err(|fault| fault.reason)?;
+        assert!(ports.iter().all(|port| port.is_ingress() != port.is_free()), "{text}");
+        Ok((ports.iter().map(ToString::to_string).collect(), notes.warnings.len()))
+    }
+
+    #[test]
+    fn all_short_forms_are_read() {
+        for (text, want, warnings) in [
+            ("80", vec!["*:free->80/tcp"], 0),
+            ("8080:80", vec!["*:8080->80/tcp"], 0),
+            ("53:53/UDP", vec!["*:53->53/udp"], 0),
+            ("8000-8001:90-91", vec!["*:8000->90/tcp", "*:8001->91/tcp"], 0),
+            ("90-91", vec!["*:free->90/tcp", "*:free->91/tcp"], 0),
+            ("0.0.0.0:8080:80", vec!["*:8080->80/tcp"], 0),
+            ("[::]:8080:80", vec!["*:8080->80/tcp"], 0),
+            ("0.0.0.0::80", vec!["*:free->80/tcp"], 0),
+            ("127.0.0.1:8080:80", vec![], 1),
+            ("[::1]:8080:80", vec![], 1),
+            ("7000-7005:70", vec!["*:7000->70/tcp"], 1),
+        ] {
+            let want = want.into_iter().map(str::to_owned).collect();
+            assert_eq!(read(text), Ok((want, warnings)), "{text}");
+        }
+        for text in ["", "x", "80:", "0", "70000:80", "9-8:1-2", "8000-8003:90-91", "80/icmp"] {
+            assert!(read(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Translates a service of a Compose file.
+
+use swarm_model::endpoint::EndpointMode;
+use swarm_model::name::Name;
+use swarm_model::runtime::RuntimeSpec;
+use swarm_model::service::ServiceSpec;
+use swarm_model::spec_error::SpecError;
+use swarm_model::task_template::TaskTemplate;
+
+use super::container::container;
+use super::dependencies::Dependencies;
+use super::deploy;
+use super::files;
+use super::health::{Health, health};
+use super::item::Field;
+use super::keys::{DEPLOY, SERVICE};
+use super::membership::{Joined, joined};
+use super::mounts::mounts;
+use super::objects::{Objects, Scope};
+use super::place::Notes;
+use super::ports::ports;
+use super::section::Section;
+use crate::duration;
+
+/// The warning about images with `build`.
+const NOT_BUILT: &str =
+    "images are not built here: these have to be in a registry, or loaded with `swarm image load`";
+
+/// The keys that fields of a spec come from, by a part of the field's name.
+const ORIGINS: [(&str, &str); 20] = [
+    ("Mode", "deploy"),
+    ("Config.", "deploy"),
+    ("Resources", "deploy"),
+    ("Placement", "deploy"),
+    ("Restart", "deploy"),
+    ("Labels", "deploy"),
+    ("HealthCheck", "healthcheck"),
+    ("Ports", "ports"),
+    ("Mounts", "volumes"),
+    ("Env", "environment"),
+    ("Command", "command"),
+    ("Entrypoint", "entrypoint"),
+    ("Hostname", "hostname"),
+    ("Workdir", "working_dir"),
+    ("Configs", "configs"),
+    ("Secrets", "secrets"),
+    ("Networks", "networks"),
+    ("Image", "image"),
+    ("Devices", "devices"),
+    ("Ulimits", "ulimits"),
+];
+
+impl Scope<'_> {
+    /// The spec of a service; nothing if it has a mistake, which is noted.
+    pub(super) fn service(
+        &self,
+        field: &Field,
+        objects: &Objects,
+        others: &Dependencies<'_>,
+        notes: &mut Notes,
+    ) -> Option<ServiceSpec> {
+        let (key, faults) = (field.name.as_str(), notes.faults.len());
+        let section = Section::new(&field.item, &format!("service {key}"), SERVICE, notes);
+        let deploy = section.section("deploy", DEPLOY, notes);
+        let named = |name: &str| self.name(name).map_err(|it| section.fault(&field.place, &it));
+        let name = notes.kept(named(key))?;
+        let image = self.image(key, &section, notes)?;
+        let template = self.template(key, image, &section, &deploy, (objects, others), notes);
+        let is_awaited = others.awaited.contains(key);
+        let mode = deploy::mode(&section, &deploy, is_awaited, notes);
+        let mut spec = ServiceSpec::new(name, mode, template);
+        spec.labels = self.labels(deploy.labels("labels", notes));
+        let needs = others.needs.get(key).into_iter().flatten();
+        let needs: Result<Vec<Name>, _> = needs.map(|name| named(name)).collect();
+        spec.depends_on = notes.kept(needs)?;
+        let update = deploy::update(&deploy, "update_config", notes);
+        let rollback = deploy::update(&deploy, "rollback_config", notes);
+        if !spec.mode.is_job() {
+            (spec.update, spec.rollback) = (update, rollback);
+        }
+        let endpoint_mode = deploy.parsed("endpoint_mode", notes, str::parse::<EndpointMode>);
+        spec.endpoint.mode = endpoint_mode.unwrap_or_default();
+        if notes.faults.len() == faults {
+            let fault = |error: SpecError| {
+                let origin = ORIGINS.iter().find(|(part, _)| error.field.contains(part));
+                let place = section.place_of(origin.map_or("", |(_, key)| *key));
+                section.fault(place, &error.reason)
+            };
+            notes.kept(spec.clone().declared().map_err(fault))?;
+        }
+        Some(spec)
+    }
+
+    /// The image of a service. An image that Docker Compose would build has the name that Docker Compose gives to
+    /// such images.
+    fn image(&self, key: &str, service: &Section<'_>, notes: &mut Notes) -> Option<String> {
+        let given = service.text("image", notes).filter(|image| !image.is_empty());
+        let build = service.item("build");
+        let (image, place) = match (given, build) {
+            (Some(image), None) => return Some(image),
+            (Some(image), Some(build)) => (image, build),
+            (None, Some(build)) => (format!("{}-{key}", self.stack).to_lowercase(), build),
+            (None, None) => {
+                notes.refuse(service.fault(service.place(), "it needs an image"));
+                return None;
+            }
+        };
+        notes.warn_about(&place.place, NOT_BUILT, &image);
+        Some(image)
+    }
+
+    fn template(
+        &self,
+        key: &str,
+        image: String,
+        service: &Section<'_>,
+        deploy: &Section<'_>,
+        (objects, others): (&Objects, &Dependencies<'_>),
+        notes: &mut Notes,
+    ) -> TaskTemplate {
+        let mut container = container(image, service, self.host, notes);
+        container.program.env = self.environment(service, notes);
+        container.program.mounts = mounts(service, objects, notes);
+        container.program.configs = files::configs(service, objects, notes);
+        container.program.secrets = files::secrets(service, objects, notes);
+        let links = others.links.get(key).map_or(&[][..], Vec::as_slice);
+        let mut ports = ports(service, notes);
+        match joined(key, service, links, objects, notes) {
+            Joined::Own(network) => {
+                container.network = Some(network);
+                if !ports.is_empty() {
+                    let reason = "ports has no effect: the service has no network of its own";
+                    notes.warn(service.place_of("ports"), reason);
+                    ports.clear();
+                }
+            }
+            Joined::Cluster(networks) => container.program.networks = networks,
+        }
+        let mut template = TaskTemplate::default();
+        match health(service, notes) {
+            Health::Image => {}
+            Health::Disabled => container.no_healthcheck = true,
+            Health::Own(probe) => template.health = Some(probe),
+        }
+        template.runtime = RuntimeSpec::Container(Box::new(container));
+        template.resources = deploy::resources(service, deploy, notes);
+        template.restart_policy = deploy::restart(service, deploy, notes);
+        template.placement = deploy::placement(service, deploy, notes);
+        let signal = service.parsed("stop_signal", notes, str::parse);
+        template.stop_signal = signal.unwrap_or(template.stop_signal);
+        let grace = service.parsed("stop_grace_period", notes, duration::parse);
+        template.stop_grace_ms = grace.map_or(template.stop_grace_ms, duration::millis);
+        template.ports = ports;
+        template
+    }
+}

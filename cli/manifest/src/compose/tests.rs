@@ -1,0 +1,581 @@
+//! Translations of whole files.
+
+use serde_json::{Value, json};
+
+use super::*;
+
+/// Files and variables in memory.
+struct Memory {
+    files: BTreeMap<PathBuf, String>,
+    variables: BTreeMap<&'static str, &'static str>,
+}
+
+impl Host for Memory {
+    fn text(&self, file: &Path) -> Result<String, String> {
+        let found = self.files.get(file).cloned();
+        found.ok_or_else(|| format!("cannot read {}: no such file", file.display()))
+    }
+
+    fn bytes(&self, file: &Path) -> Result<Vec<u8>, String> {
+        self.text(file).map(String::into_bytes)
+    }
+
+    fn has(&self, file: &Path) -> bool {
+        self.files.contains_key(file)
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        self.variables.get(name).map(|value| (*value).to_owned())
+    }
+}
+
+fn memory(files: &[(&str, &str)]) -> Memory {
+    let files = files.iter().map(|(name, text)| (Path::new("/shop").join(name), text.to_string()));
+    let variables = BTreeMap::from([("HOME", "/ann"), ("OWN", "own"), ("TAG", "1.10")]);
+    Memory { files: files.collect(), variables }
+}
+
+/// Calls `read` with the files whose names begin with `c`.
+fn with<T>(
+    files: &[(&str, &str)],
+    profiles: &[&str],
+    read: impl FnOnce(&Request<'_>, &Memory) -> T,
+) -> T {
+    let host = memory(files);
+    let own: Vec<PathBuf> = host.files.keys().filter(|path| is_compose(path)).cloned().collect();
+    let profiles = profiles.iter().map(|profile| (*profile).to_owned()).collect();
+    let stack = "shop".parse().expect("a name");
+    let folder = Path::new("/shop");
+    read(&Request { stack: &stack, files: &own, folder, profiles: &profiles }, &host)
+}
+
+fn is_compose(path: &Path) -> bool {
+    path.parent() == Some(Path::new("/shop"))
+        && path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('c'))
+}
+
+fn stack_of(files: &[(&str, &str)], profiles: &[&str]) -> Stack {
+    let read = with(files, profiles, |request, host| translate(request, host));
+    read.unwrap_or_else(|error| panic!("{files:?}: {error}"))
+}
+
+/// The specs of a stack as JSON, and its warnings.
+fn read(files: &[(&str, &str)]) -> (Value, Vec<String>) {
+    let stack = stack_of(files, &[]);
+    let services = stack.services.iter().map(|spec| (spec.name.to_string(), json!(spec)));
+    let value = json!({
+        "services": services.collect::<serde_json::Map<_, _>>(), "networks": stack.networks,
+        "volumes": stack.volumes, "configs": stack.configs, "secrets": stack.secrets,
+    });
+    (value, stack.warnings.iter().map(ToString::to_string).collect())
+}
+
+/// Expects that files are refused with messages that contain all texts in `said`.
+fn refused(files: &[(&str, &str)], said: &[&str]) {
+    let error = with(files, &[], |request, host| translate(request, host)).expect_err("refused");
+    let error = error.to_string();
+    assert!(said.iter().all(|part| error.contains(part)), "{error}");
+}
+
+/// Reads a service `web` with these keys. Checks its spec at a path, and the warnings.
+fn check(keys: &str, path: &str, want: &Value, said: &[&str]) {
+    let lines: String = keys.lines().map(|line| format!("\n    {line}")).collect();
+    let text = format!("services:\n  web:\n    image: web:1{lines}\nvolumes: {{data: }}\n");
+    let (value, warnings) = read(&[("c.yaml", &text), ("own.env", "A=1\nB='$OWN $A'\n")]);
+    let spec = &value["services"]["shop_web"];
+    let program = "/TaskTemplate/Runtime/Container/Program";
+    let path = path.replace('@', program).replace('%', "/TaskTemplate/Runtime/Container");
+    assert_eq!(spec.pointer(&path), Some(want), "{keys}: {spec:#}");
+    assert_eq!(warnings.len(), said.len(), "{keys}: {warnings:?}");
+    assert!(said.iter().zip(&warnings).all(|(part, line)| line.contains(part)), "{warnings:?}");
+}
+
+/// Keys of a service, the place of the field that they set, and its value in JSON. `%` is the container, `@` its
+/// program.
+const PROGRAM: &[(&str, &str, &str)] = &[
+    ("command: sh -c 'a; $$B' \"{{.x}}\"", "@/Command/2", r#""a; $B""#),
+    ("command: [a, '{{.x}}']", "@/Command/1", r#""{{\"{{\"}}.x}}""#),
+    ("entrypoint: ''", "%/Entrypoint", "[]"),
+    ("environment: {A: 'x', B: , OWN: , C: 3}", "@/Env", r#"{"A": "x", "C": "3", "OWN": "own"}"#),
+    ("environment: [A=1, OWN, NONE, A=2=3]", "@/Env", r#"{"A": "2=3", "OWN": "own"}"#),
+    ("env_file: own.env\nenvironment: {C: 3}", "@/Env", r#"{"A": "1", "B": "$OWN $A", "C": "3"}"#),
+    ("env_file: [{path: own.env}, {path: x, required: false}]", "@/Env/A", r#""1""#),
+    ("env_file: {path: own.env, format: raw}", "@/Env/B", r#""'$OWN $A'""#),
+    ("environment: {N: '{{.Node.Hostname}}'}", "@/Env/N", r#""{{.Node.Hostname}}""#),
+    ("user: 1000:1000", "@/User", r#""1000:1000""#),
+    ("working_dir: /srv", "@/Workdir", r#""/srv""#),
+    ("group_add: [video, 44]", "@/Groups", r#"["video", "44"]"#),
+    ("hostname: web-{{.Task.Slot}}", "@/Hostname", r#""web-{{.Task.Slot}}""#),
+    ("volumes: ['./x/../y:/d:ro']", "@/Mounts/0/Source/Bind/Path", r#""/shop/y""#),
+    ("volumes: ['./x:/d:ro']", "@/Mounts/0/Source/Bind/ReadOnly", "true"),
+    ("volumes: ['~/y:/d']", "@/Mounts/0/Source/Bind/Path", r#""/ann/y""#),
+    ("volumes: ['/y:/d']", "@/Mounts/0/Source/Bind/Create", "true"),
+    ("volumes: ['/var/lib/swarm/docker.sock:/s']", "@/Mounts/0/Source/Bind/Create", "false"),
+    ("volumes: ['/:/d:ro,rslave']", "@/Mounts/0/Source/Bind/Path", r#""/""#),
+    ("volumes: [{type: bind, source: ./y, target: /d}]", "@/Mounts/0/Source/Bind/Create", "false"),
+    ("volumes: ['data:/d:nocopy']", "@/Mounts/0/Source/Volume/Name", r#""shop_data""#),
+    ("volumes: [/x:/d, 'data:/d/']", "@/Mounts/0/Source/Volume/Name", r#""shop_data""#),
+    (
+        "tmpfs: /d:size=64m,mode=700",
+        "@/Mounts/0/Source/Tmpfs",
+        r#"{"SizeBytes": 67108864, "Mode": 448}"#,
+    ),
+    ("container_name: site", "@/Networks/0/Aliases", r#"["web", "site"]"#),
+    ("attach: false\nexpose: [80]\nx-note: {a: b}", "@/Networks/0/Name", r#""shop_default""#),
+];
+
+/// The same for the isolation of the container.
+const ISOLATION: &[(&str, &str, &str)] = &[
+    ("cap_add: [cap_net_admin, SYS_TIME]", "%/CapabilityAdd", r#"["NET_ADMIN", "SYS_TIME"]"#),
+    ("cap_drop: [ALL]", "%/CapabilityDrop", r#"["ALL"]"#),
+    ("init: true", "%/Init", "true"),
+    ("read_only: 'yes'", "%/ReadOnly", "true"),
+    ("tty: ${NONE:-true}", "%/Tty", "true"),
+    ("privileged: true", "%/Privileged", "true"),
+    ("restart: always", "%/NewPrivileges", "true"),
+    ("security_opt: ['no-new-privileges:true']", "%/NewPrivileges", "false"),
+    ("security_opt: [seccomp=unconfined]", "%/Seccomp", r#"{"Unconfined": {}}"#),
+    ("security_opt: ['seccomp:own.env']", "%/Seccomp", r#"{"Profile": "A=1\nB='$OWN $A'\n"}"#),
+    ("sysctls: [net.core.somaxconn=1024]", "%/Sysctls", r#"{"net.core.somaxconn": "1024"}"#),
+    ("ulimits: {nofile: 5}", "%/Ulimits/nofile", r#"{"Soft": 5, "Hard": 5}"#),
+    ("ulimits: {core: {soft: 0, hard: -1}}", "%/Ulimits/core", r#"{"Soft": 0, "Hard": null}"#),
+    ("devices: ['/dev/a:/dev/b:r']", "%/Devices/0/Target", r#""/dev/b""#),
+    ("extra_hosts: ['db:10.0.0.7', 'v6=[::1]']", "%/Hosts/1/Address", r#""::1""#),
+    ("extra_hosts: ['host:host-gateway']", "%/Hosts/0/Address", r#""169.254.1.2""#),
+    ("dns: 10.0.0.1\ndns_search: [a, b]", "%/Dns/Search", r#"["a", "b"]"#),
+    ("shm_size: 128mb", "%/ShmSizeBytes", "134217728"),
+    ("labels: [a=b, c]", "%/Labels", r#"{"a": "b", "c": ""}"#),
+    ("network_mode: host", "%/Network", r#""host""#),
+    ("network_mode: none", "%/Network", r#""none""#),
+    ("healthcheck: {disable: true}", "%/NoHealthcheck", "true"),
+    ("healthcheck: {test: [NONE]}", "%/NoHealthcheck", "true"),
+];
+
+/// The same for the tasks.
+const TASKS: &[(&str, &str, &str)] = &[
+    ("healthcheck: {test: 'a || b'}", "/TaskTemplate/HealthCheck/Check/Command/2", r#""a || b""#),
+    ("healthcheck: {test: [CMD, a]}", "/TaskTemplate/HealthCheck/IntervalMs", "30000"),
+    (
+        "healthcheck: {test: [CMD, a], interval: 5s, timeout: 10s}",
+        "/TaskTemplate/HealthCheck/IntervalMs",
+        "10000",
+    ),
+    ("stop_signal: SIGINT", "/TaskTemplate/StopSignal", r#""SIGINT""#),
+    ("stop_grace_period: 1m30s", "/TaskTemplate/StopGraceMs", "90000"),
+    ("restart: no", "/TaskTemplate/RestartPolicy/Condition", r#""none""#),
+    ("restart: on-failure:3", "/TaskTemplate/RestartPolicy/MaxAttempts", "3"),
+    ("restart: unless-stopped", "/TaskTemplate/RestartPolicy/Condition", r#""any""#),
+    ("ports: [22:22, 8080]", "/TaskTemplate/Ports/0/PublishedPort", "22"),
+    ("mem_limit: 64m\ncpus: 0.5", "/TaskTemplate/Resources/Limits/CPUMilli", "500"),
+    ("scale: 3", "/Mode", r#"{"Replicated": {"Replicas": 3}}"#),
+    (
+        "platform: linux/arm64",
+        "/TaskTemplate/Placement/Constraints/0",
+        r#""node.platform.arch==aarch64""#,
+    ),
+];
+
+#[test]
+fn each_key_becomes_its_field() {
+    for (keys, path, want) in [PROGRAM, ISOLATION, TASKS].concat() {
+        check(keys, path, &serde_json::from_str(want).expect(want), &[]);
+    }
+}
+
+#[test]
+fn deploy_has_the_fields_of_docker_swarm() {
+    let keys = "deploy:
+  replicas: 4
+  labels: {traefik.enable: true}
+  placement:
+    constraints: [node.role == worker, 'node.labels.zone != b']
+    preferences: [{spread: node.labels.zone}]
+    max_replicas_per_node: 2
+  resources:
+    limits: {cpus: '1.5', memory: 512M, pids: 100}
+    reservations:
+      memory: 64M
+      generic_resources: [{discrete_resource_spec: {kind: licence, value: 2}}]
+  restart_policy: {condition: on-failure, delay: 5s, max_attempts: 3, window: 2m}
+  update_config: {parallelism: 2, delay: 10s, order: start-first, failure_action: pause, max_failure_ratio: 0.25}
+  rollback_config: {monitor: 1m}";
+    let template = "/TaskTemplate";
+    for (path, want) in [
+        ("/Mode", json!({"Replicated": {"Replicas": 4}})),
+        ("/Labels", json!({"traefik.enable": "true", "com.docker.stack.namespace": "shop"})),
+        (
+            "/TaskTemplate/Placement",
+            json!({"Constraints": ["node.role==worker", "node.labels.zone!=b"],
+                "Preferences": ["spread=node.labels.zone"], "MaxReplicasPerNode": 2}),
+        ),
+        (
+            "/TaskTemplate/Resources/Limits",
+            json!({"CPUMilli": 1500, "MemoryBytes": 512 << 20, "Pids": 100}),
+        ),
+        ("/TaskTemplate/Resources/Reservations/Generic", json!({"licence": 2})),
+        (
+            "/TaskTemplate/RestartPolicy",
+            json!({"Condition": "on-failure", "DelayMs": 5000, "MaxAttempts": 3, "WindowMs": 120_000,
+                "Reschedule": "always"}),
+        ),
+        ("/UpdateConfig/MaxFailurePermille", json!(250)),
+        ("/UpdateConfig/Order", json!("start-first")),
+        ("/RollbackConfig/MonitorMs", json!(60_000)),
+    ] {
+        check(keys, path, &want, &[]);
+    }
+    check("deploy: {mode: global}", "/Mode", &json!({"Global": {}}), &[]);
+    let job = json!({"ReplicatedJob": {"TotalCompletions": 3, "MaxConcurrent": 0}});
+    check("deploy: {mode: replicated-job, replicas: 3}", "/Mode", &job, &[]);
+    let ports = format!("{template}/Ports");
+    let port = |published, target: u16, mode: &str| json!({"Protocol": "tcp", "TargetPort": target, "PublishedPort": published, "PublishMode": mode});
+    let keys = "ports: [{target: 80, published: '8080'}, {target: 53, mode: host}, '81:80', 82]";
+    let want = [(8080, 80, "ingress"), (0, 53, "host"), (81, 80, "ingress"), (0, 82, "host")];
+    let want = want.map(|(published, target, mode)| port(published, target, mode));
+    check(keys, &ports, &json!(want), &[]);
+    check("deploy: {endpoint_mode: dnsrr}", "/EndpointSpec/Mode", &json!("dnsrr"), &[]);
+}
+
+#[test]
+fn what_is_different_is_said_with_its_line() {
+    let any = json!("shop_web");
+    for (keys, said) in [
+        ("memswap_limit: 1g", "c.yaml, line 4: memswap_limit has no effect: "),
+        ("memswap_limit: 0\nlogging: {}", ""),
+        ("networks: {default: {ipv4_address: 10.0.0.2}}", "networks.ipv4_address has no effect"),
+        ("restart: ${NONE}", "these variables are not set, and count as empty: NONE"),
+        ("environment: {V: 1.10}", "1.10 is a number and becomes \"1.1\""),
+        ("ports: ['127.0.0.1:80:80']", "not published"),
+        ("network_mode: host\nports: [80]", "ports has no effect"),
+        ("build: .", "images are not built here"),
+        ("exclude_from_hc: true", "exclude_from_hc is unknown and has no effect"),
+        ("command: a && b", "the command ends before &"),
+        ("volumes: ['/var/run/docker.sock:/s.sock']", "only exists on nodes with a Docker engine"),
+        ("healthcheck: {interval: 5s}", "healthcheck has no effect without test"),
+    ] {
+        let said: Vec<&str> = [said].into_iter().filter(|said| !said.is_empty()).collect();
+        check(keys, "/Name", &any, &said);
+    }
+}
+
+#[test]
+fn what_would_change_the_meaning_is_refused_with_its_line() {
+    for (keys, said) in [
+        ("imge: web", "c.yaml, line 4: service web: there is no key imge: did you mean image?"),
+        ("deploy: {replica: 3}", "there is no key deploy.replica: did you mean replicas?"),
+        (
+            "deploy: {replicas: many}",
+            "line 4: service web: deploy.replicas: \"many\" is not a whole",
+        ),
+        ("pid: host", "pid is not supported"),
+        ("network_mode: service:db", "network_mode: service:db is not supported"),
+        ("volumes: ['none:/data']", "the volume none is not declared"),
+        ("networks: [none]", "the network none is not declared"),
+        ("secrets: [none]", "none is not declared: add it to secrets"),
+        ("depends_on: [db]", "depends_on: the service db is not declared"),
+        ("command: [a, {b: c}]", "command: an object with fields is not a text"),
+        ("restart: sometimes", "restart: sometimes is none of"),
+        ("ports: ['80:http']", "\"http\" is not a port"),
+        ("environment: ['A B']", ""),
+        ("image: ${TAGS:?say which}", "occurs twice"),
+        ("user: ${TAGS:?say which}", "the variable TAGS has no value: say which"),
+        ("stop_grace_period: 10", "\"10\" is not a duration"),
+        ("cap_add: ['a b']", "is not a valid name"),
+        ("env_file: none.env", "cannot read /shop/none.env"),
+        ("deploy: {mode: sometimes}", "sometimes is none of replicated"),
+    ] {
+        let text = format!("services:\n  web:\n    image: web:1\n    {keys}\n");
+        if !said.is_empty() {
+            refused(&[("c.yaml", &text)], &[said]);
+        }
+    }
+    // All mistakes are shown at once.
+    let text = "services:\n  a: {image: a, pid: host}\n  b: {image: b, scale: x}\n  c: {}\n";
+    refused(&[("c.yaml", text)], &["line 2: ", "line 3: ", "line 4: service c: it needs an image"]);
+    refused(&[("c.yaml", "- a")], &["line 1: a Compose file is an object with services"]);
+    refused(&[("c.yaml", "version: '3'")], &["there are no services"]);
+}
+
+/// A service that uses all kinds of objects.
+const OBJECTS: &str = "
+services:
+  web:
+    image: web:1
+    networks: {front: {aliases: [site]}, back: , own: }
+    volumes: [data:/data, old:/old, disk:/disk]
+    configs: [app, {source: text, target: /etc/text, mode: 0440, uid: '103'}]
+    secrets: [key, other]
+networks:
+  front: {driver: bridge, ipam: {config: [{subnet: 10.9.0.0/24}]}, internal: true}
+  back: {name: shared-back}
+  own: {external: true, name: company}
+  unused:
+volumes:
+  data: {labels: {a: b}}
+  old: {external: {name: old-data}}
+  disk: {driver_opts: {type: none, o: bind, device: ./disk}}
+  unused:
+configs:
+  app: {file: ./app.conf}
+  text: {content: 'tag $TAG'}
+  unused: {file: ./none}
+secrets:
+  key: {environment: OWN}
+  other: {external: true}
+";
+
+#[test]
+fn objects_have_the_names_of_docker_and_only_used_ones_are_created() {
+    let (value, warnings) = read(&[("c.yaml", OBJECTS), ("app.conf", "x = 1\n")]);
+    assert_eq!(warnings, [""; 0]);
+    let names = |list: &str| {
+        let all = value[list].as_array().expect("a list").iter();
+        all.map(|it| it["Name"].as_str().expect("a name")).collect::<Vec<_>>()
+    };
+    assert_eq!(names("networks"), ["shared-back", "shop_front"]);
+    assert_eq!(names("volumes"), ["shop_data"]);
+    assert_eq!(names("configs"), ["shop_app", "shop_text"]);
+    assert_eq!(names("secrets"), ["shop_key"]);
+    let front = &value["networks"][1];
+    assert_eq!((&front["Subnet"], &front["Internal"]), (&json!("10.9.0.0/24"), &json!(true)));
+    assert_eq!(value["configs"][1]["Data"], json!("dGFnIDEuMTA="));
+    assert_eq!(value["volumes"][0]["Labels"]["com.docker.stack.namespace"], "shop");
+    let program = &value["services"]["shop_web"]["TaskTemplate"]["Runtime"]["Container"]["Program"];
+    let joined = program["Networks"].as_array().expect("a list").iter();
+    let joined: Vec<_> = joined.map(|it| (&it["Name"], &it["Aliases"])).collect();
+    assert_eq!(joined[0], (&json!("shop_front"), &json!(["web", "site"])));
+    assert_eq!(joined[2], (&json!("company"), &json!(["web"])));
+    let mounts: Vec<_> = program["Mounts"].as_array().expect("a list").iter().collect();
+    assert_eq!(mounts[1]["Source"]["Volume"]["Name"], "old-data");
+    assert_eq!(mounts[2]["Source"]["Bind"]["Path"], "/shop/disk");
+    let file = |at: usize| {
+        let file = &program["Configs"][at];
+        (
+            file["Name"].as_str(),
+            file["Target"].as_str(),
+            file["Mode"].as_u64(),
+            file["Uid"].as_u64(),
+        )
+    };
+    assert_eq!(file(0), (Some("shop_app"), Some("app"), Some(0o444), None));
+    assert_eq!(file(1), (Some("shop_text"), Some("/etc/text"), Some(0o440), Some(103)));
+    assert_eq!(program["Secrets"][1]["Name"], "other");
+}
+
+#[test]
+fn networks_and_volumes_of_other_drivers_are_refused() {
+    let host =
+        "services: {a: {image: a, networks: [out]}}\nnetworks: {out: {external: true, name: host}}";
+    let (value, _) = read(&[("c.yaml", host)]);
+    assert_eq!(
+        value["services"]["shop_a"]["TaskTemplate"]["Runtime"]["Container"]["Network"],
+        "host"
+    );
+    for (object, said) in [
+        ("networks: {n: {driver: macvlan}}", "the driver macvlan does not exist here"),
+        ("networks: {n: {ipam: {config: [{subnet: 10.0.0.1/8}]}}}", "write 10.0.0.0/8"),
+        (
+            "volumes: {v: {driver_opts: {type: nfs, o: 'addr=10.0.0.1', device: ':/x'}}}",
+            "mount NFS",
+        ),
+        (
+            "volumes: {v: {driver: rexray}}",
+            "line 2: volume v: volumes are directories of the nodes",
+        ),
+    ] {
+        refused(&[("c.yaml", &format!("services: {{a: {{image: a}}}}\n{object}"))], &[said]);
+    }
+}
+
+const BASE: &str = "
+services:
+  web:
+    image: web:1
+    command: [a, b]
+    environment: [A=1, B=2]
+    ports: [80:80]
+    volumes: [./a:/data, ./b:/other]
+    dns: 10.0.0.1
+    deploy: {replicas: 2, labels: [x=1]}
+    labels: {l: '1'}
+    healthcheck: {test: [CMD, a], retries: 7}
+    logging: {driver: a, options: {x: y}}
+    cap_add: [SYS_TIME]
+";
+const OVER: &str = "
+services:
+  web:
+    command: [c]
+    environment: {B: '3', C: '4'}
+    ports: [80:80, 443:443]
+    volumes: ['./c:/data']
+    dns: [10.0.0.2]
+    deploy: {replicas: 5, labels: {y: '2'}}
+    healthcheck: {test: b}
+    labels: !override {m: '2'}
+    cap_add: !reset []
+  api: {image: 'api:1', command: !reset null}
+";
+
+#[test]
+fn a_mistake_in_an_object_is_not_repeated_by_its_users() {
+    let text = "services: {a: {image: a, secrets: [key], networks: [n], volumes: ['v:/v']}}
+secrets: {key: {file: none}}\nnetworks: {n: {driver: x}}\nvolumes: {v: {driver: x}}";
+    let error = with(&[("c.yaml", text)], &[], |request, host| translate(request, host));
+    let lines: Vec<_> = error.expect_err("refused").faults.iter().map(|it| it.place.line).collect();
+    assert_eq!(lines, [3, 4, 2]);
+}
+
+#[test]
+fn later_files_are_merged_into_earlier_ones() {
+    let (value, warnings) = read(&[("c1.yaml", BASE), ("c2.yaml", OVER)]);
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    let web = &value["services"]["shop_web"];
+    let container = &web["TaskTemplate"]["Runtime"]["Container"];
+    let program = &container["Program"];
+    assert_eq!(program["Command"], json!(["c"]));
+    assert_eq!(program["Env"], json!({"A": "1", "B": "3", "C": "4"}));
+    assert_eq!(web["TaskTemplate"]["Ports"].as_array().map(Vec::len), Some(2));
+    let mounts = program["Mounts"].as_array().expect("a list").iter();
+    let mounts: Vec<_> = mounts.map(|mount| &mount["Source"]["Bind"]["Path"]).collect();
+    assert_eq!(mounts, ["/shop/b", "/shop/c"]);
+    assert_eq!(container["Dns"]["Servers"], json!(["10.0.0.1", "10.0.0.2"]));
+    assert_eq!(web["Mode"], json!({"Replicated": {"Replicas": 5}}));
+    assert_eq!((&web["Labels"]["x"], &web["Labels"]["y"]), (&json!("1"), &json!("2")));
+    assert_eq!(container["Labels"], json!({"m": "2"}));
+    assert_eq!(container["CapabilityAdd"], json!([]));
+    assert_eq!(web["TaskTemplate"]["HealthCheck"]["Retries"], 7);
+    assert!(value["services"]["shop_api"].is_object());
+    let list = "services: {web: {ports: {a: b}}}";
+    refused(
+        &[("c1.yaml", BASE), ("c2.yaml", list)],
+        &["c2.yaml, line 1: services.web.ports has another form"],
+    );
+}
+
+#[test]
+fn services_extend_others_and_files_include_others() {
+    let main = "
+include:
+- sub/db.yaml
+- {path: [sub/api.yaml], project_directory: ., env_file: sub/api.env}
+services:
+  web:
+    extends: {file: sub/base.yaml, service: web}
+    environment: {B: '3'}
+    depends_on: [db]
+  other: {extends: web, image: 'other:1'}
+";
+    let files = [
+        ("c.yaml", main),
+        ("sub/db.yaml", "services: {db: {image: 'db:$VERSION', volumes: ['./data:/data']}}"),
+        ("sub/.env", "VERSION=17\n"),
+        ("sub/api.yaml", "services: {api: {image: 'api:$VERSION', volumes: ['./data:/data']}}"),
+        ("sub/api.env", "VERSION=3\n"),
+        (
+            "sub/base.yaml",
+            "services:\n  web: {extends: root, environment: [A=1, B=2], volumes: ['./w:/w']}\n  root: {image: 'web:1', user: '7'}",
+        ),
+    ];
+    let (value, warnings) = read(&files);
+    assert_eq!(warnings, [""; 0]);
+    let container =
+        |name: &str| value["services"][name]["TaskTemplate"]["Runtime"]["Container"].clone();
+    let path =
+        |name: &str| container(name)["Program"]["Mounts"][0]["Source"]["Bind"]["Path"].clone();
+    assert_eq!(
+        (&container("shop_db")["Image"], path("shop_db")),
+        (&json!("db:17"), json!("/shop/sub/data"))
+    );
+    assert_eq!(
+        (&container("shop_api")["Image"], path("shop_api")),
+        (&json!("api:3"), json!("/shop/data"))
+    );
+    let web = container("shop_web");
+    assert_eq!((&web["Image"], path("shop_web")), (&json!("web:1"), json!("/shop/sub/w")));
+    assert_eq!(
+        (&web["Program"]["Env"], &web["Program"]["User"]),
+        (&json!({"A": "1", "B": "3"}), &json!("7"))
+    );
+    assert_eq!(container("shop_other")["Image"], "other:1");
+    assert_eq!(container("shop_other")["Program"]["User"], "7");
+    for (text, said) in [
+        ("services: {a: {extends: b}, b: {extends: a}}", "extends itself"),
+        ("services: {a: {extends: {file: none.yaml, service: a}}}", "none.yaml does not exist"),
+        ("services: {a: {extends: b}}", "has no service b"),
+        ("include: [c.yaml]\nservices: {a: {image: a}}", "includes itself"),
+        ("include: ['https://x/c.yaml']\nservices: {a: {image: a}}", "is not a file"),
+    ] {
+        refused(&[("c.yaml", text)], &[said]);
+    }
+}
+
+#[test]
+fn services_wait_for_others() {
+    let text = "
+services:
+  web:
+    image: a
+    depends_on: {db: {condition: service_healthy}, migrate: {condition: service_completed_successfully}}
+    links: ['db:database']
+  db: {image: a}
+  migrate: {image: a, restart: 'no', depends_on: [db]}
+";
+    let (value, _) = read(&[("c.yaml", text)]);
+    let service = |name: &str| &value["services"][name];
+    assert_eq!(service("shop_web")["DependsOn"], json!(["shop_db", "shop_migrate"]));
+    assert_eq!(
+        service("shop_migrate")["Mode"],
+        json!({"ReplicatedJob": {"TotalCompletions": 1, "MaxConcurrent": 0}})
+    );
+    let network = "/TaskTemplate/Runtime/Container/Program/Networks/0/Aliases";
+    assert_eq!(service("shop_db").pointer(network), Some(&json!(["db", "database"])));
+    let cycle = "services:\n  a: {image: a, depends_on: [b]}\n  b: {image: a, depends_on: [c]}\n  c: {image: a, depends_on: [b]}";
+    refused(&[("c.yaml", cycle)], &["never start: b → c → b"]);
+}
+
+#[test]
+fn profiles_choose_services() {
+    let text = "services:\n  a: {image: a}\n  b: {image: b, profiles: [debug], depends_on: [a]}";
+    let names = |profiles: &[&str]| {
+        let stack = stack_of(&[("c.yaml", text)], profiles);
+        stack.services.iter().map(|spec| spec.name.to_string()).collect::<Vec<_>>()
+    };
+    assert_eq!(names(&[]), ["shop_a"]);
+    assert_eq!(names(&["other"]), ["shop_a"]);
+    assert_eq!(names(&["debug"]), ["shop_a", "shop_b"]);
+    assert_eq!(names(&["*"]), ["shop_a", "shop_b"]);
+    let needs = "services:\n  a: {image: a, depends_on: [b]}\n  b: {image: b, profiles: [debug]}";
+    refused(&[("c.yaml", needs)], &["line 2: ", "b is in a profile that is not active"]);
+}
+
+#[test]
+fn the_merged_file_has_the_same_meaning() {
+    let text = "
+x-common: &common
+  restart: always
+  environment: {A: '$OWN', B: 'a$$b', C: \"tab\\t: #x\", D: 1.5, E: ~, F: '', G: 'yes'}
+services:
+  web:
+    <<: *common
+    image: web:$TAG
+    command: ['sh', -c, \"echo 'a: b' # c\\nexit 1\"]
+    ports:
+    - {target: 80, published: 8080}
+    - 22:22
+    volumes: [./a:/a, 'data:/b']
+    tmpfs: []
+    labels: {}
+volumes:
+  data:
+";
+    let files = [("c.yaml", text)];
+    let (merged, _) =
+        with(&files, &[], |request, host| merged(request, host, true)).expect("valid");
+    assert!(merged.contains("image: web:1.10") && merged.contains("/shop/a:/a"), "{merged}");
+    assert_eq!(read(&[("c.yaml", &merged)]).0, read(&files).0, "{merged}");
+    let kept = with(&files, &[], |request, host| super::merged(request, host, false));
+    let (kept, _) = kept.expect("valid");
+    assert!(kept.contains("\"web:$TAG\"") && kept.contains("\"a$$b\""), "{kept}");
+    assert_eq!(read(&[("c.yaml", &kept)]).0, read(&files).0, "{kept}");
+}

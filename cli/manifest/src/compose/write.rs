@@ -1,0 +1,88 @@
+//! Writes the content of Compose files as YAML.
+
+use super::item::{Item, Value};
+
+/// Words that YAML does not read as texts, at least in its older version.
+const SPECIAL: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
+/// Signs that are harmless within a text without quotes.
+const PLAIN: &str = "_./:=@%+-";
+
+/// The text of a whole file. With `escapes`, dollar signs are doubled, because the file has no variables any more.
+pub(super) fn yaml(item: &Item, escapes: bool) -> String {
+    let mut writer = Writer { out: String::new(), escapes };
+    writer.value(item, 0);
+    writer.out.trim_start().to_owned()
+}
+
+struct Writer {
+    out: String,
+    escapes: bool,
+}
+
+impl Writer {
+    /// Writes a value behind its key or dash. `depth` is the indentation of what it contains.
+    fn value(&mut self, item: &Item, depth: usize) {
+        match &item.value {
+            Value::Nothing => self.out.push('\n'),
+            Value::Word(word) if !word.contains(['\n', '$']) => {
+                self.out.push(' ');
+                self.out.push_str(word);
+                self.out.push('\n');
+            }
+            Value::Word(text) | Value::Text(text) => {
+                let text = if self.escapes { text.replace('$', "$$") } else { text.clone() };
+                self.out.push(' ');
+                self.out.push_str(&quoted(&text));
+                self.out.push('\n');
+            }
+            Value::List(items) if items.is_empty() => self.out.push_str(" []\n"),
+            Value::Fields(fields) if fields.is_empty() => self.out.push_str(" {}\n"),
+            Value::List(items) => {
+                self.out.push('\n');
+                for item in items {
+                    self.indent(depth);
+                    self.out.push('-');
+                    self.inner(item, depth);
+                }
+            }
+            Value::Fields(fields) => {
+                self.out.push('\n');
+                for field in fields {
+                    self.indent(depth);
+                    self.out.push_str(&quoted(&field.name));
+                    self.out.push(':');
+                    self.value(&field.item, depth + 1);
+                }
+            }
+            Value::Marked(_, inner) => self.value(inner, depth),
+        }
+    }
+
+    /// Writes an item of a list. The first key of an object stands behind the dash.
+    fn inner(&mut self, item: &Item, depth: usize) {
+        let start = self.out.len();
+        self.value(item, depth + 1);
+        let written = self.out.split_off(start);
+        match (&item.value, written.strip_prefix('\n')) {
+            (Value::Fields(_) | Value::List(_), Some(rest)) => {
+                self.out.push(' ');
+                self.out.push_str(rest.trim_start());
+            }
+            _ => self.out.push_str(&written),
+        }
+    }
+
+    fn indent(&mut self, depth: usize) {
+        self.out.push_str(&"  ".repeat(depth));
+    }
+}
+
+/// A text with quotes if it needs them.
+fn quoted(text: &str) -> String {
+    let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '/')
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || PLAIN.contains(c))
+        && !text.ends_with(':')
+        && !SPECIAL.contains(&text.to_lowercase().as_str());
+    // A JSON text is a YAML text.
+    if is_plain { text.to_owned() } else { serde_json::Value::from(text).to_string() }
+}

@@ -1,0 +1,62 @@
+//! Texts with `{{`. Docker Swarm expands templates like `{{.Node.Hostname}}` in the environment,
+//! in host names and in the sources of mounts, but nowhere else.
+
+use swarm_model::template;
+
+/// Two opening braces in a text in which templates are expanded.
+const BRACES: &str = r#"{{"{{"}}"#;
+/// The starts of Docker's templates.
+const OBJECTS: [&str; 3] = [".Service.", ".Node.", ".Task."];
+
+/// A text that reaches the program unchanged.
+pub fn literal(text: &str) -> String {
+    text.replace("{{", BRACES)
+}
+
+/// The text that reaches the program, if `text` has no templates.
+pub fn plain(text: &str) -> String {
+    template::written(text).replace(BRACES, "{{")
+}
+
+/// A text in which Docker Swarm's templates are expanded. Other braces reach the program unchanged.
+///
+/// # Errors
+/// For a template with a field that does not exist here.
+pub fn expanded(text: &str) -> Result<String, String> {
+    if !text.contains("{{") {
+        return Ok(text.to_owned());
+    }
+    let is_template = text.split("{{").skip(1).any(|rest| {
+        let field = rest.trim_start();
+        OBJECTS.iter().any(|object| field.starts_with(object))
+    });
+    if !is_template {
+        return Ok(literal(text));
+    }
+    template::check(&template::stored(text)).map_err(|error| error.to_string())?;
+    Ok(text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_templates_of_docker_swarm_are_expanded() {
+        let context = template::Context { node_hostname: "a".into(), ..Default::default() };
+        for (text, want) in [
+            ("plain {x}", "plain {x}"),
+            ("on {{.Node.Hostname}}", "on a"),
+            ("on {{ .Node.Hostname }}", "on a"),
+            ("{{.Message}} {{range .x}}", "{{.Message}} {{range .x}}"),
+        ] {
+            let read = expanded(text).expect(text);
+            let shown = template::expand(&template::stored(&read), &context);
+            assert_eq!(shown.as_deref(), Ok(want), "{text}");
+            let read = template::stored(&literal(text));
+            assert_eq!(template::expand(&read, &context).as_deref(), Ok(text));
+            assert_eq!(plain(&read), text);
+        }
+        assert!(expanded("{{.Node.Platform.OS}}").is_err_and(|reason| reason.contains("unknown")));
+    }
+}

@@ -1,0 +1,120 @@
+//! The content of a file in any format, as a tree of values with their lines.
+
+/// Maximum depth of nested values.
+pub const DEPTH_MAX: usize = 64;
+
+/// A value and its position.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Node {
+    /// The line in which it begins, from 1.
+    pub line: usize,
+    /// The value.
+    pub value: Value,
+}
+
+/// A value of any format.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Value {
+    /// `null`, or a field without a value.
+    Nothing,
+    /// A scalar without quotes. The type of the field decides whether it is a number, a bool or a text, so the
+    /// version 1.10 keeps its zero in a text field.
+    Word(String),
+    /// A text in quotes.
+    Text(String),
+    /// A list.
+    List(Vec<Node>),
+    /// An object. Each name occurs once.
+    Fields(Vec<Field>),
+    /// A value with a tag of Compose files; see [`yaml::documents`](crate::yaml::documents).
+    Marked(Mark, Box<Node>),
+}
+
+/// The tags of Compose files. They say how a value is merged into that of an earlier file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mark {
+    /// `!reset`: the earlier value is removed.
+    Reset,
+    /// `!override`: the earlier value is replaced, not merged.
+    Override,
+}
+
+/// A value with a name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Field {
+    /// Its name.
+    pub name: String,
+    /// The line of the name.
+    pub line: usize,
+    /// Its value.
+    pub node: Node,
+}
+
+/// Why a file cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fault {
+    /// The line of the mistake, from 1.
+    pub line: usize,
+    /// What is wrong, and how to write it.
+    pub reason: String,
+}
+
+impl Fault {
+    /// A mistake in this line.
+    pub fn new(line: usize, reason: impl Into<String>) -> Self {
+        Self { line, reason: reason.into() }
+    }
+
+    /// The error for a value that is nested too deeply.
+    pub fn too_deep(line: usize) -> Self {
+        Self::new(line, format!("more than {DEPTH_MAX} levels of nesting"))
+    }
+}
+
+impl Node {
+    /// The field `name`, regardless of upper and lower case.
+    pub fn field(&self, name: &str) -> Option<&Field> {
+        match &self.value {
+            Value::Fields(fields) => {
+                fields.iter().find(|field| field.name.eq_ignore_ascii_case(name))
+            }
+            Value::Nothing
+            | Value::Word(_)
+            | Value::Text(_)
+            | Value::List(_)
+            | Value::Marked(..) => None,
+        }
+    }
+
+    /// The line of the field at a path like `TaskTemplate.Ports`, or of its closest parent in the file.
+    pub fn line_of(&self, path: &str) -> usize {
+        let (mut node, mut line) = (self, self.line);
+        for name in path.split('.') {
+            // The path or the file may lack the name of an enum's variant.
+            let Some(field) = node.field(name) else { break };
+            (node, line) = (&field.node, field.line);
+        }
+        line
+    }
+
+    /// The text of a scalar.
+    pub fn text(&self) -> Option<&str> {
+        match &self.value {
+            Value::Word(text) | Value::Text(text) => Some(text),
+            Value::Nothing | Value::List(_) | Value::Fields(_) | Value::Marked(..) => None,
+        }
+    }
+}
+
+/// Adds a field to an object.
+///
+/// # Errors
+/// When the object already has a field with this name.
+pub fn add(fields: &mut Vec<Field>, field: Field) -> Result<(), Fault> {
+    if let Some(first) = fields.iter().find(|other| other.name == field.name) {
+        let reason = format!("\"{}\" occurs twice, first in line {}", field.name, first.line);
+        return Err(Fault::new(field.line, reason));
+    }
+    fields.push(field);
+    Ok(())
+}

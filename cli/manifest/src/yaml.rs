@@ -1,0 +1,275 @@
+//! Parses YAML and records the line of each value. Accepts anchors, aliases and merged fields (`<<`).
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput, Tag};
+
+use crate::tree::{DEPTH_MAX, Fault, Field, Mark, Node, Value, add};
+
+/// Maximum number of values in a file. Otherwise a few lines with aliases of aliases could fill the memory.
+const NODES_MAX: usize = 200_000;
+/// The field whose content is merged into the object that contains it.
+const MERGE: &str = "<<";
+/// The start of the parser's error about a line within brackets that is indented too little.
+const INDENTATION: &str = "invalid indentation";
+/// The most lines of a file that are indented for the parser.
+const INDENTED_MAX: usize = 1000;
+/// The number of spaces that indent such a line. Keys are indented less.
+const COLUMNS: usize = 256;
+
+/// Parses a file with a single document.
+///
+/// # Errors
+/// The first line that is not YAML, and a second document.
+pub fn parse(text: &str) -> Result<Node, Fault> {
+    let mut documents = read(text, false)?.into_iter();
+    let first = documents.next().unwrap_or(Node { line: 1, value: Value::Nothing });
+    match documents.next() {
+        None => Ok(first),
+        Some(second) => {
+            let reason = "a second document begins here: write everything into one document";
+            Err(Fault::new(second.line, reason))
+        }
+    }
+}
+
+/// Parses a file with any number of documents, in which values may have the tags of Compose files.
+///
+/// # Errors
+/// The first line that is not YAML.
+pub fn documents(text: &str) -> Result<Vec<Node>, Fault> {
+    read(text, true)
+}
+
+/// Parses a file. Many files close a list like `[` at the indentation of its key. The specification forbids that,
+/// and so does the parser, but other programs accept it. Within brackets, indentation has no meaning, so such
+/// lines are indented here.
+fn read(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
+    let (mut text, mut last) = (Cow::Borrowed(text), 0);
+    for _ in 0..INDENTED_MAX {
+        match read_strictly(&text, allows_marks) {
+            Err(fault) if fault.reason.starts_with(INDENTATION) && fault.line != last => {
+                last = fault.line;
+                text = indented(&text, last).into();
+            }
+            read => return read.map_err(|fault| explained(&text, fault)),
+        }
+    }
+    read_strictly(&text, allows_marks)
+}
+
+/// The error, or its cause if that cannot be seen in an editor. The parser may only notice it in the next line.
+fn explained(text: &str, fault: Fault) -> Fault {
+    let lines = text.lines().enumerate().take(fault.line).skip(fault.line.saturating_sub(2));
+    match lines.into_iter().find(|(_, line)| line.contains('\u{a0}')) {
+        Some((at, _)) => Fault::new(at + 1, "a no-break space: replace it by a usual one"),
+        None => fault,
+    }
+}
+
+fn read_strictly(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
+    let events = Parser::new_from_str(text);
+    let mut reader = Reader { events, anchors: BTreeMap::new(), left: NODES_MAX, allows_marks };
+    let mut documents = Vec::new();
+    loop {
+        let (event, span) = reader.next()?;
+        match event {
+            Event::StreamEnd => return Ok(documents),
+            Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd | Event::Nothing => {}
+            event => documents.push(reader.node(event, span, 0)?),
+        }
+    }
+}
+
+/// The text with more spaces at the start of a line.
+fn indented(text: &str, line: usize) -> String {
+    let start = text.split_inclusive('\n').take(line.saturating_sub(1)).map(str::len).sum();
+    let (before, after) = text.split_at(start);
+    [before, &" ".repeat(COLUMNS), after].concat()
+}
+
+struct Reader<'a> {
+    events: Parser<'a, StrInput<'a>>,
+    /// The values with anchors, for their aliases.
+    anchors: BTreeMap<usize, Node>,
+    /// Number of further values that are allowed.
+    left: usize,
+    /// Whether values may have the tags of Compose files.
+    allows_marks: bool,
+}
+
+impl<'a> Reader<'a> {
+    fn next(&mut self) -> Result<(Event<'a>, Span), Fault> {
+        let fault = |error: ScanError| Fault::new(error.marker().line(), error.info());
+        let end = || Ok((Event::StreamEnd, Span::default()));
+        self.events.next_event().unwrap_or_else(end).map_err(fault)
+    }
+
+    /// Reads the value that begins with `event`.
+    fn node(&mut self, event: Event<'a>, span: Span, depth: usize) -> Result<Node, Fault> {
+        let line = span.start.line();
+        if depth > DEPTH_MAX {
+            return Err(Fault::too_deep(line));
+        }
+        let (anchor, mark, value) = match event {
+            Event::Scalar(text, style, anchor, tag) => {
+                let mark = self.mark(tag.as_deref());
+                let tag = tag.as_deref().filter(|_| mark.is_none());
+                (anchor, mark, scalar(line, &text, style, tag)?)
+            }
+            Event::SequenceStart(anchor, tag) => {
+                (anchor, self.mark(tag.as_deref()), self.list(depth)?)
+            }
+            Event::MappingStart(anchor, tag) => {
+                (anchor, self.mark(tag.as_deref()), self.fields(depth)?)
+            }
+            Event::Alias(anchor) => {
+                let node = self.anchors.get(&anchor).cloned();
+                let node = node.ok_or_else(|| {
+                    Fault::new(
+                        line,
+                        "the alias refers to a value that contains \
+                    it",
+                    )
+                })?;
+                self.count(line, size(&node))?;
+                return Ok(Node { line, ..node });
+            }
+            other => return Err(Fault::new(line, format!("{other:?} is no value"))),
+        };
+        self.count(line, 1)?;
+        let value = match mark {
+            Some(mark) => Value::Marked(mark, Box::new(Node { line, value })),
+            None => value,
+        };
+        let node = Node { line, value };
+        if anchor > 0 {
+            self.anchors.insert(anchor, node.clone());
+        }
+        Ok(node)
+    }
+
+    /// The mark that a tag stands for.
+    fn mark(&self, tag: Option<&Tag>) -> Option<Mark> {
+        match tag.filter(|tag| self.allows_marks && tag.handle == "!")?.suffix.as_str() {
+            "reset" => Some(Mark::Reset),
+            "override" => Some(Mark::Override),
+            _ => None,
+        }
+    }
+
+    fn count(&mut self, line: usize, nodes: usize) -> Result<(), Fault> {
+        let left = self.left.checked_sub(nodes);
+        let reason = || Fault::new(line, format!("more than {NODES_MAX} values, with aliases"));
+        self.left = left.ok_or_else(reason)?;
+        Ok(())
+    }
+
+    fn list(&mut self, depth: usize) -> Result<Value, Fault> {
+        let mut items = Vec::new();
+        loop {
+            match self.next()? {
+                (Event::SequenceEnd, _) => return Ok(Value::List(items)),
+                (event, span) => items.push(self.node(event, span, depth + 1)?),
+            }
+        }
+    }
+
+    fn fields(&mut self, depth: usize) -> Result<Value, Fault> {
+        let (mut fields, mut merged) = (Vec::new(), Vec::new());
+        loop {
+            let (event, span) = self.next()?;
+            let line = span.start.line();
+            let name = match event {
+                Event::MappingEnd => break,
+                event => self.node(event, span, depth + 1)?,
+            };
+            let name = name.text().ok_or_else(|| {
+                Fault::new(
+                    line,
+                    "a list or an object cannot be the name of a \
+                field",
+                )
+            });
+            let name = name?.to_owned();
+            let (event, span) = self.next()?;
+            let node = self.node(event, span, depth + 1)?;
+            if name == MERGE {
+                merged.extend(objects(node)?);
+            } else {
+                add(&mut fields, Field { name, line, node })?;
+            }
+        }
+        for field in merged {
+            if fields.iter().all(|own| own.name != field.name) {
+                fields.push(field);
+            }
+        }
+        Ok(Value::Fields(fields))
+    }
+}
+
+/// The fields of a merged value, which is an object or a list of objects. Earlier objects take precedence.
+fn objects(node: Node) -> Result<Vec<Field>, Fault> {
+    match node.value {
+        Value::Fields(fields) => Ok(fields),
+        Value::List(items) => {
+            let all: Result<Vec<_>, _> = items.into_iter().map(objects).collect();
+            Ok(all?.into_iter().flatten().collect())
+        }
+        Value::Nothing | Value::Word(_) | Value::Text(_) | Value::Marked(..) => {
+            Err(Fault::new(node.line, "<< needs an object, usually an alias like *common"))
+        }
+    }
+}
+
+fn scalar(line: usize, text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Result<Value, Fault> {
+    let is_text = match tag {
+        None => style != ScalarStyle::Plain,
+        Some(tag) if tag.is_yaml_core_schema() => tag.suffix == "str",
+        Some(tag) => return Err(Fault::new(line, format!("the tag {tag} is not supported"))),
+    };
+    Ok(match text {
+        _ if is_text => Value::Text(text.to_owned()),
+        "" | "~" | "null" | "Null" | "NULL" => Value::Nothing,
+        word => Value::Word(word.to_owned()),
+    })
+}
+
+/// Number of values in a value, including itself.
+fn size(node: &Node) -> usize {
+    1 + match &node.value {
+        Value::Nothing | Value::Word(_) | Value::Text(_) => 0,
+        Value::List(items) => items.iter().map(size).sum(),
+        Value::Fields(fields) => fields.iter().map(|field| size(&field.node)).sum(),
+        Value::Marked(_, node) => size(node),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brackets_may_be_closed_at_the_indentation_of_their_key() {
+        let strict = "a:\n  b: [x, {c: 'd e'}]\n  f: g\n";
+        for loose in [
+            "a:\n  b: [\n    x, {c: 'd e'}\n  ]\n  f: g\n",
+            "a:\n  b: [\n  x,\n  # [\n  {\n  c: 'd\n  e'}\n  ]\n  f: g\n",
+            "a:\n  b: [x, {c: 'd e'\n}\n]\n  f: g\n",
+        ] {
+            let lines = |text: &str| format!("{:?}", parse(text).expect(text));
+            let plain = |text: &str| {
+                let numbers = |c: char| c.is_ascii_digit();
+                lines(text).split(numbers).collect::<String>()
+            };
+            assert_eq!(plain(loose), plain(strict), "{loose}");
+        }
+        let last = parse("a:\n  b: [\n  ]\n  f: g\n  f: h").expect_err("twice");
+        assert_eq!(last.line, 5, "{last:?}");
+        let copied = parse("a:\n  b:\u{a0}c\n  d: e").expect_err("is no space");
+        assert!(copied.line == 2 && copied.reason.starts_with("a no-break space"), "{copied:?}");
+        assert!(parse("a: [\n").is_err() && parse("a:\n  b: c\n d: e").is_err());
+    }
+}

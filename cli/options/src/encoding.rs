@@ -1,0 +1,99 @@
+//! Decodes text files: with or without a byte-order mark, in UTF-8 or UTF-16, with any line endings.
+//!
+//! Other encodings are not guessed, since the same bytes mean different letters in each.
+
+/// The byte-order mark that Windows writes at the start of a file. It is not part of the text.
+pub const MARK: char = '\u{feff}';
+
+/// Decodes `bytes`. Removes byte-order marks at the start of lines, since joined files have several, and ends each
+/// line with `\n` alone.
+///
+/// # Errors
+/// The message names the line that cannot be read, the reason, and how to save the file.
+pub fn text(bytes: &[u8]) -> Result<String, String> {
+    let text = match bytes {
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
+            return Err("line 1: it is saved as UTF-32: save the file as UTF-8".to_owned());
+        }
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
+        _ => utf8(bytes)?.to_owned(),
+    };
+    if let Some(at) = text.find('\0') {
+        let line = line_of(&text.as_bytes()[..at]);
+        return Err(format!("line {line}: a NUL byte, as in UTF-16: save the file as UTF-8"));
+    }
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let lines: Vec<_> = text.split('\n').map(|line| line.trim_start_matches(MARK)).collect();
+    Ok(lines.join("\n"))
+}
+
+fn utf8(bytes: &[u8]) -> Result<&str, String> {
+    std::str::from_utf8(bytes).map_err(|error| {
+        let (good, bad) = bytes.split_at(error.valid_up_to());
+        let (line, byte) = (line_of(good), bad.first().copied().unwrap_or_default());
+        format!("line {line}: the byte 0x{byte:02x} is not UTF-8: save the file as UTF-8")
+    })
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
+    let (units, rest) = bytes.as_chunks::<2>();
+    let mut text = String::with_capacity(units.len());
+    for c in char::decode_utf16(units.iter().copied().map(unit)) {
+        text.push(c.map_err(|_half| broken(&text))?);
+    }
+    if rest.is_empty() { Ok(text) } else { Err(broken(&text)) }
+}
+
+fn broken(read: &str) -> String {
+    let line = line_of(read.as_bytes());
+    format!("line {line}: it is saved as UTF-16 and damaged: save the file as UTF-8")
+}
+
+/// The number of the line that contains the position after `before`.
+fn line_of(before: &[u8]) -> usize {
+    before.iter().filter(|byte| **byte == b'\n').count() + 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The text in UTF-16, which Windows calls "Unicode".
+    fn wide(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(bytes).collect()
+    }
+
+    #[test]
+    fn all_encodings_of_a_text_give_the_same_result() {
+        let clean = "A=größe\n\nB=🚀\n";
+        let windows = format!("{MARK}{}", clean.replace('\n', "\r\n"));
+        for bytes in [
+            clean.into(),
+            windows.clone().into(),
+            clean.replace('\n', "\r").into_bytes(),
+            wide(&windows, u16::to_le_bytes),
+            wide(&windows, u16::to_be_bytes),
+            format!("{MARK}A=größe\n\n{MARK}B=🚀\n").into_bytes(),
+        ] {
+            assert_eq!(text(&bytes).as_deref(), Ok(clean), "{bytes:x?}");
+        }
+        assert_eq!(text(b"").as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn a_file_that_is_not_text_is_refused_with_its_line_and_a_hint() {
+        let mut cut = wide(&format!("{MARK}a\nb"), u16::to_le_bytes);
+        cut.pop();
+        for (bytes, expected) in [
+            (&b"A=1\nB=gr\xf6\xdfe\n"[..], "line 2: the byte 0xf6 is not UTF-8"),
+            (b"A=1\nB\0=\0", "line 2: a NUL byte"),
+            (&cut, "line 2: it is saved as UTF-16 and damaged"),
+            (b"\xff\xfe\0\0A\0\0\0", "line 1: it is saved as UTF-32"),
+        ] {
+            let refused = text(bytes).expect_err(expected);
+            assert!(refused.starts_with(expected), "{refused}");
+            assert!(refused.ends_with("as UTF-8"), "{refused}");
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! Parsers for the values of command line options. Each takes a text and returns a value, or the reason why the
+//! text is invalid.
+//!
+//! Durations, sizes and lists of words are parsed by `swarm-manifest`, since files have them, too.
+
+pub mod address;
+pub mod command;
+pub mod config_mount;
+pub mod encoding;
+pub mod fuzz;
+pub mod generic;
+pub mod key_value;
+pub mod moment;
+pub mod mount;
+pub mod network;
+pub mod publish;
+pub mod template;

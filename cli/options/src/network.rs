@@ -1,0 +1,70 @@
+//! The networks of a service: `host`, `none`, or networks of the cluster with other names for the service.
+
+use swarm_model::container::Network;
+use swarm_model::id::ObjectId;
+use swarm_model::runtime::NetworkReference;
+
+/// A network in which tasks can be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Joined {
+    /// The network of the node, or none.
+    Own(Network),
+    /// A network of the cluster, which adds the id.
+    Cluster(NetworkReference),
+}
+
+/// Reads `host`, `none`, `NAME`, or `name=NAME,alias=NAME`.
+///
+/// # Errors
+/// For other fields, and names that are invalid.
+pub fn parse(text: &str) -> Result<Joined, String> {
+    match text {
+        "host" => Ok(Joined::Own(Network::Host)),
+        "none" => Ok(Joined::Own(Network::None)),
+        _ => reference(text).map(Joined::Cluster),
+    }
+}
+
+/// Reads a network of the cluster.
+///
+/// # Errors
+/// The same as for [`parse`].
+pub fn reference(text: &str) -> Result<NetworkReference, String> {
+    let (mut name, mut aliases) = (None, Vec::new());
+    for part in text.split(',') {
+        match part.split_once('=') {
+            None if name.is_none() => name = Some(part.to_owned()),
+            Some(("name", value)) if name.is_none() => name = Some(value.to_owned()),
+            Some(("alias", value)) => {
+                aliases.push(value.parse().map_err(|error| format!("alias {value}: {error}"))?);
+            }
+            _ => {
+                return Err(format!(
+                    "\"{part}\" is unknown: write it like name=shop,alias=database"
+                ));
+            }
+        }
+    }
+    let name = name.filter(|name| !name.is_empty()).ok_or("it needs a name")?;
+    Ok(NetworkReference { network: ObjectId::default(), name, aliases })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn networks_are_read_as_docker_writes_them() {
+        assert_eq!(parse("host"), Ok(Joined::Own(Network::Host)));
+        let shop = |aliases: &[&str]| {
+            let aliases = aliases.iter().map(|alias| alias.parse().expect("is a name")).collect();
+            NetworkReference { network: ObjectId::default(), name: "shop".to_owned(), aliases }
+        };
+        assert_eq!(reference("shop"), Ok(shop(&[])));
+        assert_eq!(reference("shop,alias=db"), Ok(shop(&["db"])));
+        assert_eq!(reference("name=shop,alias=db,alias=sql"), Ok(shop(&["db", "sql"])));
+        for text in ["", "name=", "shop,db", "shop,ip=10.0.0.1", "alias=db", "shop,alias=-"] {
+            assert!(reference(text).is_err(), "{text}");
+        }
+    }
+}

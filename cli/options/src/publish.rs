@@ -1,0 +1,117 @@
+//! Parses `--publish 8080:80`, and its long form `published=8080,target=80[,protocol=udp][,mode=host]`.
+
+use swarm_model::port::{ANY, HostPort, Port, Protocol, PublishMode};
+
+/// The syntax, for error messages.
+const FORM: &str = "8080:80 or published=8080,target=80";
+
+/// Parses the value of the option.
+///
+/// # Errors
+/// The message says which part is invalid.
+pub fn port(text: &str) -> Result<Port, String> {
+    if !text.contains('=') {
+        return short(text);
+    }
+    let (mut mode, mut published, mut target) = (PublishMode::Ingress, None, None);
+    let mut protocol = Protocol::Tcp;
+    for part in text.split(',') {
+        let (key, value) = part
+            .split_once('=')
+            .ok_or_else(|| format!("\"{part}\" is not KEY=VALUE: write it like {FORM}"))?;
+        match (key, value) {
+            ("mode", "host") => mode = PublishMode::Host,
+            ("mode", "ingress") => mode = PublishMode::Ingress,
+            ("mode", _) => return Err(format!("mode={value} is none of ingress, host")),
+            ("published", _) => published = Some(number(value)?),
+            ("target", _) => target = Some(number(value)?),
+            ("protocol", _) => protocol = value.parse().map_err(|error| format!("{error}"))?,
+            _ => return Err(format!("\"{key}\" is none of mode, published, target, protocol")),
+        }
+    }
+    let Some(target) = target else {
+        return Err(format!(
+            "target=, the port on which the program listens, is missing: write it like {FORM}"
+        ));
+    };
+    Ok(Port { protocol, target, published: published.unwrap_or(ANY), mode })
+}
+
+/// Parses `PORT` or `PORT/PROTOCOL` of a node.
+///
+/// # Errors
+/// The message says what is invalid.
+pub fn host_port(text: &str) -> Result<HostPort, String> {
+    let (digits, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+    let protocol = protocol.parse().map_err(|error| format!("{error}"))?;
+    Ok(HostPort { number: number(digits)?, protocol })
+}
+
+fn number(text: &str) -> Result<u16, String> {
+    let number = text.parse().ok().filter(|number| *number > 0);
+    number.ok_or_else(|| format!("\"{text}\" is not a port: use a number from 1 to 65535"))
+}
+
+/// Parses `PUBLISHED:TARGET[/PROTOCOL]`.
+fn short(text: &str) -> Result<Port, String> {
+    let (published, target) = text
+        .split_once(':')
+        .ok_or_else(|| format!("\"{text}\" has no port on the nodes: write it like {FORM}"))?;
+    if target.contains(':') {
+        return Err(format!(
+            "\"{text}\" has an address: nodes publish ports on all their addresses. Leave it out"
+        ));
+    }
+    let HostPort { number: target, protocol } = host_port(target)?;
+    Ok(Port { protocol, target, published: number(published)?, mode: PublishMode::Ingress })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_are_read_as_docker_does() {
+        let web = Port {
+            protocol: Protocol::Tcp,
+            target: 80,
+            published: 8080,
+            mode: PublishMode::Ingress,
+        };
+        for text in ["8080:80", "published=8080,target=80", "mode=ingress,target=80,published=8080"]
+        {
+            assert_eq!(port(text), Ok(web), "{text}");
+        }
+        let own = Port { mode: PublishMode::Host, ..web };
+        assert_eq!(port("target=80,protocol=tcp,published=8080,mode=host"), Ok(own));
+        let dns = Port { protocol: Protocol::Udp, ..web };
+        assert_eq!(port("8080:80/udp"), Ok(dns));
+        assert_eq!(port("published=8080,target=80,protocol=udp"), Ok(dns));
+        assert_eq!(port("mode=host,target=80"), Ok(Port { published: ANY, ..own }));
+        assert_eq!(host_port("8080"), Ok(web.host()));
+        assert_eq!(host_port("8080/udp"), Ok(dns.host()));
+        for wrong in ["", "0", "65536", "8080/sctp", "8080:80"] {
+            assert!(host_port(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        for (given, said) in [
+            ("", "has no port on the nodes"),
+            ("80", "has no port on the nodes"),
+            ("127.0.0.1:53:5353/udp", "has an address"),
+            ("8080:http", "\"http\" is not a port"),
+            ("mode=host,80", "is not KEY=VALUE"),
+            ("mode=host,published=80", "the port on which the program listens, is missing"),
+            ("mode=host,published=8000-8010,target=80", "\"8000-8010\" is not a port"),
+            ("mode=host,published=0,target=80", "from 1 to 65535"),
+            ("mode=host,published=80,target=80,protocol=sctp", "sctp"),
+            ("mode=bridge,published=80,target=80", "mode=bridge is none of"),
+            ("mode=host,published=80,target=80,proxy=yes", "\"proxy\" is none of"),
+        ] {
+            let refused = port(given).expect_err(given);
+            assert!(refused.contains(said), "{given}: {refused}");
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! `swarm network status`: the paths of containers' packets to the other nodes.
+
+use std::time::Duration;
+
+use clap::Args;
+use serde::Serialize;
+use swarm_model::units::Bytes;
+use swarm_node::api::{PathEntry, PathState};
+
+use crate::client::Client;
+use crate::exit::Failure;
+use crate::output::list::{self, Column, Cut, Row, ShowOptions};
+
+/// Show the paths between this node and the others
+///
+/// Measures the round trip to each node that runs containers in networks. Tasks on silent nodes get no new
+/// connections from this node.
+///
+/// JSON fields: NodeID Hostname Address State RoundTripUs LostPermille MTU SentBytes ReceivedBytes
+/// RefusedPackets.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    swarm network status\n  \
+    swarm network status --format '{{.Hostname}} {{.State}} {{.RoundTripUs}}'")]
+pub(super) struct NetworkStatus {
+    #[command(flatten)]
+    show: ShowOptions,
+}
+
+const COLUMNS: [Column; 8] = [
+    ("Hostname", "NODE", Cut::No),
+    ("Address", "ADDRESS", Cut::No),
+    ("State", "STATE", Cut::No),
+    ("RoundTripUs", "ROUND TRIP", Cut::No),
+    ("LostPermille", "LOSS", Cut::No),
+    ("MTU", "MTU", Cut::No),
+    ("SentBytes", "SENT", Cut::No),
+    ("ReceivedBytes", "RECEIVED", Cut::No),
+];
+
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+struct PathRow(PathEntry);
+
+impl Row for PathRow {
+    const KEY: &str = "NodeID";
+
+    fn cell(&self, field: &str) -> Option<String> {
+        let path = &self.0;
+        let text = match field {
+            "RoundTripUs" => path.round_trip_us.map(|time| {
+                let time = Duration::from_micros(time);
+                format!("{:.2} ms", time.as_secs_f64() * 1000.0)
+            }),
+            "LostPermille" => {
+                path.lost_permille.map(|lost| format!("{}.{} %", lost / 10, lost % 10))
+            }
+            "MTU" => path.mtu.map(|mtu| mtu.to_string()),
+            "SentBytes" => Some(Bytes(path.sent_bytes).to_string()),
+            "ReceivedBytes" => Some(Bytes(path.received_bytes).to_string()),
+            _ => return None,
+        };
+        // A silent node has no round trip now.
+        let is_old = path.state == PathState::Silent && field == "RoundTripUs";
+        Some(text.filter(|_| !is_old).unwrap_or_else(|| "-".to_owned()))
+    }
+}
+
+impl NetworkStatus {
+    /// Shows the paths.
+    ///
+    /// # Errors
+    /// When the node or its data plane does not answer.
+    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let paths: Vec<PathEntry> = client.get("/v1/paths", &[]).await?;
+        let rows: Vec<_> = paths.into_iter().map(PathRow).collect();
+        list::show(&rows, &COLUMNS, &self.show)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::id::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn unknown_values_are_dashes() {
+        let path = PathEntry {
+            node_id: NodeId::from_raw(1),
+            hostname: "alpha".to_owned(),
+            address: "10.0.0.1:4789".parse().ok(),
+            state: PathState::Up,
+            round_trip_us: Some(1234),
+            lost_permille: Some(25),
+            mtu: None,
+            sent_bytes: 3 << 20,
+            received_bytes: 0,
+            refused_packets: 0,
+        };
+        let cells = |path: PathEntry| {
+            let text = list::render(&[PathRow(path)], &COLUMNS, &Default::default());
+            let text = text.expect("is shown");
+            let words = text.lines().nth(1).expect("a row").split("  ").map(str::trim);
+            words.filter(|word| !word.is_empty()).map(str::to_owned).collect::<Vec<_>>()
+        };
+        let want = ["alpha", "10.0.0.1:4789", "up", "1.23 ms", "2.5 %", "-", "3MiB", "0B"];
+        assert_eq!(cells(path.clone()), want);
+        assert_eq!(cells(PathEntry { state: PathState::Silent, ..path })[2..4], ["silent", "-"]);
+    }
+}

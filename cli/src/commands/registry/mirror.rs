@@ -1,0 +1,71 @@
+//! `swarm registry mirror`: other addresses at which all nodes reach a registry.
+
+use clap::Args;
+use swarm_images::Mirrors;
+use swarm_model::config::ConfigSpec;
+use swarm_model::kind::Kind;
+use swarm_model::name::Name;
+use swarm_model::secret::REGISTRY_LABEL;
+use swarm_node::api::types::Written;
+
+use super::{host, object_name};
+use crate::client::Client;
+use crate::commands::object::{self, Entry};
+use crate::exit::{Exit, Failure};
+use crate::output;
+
+/// Set the mirrors that all nodes ask before a registry
+///
+/// Without an address, the command shows the mirrors. A registry without TLS is declared as its own mirror, with
+/// http://. It is then also used for `swarm image push`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    swarm registry mirror docker.io https://mirror.example\n  \
+    swarm registry mirror 10.0.0.5:5000 http://10.0.0.5:5000\n  \
+    swarm registry mirror --rm docker.io")]
+pub(crate) struct Mirror {
+    /// Host and port of the registry, as in the names of its images
+    registry: String,
+    /// Addresses of mirrors, like https://mirror.example, in the order in which they are asked
+    #[arg(value_name = "ADDRESS", conflicts_with = "rm", value_parser = Mirrors::check)]
+    addresses: Vec<String>,
+    /// Remove the mirrors
+    #[arg(long)]
+    rm: bool,
+}
+
+impl Mirror {
+    /// Shows, sets or removes the mirrors.
+    ///
+    /// # Errors
+    /// When there are none to show or remove, or the node refuses the change.
+    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let registry = host(&self.registry);
+        let path = object::path(Kind::Config, &object_name(registry));
+        let none = || Failure::new(Exit::NotFound, format!("{registry} has no mirrors"));
+        if self.rm {
+            return match client.delete(&path, &[]).await {
+                Err(failure) if failure.is_not_found() => Err(none()),
+                removed => removed.map(drop),
+            };
+        }
+        let known = match client.get::<Entry<ConfigSpec>>(&path, &[]).await {
+            Err(failure) if failure.is_not_found() => None,
+            known => Some(known?),
+        };
+        if self.addresses.is_empty() {
+            let config = known.ok_or_else(none)?;
+            return output::line(&String::from_utf8_lossy(config.spec.data.as_slice()));
+        }
+        let name = object_name(registry).parse::<Name>().map_err(|error| {
+            Failure::usage(format!("{registry} is not the name of a registry: {error}"))
+        })?;
+        let labels = [(REGISTRY_LABEL.to_owned(), registry.to_owned())].into();
+        let data = self.addresses.join("\n").into_bytes().into();
+        let target = known.map_or("/v1/configs/create".to_owned(), |_old| format!("{path}/update"));
+        let spec = ConfigSpec { name, labels, data };
+        let _written: Written = client.post(&target, &[], &spec).await?;
+        output::note(&format!("all nodes use this for images of {registry}"));
+        Ok(())
+    }
+}

@@ -1,0 +1,32 @@
+//! `swarm stack config`: shows Compose files as a single one.
+
+use clap::Args;
+
+use super::sources::Sources;
+use crate::exit::Failure;
+use crate::output::exact;
+
+/// Show Compose files as a single one
+///
+/// Merges the files, with those that they include and extend, and replaces variables by their values. Needs no
+/// node.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  \
+    swarm stack config -c compose.yaml -c production.yaml")]
+pub(crate) struct Config {
+    #[command(flatten)]
+    sources: Sources,
+    /// Keep variables as they are
+    #[arg(long)]
+    skip_interpolation: bool,
+}
+
+impl Config {
+    /// Prints the file.
+    ///
+    /// # Errors
+    /// All mistakes in the files, with their lines.
+    pub(super) fn run(self) -> Result<(), Failure> {
+        exact(self.sources.merged(!self.skip_interpolation)?.trim_end())
+    }
+}

@@ -1,0 +1,128 @@
+//! `swarm stack deploy`: runs the services of Compose files.
+
+use clap::{Args, ValueEnum};
+use swarm_model::meta::Revision;
+use swarm_model::name::Name;
+
+use super::sources::Sources;
+use crate::args::Global;
+use crate::client::Client;
+use crate::commands::apply::Change;
+use crate::commands::guard::Guard;
+use crate::commands::plan;
+use crate::commands::service::{WaitOptions, with_registry_auth};
+use crate::exit::Failure;
+use crate::output::format::Format;
+
+/// Run the services of Compose files, or change them
+///
+/// Creates missing services, networks, volumes, configs and secrets, changes those that differ, either all or
+/// none, and waits until the services run. If nothing differs, it changes nothing. Names begin with that of the
+/// stack, like shop_web.
+///
+/// A mistake in a file is shown with its line, and changes nothing. So are keys without effect, as warnings.
+///
+/// JSON fields: Revision Objects Warnings Plan.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    swarm stack deploy -c compose.yaml shop\n  \
+    swarm stack deploy -c compose.yaml -c production.yaml --prune shop\n  \
+    swarm stack deploy --dry-run -c compose.yaml shop")]
+pub(crate) struct Deploy {
+    #[command(flatten)]
+    options: DeployOptions,
+    /// Show what would change and which tasks would start, move or stop, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// table, json (one line) or a template like '{{.Revision}}'
+    #[arg(long, value_name = "FORMAT", default_value = "table", hide_default_value = true)]
+    format: Format,
+    #[command(flatten)]
+    wait: WaitOptions,
+    #[command(flatten)]
+    guard: Guard,
+}
+
+// What is deployed.
+#[derive(Debug, Args)]
+#[command(arg(with_registry_auth()))]
+pub(crate) struct DeployOptions {
+    #[command(flatten)]
+    sources: Sources,
+    /// Remove what the stack has and the files no longer declare, except volumes
+    #[arg(long)]
+    prune: bool,
+    /// When the tags of images are looked up: at each deployment, or only if the name of the image has changed
+    #[arg(long, value_enum, default_value = "always", hide_possible_values = true)]
+    #[arg(value_name = "always|changed|never")]
+    resolve_image: Resolve,
+    /// Name of the stack
+    stack: Name,
+}
+
+/// When the tag of an image is looked up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Resolve {
+    Always,
+    Changed,
+    /// The same as `changed`: all nodes have to run the same image.
+    Never,
+}
+
+impl Deploy {
+    /// Deploys the stack, prints the changes, and waits until the services run.
+    ///
+    /// # Errors
+    /// When a file has mistakes, the node refuses, or the timeout expires.
+    pub(super) async fn run(self, client: &Client, global: &Global) -> Result<(), Failure> {
+        let Self { options, dry_run, format, wait, guard } = self;
+        let how = How { dry_run, format: &format, wait: &wait, guard: &guard };
+        options.make(client, global, how, plan::without_dry_run).await
+    }
+}
+
+/// Whether and how a stack is changed.
+struct How<'a> {
+    dry_run: bool,
+    format: &'a Format,
+    wait: &'a WaitOptions,
+    guard: &'a Guard,
+}
+
+impl DeployOptions {
+    /// Shows what the deployment would change. `again` makes the command for it.
+    ///
+    /// # Errors
+    /// When a file has mistakes, the change would be refused, or a task would not run.
+    pub(crate) async fn plan(
+        &self,
+        client: &Client,
+        global: &Global,
+        format: &Format,
+        again: fn(Revision) -> String,
+    ) -> Result<(), Failure> {
+        let (wait, guard) = (WaitOptions::default(), Guard::default());
+        let how = How { dry_run: true, format, wait: &wait, guard: &guard };
+        self.make(client, global, how, again).await
+    }
+
+    async fn make(
+        &self,
+        client: &Client,
+        global: &Global,
+        how: How<'_>,
+        again: fn(Revision) -> String,
+    ) -> Result<(), Failure> {
+        let request = self.sources.objects(&self.stack)?;
+        let pull = self.resolve_image == Resolve::Always;
+        let switches = [("prune", self.prune), ("pull", pull), ("dry-run", how.dry_run)];
+        let switches = switches.into_iter().filter(|(_, is_set)| *is_set);
+        let query: Vec<_> = [("stack", self.stack.as_str())]
+            .into_iter()
+            .chain(switches.map(|(name, _)| (name, "true")))
+            .collect();
+        let How { format, wait, guard, .. } = how;
+        let change = Change { request: &request, query: &query, guard, format, wait, again };
+        change.make(client, global).await
+    }
+}

@@ -1,0 +1,60 @@
+//! `swarm stack ls`: lists stacks.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use serde::Serialize;
+use swarm_model::labels::STACK_LABEL;
+use swarm_node::api::types::ServiceEntry;
+
+use crate::client::Client;
+use crate::commands::list_query;
+use crate::exit::Failure;
+use crate::output::list::{self, Column, Cut, Row, ShowOptions, filters_json};
+
+/// List the stacks
+///
+/// JSON fields: Name Services.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  swarm stack ls")]
+pub(crate) struct Ls {
+    #[command(flatten)]
+    show: ShowOptions,
+    /// Read this node's own copy, without asking the leader
+    #[arg(long)]
+    stale: bool,
+}
+
+const COLUMNS: [Column; 2] = [("Name", "NAME", Cut::No), ("Services", "SERVICES", Cut::No)];
+
+/// One stack of the list.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct StackRow {
+    name: String,
+    services: usize,
+}
+
+impl Row for StackRow {
+    const KEY: &str = "Name";
+}
+
+impl Ls {
+    /// Lists the stacks by name.
+    ///
+    /// # Errors
+    /// When no node answers.
+    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let filters = filters_json(&[("label".to_owned(), STACK_LABEL.to_owned())]);
+        let query = list_query(filters.as_deref(), self.stale);
+        let services: Vec<ServiceEntry> = client.get("/v1/services", &query).await?;
+        let mut stacks = BTreeMap::<String, usize>::new();
+        for mut entry in services {
+            let spec = std::sync::Arc::make_mut(&mut entry.service.spec);
+            *stacks.entry(spec.labels.remove(STACK_LABEL).unwrap_or_default()).or_default() += 1;
+        }
+        let row = |(name, services)| StackRow { name, services };
+        let rows: Vec<_> = stacks.into_iter().map(row).collect();
+        list::show(&rows, &COLUMNS, &self.show)
+    }
+}

@@ -1,0 +1,119 @@
+//! The Compose files of a stack, and the variables of this machine.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use swarm_manifest::compose::{self, Host, Request, Warning};
+use swarm_model::name::Name;
+use swarm_node::api::types::ApplyRequest;
+
+use crate::commands::text_file;
+use crate::exit::Failure;
+use crate::output;
+
+/// The files that are read if none is given, each with the one that is merged into it.
+const DEFAULTS: [(&str, &str); 4] = [
+    ("compose.yaml", "compose.override.yaml"),
+    ("compose.yml", "compose.override.yml"),
+    ("docker-compose.yml", "docker-compose.override.yml"),
+    ("docker-compose.yaml", "docker-compose.override.yaml"),
+];
+
+// The files of a stack, and what is chosen from them.
+#[derive(Debug, Clone, Args)]
+pub(super) struct Sources {
+    /// Compose file; - is stdin. Further ones are merged into it [default: compose.yaml in this directory]
+    #[arg(short = 'c', long = "compose-file", value_name = "FILE", value_delimiter = ',')]
+    files: Vec<PathBuf>,
+    /// Also take the services of this profile; may be repeated; '*' is all [default: $COMPOSE_PROFILES]
+    #[arg(long = "profile", value_name = "NAME", env = "COMPOSE_PROFILES", hide_env = true)]
+    #[arg(value_delimiter = ',')]
+    profiles: Vec<String>,
+}
+
+/// The machine of the user.
+struct Machine;
+
+impl Host for Machine {
+    fn text(&self, file: &Path) -> Result<String, String> {
+        text_file::read(file).map_err(|failure| failure.message)
+    }
+
+    fn bytes(&self, file: &Path) -> Result<Vec<u8>, String> {
+        text_file::bytes(file).map_err(|failure| failure.message)
+    }
+
+    fn has(&self, file: &Path) -> bool {
+        file.is_file()
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        std::env::var(name).ok()
+    }
+}
+
+impl Sources {
+    /// The objects that the files declare. Prints warnings about keys without effect.
+    ///
+    /// # Errors
+    /// All mistakes in the files, with their lines.
+    pub(super) fn objects(&self, stack: &Name) -> Result<ApplyRequest, Failure> {
+        let translated = self.read(stack, |request| compose::translate(request, &Machine))?;
+        warn(&translated.warnings);
+        Ok(ApplyRequest {
+            configs: translated.configs,
+            secrets: translated.secrets,
+            volumes: translated.volumes,
+            networks: translated.networks,
+            services: translated.services,
+        })
+    }
+
+    /// The files as a single one. Without `replaces`, variables stay as they are.
+    ///
+    /// # Errors
+    /// The same as for [`Self::objects`].
+    pub(super) fn merged(&self, replaces: bool) -> Result<String, Failure> {
+        let stack = "stack".parse().map_err(|error| Failure::usage(format!("{error}")))?;
+        let (text, warnings) =
+            self.read(&stack, |request| compose::merged(request, &Machine, replaces))?;
+        warn(&warnings);
+        Ok(text)
+    }
+
+    fn read<T>(
+        &self,
+        stack: &Name,
+        read: impl FnOnce(&Request<'_>) -> Result<T, compose::Error>,
+    ) -> Result<T, Failure> {
+        let files = if self.files.is_empty() { defaults()? } else { self.files.clone() };
+        let first = files.first().filter(|file| file.to_str() != Some("-"));
+        let first = first.map_or(Path::new("stdin"), PathBuf::as_path);
+        let folder = std::path::absolute(first)
+            .map_err(|error| Failure::usage(format!("{}: {error}", first.display())))?;
+        let profiles: BTreeSet<String> = self.profiles.iter().cloned().collect();
+        let folder = folder.parent().unwrap_or(Path::new("/"));
+        let request = Request { stack, files: &files, folder, profiles: &profiles };
+        read(&request).map_err(|error| {
+            let mut faults = error.faults.iter().map(ToString::to_string);
+            let mut failure = Failure::usage(faults.next().unwrap_or_default());
+            failure.others.extend(faults);
+            failure
+        })
+    }
+}
+
+fn warn(warnings: &[Warning]) {
+    warnings.iter().for_each(|warning| output::warning(&warning.to_string()));
+}
+
+/// The Compose file of this directory, and the one that is merged into it.
+fn defaults() -> Result<Vec<PathBuf>, Failure> {
+    let found = DEFAULTS.iter().find(|(file, _)| Path::new(file).is_file());
+    let (file, other) = found.ok_or_else(|| {
+        Failure::usage("there is no compose.yaml in this directory: name a file with -c")
+    })?;
+    let other = Path::new(other).is_file().then_some(*other);
+    Ok([*file].into_iter().chain(other).map(PathBuf::from).collect())
+}

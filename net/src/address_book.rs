@@ -1,0 +1,92 @@
+//! The addresses at which other nodes are dialed: the announced one, and the one from which packets came.
+//!
+//! The certificate proves which node answers, so a wrong address costs only a dial.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::{PoisonError, RwLock};
+
+use swarm_model::id::NodeId;
+
+/// The addresses of one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct NodeAddresses {
+    /// The address to dial first.
+    pub(crate) first: SocketAddr,
+    /// The source address of its packets, if it differs: the node has moved, or is behind a router.
+    pub(crate) other: Option<SocketAddr>,
+}
+
+/// The addresses of all nodes.
+#[derive(Debug, Default)]
+pub(crate) struct AddressBook(RwLock<HashMap<NodeId, NodeAddresses>>);
+
+impl AddressBook {
+    pub(crate) fn of(&self, node: NodeId) -> Option<NodeAddresses> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
+    }
+
+    /// The node announces this address; true if another one was dialed before.
+    pub(crate) fn announced(&self, node: NodeId, addr: SocketAddr) -> bool {
+        if self.of(node).is_some_and(|known| known.first == addr) {
+            return false;
+        }
+        self.write(node, NodeAddresses { first: addr, other: None });
+        true
+    }
+
+    /// Packets of the node came from this address; true if it was not dialed before.
+    pub(crate) fn met(&self, node: NodeId, addr: SocketAddr) -> bool {
+        let known = match self.of(node) {
+            None => NodeAddresses { first: addr, other: None },
+            Some(known) if known.first == addr || known.other == Some(addr) => return false,
+            Some(known) => NodeAddresses { other: Some(addr), ..known },
+        };
+        self.write(node, known);
+        true
+    }
+
+    /// The node has answered at this address, which is dialed first from now on.
+    pub(crate) fn answered(&self, node: NodeId, addr: SocketAddr) {
+        if let Some(known) = self.of(node).filter(|known| known.first != addr) {
+            self.write(node, NodeAddresses { first: addr, other: Some(known.first) });
+        }
+    }
+
+    pub(crate) fn forget(&self, node: NodeId) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).remove(&node);
+    }
+
+    fn write(&self, node: NodeId, known: NodeAddresses) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).insert(node, known);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_dialed_at_its_announced_address_until_it_answers_at_another() {
+        let (addresses, node) = (AddressBook::default(), NodeId::from_raw(1));
+        let addr = |last| SocketAddr::from(([10, 0, 0, last], 2377));
+        let check = |first, other: Option<u8>| {
+            let known = NodeAddresses { first: addr(first), other: other.map(addr) };
+            assert_eq!(addresses.of(node), Some(known));
+        };
+        assert!(addresses.announced(node, addr(1)) && !addresses.announced(node, addr(1)));
+        assert!(!addresses.met(node, addr(1)));
+        check(1, None);
+        assert!(addresses.met(node, addr(2)) && !addresses.met(node, addr(2)));
+        check(1, Some(2));
+        addresses.answered(node, addr(2));
+        check(2, Some(1));
+        assert!(addresses.announced(node, addr(3)));
+        check(3, None);
+        addresses.forget(node);
+        addresses.answered(node, addr(2));
+        assert_eq!(addresses.of(node), None);
+        assert!(addresses.met(node, addr(2)));
+        check(2, None);
+    }
+}

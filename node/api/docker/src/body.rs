@@ -1,0 +1,139 @@
+//! JSON bodies of requests, and the fields in them that have no effect.
+
+use std::time::Duration;
+
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
+use serde::de::DeserializeOwned;
+use serde_ignored::Path;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::error::Error;
+
+/// Size limit of a body. The native API has the same.
+const BODY_MAX: usize = 2 << 20;
+/// Time limit for receiving a body.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Why some fields have no effect, by the end of their paths.
+const REASONS: [(&str, &str); 7] = [
+    ("LogDriver", "each node keeps the output of its tasks, and `service logs` shows it"),
+    ("DriverOpts", "networks have no options, and are always encrypted"),
+    ("Attachable", "only services join networks"),
+    ("EnableIPv6", "networks have IPv4 addresses only"),
+    ("OpenStdin", "programs read an empty standard input"),
+    ("NonRecursive", "mounts below the source are mounted as well"),
+    ("SwapBytes", "only memory, processors and processes are limited"),
+];
+
+/// A body, with a warning for each field that has a value but no effect.
+#[derive(Debug)]
+pub(crate) struct Given<T> {
+    pub(crate) value: T,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Reads a body.
+///
+/// # Errors
+/// When it is too large, incomplete, or not what the request needs.
+pub(crate) async fn read<T: DeserializeOwned>(body: &mut Incoming) -> Result<Given<T>, Error> {
+    let whole = timeout(PATIENCE, Limited::new(body, BODY_MAX).collect()).await;
+    let whole = whole.map_err(|_elapsed| Error::invalid("the body did not arrive in time"))?;
+    let whole = whole.map_err(|error| Error::invalid(format!("the body: {error}")))?;
+    parse(&whole.to_bytes())
+}
+
+/// Reads the JSON of a body. An empty one is an object without fields.
+///
+/// # Errors
+/// When it is not what the request needs.
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Given<T>, Error> {
+    let body = if body.is_empty() { b"{}" } else { body };
+    let invalid = |error: serde_json::Error| Error::invalid(format!("the body: {error}"));
+    let mut whole: Value = serde_json::from_slice(body).map_err(invalid)?;
+    drop_nulls(&mut whole);
+    let mut warnings = Vec::new();
+    let value = serde_ignored::deserialize(&whole, |path| {
+        if find(&whole, &path).is_some_and(is_set) {
+            warnings.push(warning(&path.to_string().replace(".?", "")));
+        }
+    });
+    Ok(Given { value: value.map_err(invalid)?, warnings })
+}
+
+fn warning(path: &str) -> String {
+    let reason = REASONS.iter().find(|(end, _)| path.ends_with(end));
+    let reason = reason.map_or("swarm has no such setting", |(_, reason)| *reason);
+    format!("{path} has no effect: {reason}")
+}
+
+/// Removes fields without a value, which mean the same as missing ones.
+fn drop_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null());
+            fields.values_mut().for_each(drop_nulls);
+        }
+        Value::Array(items) => items.iter_mut().for_each(drop_nulls),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+/// The value at a path.
+fn find<'v>(whole: &'v Value, path: &Path<'_>) -> Option<&'v Value> {
+    match path {
+        Path::Root => Some(whole),
+        Path::Seq { parent, index } => find(whole, parent)?.get(index),
+        Path::Map { parent, key } => find(whole, parent)?.get(key),
+        Path::Some { parent }
+        | Path::NewtypeStruct { parent }
+        | Path::NewtypeVariant { parent } => find(whole, parent),
+    }
+}
+
+/// Whether a value differs from Go's zero value, which clients send for everything that is not set.
+fn is_set(value: &Value) -> bool {
+    match value {
+        Value::Null => false,
+        Value::Bool(is_on) => *is_on,
+        Value::Number(number) => number.as_f64() != Some(0.0),
+        Value::String(text) => !text.is_empty(),
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(fields) => fields.values().any(is_set),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde::Deserialize;
+
+    #[derive(Debug, Default, PartialEq, Deserialize)]
+    #[serde(rename_all = "PascalCase", default)]
+    struct Outer {
+        name: String,
+        inner: Vec<Inner>,
+    }
+
+    #[derive(Debug, Default, PartialEq, Deserialize)]
+    #[serde(rename_all = "PascalCase", default)]
+    struct Inner {
+        size: u32,
+    }
+
+    #[test]
+    fn only_fields_with_a_value_are_warned_about() {
+        let text =
+            br#"{"Name":null,"Inner":[{"Size":1,"Colour":"red"}],"LogDriver":{"Name":"syslog"},
+            "Other":0,"Rest":{"A":"","B":[],"C":{"D":false}}}"#;
+        let given = parse::<Outer>(text).expect("is valid");
+        assert_eq!(given.value, Outer { name: String::new(), inner: vec![Inner { size: 1 }] });
+        assert_eq!(given.warnings.len(), 2, "{:?}", given.warnings);
+        assert!(given.warnings[0].starts_with("Inner.0.Colour has no effect: swarm has"));
+        assert!(given.warnings[1].contains("each node keeps the output"), "{:?}", given.warnings);
+        assert!(parse::<Outer>(b"").is_ok_and(|given| given.value == Outer::default()));
+        assert!(parse::<Outer>(b"{").is_err());
+    }
+}

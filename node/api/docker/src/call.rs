@@ -1,0 +1,59 @@
+//! A request, without the version in its path.
+
+use http::{Method, Request};
+use hyper::body::Incoming;
+use serde::de::DeserializeOwned;
+use swarm_node::api::Native;
+
+use super::body::{self, Given};
+use super::encoding::decode;
+use super::error::Error;
+use super::node::Node;
+use super::query::Query;
+use super::version::{NEWEST, Version};
+
+/// A request.
+#[derive(Debug)]
+pub(crate) struct Call {
+    /// The node that answers.
+    pub(crate) node: Node,
+    pub(crate) method: Method,
+    /// The parts of the path behind the version.
+    pub(crate) path: Vec<String>,
+    pub(crate) query: Query,
+    /// The version of the client.
+    pub(crate) version: Version,
+    body: Incoming,
+}
+
+impl Call {
+    /// Reads the head of a request.
+    ///
+    /// # Errors
+    /// When its version is not served.
+    pub(crate) fn new(native: Native, request: Request<Incoming>) -> Result<Self, Error> {
+        let (parts, body) = request.into_parts();
+        let path = parts.uri.path().split('/').filter(|part| !part.is_empty());
+        let mut path: Vec<String> = path.map(decode).collect();
+        let version = path.first().and_then(|first| Version::of_path(first));
+        if version.is_some() {
+            path.remove(0);
+        }
+        Ok(Self {
+            node: Node(native),
+            method: parts.method,
+            path,
+            query: Query::parse(parts.uri.query()),
+            version: version.unwrap_or(NEWEST).check().map_err(Error::invalid)?,
+            body,
+        })
+    }
+
+    /// Reads the body.
+    ///
+    /// # Errors
+    /// When it is not what the request needs.
+    pub(crate) async fn body<T: DeserializeOwned>(&mut self) -> Result<Given<T>, Error> {
+        body::read(&mut self.body).await
+    }
+}

@@ -1,0 +1,58 @@
+//! Percent-encoding of paths and queries.
+
+use std::fmt::Write as _;
+
+/// Encodes everything except letters, digits and `-._~`.
+pub(crate) fn encode(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            out.push(char::from(byte));
+        } else {
+            // Writing to a text cannot fail.
+            let _written = write!(out, "%{byte:02X}");
+        }
+    }
+    out
+}
+
+/// Decodes a part of a path. In a query, a plus sign is a blank: see [`decode_query`].
+pub(crate) fn decode(text: &str) -> String {
+    let mut out = Vec::with_capacity(text.len());
+    let mut rest = text.as_bytes();
+    while let Some((first, behind)) = rest.split_first() {
+        let digits = behind.get(..2).filter(|_| *first == b'%');
+        let digits = digits.and_then(|digits| std::str::from_utf8(digits).ok());
+        match digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
+            Some(byte) => {
+                out.push(byte);
+                rest = &behind[2..];
+            }
+            None => {
+                out.push(*first);
+                rest = behind;
+            }
+        }
+    }
+    String::from_utf8_lossy(&out).into_owned()
+}
+
+/// Decodes a part of a query.
+pub(crate) fn decode_query(text: &str) -> String {
+    decode(&text.replace('+', " "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_survive_a_path_and_a_query() {
+        for text in ["web", "a/b c+d%", "{\"name\":[\"ü\"]}", ""] {
+            assert_eq!(decode(&encode(text)), text);
+            assert_eq!(decode_query(&encode(text)), text);
+        }
+        assert_eq!(decode_query("a+b%2Bc"), "a b+c");
+        assert_eq!((decode("100%"), decode("%zz")), ("100%".to_owned(), "%zz".to_owned()));
+    }
+}

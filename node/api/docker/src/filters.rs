@@ -1,0 +1,86 @@
+//! Filters of lists. The native API understands most of them; the others are applied here.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::error::Error;
+use super::query::Query;
+
+/// The values of each key.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Filters(BTreeMap<String, Vec<String>>);
+
+/// Clients write the values as a list, or as an object whose fields are true.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Values {
+    Set(BTreeMap<String, bool>),
+    List(Vec<String>),
+    One(String),
+}
+
+impl Filters {
+    /// Reads the parameter `filters`.
+    ///
+    /// # Errors
+    /// When it is not a filter.
+    pub(crate) fn of(query: &Query) -> Result<Self, Error> {
+        let text = query.text("filters").unwrap_or("{}");
+        let read: BTreeMap<String, Values> = serde_json::from_str(text)
+            .map_err(|error| Error::invalid(format!("invalid filter {text}: {error}")))?;
+        let values = |values| match values {
+            Values::Set(values) => {
+                values.into_iter().filter(|(_, is_set)| *is_set).map(|(value, _)| value).collect()
+            }
+            Values::List(values) => values,
+            Values::One(value) => vec![value],
+        };
+        Ok(Self(read.into_iter().map(|(key, given)| (key, values(given))).collect()))
+    }
+
+    /// One value of a key.
+    pub(crate) fn one(key: &str, value: &str) -> Self {
+        Self([(key.to_owned(), vec![value.to_owned()])].into())
+    }
+
+    /// Takes the values of a key out.
+    pub(crate) fn take(&mut self, key: &str) -> Vec<String> {
+        self.0.remove(key).unwrap_or_default()
+    }
+
+    /// Whether `value` is one of `wanted`, or nothing is wanted.
+    pub(crate) fn admits(wanted: &[String], value: &str) -> bool {
+        wanted.is_empty() || wanted.iter().any(|wanted| wanted == value)
+    }
+
+    /// The form of the native API.
+    pub(crate) fn to_text(&self) -> String {
+        let values = |values: &Vec<String>| Value::from(values.clone());
+        let fields = self.0.iter().map(|(key, given)| (key.clone(), values(given)));
+        Value::Object(fields.collect()).to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_forms_of_filters_are_read() {
+        let read = |text: &str| {
+            let query = Query::parse(Some(&format!("filters={}", crate::encoding::encode(text))));
+            Filters::of(&query).map(|filters| filters.to_text()).map_err(|error| error.message)
+        };
+        let expected = Ok(r#"{"label":["a=b"]}"#.to_owned());
+        assert_eq!(read(r#"{"label":{"a=b":true,"c":false}}"#), expected);
+        assert_eq!(read(r#"{"label":["a=b"]}"#), expected);
+        assert_eq!(read(r#"{"label":"a=b"}"#), expected);
+        assert!(read("name=web").is_err_and(|message| message.contains("invalid filter")));
+        let mut filters = Filters::one("scope", "swarm");
+        assert!(Filters::admits(&filters.take("scope"), "swarm"));
+        assert!(!Filters::admits(&["local".to_owned()], "swarm"));
+        assert!(Filters::admits(&filters.take("scope"), "anything"));
+    }
+}

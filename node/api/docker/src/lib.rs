@@ -1,0 +1,51 @@
+//! Docker's Engine API, for the `docker` client and other programs that speak to it.
+//!
+//! Only translates: each request becomes requests of the native API, which has all rules. What only Docker has is
+//! refused or named in a warning. `routes` lists what is supported, and each noun has its own file.
+
+mod body;
+mod call;
+mod encoding;
+mod error;
+mod filters;
+mod logs;
+mod networks;
+mod node;
+mod nodes;
+mod objects;
+mod query;
+mod reply;
+mod routes;
+mod services;
+mod spec;
+mod system;
+mod tasks;
+mod version;
+mod volumes;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use http::{Request, Response};
+use hyper::body::Incoming;
+use swarm_node::api::{Body, Native, Translator};
+
+/// The name of the socket in a data directory.
+pub const SOCKET_NAME: &str = "docker.sock";
+
+/// Docker's Engine API.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Docker;
+
+impl Translator for Docker {
+    fn socket_name(&self) -> &'static str {
+        SOCKET_NAME
+    }
+
+    fn answer(
+        &self,
+        native: Native,
+        request: Request<Incoming>,
+    ) -> BoxFuture<'static, Response<Body>> {
+        routes::answer(native, request).boxed()
+    }
+}

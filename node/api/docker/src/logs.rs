@@ -1,0 +1,262 @@
+//! Output of tasks in Docker's frames: one byte for the stream, three zero bytes, four for the length, and a line.
+
+use bytes::{BufMut as _, Bytes, BytesMut};
+use futures::stream::unfold;
+use futures::{Stream, StreamExt as _};
+use http::Method;
+use http_body_util::{BodyDataStream, BodyExt as _};
+use swarm_model::id::ServiceId;
+use swarm_model::units::Timestamp;
+use swarm_node::api::types::{ErrorBody, LogEntry};
+use swarm_node::api::{Body, BodyError};
+
+use super::call::Call;
+use super::error::Error;
+use super::query::Query;
+use super::reply::{self, Reply};
+use super::version::Version;
+
+/// The first version that has a name of its own for streams with frames.
+const WITH_FRAMES: Version = Version(1, 42);
+const FRAMES: &str = "application/vnd.docker.multiplexed-stream";
+const RAW: &str = "application/vnd.docker.raw-stream";
+
+/// The number of a stream in its frames.
+const STDOUT: u8 = 1;
+const STDERR: u8 = 2;
+/// The stream of errors of the server. It ends the output.
+const FAILURE: u8 = 3;
+
+/// Where lines come from.
+#[derive(Debug)]
+pub(crate) struct Source {
+    /// The native route.
+    pub(crate) path: String,
+    pub(crate) service: ServiceId,
+    /// Whether the tasks have a terminal. Their output has no frames.
+    pub(crate) has_terminal: bool,
+}
+
+/// How a client wants the lines.
+#[derive(Debug, Clone, Copy)]
+struct Form {
+    service: ServiceId,
+    has_frames: bool,
+    stdout: bool,
+    stderr: bool,
+    timestamps: bool,
+    /// Whether the ids of service, task and node precede each line.
+    details: bool,
+}
+
+/// A time in seconds with decimals, or in RFC 3339. 0 is no time.
+fn moment(query: &Query, name: &str) -> Result<Option<String>, Error> {
+    let Some(text) = query.text(name).filter(|text| *text != "0") else { return Ok(None) };
+    let (seconds, decimals) = text.split_once('.').unwrap_or((text, ""));
+    let millis = format!("{decimals:0<3}").get(..3).and_then(|digits| digits.parse::<u64>().ok());
+    let time = match (seconds.parse::<u64>(), millis) {
+        (Ok(seconds), Some(millis)) => {
+            Ok(Timestamp::from_millis(seconds.saturating_mul(1000).saturating_add(millis)))
+        }
+        _ => Timestamp::parse_rfc3339(text),
+    };
+    let time = time.map_err(|error| Error::invalid(format!("parameter {name}: {error}")))?;
+    Ok(Some(time.to_string()))
+}
+
+/// Streams the lines that the query of `call` asks for.
+///
+/// # Errors
+/// When the query is invalid, or the node refuses.
+pub(crate) async fn stream(call: &Call, source: Source) -> Result<Reply, Error> {
+    let query = &call.query;
+    let form = Form {
+        service: source.service,
+        has_frames: !source.has_terminal,
+        stdout: query.flag("stdout"),
+        stderr: query.flag("stderr"),
+        timestamps: query.flag("timestamps"),
+        details: query.flag("details"),
+    };
+    if !form.stdout && !form.stderr {
+        return Err(Error::invalid("Bad parameters: you must choose at least one stream"));
+    }
+    let (since, until) = (moment(query, "since")?, moment(query, "until")?);
+    // Negative numbers mean all lines.
+    let tail = query.text("tail").filter(|tail| !tail.starts_with('-')).unwrap_or("all");
+    let follow = query.flag("follow").to_string();
+    let mut pairs = vec![("follow", follow.as_str()), ("tail", tail)];
+    pairs.extend(since.as_deref().map(|since| ("since", since)));
+    pairs.extend(until.as_deref().map(|until| ("until", until)));
+    let answer = call.node.send(Method::GET, &source.path, &pairs, Bytes::new()).await?;
+    let kind = if form.has_frames && call.version >= WITH_FRAMES { FRAMES } else { RAW };
+    Ok(reply::stream(kind, pieces(answer.into_body(), form)))
+}
+
+/// The native stream of JSON lines, and what was read of it.
+struct Lines {
+    body: BodyDataStream<Body>,
+    form: Form,
+    read: BytesMut,
+    /// Why lines are missing.
+    gaps: Vec<String>,
+    is_over: bool,
+}
+
+fn pieces(body: Body, form: Form) -> impl Stream<Item = Result<Bytes, BodyError>> + Send {
+    let (read, gaps) = (BytesMut::new(), Vec::new());
+    let lines = Lines { body: body.into_data_stream(), form, read, gaps, is_over: false };
+    unfold(lines, |mut lines| async move {
+        while !lines.is_over {
+            let piece = match lines.body.next().await {
+                Some(Ok(more)) => {
+                    lines.read.extend_from_slice(&more);
+                    Ok(lines.translated())
+                }
+                Some(Err(error)) => {
+                    lines.is_over = true;
+                    Err(error)
+                }
+                None => {
+                    lines.is_over = true;
+                    Ok(lines.failure())
+                }
+            };
+            if !piece.as_ref().is_ok_and(Bytes::is_empty) {
+                return Some((piece, lines));
+            }
+        }
+        None
+    })
+}
+
+impl Lines {
+    /// The complete lines that were read, in Docker's form.
+    fn translated(&mut self) -> Bytes {
+        let mut out = BytesMut::new();
+        while let Some(end) = self.read.iter().position(|byte| *byte == b'\n') {
+            let line = self.read.split_to(end + 1);
+            match serde_json::from_slice::<LogEntry>(&line) {
+                Ok(LogEntry { error: Some(error), node_hostname, .. }) => {
+                    self.gaps.push(format!("{node_hostname}: {error}"));
+                }
+                Ok(entry) => self.form.put(&entry, &mut out),
+                Err(_no_entry) => {
+                    let error = serde_json::from_slice::<ErrorBody>(&line);
+                    self.gaps.extend(error.map(|error| error.message));
+                }
+            }
+        }
+        out.freeze()
+    }
+
+    /// The end of the stream if lines are missing.
+    fn failure(&self) -> Bytes {
+        let mut out = BytesMut::new();
+        if self.form.has_frames && !self.gaps.is_empty() {
+            let text = format!("some lines cannot be read: {}", self.gaps.join("; "));
+            frame(FAILURE, text.as_bytes(), &mut out);
+        }
+        out.freeze()
+    }
+}
+
+impl Form {
+    fn put(&self, entry: &LogEntry, out: &mut BytesMut) {
+        let is_error = entry.stream == "stderr";
+        if !(if is_error { self.stderr } else { self.stdout }) {
+            return;
+        }
+        let mut line = BytesMut::new();
+        if self.timestamps {
+            line.extend_from_slice(format!("{} ", entry.at).as_bytes());
+        }
+        if self.details {
+            let task = entry.task.map(|task| task.to_string()).unwrap_or_default();
+            let [node, service, task] = [
+                ("node", entry.node.to_string()),
+                ("service", self.service.to_string()),
+                ("task", task),
+            ]
+            .map(|(kind, id)| format!("com.docker.swarm.{kind}.id={id}"));
+            line.extend_from_slice(format!("{node},{service},{task} ").as_bytes());
+        }
+        match &entry.raw {
+            Some(raw) => line.extend_from_slice(raw.as_slice()),
+            None => line.extend_from_slice(entry.line.as_bytes()),
+        }
+        line.put_u8(b'\n');
+        match self.has_frames {
+            true => frame(if is_error { STDERR } else { STDOUT }, &line, out),
+            false => out.extend_from_slice(&line),
+        }
+    }
+}
+
+fn frame(stream: u8, data: &[u8], out: &mut BytesMut) {
+    out.put_slice(&[stream, 0, 0, 0]);
+    // Lines are far shorter than 4 GiB.
+    out.put_u32(u32::try_from(data.len()).unwrap_or(u32::MAX));
+    out.put_slice(data);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http_body_util::Full;
+    use serde_json::json;
+
+    fn form() -> Form {
+        Form {
+            service: ServiceId::from_raw(1),
+            has_frames: true,
+            stdout: true,
+            stderr: true,
+            timestamps: false,
+            details: false,
+        }
+    }
+
+    fn line(stream: &str, text: &str, error: Option<&str>) -> String {
+        let entry = json!({
+            "At": "2026-01-31T12:00:00Z", "TaskID": "0000000000000000000000007", "TaskName": "web.1",
+            "NodeID": "0000000000000000000000003", "NodeHostname": "alpha", "Stream": stream,
+            "Line": text, "Error": error,
+        });
+        format!("{entry}\n")
+    }
+
+    async fn read(lines: &[String], form: Form) -> Vec<u8> {
+        let body = Full::new(Bytes::from(lines.concat())).map_err(|never| match never {});
+        let pieces = pieces(body.boxed_unsync(), form).map(|piece| piece.expect("no error"));
+        pieces.collect::<Vec<_>>().await.concat()
+    }
+
+    #[tokio::test]
+    async fn lines_are_framed_and_missing_ones_end_the_stream_with_an_error() {
+        let lines = [line("stdout", "hi", None), line("stderr", "oh", None)];
+        assert_eq!(read(&lines, form()).await, b"\x01\0\0\0\0\0\0\x03hi\n\x02\0\0\0\0\0\0\x03oh\n");
+        let raw = Form { has_frames: false, stderr: false, timestamps: true, ..form() };
+        assert_eq!(read(&lines, raw).await, b"2026-01-31T12:00:00.000Z hi\n");
+        let lost = [line("", "", Some("it is down"))];
+        let read_lost = read(&lost, form()).await;
+        assert_eq!(read_lost.first(), Some(&FAILURE));
+        assert!(String::from_utf8_lossy(&read_lost).ends_with("alpha: it is down"));
+        let details = read(&lines[..1], Form { details: true, ..form() }).await;
+        let text = String::from_utf8_lossy(&details[8..]).into_owned();
+        let (ids, rest) = text.split_once(' ').expect("a blank");
+        assert_eq!(rest, "hi\n");
+        assert!(ids.contains(",com.docker.swarm.task.id=0000000000000000000000007"), "{ids}");
+    }
+
+    #[test]
+    fn times_have_the_forms_of_clients() {
+        let read = |text: &str| moment(&Query::parse(Some(&format!("since={text}"))), "since");
+        let time = |text: &str| Ok(Some(text.to_owned()));
+        assert_eq!(read("1.5"), time("1970-01-01T00:00:01.500Z"));
+        assert_eq!(read("61.000000001"), time("1970-01-01T00:01:01.000Z"));
+        assert_eq!(read("2026-01-31T12:00:00Z"), time("2026-01-31T12:00:00.000Z"));
+        assert_eq!((read("0"), read("")), (Ok(None), Ok(None)));
+        assert!(read("yesterday").is_err());
+    }
+}

@@ -1,0 +1,174 @@
+//! `/networks`: those of the cluster, and the two that every node has.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use swarm_node::api::types::{ServiceEntry, Written};
+use tokio::time::{Instant, sleep};
+
+use super::body::Given;
+use super::call::Call;
+use super::error::Error;
+use super::filters::Filters;
+use super::node::path;
+use super::objects::Object;
+use super::reply::{self, Reply};
+
+/// Names and drivers of the networks that every node has.
+const PREDEFINED: [(&str, &str); 2] = [("host", "host"), ("none", "null")];
+/// How long a removal waits for tasks that are being stopped. Their services are gone already.
+const STOPPING: Duration = Duration::from_secs(60);
+/// Pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// What clients send.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Spec {
+    name: String,
+    labels: BTreeMap<String, String>,
+    driver: String,
+    internal: bool,
+    #[serde(rename = "IPAM")]
+    ipam: Ipam,
+    // The other values of these fields are what always happens.
+    #[serde(rename = "CheckDuplicate")]
+    _check_duplicate: bool,
+    #[serde(rename = "EnableIPv4")]
+    _enable_ipv4: bool,
+    #[serde(rename = "Scope")]
+    _scope: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Ipam {
+    config: Vec<Pool>,
+    #[serde(rename = "Driver")]
+    _driver: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Pool {
+    subnet: String,
+}
+
+/// A network with its driver. Fields that never have a value are there, too, because some clients need them.
+fn described(id: &str, name: &str, driver: &str) -> Value {
+    json!({
+        "Id": id,
+        "Name": name,
+        "Driver": driver,
+        "Scope": "swarm",
+        "Created": "1970-01-01T00:00:00Z",
+        "EnableIPv4": true,
+        "EnableIPv6": false,
+        "IPAM": { "Driver": "default", "Options": null, "Config": [] },
+        "Internal": false,
+        "Attachable": false,
+        "Ingress": false,
+        "ConfigFrom": { "Network": "" },
+        "ConfigOnly": false,
+        "Containers": {},
+        "Options": {},
+        "Labels": {},
+    })
+}
+
+fn shown(object: &Object) -> Value {
+    let spec = &object.spec;
+    let mut shown = described(&object.id, spec["Name"].as_str().unwrap_or_default(), "overlay");
+    shown["Created"] = json!(object.meta.created_at);
+    shown["Labels"] = spec["Labels"].clone();
+    shown["Internal"] = spec["Internal"].clone();
+    if let Some(subnet) = spec["Subnet"].as_str() {
+        shown["IPAM"]["Config"] = json!([{ "Subnet": subnet }]);
+    }
+    shown
+}
+
+/// Lists networks.
+pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
+    let mut filters = Filters::of(&call.query)?;
+    let [drivers, scopes, types, _dangling] =
+        ["driver", "scope", "type", "dangling"].map(|key| filters.take(key));
+    let is_filtered = filters != Filters::default();
+    let text = filters.to_text();
+    let own: Vec<Object> = call.node.get("/v1/networks", &[("filters", &text)]).await?;
+    let admits = |network: &Value, kind: &str| {
+        Filters::admits(&drivers, network["Driver"].as_str().unwrap_or_default())
+            && Filters::admits(&scopes, "swarm")
+            && Filters::admits(&types, kind)
+    };
+    let own = own.iter().map(shown).filter(|network| admits(network, "custom"));
+    let predefined = PREDEFINED.iter().filter(|_| !is_filtered);
+    let predefined = predefined.map(|(name, driver)| described(name, name, driver));
+    let predefined = predefined.filter(|network| admits(network, "builtin"));
+    reply::ok(&own.chain(predefined).collect::<Vec<_>>())
+}
+
+/// Shows one network.
+pub(crate) async fn inspect(call: &Call, network: &str) -> Result<Reply, Error> {
+    if let Some((name, driver)) = PREDEFINED.iter().find(|(name, _)| *name == network) {
+        return reply::ok(&described(name, name, driver));
+    }
+    let object: Object = call.node.get(&path("networks", network), &[]).await?;
+    reply::ok(&shown(&object))
+}
+
+/// Creates a network.
+pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
+    let Given { value: spec, mut warnings } = call.body::<Spec>().await?;
+    if !matches!(&*spec.driver, "" | "default" | "bridge" | "overlay") {
+        let driver = format!("the network driver {}", spec.driver);
+        return Err(Error::unsupported(&driver, ": networks connect the containers of all nodes"));
+    }
+    let subnets = spec.ipam.config.iter().map(|pool| &pool.subnet);
+    let (first, others): (Vec<_>, Vec<_>) =
+        subnets.filter(|subnet| !subnet.is_empty()).partition(|subnet| !subnet.contains(':'));
+    let ignored = first.iter().skip(1).chain(&others);
+    let ignored =
+        ignored.map(|it| format!("subnet {it} has no effect: a network has one for IPv4"));
+    warnings.extend(ignored);
+    let native = json!({
+        "Name": spec.name,
+        "Labels": spec.labels,
+        "Internal": spec.internal,
+        "Subnet": first.first(),
+    });
+    let done: Written = call.node.post("/v1/networks/create", &[], &native).await?;
+    warnings.extend(done.warnings);
+    let answer = json!({ "Id": done.id, "Warning": warnings.join("\n") });
+    reply::json(StatusCode::CREATED, &answer)
+}
+
+/// Removes a network. Docker's client removes those of a stack right after its services, whose tasks still use
+/// them while they are being stopped.
+pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
+    let (target, end) = (path("networks", network), Instant::now() + STOPPING);
+    loop {
+        let Err(error) = call.node.delete(&target, &[]).await else {
+            return Ok(reply::empty(StatusCode::NO_CONTENT));
+        };
+        let is_stopping = error.code == "in_use" && !is_used(call, &target).await?;
+        if !is_stopping || Instant::now() > end {
+            return Err(error);
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Whether a service is in the network.
+async fn is_used(call: &Call, target: &str) -> Result<bool, Error> {
+    let network: Object = call.node.get(target, &[]).await?;
+    let services: Vec<ServiceEntry> = call.node.get("/v1/services", &[]).await?;
+    let mut joined = services
+        .iter()
+        .flat_map(|entry| &entry.service.template.runtime.program().networks)
+        .map(|joined| joined.network.to_string());
+    Ok(joined.any(|id| id == network.id))
+}

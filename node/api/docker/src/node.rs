@@ -1,0 +1,96 @@
+//! Requests to the native API, with the rights of the client.
+
+use bytes::Bytes;
+use http::{Method, Request, Response};
+use http_body_util::{BodyExt as _, Full};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use swarm_node::api::types::ErrorBody;
+use swarm_node::api::{Body, Native};
+
+use super::encoding::encode;
+use super::error::Error;
+
+/// The node that answers.
+#[derive(Debug, Clone)]
+pub(crate) struct Node(pub(crate) Native);
+
+/// Names and values of a query.
+pub(crate) type Pairs<'a> = &'a [(&'a str, &'a str)];
+
+/// The path of an object: `/v1/KIND/REFERENCE`.
+pub(crate) fn path(kind: &str, reference: &str) -> String {
+    format!("/v1/{kind}/{}", encode(reference))
+}
+
+impl Node {
+    /// Reads a document.
+    ///
+    /// # Errors
+    /// When the node refuses.
+    pub(crate) async fn get<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: Pairs<'_>,
+    ) -> Result<T, Error> {
+        let answer = self.send(Method::GET, path, query, Bytes::new()).await?;
+        read(answer).await
+    }
+
+    /// Sends a document.
+    ///
+    /// # Errors
+    /// When the node refuses.
+    pub(crate) async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: Pairs<'_>,
+        body: &impl Serialize,
+    ) -> Result<T, Error> {
+        let body = serde_json::to_vec(body).map_err(|error| Error::internal(error.to_string()))?;
+        read(self.send(Method::POST, path, query, body.into()).await?).await
+    }
+
+    /// Removes an object.
+    ///
+    /// # Errors
+    /// When the node refuses.
+    pub(crate) async fn delete(&self, path: &str, query: Pairs<'_>) -> Result<(), Error> {
+        self.send(Method::DELETE, path, query, Bytes::new()).await.map(drop)
+    }
+
+    /// Sends a request; returns the answer if it is a success.
+    ///
+    /// # Errors
+    /// When the node refuses.
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        query: Pairs<'_>,
+        body: Bytes,
+    ) -> Result<Response<Body>, Error> {
+        let pairs = query.iter().map(|(name, value)| format!("{name}={}", encode(value)));
+        let target = match pairs.collect::<Vec<_>>().join("&") {
+            query if query.is_empty() => path.to_owned(),
+            query => format!("{path}?{query}"),
+        };
+        let body = Full::new(body).map_err(|never| match never {}).boxed_unsync();
+        let request = Request::builder().method(method).uri(target).body(body);
+        let request = request.map_err(|error| Error::internal(error.to_string()))?;
+        let answer = self.0.call(request).await;
+        if answer.status().is_success() {
+            return Ok(answer);
+        }
+        let status = answer.status();
+        Err(Error::native(status, read::<ErrorBody>(answer).await?))
+    }
+}
+
+async fn read<T: DeserializeOwned>(answer: Response<Body>) -> Result<T, Error> {
+    let body = answer.into_body().collect().await;
+    let body = body.map_err(|error| Error::internal(error.to_string()))?.to_bytes();
+    serde_json::from_slice(&body).map_err(|error| {
+        Error::internal(format!("an answer of the native API cannot be read: {error}"))
+    })
+}

@@ -1,0 +1,117 @@
+//! `/secrets` and `/configs`.
+
+use std::collections::BTreeMap;
+
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use swarm_model::meta::Meta;
+use swarm_node::api::types::Written;
+
+use super::call::Call;
+use super::error::Error;
+use super::filters::Filters;
+use super::node::path;
+use super::reply::{self, Reply};
+
+/// A secret or config, and also a network or volume, as the native API shows it.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Object {
+    #[serde(rename = "ID")]
+    pub(crate) id: String,
+    pub(crate) meta: Meta,
+    pub(crate) spec: Value,
+    /// Only for volumes.
+    #[serde(default)]
+    pub(crate) status: Value,
+}
+
+/// What clients send.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Spec {
+    name: String,
+    labels: BTreeMap<String, String>,
+    /// Base64.
+    data: Option<String>,
+    driver: Value,
+    templating: Value,
+}
+
+impl Spec {
+    /// The body for the native API.
+    fn into_native(self) -> Result<Value, Error> {
+        if !self.driver.is_null() {
+            return Err(Error::unsupported(
+                "a driver for secrets",
+                ": the cluster stores them itself",
+            ));
+        }
+        if !self.templating.is_null() {
+            return Err(Error::unsupported(
+                "a template driver",
+                ": the content is stored as it is",
+            ));
+        }
+        let mut native = json!({ "Name": self.name, "Labels": self.labels });
+        if let Some(data) = self.data {
+            native["Data"] = data.into();
+        }
+        Ok(native)
+    }
+}
+
+fn shown(object: &Object) -> Value {
+    json!({
+        "ID": object.id,
+        "Version": { "Index": object.meta.version },
+        "CreatedAt": object.meta.created_at,
+        "UpdatedAt": object.meta.updated_at,
+        "Spec": object.spec,
+    })
+}
+
+/// Lists secrets or configs.
+pub(crate) async fn list(call: &Call, kind: &str) -> Result<Reply, Error> {
+    let filters = Filters::of(&call.query)?.to_text();
+    let target = format!("/v1/{kind}");
+    let objects: Vec<Object> = call.node.get(&target, &[("filters", &filters)]).await?;
+    reply::ok(&objects.iter().map(shown).collect::<Vec<_>>())
+}
+
+/// Shows one of them.
+pub(crate) async fn inspect(call: &Call, kind: &str, name: &str) -> Result<Reply, Error> {
+    let object: Object = call.node.get(&path(kind, name), &[]).await?;
+    reply::ok(&shown(&object))
+}
+
+/// Stores one.
+pub(crate) async fn create(call: &mut Call, kind: &str) -> Result<Reply, Error> {
+    let spec = call.body::<Spec>().await?.value.into_native()?;
+    let done: Written = call.node.post(&format!("/v1/{kind}/create"), &[], &spec).await?;
+    reply::json(StatusCode::CREATED, &json!({ "ID": done.id }))
+}
+
+/// Stores a new version. Without a content, it keeps that of the previous one.
+pub(crate) async fn update(call: &mut Call, kind: &str, name: &str) -> Result<Reply, Error> {
+    let version = call.query.version()?.to_owned();
+    let mut spec = call.body::<Spec>().await?.value.into_native()?;
+    let target = path(kind, name);
+    if spec["Data"].is_null() {
+        let before: Object = call.node.get(&target, &[]).await?;
+        match before.spec.get("Data") {
+            Some(data) => spec["Data"] = data.clone(),
+            None => spec["Data"] = "".into(),
+        }
+    }
+    let target = format!("{target}/update");
+    let _done: Written = call.node.post(&target, &[("version", &version)], &spec).await?;
+    Ok(reply::empty(StatusCode::OK))
+}
+
+/// Removes one.
+pub(crate) async fn remove(call: &Call, kind: &str, name: &str) -> Result<Reply, Error> {
+    call.node.delete(&path(kind, name), &[]).await?;
+    Ok(reply::empty(StatusCode::NO_CONTENT))
+}

@@ -1,0 +1,53 @@
+//! The query of a request. Parameters that swarm does not need are passed over.
+
+use super::encoding::decode_query;
+use super::error::Error;
+
+/// The parameters.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Query(Vec<(String, String)>);
+
+impl Query {
+    pub(crate) fn parse(text: Option<&str>) -> Self {
+        let pairs = text.unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
+        let pair = |pair: &str| {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            (decode_query(name), decode_query(value))
+        };
+        Self(pairs.map(pair).collect())
+    }
+
+    /// A parameter; an empty one counts as missing.
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
+        let given = self.0.iter().rev().find(|(own, _)| own == name);
+        given.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
+    }
+
+    /// A switch in any of the forms that clients use.
+    pub(crate) fn flag(&self, name: &str) -> bool {
+        !matches!(self.text(name).unwrap_or("0"), "0" | "false" | "False" | "no" | "none")
+    }
+
+    /// The version on which an update is based.
+    ///
+    /// # Errors
+    /// When it is missing or not a number.
+    pub(crate) fn version(&self) -> Result<&str, Error> {
+        let given = self.text("version").filter(|text| text.bytes().all(|it| it.is_ascii_digit()));
+        given.ok_or_else(|| Error::invalid("the parameter version is missing, or is not a number"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn switches_have_the_forms_of_all_clients() {
+        let query = Query::parse(Some("a=1&b=true&c=True&d=0&e=False&f=&g&version=12"));
+        let set = ["a", "b", "c", "d", "e", "f", "g", "h"].map(|name| query.flag(name));
+        assert_eq!(set, [true, true, true, false, false, false, false, false]);
+        assert_eq!(query.version().ok(), Some("12"));
+        assert!(Query::parse(None).version().is_err());
+    }
+}

@@ -1,0 +1,65 @@
+//! Answers: JSON documents, streams, and errors in Docker's form.
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
+use http::{HeaderValue, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Full, StreamBody};
+use hyper::body::Frame;
+use serde::Serialize;
+use serde_json::json;
+use swarm_node::api::{Body, BodyError};
+
+use super::error::Error;
+
+/// The answer to a request.
+pub(crate) type Reply = Response<Body>;
+
+/// An answer with a body.
+pub(crate) fn with_body(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Reply {
+    let body = Full::new(body.into()).map_err(|never| match never {}).boxed_unsync();
+    let mut reply = Response::new(body);
+    *reply.status_mut() = status;
+    reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+    reply
+}
+
+/// A JSON document.
+///
+/// # Errors
+/// None in practice, because all values have a JSON form.
+pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T) -> Result<Reply, Error> {
+    let body = serde_json::to_vec(value).map_err(|error| Error::internal(error.to_string()))?;
+    Ok(with_body(status, "application/json", body))
+}
+
+/// The answer to a successful read.
+///
+/// # Errors
+/// See [`json`].
+pub(crate) fn ok<T: Serialize>(value: &T) -> Result<Reply, Error> {
+    json(StatusCode::OK, value)
+}
+
+/// An answer without a body.
+pub(crate) fn empty(status: StatusCode) -> Reply {
+    let mut reply = Response::new(Full::default().map_err(|never| match never {}).boxed_unsync());
+    *reply.status_mut() = status;
+    reply
+}
+
+/// A body that arrives piece by piece.
+pub(crate) fn stream(
+    kind: &'static str,
+    pieces: impl Stream<Item = Result<Bytes, BodyError>> + Send + 'static,
+) -> Reply {
+    let mut reply =
+        Response::new(StreamBody::new(pieces.map(|it| it.map(Frame::data))).boxed_unsync());
+    reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+    reply
+}
+
+/// A refusal.
+pub(crate) fn refusal(error: &Error) -> Reply {
+    let body = json!({ "message": error.message }).to_string();
+    with_body(error.status, "application/json", body)
+}

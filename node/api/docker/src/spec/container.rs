@@ -1,0 +1,248 @@
+//! Changes the program of a service by what a client sends.
+
+use std::collections::BTreeMap;
+
+use swarm_manifest::docker::capability;
+use swarm_manifest::docker::health::{self, Timing};
+use swarm_manifest::docker::templates::{expanded, literal};
+use swarm_model::container::{self, Dns, HostEntry};
+use swarm_model::probe::Probe;
+use swarm_model::runtime::{ConfigReference, Program, RuntimeSpec, SecretReference, Signal};
+use swarm_model::task_template::{DEFAULT_STOP_GRACE_MS, TaskTemplate};
+
+use super::mounts;
+use super::renewed::renewed;
+use super::types::{ContainerSpec, File, Healthcheck, Privileges, Seccomp, Ulimit};
+use super::units::{filled, millis};
+use crate::error::Error;
+use crate::version::Version;
+
+/// The first version with `Privileges.Seccomp`, `Privileges.NoNewPrivileges` and `Healthcheck.StartInterval`.
+const WITH_PRIVILEGES: Version = Version(1, 44);
+/// The first version with capabilities and limits of processes.
+const WITH_CAPABILITIES: Version = Version(1, 41);
+
+/// Gives the fields that a client of an earlier version does not know the values that it was shown.
+fn complete(wanted: &mut ContainerSpec, shown: &ContainerSpec, version: Version) {
+    if version < WITH_PRIVILEGES {
+        wanted.privileges.clone_from(&shown.privileges);
+        let before = shown.healthcheck.as_ref().map_or(0, |health| health.start_interval);
+        wanted.healthcheck.iter_mut().for_each(|health| health.start_interval = before);
+    }
+    if version < WITH_CAPABILITIES {
+        wanted.capability_add.clone_from(&shown.capability_add);
+        wanted.capability_drop.clone_from(&shown.capability_drop);
+        wanted.ulimits.clone_from(&shown.ulimits);
+    }
+}
+
+/// Changes the program and what belongs to it.
+///
+/// # Errors
+/// When a value is invalid, or the service runs a program of the host.
+pub(super) fn change(
+    template: &mut TaskTemplate,
+    shown: &ContainerSpec,
+    mut wanted: ContainerSpec,
+    version: Version,
+    warnings: &mut Vec<String>,
+) -> Result<(), Error> {
+    complete(&mut wanted, shown, version);
+    if wanted == *shown {
+        return Ok(());
+    }
+    let RuntimeSpec::Container(container) = &mut template.runtime else {
+        return Err(Error::invalid(
+            "the service runs a program of the host, which Docker does not have: change it with \
+             `swarm service update`",
+        ));
+    };
+    if wanted.stop_signal != shown.stop_signal {
+        let signal = filled(&wanted.stop_signal).map(|signal| signal.parse::<Signal>());
+        let signal = signal.transpose().map_err(|error| Error::invalid(error.to_string()))?;
+        template.stop_signal = signal.unwrap_or_default();
+    }
+    if wanted.stop_grace_period != shown.stop_grace_period {
+        let grace = wanted.stop_grace_period.map(millis);
+        template.stop_grace_ms = grace.unwrap_or(DEFAULT_STOP_GRACE_MS);
+    }
+    if wanted.healthcheck != shown.healthcheck {
+        let checked = check(wanted.healthcheck.as_ref(), warnings)?;
+        (template.health, container.no_healthcheck) = checked;
+    }
+    change_program(&mut container.program, shown, &wanted, warnings)?;
+    isolate(container, shown, wanted)
+}
+
+/// The probe, and whether the image's own check is disabled.
+fn check(
+    wanted: Option<&Healthcheck>,
+    warnings: &mut Vec<String>,
+) -> Result<(Option<Probe>, bool), Error> {
+    let Some(wanted) = wanted else { return Ok((None, false)) };
+    if wanted.test.is_empty() {
+        let reason = "Healthcheck has no effect without Test: the image's own check stays as it is";
+        warnings.push(reason.to_owned());
+        return Ok((None, false));
+    }
+    let command = health::command(&wanted.test);
+    let command =
+        command.map_err(|reason| Error::invalid(format!("Healthcheck.Test: {reason}")))?;
+    let timing = Timing {
+        interval: millis(wanted.interval),
+        timeout: millis(wanted.timeout),
+        start_period: millis(wanted.start_period),
+        start_interval: millis(wanted.start_interval),
+        retries: wanted.retries,
+    };
+    Ok((command.clone().map(|command| timing.probe(command)), command.is_none()))
+}
+
+/// Changes what programs of all runtimes have.
+fn change_program(
+    program: &mut Program,
+    shown: &ContainerSpec,
+    wanted: &ContainerSpec,
+    warnings: &mut Vec<String>,
+) -> Result<(), Error> {
+    if wanted.args != shown.args {
+        program.command = wanted.args.iter().map(|word| literal(word)).collect();
+    }
+    if wanted.env != shown.env {
+        program.env = environment(&wanted.env, warnings)?;
+    }
+    if wanted.hostname != shown.hostname {
+        let name = filled(&wanted.hostname).map(|name| expanded(&name)).transpose();
+        program.hostname = name.map_err(|reason| Error::invalid(format!("Hostname: {reason}")))?;
+    }
+    program.workdir = filled(&wanted.dir);
+    program.user = filled(&wanted.user);
+    program.groups.clone_from(&wanted.groups);
+    program.mounts =
+        renewed((&shown.mounts[..], &program.mounts[..]), &wanted.mounts, mounts::given)?;
+    program.secrets = renewed((&shown.secrets[..], &program.secrets[..]), &wanted.secrets, |it| {
+        let (target, uid, gid, mode) = file(&it.file, &it.name)?;
+        let (secret, name) = (it.id.parse().unwrap_or_default(), it.name.clone());
+        Ok(SecretReference { secret, name, target, uid, gid, mode, version: None })
+    })?;
+    program.configs = renewed((&shown.configs[..], &program.configs[..]), &wanted.configs, |it| {
+        let (target, uid, gid, mode) = file(&it.file, &it.name)?;
+        let (config, name) = (it.id.parse().unwrap_or_default(), it.name.clone());
+        Ok(ConfigReference { config, name, target, uid, gid, mode, version: None })
+    })?;
+    Ok(())
+}
+
+/// Variables by their names. Templates are expanded.
+fn environment(
+    wanted: &[String],
+    warnings: &mut Vec<String>,
+) -> Result<BTreeMap<String, String>, Error> {
+    let mut env = BTreeMap::new();
+    for text in wanted {
+        match text.split_once('=') {
+            Some((name, value)) => {
+                let value = expanded(value);
+                let value = value.map_err(|it| Error::invalid(format!("Env {name}: {it}")))?;
+                env.insert(name.to_owned(), value);
+            }
+            None => {
+                warnings.push(format!(
+                    "Env {text} has no effect: variables of images cannot be removed"
+                ));
+            }
+        }
+    }
+    Ok(env)
+}
+
+/// Path, owner, group and permissions of a secret's or config's file. Root owns it by default.
+type Place = (String, Option<u32>, Option<u32>, u32);
+
+fn file(file: &File, name: &str) -> Result<Place, Error> {
+    let id = |text: &str| match text {
+        "" | "0" => Ok(None),
+        text => text.parse().map(Some).map_err(|_text| {
+            Error::invalid(format!("{name}: \"{text}\" is not the number of a user or group"))
+        }),
+    };
+    let target = filled(&file.name).unwrap_or_else(|| name.to_owned());
+    Ok((target, id(&file.uid)?, id(&file.gid)?, file.mode))
+}
+
+/// Changes what only containers have.
+fn isolate(
+    container: &mut container::ContainerSpec,
+    shown: &ContainerSpec,
+    wanted: ContainerSpec,
+) -> Result<(), Error> {
+    if wanted.command != shown.command {
+        let command: Vec<String> = wanted.command.iter().map(|word| literal(word)).collect();
+        container.entrypoint = (!command.is_empty()).then_some(command);
+    }
+    if wanted.privileges != shown.privileges {
+        let Privileges { no_new_privileges, seccomp } = wanted.privileges;
+        container.new_privileges = !no_new_privileges;
+        container.seccomp = seccomp.map(filter).transpose()?.flatten();
+    }
+    if wanted.hosts != shown.hosts {
+        container.hosts = hosts(&wanted.hosts)?;
+    }
+    if wanted.dns_config != shown.dns_config {
+        let address = |text: &String| {
+            text.parse()
+                .map_err(|_text| Error::invalid(format!("DNS server {text}: not an address")))
+        };
+        let servers = wanted.dns_config.nameservers.iter().map(address);
+        let dns = Dns {
+            servers: servers.collect::<Result<_, _>>()?,
+            search: wanted.dns_config.search,
+            options: wanted.dns_config.options,
+        };
+        container.dns = (dns != Dns::default()).then_some(dns);
+    }
+    container.image = wanted.image;
+    container.labels = wanted.labels;
+    container.init = wanted.init;
+    container.tty = wanted.tty;
+    container.read_only = wanted.read_only;
+    container.sysctls = wanted.sysctls;
+    container.capability_add = wanted.capability_add.iter().map(|it| capability(it)).collect();
+    container.capability_drop = wanted.capability_drop.iter().map(|it| capability(it)).collect();
+    container.ulimits = wanted.ulimits.into_iter().map(ulimit).collect();
+    Ok(())
+}
+
+/// The filter of system calls; `None` for the default one.
+fn filter(wanted: Seccomp) -> Result<Option<container::Seccomp>, Error> {
+    match wanted.mode.as_str() {
+        "" | "default" => Ok(None),
+        "unconfined" => Ok(Some(container::Seccomp::Unconfined {})),
+        "custom" => {
+            let text = String::from_utf8(wanted.profile.as_slice().to_vec());
+            let text = text.map_err(|_bytes| Error::invalid("Seccomp.Profile is not a text"))?;
+            Ok(Some(container::Seccomp::Profile(text)))
+        }
+        other => Err(Error::invalid(format!("Seccomp.Mode: {other} is not a mode"))),
+    }
+}
+
+/// Reads lines like `10.0.0.1 db database`.
+fn hosts(lines: &[String]) -> Result<Vec<HostEntry>, Error> {
+    let mut hosts = Vec::new();
+    for line in lines {
+        let (address, names) = line.trim().split_once(char::is_whitespace).unwrap_or((line, ""));
+        let refused =
+            |_| Error::invalid(format!("Hosts: \"{line}\" does not begin with an address"));
+        let names = names.split_whitespace();
+        let entries = names.map(|name| HostEntry::new(name, address).map_err(refused));
+        hosts.extend(entries.collect::<Result<Vec<_>, _>>()?);
+    }
+    Ok(hosts)
+}
+
+/// A limit of processes. Negative numbers are no limit.
+fn ulimit(wanted: Ulimit) -> (String, container::Ulimit) {
+    let [soft, hard] = [wanted.soft, wanted.hard].map(|limit| u64::try_from(limit).ok());
+    (wanted.name, container::Ulimit { soft, hard })
+}

@@ -1,0 +1,275 @@
+//! Changes the spec of a service by what a client sends.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+use swarm_manifest::docker::NOT_EVERYWHERE;
+use swarm_model::container::{ContainerSpec, Network};
+use swarm_model::endpoint::EndpointMode;
+use swarm_model::id::ObjectId;
+use swarm_model::placement::{Constraint, Preference as Goal};
+use swarm_model::port;
+use swarm_model::resources::ResourceRequirements;
+use swarm_model::restart::RestartCondition;
+use swarm_model::runtime::{NetworkReference, RuntimeSpec};
+use swarm_model::service::{self, ServiceMode};
+use swarm_model::task_template::TaskTemplate;
+use swarm_model::units::{Bytes, MilliCpu};
+use swarm_model::update::{FailureAction, Order, UpdatePolicy};
+
+use super::container;
+use super::renewed::renewed;
+use super::types::{
+    Attachment, Mode, Placement, Port, Replicated, ReplicatedJob, Resources, RestartPolicy,
+    ServiceSpec, TaskSpec, UpdateConfig,
+};
+use super::units::{filled, milli_cpus, millis};
+use crate::error::Error;
+use crate::version::Version;
+
+/// Id and name of networks, by the references that clients use.
+pub(crate) type Networks = BTreeMap<String, (ObjectId, String)>;
+
+/// A client that changes a service.
+#[derive(Debug)]
+pub(crate) struct Client {
+    /// The version that it speaks.
+    pub(crate) version: Version,
+    /// The networks that it names.
+    pub(crate) networks: Networks,
+    /// What differs from its wishes.
+    pub(crate) warnings: Vec<String>,
+}
+
+fn invalid(error: impl ToString) -> Error {
+    Error::invalid(error.to_string())
+}
+
+/// A service with Docker's defaults, before a client's settings.
+///
+/// # Errors
+/// When the name is invalid.
+pub(crate) fn empty(name: &str) -> Result<service::ServiceSpec, Error> {
+    let container = ContainerSpec { new_privileges: true, ..ContainerSpec::default() };
+    let runtime = RuntimeSpec::Container(Box::new(container));
+    let template = TaskTemplate { runtime, ..TaskTemplate::default() };
+    let mode = ServiceMode::Replicated { replicas: 1 };
+    Ok(service::ServiceSpec::new(name.parse().map_err(invalid)?, mode, template))
+}
+
+/// The networks that a spec names, except those that every node has.
+pub(crate) fn targets(spec: &ServiceSpec) -> Vec<String> {
+    let all = spec.networks.iter().chain(&spec.task_template.networks);
+    let all = all.map(|network| network.target.clone());
+    all.filter(|target| !["host", "none"].contains(&target.as_str())).collect()
+}
+
+/// The spec after a client's changes.
+///
+/// # Errors
+/// When a value is invalid, or swarm does not have what the client asks for.
+pub(crate) fn changed(
+    before: &service::ServiceSpec,
+    wanted: ServiceSpec,
+    client: &mut Client,
+) -> Result<service::ServiceSpec, Error> {
+    let shown = ServiceSpec::of(before);
+    let mut spec = before.clone();
+    if wanted.name != shown.name {
+        spec.name = wanted.name.parse().map_err(invalid)?;
+    }
+    spec.labels = wanted.labels;
+    if wanted.mode != shown.mode {
+        spec.mode = mode(&wanted.mode, before.mode);
+    }
+    if spec.mode.is_job() {
+        if wanted.update_config.is_some() || wanted.rollback_config.is_some() {
+            let reason = "jobs have no rolling updates: leave UpdateConfig and RollbackConfig out";
+            return Err(Error::invalid(reason));
+        }
+    } else {
+        let policies = [
+            (&mut spec.update, shown.update_config, wanted.update_config),
+            (&mut spec.rollback, shown.rollback_config, wanted.rollback_config),
+        ];
+        for (policy, shown, wanted) in policies {
+            *policy = update(*policy, &shown.unwrap_or_default(), &wanted.unwrap_or_default())?;
+        }
+    }
+    if wanted.endpoint_spec.mode != shown.endpoint_spec.mode {
+        let mode = filled(&wanted.endpoint_spec.mode).map(|it| it.parse::<EndpointMode>());
+        spec.endpoint.mode = mode.transpose().map_err(invalid)?.unwrap_or_default();
+    }
+    if wanted.endpoint_spec.ports != shown.endpoint_spec.ports {
+        let have = (&shown.endpoint_spec.ports[..], &before.task_template.ports[..]);
+        let new = |port: &Port| published(port, &mut client.warnings);
+        spec.task_template.ports = renewed(have, &wanted.endpoint_spec.ports, new)?;
+    }
+    let mut template = wanted.task_template;
+    template.networks.extend(wanted.networks);
+    change_template(&mut spec.task_template, shown.task_template, template, client)?;
+    Ok(spec)
+}
+
+fn mode(wanted: &Mode, before: ServiceMode) -> ServiceMode {
+    match wanted {
+        Mode { replicated: Some(Replicated { replicas }), .. } => {
+            ServiceMode::Replicated { replicas: replicas.unwrap_or(1) }
+        }
+        Mode { global: Some(_), .. } => ServiceMode::Global {},
+        Mode { replicated_job: Some(job), .. } => {
+            let ReplicatedJob { max_concurrent, total_completions } = job;
+            let completions = total_completions.or(*max_concurrent).unwrap_or(1);
+            let max_concurrent = max_concurrent.unwrap_or(1);
+            ServiceMode::ReplicatedJob { completions, max_concurrent }
+        }
+        Mode { global_job: Some(_), .. } => ServiceMode::GlobalJob {},
+        Mode { .. } => before,
+    }
+}
+
+/// The rules of updates or rollbacks. An empty word stands for the default.
+fn update(
+    before: UpdatePolicy,
+    shown: &UpdateConfig,
+    wanted: &UpdateConfig,
+) -> Result<UpdatePolicy, Error> {
+    let mut policy = UpdatePolicy { parallelism: wanted.parallelism, ..before };
+    if wanted.delay != shown.delay {
+        policy.delay_ms = millis(wanted.delay);
+    }
+    if wanted.monitor != shown.monitor {
+        let monitor = Some(millis(wanted.monitor)).filter(|monitor| *monitor > 0);
+        policy.monitor_ms = monitor.unwrap_or(UpdatePolicy::default().monitor_ms);
+    }
+    if wanted.failure_action != shown.failure_action {
+        let action = filled(&wanted.failure_action).map(|it| it.parse::<FailureAction>());
+        let action = action.transpose();
+        policy.failure_action = action.map_err(invalid)?;
+    }
+    if wanted.order != shown.order {
+        let order = filled(&wanted.order).map(|it| it.parse::<Order>()).transpose();
+        policy.order = order.map_err(invalid)?;
+    }
+    if (wanted.max_failure_ratio - shown.max_failure_ratio).abs() > f64::EPSILON {
+        let ratio = (wanted.max_failure_ratio * 1000.0).round();
+        let permille = (0..=1000_u16).find(|permille| f64::from(*permille) >= ratio);
+        let refused = || Error::invalid("MaxFailureRatio must be from 0 to 1");
+        policy.max_failure_permille = permille.ok_or_else(refused)?;
+    }
+    Ok(policy)
+}
+
+/// A published port. Nodes choose free ports on their own, so these are only open on the nodes of the tasks.
+fn published(wanted: &Port, warnings: &mut Vec<String>) -> Result<port::Port, Error> {
+    let protocol = filled(&wanted.protocol).unwrap_or_else(|| "tcp".to_owned());
+    let mode = filled(&wanted.publish_mode).unwrap_or_else(|| "ingress".to_owned());
+    let mut port = serde_json::from_value::<port::Port>(json!({
+        "Protocol": protocol,
+        "TargetPort": wanted.target_port,
+        "PublishedPort": wanted.published_port,
+        "PublishMode": mode,
+    }))
+    .map_err(invalid)?;
+    if port.is_free() && port.is_ingress() {
+        port.mode = port::PublishMode::Host;
+        warnings.push(format!("target {}/{}: {NOT_EVERYWHERE}", port.target, port.protocol));
+    }
+    Ok(port)
+}
+
+fn change_template(
+    template: &mut TaskTemplate,
+    shown: TaskSpec,
+    wanted: TaskSpec,
+    client: &mut Client,
+) -> Result<(), Error> {
+    if !matches!(&*wanted.runtime, "" | "container") {
+        return Err(Error::unsupported(&format!("runtime {}", wanted.runtime), ""));
+    }
+    let (version, warnings) = (client.version, &mut client.warnings);
+    container::change(template, &shown.container_spec, wanted.container_spec, version, warnings)?;
+    if wanted.networks != shown.networks {
+        join(template, &wanted.networks, &client.networks)?;
+    }
+    if wanted.resources != shown.resources {
+        change_resources(&mut template.resources, &shown.resources, &wanted.resources);
+    }
+    if wanted.restart_policy != shown.restart_policy {
+        let RestartPolicy { condition, delay, max_attempts, window } = wanted.restart_policy;
+        let condition = filled(&condition).map(|it| it.parse::<RestartCondition>()).transpose();
+        let condition = condition.map_err(invalid)?;
+        let policy = &mut template.restart_policy;
+        policy.condition = condition.unwrap_or_default();
+        policy.delay_ms = delay.map(millis);
+        policy.max_attempts = max_attempts.filter(|most| *most > 0);
+        policy.window_ms = window.map(millis).filter(|window| *window > 0);
+    }
+    place(template, &shown.placement, &wanted.placement)?;
+    template.force_update = wanted.force_update;
+    Ok(())
+}
+
+/// Puts the tasks into networks of the cluster, or into that of their node, or into none.
+fn join(
+    template: &mut TaskTemplate,
+    wanted: &[Attachment],
+    networks: &Networks,
+) -> Result<(), Error> {
+    let own = match wanted {
+        [one] if one.target == "host" => Some(Network::Host),
+        [one] if one.target == "none" => Some(Network::None),
+        _ => None,
+    };
+    let mut joined = Vec::new();
+    for Attachment { target, aliases } in wanted.iter().filter(|_| own.is_none()) {
+        let known = networks.get(target);
+        let unknown = || Error::not_found(format!("network {target} not found"));
+        let (network, name) = known.cloned().ok_or_else(unknown)?;
+        // Names that are not valid here cannot be looked up in Docker either.
+        let aliases = aliases.iter().filter_map(|alias| alias.parse().ok()).collect();
+        joined.push(NetworkReference { network, name, aliases });
+    }
+    match &mut template.runtime {
+        RuntimeSpec::Process(program) => program.networks = joined,
+        RuntimeSpec::Container(container) => {
+            container.network = own;
+            container.program.networks = joined;
+        }
+    }
+    Ok(())
+}
+
+fn change_resources(have: &mut ResourceRequirements, shown: &Resources, wanted: &Resources) {
+    let (limits, least) = (&wanted.limits, &wanted.reservations);
+    if limits.nano_cpus != shown.limits.nano_cpus {
+        let cpu = MilliCpu(milli_cpus(limits.nano_cpus));
+        have.limits.cpu = (cpu.0 > 0).then_some(cpu);
+    }
+    have.limits.memory = (limits.memory_bytes > 0).then_some(Bytes(limits.memory_bytes));
+    have.limits.pids = u64::try_from(limits.pids).ok().filter(|pids| *pids > 0);
+    if least.nano_cpus != shown.reservations.nano_cpus {
+        have.reservations.cpu = MilliCpu(milli_cpus(least.nano_cpus));
+    }
+    have.reservations.memory = Bytes(least.memory_bytes);
+    let generic = least.generic_resources.iter().map(|it| &it.discrete_resource_spec);
+    have.reservations.generic = generic.map(|it| (it.kind.clone(), it.value)).collect();
+}
+
+/// Changes where tasks run. Goals that Docker does not have stay.
+fn place(template: &mut TaskTemplate, shown: &Placement, wanted: &Placement) -> Result<(), Error> {
+    let placement = &mut template.placement;
+    let parse = |rule: &String| rule.parse::<Constraint>().map_err(invalid);
+    let have = (&shown.constraints[..], &placement.constraints[..]);
+    placement.constraints = renewed(have, &wanted.constraints, parse)?;
+    if wanted.preferences != shown.preferences {
+        let spreads = wanted.preferences.iter().map(|goal| &goal.spread.spread_descriptor);
+        let spreads = spreads.map(|by| format!("spread={by}").parse::<Goal>().map_err(invalid));
+        let mut goals = spreads.collect::<Result<Vec<Goal>, Error>>()?;
+        let others = placement.preferences.iter().filter(|goal| !matches!(goal, Goal::Spread(_)));
+        goals.extend(others.cloned());
+        placement.preferences = goals;
+    }
+    placement.max_replicas_per_node = wanted.max_replicas;
+    Ok(())
+}

@@ -1,0 +1,156 @@
+//! `/_ping`, `/version`, `/info` and `/distribution`: this node, in the terms of an engine.
+
+use http::{HeaderName, HeaderValue, StatusCode};
+use serde_json::{Value, json};
+use swarm_model::cluster::Cluster;
+use swarm_model::node::{Node, Role};
+use swarm_model::task_state::ObservedState;
+use swarm_node::api::types::{ImageEntry, Info, NodeEntry, TaskEntry};
+
+use super::call::Call;
+use super::error::Error;
+use super::filters::Filters;
+use super::reply::{self, Reply};
+use super::version::{ENGINE, NEWEST, OLDEST};
+
+/// The processors by the names that Docker's clients use for platforms.
+const PROCESSORS: [(&str, &str); 2] = [("x86_64", "amd64"), ("aarch64", "arm64")];
+
+/// Tells clients which version to speak, and whether this node is a manager.
+pub(crate) async fn ping(call: &Call) -> Result<Reply, Error> {
+    let info: Info = call.node.get("/v1/info", &[]).await?;
+    let role = if info.control_available { "active/manager" } else { "active/worker" };
+    let version = HeaderValue::try_from(NEWEST.to_string());
+    let version = version.map_err(|error| Error::internal(error.to_string()))?;
+    let mut reply = reply::with_body(StatusCode::OK, "text/plain; charset=utf-8", "OK");
+    let headers = reply.headers_mut();
+    headers.insert(HeaderName::from_static("api-version"), version);
+    for (name, value) in [
+        ("cache-control", "no-cache, no-store, must-revalidate"),
+        ("docker-experimental", "false"),
+        ("ostype", "linux"),
+        ("pragma", "no-cache"),
+        ("swarm", role),
+    ] {
+        headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
+    }
+    Ok(reply)
+}
+
+/// The versions of the API, and of the program behind it.
+pub(crate) async fn version(call: &Call) -> Result<Reply, Error> {
+    let info: Info = call.node.get("/v1/info", &[]).await?;
+    let arch = std::env::consts::ARCH;
+    let arch = PROCESSORS.iter().find(|(own, _)| *own == arch).map_or(arch, |(_, name)| *name);
+    reply::ok(&json!({
+        "Platform": { "Name": format!("swarm {}", info.version) },
+        "Components": [{ "Name": "swarm", "Version": info.version, "Details": {} }],
+        "Version": ENGINE,
+        "ApiVersion": NEWEST.to_string(),
+        "MinAPIVersion": OLDEST.to_string(),
+        "GitCommit": "",
+        "GoVersion": "",
+        "Os": "linux",
+        "Arch": arch,
+        "KernelVersion": "",
+        "BuildTime": "",
+    }))
+}
+
+/// The number of this node's tasks in each state that Docker counts.
+fn containers(tasks: &[TaskEntry]) -> [usize; 2] {
+    let runs = |task: &&TaskEntry| task.task.status.state == ObservedState::Running;
+    let running = tasks.iter().filter(runs).count();
+    [running, tasks.len() - running]
+}
+
+/// The settings of the cluster.
+fn settings(cluster: &Cluster) -> Value {
+    let spec = &cluster.spec;
+    json!({
+        "ID": cluster.id,
+        "Version": { "Index": cluster.meta.version },
+        "CreatedAt": cluster.meta.created_at,
+        "UpdatedAt": cluster.meta.updated_at,
+        "Spec": {
+            "Name": "default",
+            "Labels": {},
+            "Orchestration": { "TaskHistoryRetentionLimit": spec.task_history_limit },
+            "Raft": { "SnapshotInterval": spec.snapshot_interval },
+            "CAConfig": { "NodeCertExpiry": spec.cert_expiry_ms.saturating_mul(1_000_000) },
+        },
+    })
+}
+
+/// The state of the cluster as this node sees it. `settings` are missing while the node does not know them.
+fn swarm(info: &Info, nodes: &[NodeEntry], settings: Option<Value>) -> Value {
+    let managers = nodes.iter().filter(|entry| entry.node.spec.role == Role::Manager);
+    let managers: Vec<Value> = managers
+        .map(|entry| json!({ "NodeID": entry.node.id, "Addr": entry.node.status.addr }))
+        .collect();
+    let address = info.node_addr.rsplit_once(':').map_or("", |(address, _port)| address);
+    json!({
+        "NodeID": info.node_id,
+        "NodeAddr": address.trim_matches(['[', ']']),
+        "LocalNodeState": "active",
+        "ControlAvailable": info.control_available,
+        "Error": "",
+        "RemoteManagers": managers,
+        "Nodes": info.nodes,
+        "Managers": info.managers,
+        "Cluster": settings,
+    })
+}
+
+/// Describes this node like an engine.
+pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
+    let node = &call.node;
+    let info: Info = node.get("/v1/info", &[]).await?;
+    let nodes: Vec<NodeEntry> = node.get("/v1/nodes", &[]).await?;
+    let cluster: Result<Cluster, Error> = node.get("/v1/cluster", &[]).await;
+    let here = Filters::one("node", "self").to_text();
+    let tasks: Vec<TaskEntry> = node.get("/v1/tasks", &[("filters", &here)]).await?;
+    // A node without a disk has no images.
+    let images: Vec<ImageEntry> = node.get("/v1/images", &[]).await.unwrap_or_default();
+    let [running, stopped] = containers(&tasks);
+    let own: Option<&Node> = nodes.iter().find(|entry| entry.is_self).map(|entry| &entry.node);
+    let resources = own.map(|node| node.description.resources.clone()).unwrap_or_default();
+    let labels = own.map(|node| &node.description.labels).into_iter().flatten();
+    let labels: Vec<String> = labels.map(|(key, value)| format!("{key}={value}")).collect();
+    reply::ok(&json!({
+        "ID": info.node_id,
+        "Name": info.hostname,
+        "ServerVersion": ENGINE,
+        "Containers": running + stopped,
+        "ContainersRunning": running,
+        "ContainersPaused": 0,
+        "ContainersStopped": stopped,
+        "Images": images.len(),
+        "Driver": "swarm",
+        "DriverStatus": [["Version", info.version]],
+        "Plugins": { "Volume": ["local"], "Network": ["overlay"], "Authorization": null, "Log": [] },
+        "LoggingDriver": "swarm",
+        "CgroupDriver": "cgroupfs",
+        "CgroupVersion": if info.cgroup.contains("v2") { "2" } else { "1" },
+        "OperatingSystem": "Linux",
+        "OSType": "linux",
+        "Architecture": std::env::consts::ARCH,
+        "NCPU": resources.cpu.0.div_ceil(1000),
+        "MemTotal": resources.memory.0,
+        "DockerRootDir": info.data_dir,
+        "Labels": labels,
+        "Runtimes": {},
+        "SecurityOptions": ["name=seccomp,profile=builtin"],
+        "RegistryConfig": { "IndexConfigs": {}, "InsecureRegistryCIDRs": [], "Mirrors": [] },
+        "Swarm": swarm(&info, &nodes, cluster.ok().as_ref().map(settings)),
+        "Warnings": null,
+    }))
+}
+
+/// Clients ask for the digest of an image before they create a service. Without one, they leave the name as it is,
+/// and the cluster looks the digest up.
+pub(crate) fn distribution() -> Result<Reply, Error> {
+    reply::ok(
+        &json!({ "Descriptor": { "mediaType": "", "digest": "", "size": 0 }, "Platforms": [] }),
+    )
+}

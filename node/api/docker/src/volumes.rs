@@ -1,0 +1,89 @@
+//! `/volumes`.
+
+use std::collections::BTreeMap;
+
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use swarm_node::api::types::Written;
+
+use super::call::Call;
+use super::error::Error;
+use super::filters::Filters;
+use super::node::path;
+use super::objects::Object;
+use super::reply::{self, Reply};
+
+/// What clients send.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Spec {
+    name: String,
+    labels: BTreeMap<String, String>,
+    driver: String,
+    driver_opts: BTreeMap<String, String>,
+}
+
+/// A volume. Its nodes have its files in places of their own, so there is no mount point.
+fn shown(object: &Object) -> Value {
+    json!({
+        "Name": object.spec["Name"],
+        "Driver": "local",
+        "Mountpoint": "",
+        "CreatedAt": object.meta.created_at,
+        "Status": { "Nodes": object.status["Nodes"], "Services": object.status["Services"] },
+        "Labels": object.spec["Labels"],
+        "Scope": "global",
+        "Options": {},
+    })
+}
+
+/// Lists volumes, without removed ones whose data are still being deleted.
+pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
+    let mut filters = Filters::of(&call.query)?;
+    let [drivers, dangling] = ["driver", "dangling"].map(|key| filters.take(key));
+    let filters = filters.to_text();
+    let volumes: Vec<Object> = call.node.get("/v1/volumes", &[("filters", &filters)]).await?;
+    let is_free = |volume: &Object| volume.status["Services"].as_array().is_none_or(Vec::is_empty);
+    let wanted = volumes.iter().filter(|volume| {
+        let free = [is_free(volume).to_string(), u8::from(is_free(volume)).to_string()];
+        volume.status["Removing"] != true
+            && Filters::admits(&drivers, "local")
+            && (dangling.is_empty() || dangling.iter().any(|wanted| free.contains(wanted)))
+    });
+    reply::ok(&json!({ "Volumes": wanted.map(shown).collect::<Vec<_>>(), "Warnings": null }))
+}
+
+/// Shows one volume.
+pub(crate) async fn inspect(call: &Call, volume: &str) -> Result<Reply, Error> {
+    let object: Object = call.node.get(&path("volumes", volume), &[]).await?;
+    reply::ok(&shown(&object))
+}
+
+/// Creates a volume, unless it exists already.
+pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
+    let mut spec = call.body::<Spec>().await?.value;
+    if spec.name.is_empty() {
+        spec.name = format!("{:032x}", rand::random::<u128>());
+    }
+    let native = json!({
+        "Name": spec.name,
+        "Labels": spec.labels,
+        "Driver": spec.driver,
+        "Options": spec.driver_opts,
+    });
+    match call.node.post::<Written>("/v1/volumes/create", &[], &native).await {
+        Err(error) if error.code != "name_taken" => return Err(error),
+        _created => {}
+    }
+    let object: Object = call.node.get(&path("volumes", &spec.name), &[]).await?;
+    reply::json(StatusCode::CREATED, &shown(&object))
+}
+
+/// Removes a volume. With `force`, it need not exist.
+pub(crate) async fn remove(call: &Call, volume: &str) -> Result<Reply, Error> {
+    match call.node.delete(&path("volumes", volume), &[]).await {
+        Err(error) if !(error.is_not_found() && call.query.flag("force")) => Err(error),
+        _removed => Ok(reply::empty(StatusCode::NO_CONTENT)),
+    }
+}

@@ -1,0 +1,48 @@
+//! The machines on which images cannot run.
+//!
+//! The leader fills this table, and drops it at the end of its term. The scheduler excludes nodes only for images
+//! in the table. Other images are tried: a node that cannot run one rejects the task.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarm_model::service::Service;
+use swarm_model::view::View;
+
+/// Missing platforms, by the architecture of the nodes that need them: `armv7l` needs `linux/arm`.
+pub type Lacks<M> = BTreeMap<M, M>;
+
+/// The missing platforms of each image. The key is the image's name with its digest.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Platforms(BTreeMap<String, Lacks<String>>);
+
+impl Platforms {
+    /// Adds an image.
+    pub fn insert(&mut self, image: String, lacks: Lacks<String>) {
+        self.0.insert(image, lacks);
+    }
+
+    /// Whether the image is in the table.
+    pub fn contains(&self, image: &str) -> bool {
+        self.0.contains_key(image)
+    }
+
+    /// Removes the images that no service of `view` uses.
+    pub fn retain_used(&mut self, view: &View) {
+        let services = view.services.values();
+        let used: BTreeSet<&str> = services
+            .flat_map(|service| service.template.runtime.images())
+            .map(String::as_str)
+            .collect();
+        self.0.retain(|image, _| used.contains(image.as_str()));
+    }
+
+    /// The machines that cannot run tasks of `service`. Empty if no node of the cluster can run them: then a node
+    /// tries, and its error is the best explanation.
+    pub(crate) fn lacks<'a>(&'a self, view: &View, service: &Service) -> Lacks<&'a str> {
+        let images = service.template.runtime.images().filter_map(|image| self.0.get(image));
+        let lacks: Lacks<&str> =
+            images.flatten().map(|(machine, need)| (machine.as_str(), need.as_str())).collect();
+        let can_run = || view.nodes.values().any(|it| !lacks.contains_key(&*it.description.arch));
+        if lacks.is_empty() || can_run() { lacks } else { Lacks::new() }
+    }
+}

@@ -1,0 +1,237 @@
+//! The requests to a data plane, and the client for them.
+//!
+//! Both sides may be of different versions: unknown fields are ignored, and missing ones have defaults.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read as _, Write as _};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::port::Protocol;
+use swarm_model::subnet::Subnet;
+
+use crate::frames::{Start, Ticket};
+use crate::topology::Topology;
+
+/// The socket in the data plane's directory.
+const SOCKET: &str = "socket";
+/// The longest message: the topology of tens of thousands of tasks.
+const MESSAGE_MAX: u32 = 64 << 20;
+
+/// A request.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Ask {
+    /// Reports the state.
+    Status,
+    /// Measures the paths to all nodes, and reports the state.
+    Measure,
+    /// Replaces the topology.
+    Set(Box<Topology>),
+    /// Gives the network namespace of the caller an interface with the task's addresses.
+    Attach {
+        /// The task.
+        task: TaskId,
+        /// Its addresses by network.
+        addresses: BTreeMap<ObjectId, Ipv4Addr>,
+    },
+    /// Draws a ticket for a node.
+    Offer(NodeId),
+    /// Accepts the ticket of a node that asked first, and draws one for it.
+    Answer(NodeId, Hello),
+    /// Accepts the ticket in the answer to an offer.
+    Accept(NodeId, Hello),
+    /// Keeps this connection open until the process ends. See [`Client::watch`].
+    Watch,
+    /// Ends the process. Its network stays, so that another one can take over.
+    End,
+    /// Ends the process and removes the network.
+    Remove,
+}
+
+/// What two data planes tell each other before they exchange frames. It contains a secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hello {
+    /// The start of the sender.
+    pub start: Start,
+    /// Allows frames to the sender.
+    pub ticket: Ticket,
+}
+
+/// An answer.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Told {
+    /// The answer to [`Ask::Status`] and [`Ask::Measure`].
+    Status(Status),
+    /// The answer to [`Ask::Offer`] and [`Ask::Answer`].
+    Hello(Hello),
+    /// The request was performed, except for the listed problems.
+    Done(Vec<String>),
+    /// The request was not performed.
+    Failed(String),
+}
+
+/// The state of a data plane.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    /// The version of its program.
+    pub version: String,
+    /// The UDP port for frames.
+    pub port: u16,
+    /// The nodes with which it exchanges frames.
+    pub peers: BTreeMap<NodeId, PeerStatus>,
+    /// Packets without a known destination.
+    pub lost_packets: u64,
+    /// What does not work at the moment. It is repeated until it does.
+    pub problems: Vec<String>,
+    /// Ports that are not published on this node, because other programs have them.
+    pub taken_ports: Vec<TakenPort>,
+    /// The networks of the cluster by name.
+    pub networks: BTreeMap<String, Subnet>,
+}
+
+/// A published port that another program of the host has.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct TakenPort {
+    /// Its protocol.
+    pub protocol: Protocol,
+    /// Its number.
+    pub port: u16,
+    /// The name of the program; `None` if it could not be found.
+    pub program: Option<String>,
+    /// The id of its process.
+    pub process: Option<u32>,
+}
+
+/// The traffic with another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PeerStatus {
+    /// The address from which its last frame came, or the one that the cluster knows.
+    pub address: Option<SocketAddr>,
+    /// Whether it does not answer.
+    pub is_silent: bool,
+    /// The round trip in microseconds; `None` before the first answer.
+    pub round_trip_us: Option<u64>,
+    /// The lost ones of a thousand frames to it.
+    pub lost_permille: Option<u64>,
+    /// The largest packets that the links on the way carry, in bytes; `None` while that is being measured.
+    pub mtu: Option<usize>,
+    /// Seconds since the key for frames to it was agreed on; `None` without a key.
+    pub key_age_s: Option<u64>,
+    /// Milliseconds since its last frame; `None` before the first one.
+    pub last_heard_ms: Option<u64>,
+    /// Bytes of frames to it.
+    pub sent_bytes: u64,
+    /// Bytes of frames from it.
+    pub received_bytes: u64,
+    /// Frames from it that were forged, repeated or not allowed.
+    pub refused_frames: u64,
+}
+
+/// Why a request failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// No data plane answers. Nothing was changed, or the answer was lost.
+    #[error("the data plane of this node's networks does not answer")]
+    Unavailable(#[from] io::Error),
+    /// It refused the request. Nothing was changed.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl From<Error> for io::Error {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Unavailable(error) => error,
+            Error::Refused(_) => Self::from_raw_os_error(libc::ENETUNREACH),
+        }
+    }
+}
+
+/// A client of the data plane with this directory. All calls block.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Client {
+    socket: PathBuf,
+}
+
+impl Client {
+    /// A client for the data plane in `dir`.
+    pub fn new(dir: &Path) -> Self {
+        Self { socket: dir.join(SOCKET) }
+    }
+
+    /// The path of the socket.
+    pub fn socket(&self) -> &Path {
+        &self.socket
+    }
+
+    /// Performs a request.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn ask(&self, ask: &Ask, patience: Duration) -> Result<Told, Error> {
+        self.exchange(ask, patience).map(|(told, _)| told)
+    }
+
+    /// Opens a connection on which a byte arrives now, and each time [`Status::taken_ports`] changes. It is closed
+    /// when the data plane ends.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn watch(&self, patience: Duration) -> Result<UnixStream, Error> {
+        self.exchange(&Ask::Watch, patience).map(|(_, stream)| stream)
+    }
+
+    fn exchange(&self, ask: &Ask, patience: Duration) -> Result<(Told, UnixStream), Error> {
+        let mut stream = UnixStream::connect(&self.socket)?;
+        stream.set_read_timeout(Some(patience))?;
+        stream.set_write_timeout(Some(patience))?;
+        write(&mut stream, ask)?;
+        match read(&mut stream)? {
+            Told::Failed(why) => Err(Error::Refused(why)),
+            told => Ok((told, stream)),
+        }
+    }
+
+    /// Gives the network namespace of this process an interface with the addresses of `task`.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn attach(
+        &self,
+        task: TaskId,
+        addresses: BTreeMap<ObjectId, Ipv4Addr>,
+    ) -> Result<(), Error> {
+        const PATIENCE: Duration = Duration::from_secs(6);
+        self.ask(&Ask::Attach { task, addresses }, PATIENCE).map(drop)
+    }
+}
+
+/// Writes a message with its length.
+pub(crate) fn write(stream: &mut UnixStream, message: &impl Serialize) -> io::Result<()> {
+    let body = serde_json::to_vec(message)?;
+    let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
+    if length > MESSAGE_MAX {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    stream.write_all(&[&length.to_le_bytes()[..], &body].concat())
+}
+
+/// Reads such a message.
+pub(crate) fn read<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    let length = u32::from_le_bytes(length);
+    if length > MESSAGE_MAX {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    let mut body = Vec::new();
+    stream.take(length.into()).read_to_end(&mut body)?;
+    Ok(serde_json::from_slice(&body)?)
+}

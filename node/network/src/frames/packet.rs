@@ -1,0 +1,323 @@
+//! Cuts large TCP segments into frames, and joins them again. Pure.
+//!
+//! The kernel gives TCP data of up to 64 KiB in one packet, without a checksum of the payload. Each frame has a
+//! whole packet, so a lost one costs one segment. Four bytes before the packet tell the receiver how to join the
+//! frames, and where the checksum belongs; nobody computes the checksum of a payload.
+
+use std::net::Ipv4Addr;
+
+use super::sum;
+use crate::kernel::TUN_HEADER;
+
+/// Length of the [`Facts`] before each packet.
+pub(crate) const FACTS: usize = 4;
+/// The largest packet of containers.
+const MTU: usize = 1420;
+/// The largest packet that is joined again.
+const JOINED_MAX: usize = 65_500;
+/// The shortest header of IPv4, and of TCP.
+const SHORTEST: usize = 20;
+pub(super) const TCP: u8 = 6;
+/// `VIRTIO_NET_HDR_F_NEEDS_CSUM` and `VIRTIO_NET_HDR_GSO_TCPV4`.
+pub(super) const NEEDS_SUM: u8 = 1;
+const TCP_SEGMENTS: u8 = 1;
+/// In [`Facts::flags`]: this frame continues the packet of the frame before it.
+const CONTINUES: u8 = 0x80;
+/// TCP's flags, and those that only the last segment has: FIN and PSH.
+const TCP_FLAGS: usize = 13;
+const LAST_ONLY: u8 = 0b1001;
+
+/// The source and destination of a packet; `None` if it is not IPv4.
+pub(crate) fn addresses(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
+    let (header, _) = packet.split_first_chunk::<SHORTEST>()?;
+    let at = |place: usize| {
+        Ipv4Addr::new(header[place], header[place + 1], header[place + 2], header[place + 3])
+    };
+    (header[0] >> 4 == 4).then(|| (at(12), at(16)))
+}
+
+/// The four bytes before the packet in a frame.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+struct Facts {
+    flags: u8,
+    /// Length of the headers of a TCP segment; 0 for other packets.
+    headers: u8,
+    /// Where the summed part begins, and the place of the checksum in it.
+    sum_start: u8,
+    sum_offset: u8,
+}
+
+impl Facts {
+    fn to_bytes(self) -> [u8; FACTS] {
+        [self.flags, self.headers, self.sum_start, self.sum_offset]
+    }
+
+    /// Splits and checks the content of a frame: its sender may be compromised.
+    fn split(content: &[u8]) -> Option<(Self, &[u8])> {
+        let (&[flags, headers, sum_start, sum_offset], packet) = content.split_first_chunk()?;
+        let facts = Self { flags, headers, sum_start, sum_offset };
+        let (start, offset) = (usize::from(sum_start), usize::from(sum_offset));
+        let address_part = usize::from(packet.first()? & 15) * 4;
+        let is_ip =
+            addresses(packet).is_some() && (SHORTEST..=packet.len()).contains(&address_part);
+        let has_sum =
+            flags & NEEDS_SUM == 0 || start >= address_part && start + offset + 2 <= packet.len();
+        let is_valid = is_ip && has_sum && (headers == 0 || facts.fit_segment(packet));
+        is_valid.then_some((facts, packet))
+    }
+
+    /// Whether this packet is a TCP segment with data, and these are its headers and the place of its checksum.
+    fn fit_segment(self, packet: &[u8]) -> bool {
+        let Some((ip, _)) = packet.split_first_chunk::<SHORTEST>() else { return false };
+        let start = usize::from(self.sum_start);
+        let data = packet.get(start + 12).map_or(0, |byte| usize::from(byte >> 4) * 4);
+        self.flags & NEEDS_SUM != 0
+            && ip[9] == TCP
+            && start >= SHORTEST
+            && (start, self.sum_offset) == (usize::from(ip[0] & 15) * 4, 16)
+            && data >= SHORTEST
+            && usize::from(self.headers) == start + data
+            && packet.len() > usize::from(self.headers)
+    }
+}
+
+/// A number in the header of the TUN device.
+pub(super) fn word(header: &[u8; TUN_HEADER], at: usize) -> usize {
+    usize::from(u16::from_le_bytes([header[at], header[at + 1]]))
+}
+
+/// Gives the contents of the frames for a packet of the TUN device to `send`, each in two parts. All have the same
+/// length except for the last one. TCP data is cut into packets of at most `most` bytes. Containers can send
+/// packets with any headers: invalid large ones are ignored.
+pub(crate) fn cut(
+    header: [u8; TUN_HEADER],
+    packet: &[u8],
+    most: usize,
+    mut send: impl FnMut([&[u8]; 2]),
+) {
+    let byte = |value: usize| u8::try_from(value).unwrap_or_default();
+    let is_tcp = packet.get(9) == Some(&TCP);
+    if header[1] == 0 && (packet.len() <= most || !is_tcp) {
+        let (sum_start, sum_offset) = (byte(word(&header, 6)), byte(word(&header, 8)));
+        let facts = Facts { flags: header[0] & NEEDS_SUM, headers: 0, sum_start, sum_offset };
+        return send([&facts.to_bytes(), packet]);
+    }
+    let Some(&first) = packet.first() else { return };
+    let start = usize::from(first & 15) * 4;
+    let Some(&length) = packet.get(start + 12) else { return };
+    let headers = start + usize::from(length >> 4) * 4;
+    let facts =
+        Facts { flags: NEEDS_SUM, headers: byte(headers), sum_start: byte(start), sum_offset: 16 };
+    let size = most.saturating_sub(headers);
+    if header[1] & !TCP_SEGMENTS != 0 || size == 0 || !facts.fit_segment(packet) {
+        return;
+    }
+    let (head, payload) = packet.split_at(headers);
+    let mut head = [&facts.to_bytes()[..], head].concat();
+    let tcp = FACTS + start;
+    let sequence = |head: &[u8]| {
+        u32::from_be_bytes([head[tcp + 4], head[tcp + 5], head[tcp + 6], head[tcp + 7]])
+    };
+    let (first, flags) = (sequence(&head), head[tcp + TCP_FLAGS]);
+    let count = payload.len().div_ceil(size);
+    for (number, part) in payload.chunks(size).enumerate() {
+        let passed = u32::try_from(number * size).unwrap_or_default();
+        head[tcp + 4..tcp + 8].copy_from_slice(&first.wrapping_add(passed).to_be_bytes());
+        let is_last = number + 1 == count;
+        head[tcp + TCP_FLAGS] = if is_last { flags } else { flags & !LAST_ONLY };
+        head[0] = facts.flags | if number == 0 { 0 } else { CONTINUES };
+        send([&head, part]);
+    }
+}
+
+/// A packet on its way to the TUN device. It came in one frame, or in several that are joined again.
+#[derive(Debug, Default)]
+pub(crate) struct Joined {
+    packet: Vec<u8>,
+    facts: Facts,
+    /// Length of the segments.
+    size: usize,
+    /// The frame that may continue it: its ticket and counter.
+    next: (u32, u64),
+    /// A segment was shorter, so it was the last one.
+    is_complete: bool,
+}
+
+impl Joined {
+    /// Adds the content of an authentic frame. Complete packets go to `give`, with the header for the TUN device.
+    /// Invalid contents are ignored.
+    pub(crate) fn add(
+        &mut self,
+        (ticket, counter): (u32, u64),
+        content: &[u8],
+        give: &mut impl FnMut([u8; TUN_HEADER], &[u8]),
+    ) {
+        let Some((facts, packet)) = Facts::split(content) else { return };
+        let headers = usize::from(facts.headers);
+        let payload = &packet[headers..];
+        let fits = self.packet.len() + payload.len() < JOINED_MAX && payload.len() <= self.size;
+        let continues = facts.flags & CONTINUES != 0
+            && self.next == (ticket, counter)
+            && facts.headers == self.facts.headers
+            && facts.sum_start == self.facts.sum_start;
+        if continues && fits && !self.is_complete && !self.packet.is_empty() {
+            self.packet.extend_from_slice(payload);
+            let flags = usize::from(facts.sum_start) + TCP_FLAGS;
+            self.packet[flags] |= packet[flags];
+            self.is_complete = payload.len() < self.size;
+        } else {
+            self.finish(give);
+            self.packet.extend_from_slice(packet);
+            self.facts = facts;
+            (self.size, self.is_complete) = (payload.len(), headers == 0);
+        }
+        self.next = (ticket, counter.wrapping_add(1));
+    }
+
+    /// Passes on the last packet.
+    pub(crate) fn finish(&mut self, give: &mut impl FnMut([u8; TUN_HEADER], &[u8])) {
+        if self.packet.is_empty() {
+            return;
+        }
+        let Facts { flags, headers, sum_start, sum_offset } = self.facts;
+        let mut header = [0; TUN_HEADER];
+        if flags & NEEDS_SUM != 0 {
+            (header[0], header[6], header[8]) = (NEEDS_SUM, sum_start, sum_offset);
+        }
+        if headers > 0 {
+            // The containers' network may carry smaller packets than the path between the nodes.
+            let size = self.size.min(MTU - usize::from(headers));
+            if self.packet.len() > usize::from(headers) + size {
+                let size = u16::try_from(size).unwrap_or_default().to_le_bytes();
+                (header[1], header[2], header[4], header[5]) =
+                    (TCP_SEGMENTS, headers, size[0], size[1]);
+            }
+            complete(&mut self.packet, usize::from(sum_start), usize::from(sum_offset));
+        }
+        give(header, &self.packet);
+        self.packet.clear();
+    }
+}
+
+/// Sets the length and the checksum of the IP header, and the sum of the addresses in that of TCP, which the
+/// kernel completes.
+fn complete(packet: &mut [u8], start: usize, offset: usize) {
+    let length = u16::try_from(packet.len()).unwrap_or_default();
+    packet[2..4].copy_from_slice(&length.to_be_bytes());
+    packet[10..12].fill(0);
+    sum::write(&mut packet[..start], 10);
+    let segment = u32::try_from(packet.len() - start).unwrap_or_default();
+    let sum = sum::fold(sum::sum(&packet[12..20]) + u32::from(TCP) + segment);
+    packet[start + offset..start + offset + 2].copy_from_slice(&sum.to_be_bytes());
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// A TCP packet with this payload, as the kernel gives it, with the header for segments of `size` bytes.
+    fn tcp(payload: &[u8], size: u16) -> ([u8; TUN_HEADER], Vec<u8>) {
+        let mut packet = vec![0; 40];
+        (packet[0], packet[9]) = (0x45, TCP);
+        packet[12..20].copy_from_slice(&[10, 0, 0, 1, 10, 0, 0, 2]);
+        packet[24..28].copy_from_slice(&u32::MAX.to_be_bytes());
+        (packet[32], packet[33]) = (0x50, 0b1_1000);
+        packet.extend(payload);
+        complete(&mut packet, 20, 16);
+        let [low, high] = size.to_le_bytes();
+        ([NEEDS_SUM, u8::from(payload.len() > size.into()), 40, 0, low, high, 20, 0, 16, 0], packet)
+    }
+
+    fn frames(header: [u8; TUN_HEADER], packet: &[u8], most: usize) -> Vec<Vec<u8>> {
+        let mut all = Vec::new();
+        cut(header, packet, most, |parts| all.push(parts.concat()));
+        all
+    }
+
+    fn joined(frames: &[(u64, Vec<u8>)]) -> Vec<([u8; TUN_HEADER], Vec<u8>)> {
+        let (mut joined, mut given) = (Joined::default(), Vec::new());
+        let mut give =
+            |header: [u8; TUN_HEADER], packet: &[u8]| given.push((header, packet.to_vec()));
+        for (counter, frame) in frames {
+            joined.add((1, *counter), frame, &mut give);
+        }
+        joined.finish(&mut give);
+        given
+    }
+
+    proptest! {
+        #[test]
+        fn a_large_packet_arrives_as_it_was(
+            payload in prop::collection::vec(any::<u8>(), 1..9000), size in 100_u16..1380, path in 140..9000_usize,
+        ) {
+            let (header, packet) = tcp(&payload, size);
+            let frames = frames(header, &packet, path);
+            prop_assert_eq!(frames.len(), payload.len().div_ceil(path - 40));
+            prop_assert!(frames.iter().all(|frame| frame.len() <= FACTS + path));
+            let numbered: Vec<_> = (5..).zip(frames).collect();
+            let arrived = joined(&numbered);
+            prop_assert_eq!(arrived.len(), 1);
+            prop_assert_eq!(&arrived[0].1, &packet);
+            // The kernel cuts it again, to packets that fit into the containers' network.
+            let fits = usize::from(u16::from_le_bytes([arrived[0].0[4], arrived[0].0[5]])) + 40 <= MTU;
+            prop_assert!(fits && (arrived[0].0[1] != 0 || packet.len() <= MTU));
+        }
+
+        #[test]
+        fn any_content_is_joined_or_ignored(contents in prop::collection::vec(
+            prop::collection::vec(any::<u8>(), 0..200), 1..9,
+        )) {
+            // Headers that look right get further.
+            let forge = |mut content: Vec<u8>| {
+                if let Some(first) = content.get_mut(4) {
+                    *first = 0x45;
+                }
+                content
+            };
+            let numbered: Vec<_> = (0..).zip(contents.into_iter().map(forge)).collect();
+            for (header, packet) in joined(&numbered) {
+                let (start, offset) = (usize::from(header[6]), usize::from(header[8]));
+                prop_assert!(header[0] == 0 || start + offset + 2 <= packet.len());
+            }
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_packet_of_a_container_is_cut_or_ignored(
+            mut header: [u8; TUN_HEADER], packet in prop::collection::vec(any::<u8>(), 0..200),
+            start in prop::sample::select(vec![0, 19, 20, 24, 60, 255]), length: u8,
+        ) {
+            // Most of the header is as the kernel writes it.
+            (header[0], header[1]) = (header[0] & 1, TCP_SEGMENTS);
+            (header[6], header[7], header[8], header[9]) = (start, 0, 16, 0);
+            let mut forged = packet;
+            for (at, byte) in [(0, 0x45), (9, TCP), (usize::from(start) + 12, length)] {
+                if let Some(to) = forged.get_mut(at) {
+                    *to = byte;
+                }
+            }
+            for frame in frames(header, &forged, 150) {
+                prop_assert!(Facts::split(&frame).is_some(), "the receiver accepts it");
+            }
+        }
+    }
+
+    #[test]
+    fn a_lost_segment_costs_only_itself() {
+        let payload: Vec<u8> = (0..=255).cycle().take(500).collect();
+        let (header, packet) = tcp(&payload, 100);
+        let mut numbered: Vec<_> = (0..).zip(frames(header, &packet, 140)).collect();
+        numbered.remove(2);
+        let arrived = joined(&numbered);
+        assert_eq!(arrived.len(), 2);
+        assert_eq!(arrived[0].1[40..], payload[..200]);
+        assert_eq!(arrived[1].1[40..], payload[300..]);
+        let sequence = |packet: &[u8]| u32::from_be_bytes(packet[24..28].try_into().unwrap());
+        assert_eq!([sequence(&arrived[0].1), sequence(&arrived[1].1)], [u32::MAX, 299]);
+        let flags = [arrived[0].1[33], arrived[1].1[33]];
+        assert_eq!(flags, [0b1_0000, 0b1_1000], "the data is pushed at its end");
+    }
+}

@@ -1,0 +1,230 @@
+//! Encryption of frames.
+//!
+//! A receiver draws a ticket for each sender: a secret, and the number by which the receiver recognizes the
+//! sender's frames. It sends the ticket over the mesh. Sender and receiver derive the key from the secret and the
+//! sender's start. A counter is therefore never used twice with a key, even if a ticket is delivered again after
+//! the sender has restarted.
+
+use std::fmt;
+use std::sync::Mutex;
+use std::sync::PoisonError;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ring::aead::{AES_128_GCM, Aad, Algorithm, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
+use ring::hkdf::{HKDF_SHA256, Salt};
+use serde::{Deserialize, Serialize};
+
+use super::replay::Window;
+
+/// The first byte of a frame. QUIC packets have the second highest bit set, so both can share a port.
+const KIND: u8 = 1;
+/// Length of the readable part: kind, ticket number, counter.
+const HEAD: usize = 12;
+/// Length of the authentication tag at the end.
+const TAG: usize = 16;
+/// Length of everything in a frame besides its content.
+pub(crate) const AROUND: usize = HEAD + TAG;
+/// Separates these keys from all others.
+const CONTEXT: &[u8] = b"swarm frames of containers, version 1";
+
+/// The cipher of frames. The receiver chooses the faster one for its processor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Cipher {
+    /// AES-128-GCM.
+    Aes,
+    /// ChaCha20-Poly1305, for processors without instructions for AES.
+    ChaCha,
+}
+
+impl Cipher {
+    /// The faster one on this machine.
+    pub(crate) fn here() -> Self {
+        #[cfg(any(target_arch = "x86_64", target_arch = "x86"))]
+        let has_aes = std::arch::is_x86_feature_detected!("aes");
+        #[cfg(target_arch = "aarch64")]
+        let has_aes = std::arch::is_aarch64_feature_detected!("aes");
+        #[cfg(not(any(target_arch = "x86_64", target_arch = "x86", target_arch = "aarch64")))]
+        let has_aes = false;
+        if has_aes { Self::Aes } else { Self::ChaCha }
+    }
+
+    fn algorithm(self) -> &'static Algorithm {
+        match self {
+            Self::Aes => &AES_128_GCM,
+            Self::ChaCha => &CHACHA20_POLY1305,
+        }
+    }
+}
+
+/// A random number that a data plane draws when it starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Start(pub [u8; 16]);
+
+/// Allows one node to send frames to another.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ticket {
+    /// The number by which the receiver recognizes the frames; 24 bits.
+    pub number: u32,
+    /// The cipher.
+    pub cipher: Cipher,
+    /// The random secret from which the key is derived.
+    pub secret: [u8; 32],
+}
+
+impl fmt::Debug for Ticket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Ticket({}, {:?})", self.number, self.cipher)
+    }
+}
+
+impl Ticket {
+    /// The key for the frames of a sender with this start.
+    fn key(&self, sender: Start) -> Option<LessSafeKey> {
+        let secret = Salt::new(HKDF_SHA256, &sender.0).extract(&self.secret);
+        let material = secret.expand(&[CONTEXT], self.cipher.algorithm()).ok()?;
+        Some(LessSafeKey::new(UnboundKey::from(material)))
+    }
+}
+
+fn nonce(counter: u64) -> Nonce {
+    let mut bytes = [0; 12];
+    bytes[4..].copy_from_slice(&counter.to_be_bytes());
+    Nonce::assume_unique_for_key(bytes)
+}
+
+/// Encrypts the frames to one node.
+#[derive(Debug)]
+pub(crate) struct Sealer {
+    ticket: Ticket,
+    key: LessSafeKey,
+    counter: AtomicU64,
+}
+
+impl Sealer {
+    /// `own` is the start of this process. Returns `None` if the ticket is invalid.
+    pub(crate) fn new(ticket: &Ticket, own: Start) -> Option<Self> {
+        Some(Self { ticket: ticket.clone(), key: ticket.key(own)?, counter: AtomicU64::new(0) })
+    }
+
+    /// Whether it was created for this ticket.
+    pub(crate) fn is_for(&self, ticket: &Ticket) -> bool {
+        self.ticket == *ticket
+    }
+
+    /// The number of frames so far.
+    pub(crate) fn count(&self) -> u64 {
+        self.counter.load(Ordering::Relaxed)
+    }
+
+    /// Encrypts a frame and appends it to `out`. Its content is given in two parts.
+    pub(crate) fn seal(&self, content: [&[u8]; 2], out: &mut Vec<u8>) {
+        let counter = self.counter.fetch_add(1, Ordering::Relaxed);
+        let start = out.len();
+        out.extend(self.ticket.number.to_be_bytes());
+        out[start] = KIND;
+        out.extend(counter.to_be_bytes());
+        content.iter().for_each(|part| out.extend_from_slice(part));
+        let (head, body) = out[start..].split_at_mut(HEAD);
+        match self.key.seal_in_place_separate_tag(nonce(counter), Aad::from(head), body) {
+            Ok(tag) => out.extend_from_slice(tag.as_ref()),
+            // This happens only with contents of many gigabytes.
+            Err(_too_long) => out.truncate(start),
+        }
+    }
+}
+
+/// Decrypts the frames from one node.
+#[derive(Debug)]
+pub(crate) struct Opener {
+    key: LessSafeKey,
+    count: AtomicU64,
+    window: Mutex<Window>,
+}
+
+impl Opener {
+    /// `sender` is the start of the sending process. Returns `None` if the ticket is invalid.
+    pub(crate) fn new(ticket: &Ticket, sender: Start) -> Option<Self> {
+        let (count, window) = Default::default();
+        Some(Self { key: ticket.key(sender)?, count, window })
+    }
+
+    /// The number of frames that were opened.
+    pub(crate) fn count(&self) -> u64 {
+        self.count.load(Ordering::Relaxed)
+    }
+
+    /// The ticket number of a frame; `None` if the datagram is no frame.
+    pub(crate) fn number(datagram: &[u8]) -> Option<u32> {
+        let (head, _) = datagram.split_first_chunk::<HEAD>()?;
+        let long_enough = datagram.len() > HEAD + TAG;
+        let number = u32::from_be_bytes([0, head[1], head[2], head[3]]);
+        (head[0] == KIND && long_enough).then_some(number)
+    }
+
+    /// The counter and the content of a frame. `None` if it is not authentic or arrives again.
+    pub(crate) fn open<'a>(&self, datagram: &'a mut [u8]) -> Option<(u64, &'a [u8])> {
+        let (head, body) = datagram.split_at_mut_checked(HEAD)?;
+        let counter = u64::from_be_bytes(*head.last_chunk()?);
+        let content = self.key.open_in_place(nonce(counter), Aad::from(&*head), body).ok()?;
+        let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
+        if !window.take(counter) {
+            return None;
+        }
+        self.count.fetch_add(1, Ordering::Relaxed);
+        Some((counter, content))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWN: Start = Start([1; 16]);
+
+    fn ticket(cipher: Cipher) -> Ticket {
+        Ticket { number: 0x0a_0b0c, cipher, secret: [7; 32] }
+    }
+
+    #[test]
+    fn a_frame_opens_once_and_only_with_the_keys_of_both_starts() {
+        for cipher in [Cipher::Aes, Cipher::ChaCha] {
+            let sealer = Sealer::new(&ticket(cipher), OWN).unwrap();
+            let opener = Opener::new(&ticket(cipher), OWN).unwrap();
+            let mut frames = [Vec::new(), Vec::new()];
+            frames.iter_mut().for_each(|frame| sealer.seal([b"pa", b"cket"], frame));
+            assert_ne!(frames[0][HEAD..], frames[1][HEAD..], "the counter changes the key stream");
+            let [mut first, second] = frames;
+            assert_eq!(Opener::number(&first), Some(0x0a_0b0c));
+            let again = first.clone();
+            assert_eq!(opener.open(&mut first), Some((0, &b"packet"[..])));
+            assert_eq!(opener.open(&mut again.clone()), None, "a replay");
+            for at in 0..second.len() {
+                let mut changed = second.clone();
+                changed[at] ^= 1;
+                assert_eq!(opener.open(&mut changed), None, "byte {at}");
+            }
+            let restarted = Opener::new(&ticket(cipher), Start([2; 16])).unwrap();
+            assert_eq!(restarted.open(&mut second.clone()), None);
+            assert_eq!(opener.open(&mut second.clone()), Some((1, &b"packet"[..])));
+        }
+    }
+
+    #[test]
+    fn short_and_foreign_datagrams_are_no_frames() {
+        let quic = [0x40; 64];
+        assert_eq!(Opener::number(&quic), None);
+        let mut frame = Vec::new();
+        Sealer::new(&ticket(Cipher::Aes), OWN).unwrap().seal([b"x", b""], &mut frame);
+        let opener = Opener::new(&ticket(Cipher::Aes), OWN).unwrap();
+        for length in 0..frame.len() {
+            assert_eq!(opener.open(&mut frame[..length].to_vec()), None);
+            assert_eq!(Opener::number(&frame[..length]).is_some(), length > HEAD + TAG);
+        }
+    }
+
+    #[test]
+    fn a_ticket_does_not_show_its_secret() {
+        assert_eq!(format!("{:?}", ticket(Cipher::Aes)), "Ticket(658188, Aes)");
+    }
+}

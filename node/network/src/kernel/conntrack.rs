@@ -1,0 +1,88 @@
+//! Forgets connections of UDP whose task is gone: the kernel would send the client's packets there as long as the
+//! client sends any.
+
+use std::io;
+use std::net::Ipv4Addr;
+
+use super::netlink::{Attributes, Netlink, Request, attribute};
+
+/// Kinds of messages, from `include/uapi/linux/netfilter/nfnetlink_conntrack.h`.
+const CONNECTIONS: u16 = 1;
+const LIST: u16 = CONNECTIONS << 8 | 1;
+const DELETE: u16 = CONNECTIONS << 8 | 2;
+const UDP: u8 = 17;
+/// `struct nfgenmsg` for IPv4.
+const HEADER: [u8; 4] = [2, 0, 0, 0];
+
+/// The connections of the network namespace in which this value was created.
+#[derive(Debug)]
+pub(crate) struct Connections(Netlink);
+
+impl Connections {
+    pub(crate) fn here() -> io::Result<Self> {
+        Ok(Self(Netlink::firewall()?))
+    }
+
+    /// Forgets the UDP connections to the tasks that `is_gone` selects.
+    pub(crate) fn forget(&mut self, is_gone: impl Fn(Ipv4Addr) -> bool) -> io::Result<()> {
+        let request = Request::new(LIST, 0, &HEADER, &Attributes::default());
+        for connection in self.0.list(request)? {
+            let Some(tuple) = to_delete(&connection, &is_gone) else { continue };
+            let mut attributes = Attributes::default();
+            attributes.nest(ORIGINAL, |inner| {
+                inner.raw(tuple);
+            });
+            match self.0.one(Request::new(DELETE, 0, &HEADER, &attributes)) {
+                // It has just ended.
+                Err(error) if error.raw_os_error() == Some(libc::ENOENT) => {}
+                done => done?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The two directions of a connection, and the parts of one.
+const ORIGINAL: u16 = 1;
+const REPLY: u16 = 2;
+const ADDRESSES: u16 = 1;
+const PROTOCOL: u16 = 2;
+
+/// The identity of a connection if it is one over UDP whose answers come from a task that is gone.
+fn to_delete(connection: &[u8], is_gone: impl Fn(Ipv4Addr) -> bool) -> Option<&[u8]> {
+    const SOURCE: u16 = 1;
+    const NUMBER: u16 = 1;
+    let attributes = connection.get(HEADER.len()..)?;
+    let (original, reply) = (attribute(attributes, ORIGINAL)?, attribute(attributes, REPLY)?);
+    let from: [u8; 4] = attribute(attribute(reply, ADDRESSES)?, SOURCE)?.try_into().ok()?;
+    let is_udp = attribute(attribute(reply, PROTOCOL)?, NUMBER)? == [UDP];
+    (is_udp && is_gone(from.into())).then_some(original)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_datagrams_to_tasks_that_are_gone_are_selected() {
+        let connection = |protocol: u8, task: [u8; 4]| {
+            let mut all = Attributes::default();
+            all.raw(&HEADER).nest(ORIGINAL, |one| {
+                one.raw(b"itself12");
+            });
+            all.nest(REPLY, |reply| {
+                reply.nest(ADDRESSES, |both| {
+                    both.bytes(1, &task).bytes(2, &[10, 0, 0, 9]);
+                });
+                reply.nest(PROTOCOL, |inner| {
+                    inner.bytes(1, &[protocol]);
+                });
+            });
+            all.as_slice().to_vec()
+        };
+        let is_gone = |task: Ipv4Addr| task == Ipv4Addr::new(10, 0, 0, 1);
+        assert_eq!(to_delete(&connection(UDP, [10, 0, 0, 1]), is_gone), Some(&b"itself12"[..]));
+        assert_eq!(to_delete(&connection(UDP, [10, 0, 0, 2]), is_gone), None);
+        assert_eq!(to_delete(&connection(6, [10, 0, 0, 1]), is_gone), None);
+    }
+}

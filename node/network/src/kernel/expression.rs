@@ -1,0 +1,247 @@
+//! The parts of nftables rules: each one reads or compares registers, or decides about the packet.
+//!
+//! Numbers are those of `include/uapi/linux/netfilter/nf_tables.h`. Registers have four bytes; a key of several
+//! fields is in neighbouring ones.
+
+use std::net::Ipv4Addr;
+
+use super::netlink::Attributes;
+
+/// The first register of four bytes. The first four of them share their memory with register 1, which has 16
+/// bytes.
+const FIRST_REGISTER: u32 = 8;
+/// The register whose value decides about the packet.
+const VERDICT: u32 = 0;
+/// The marks of packets and connections.
+const MARK: u32 = 3;
+const CONNECTION_MARK: u32 = 3;
+
+/// The part of a packet or its state that can be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Space {
+    /// The source address.
+    Source,
+    /// The destination address.
+    Destination,
+    /// The destination port of TCP and UDP.
+    Port,
+    /// The protocol above IP.
+    Protocol,
+    /// The number of the interface through which the packet came.
+    From,
+    /// The number of the interface through which it leaves.
+    To,
+    /// The state of its connection.
+    State,
+    /// The type of its destination address: 2 is an address of this host.
+    AddressType,
+    /// The last four bytes of the Ethernet address that it came from.
+    Neighbour,
+    /// The mark of its connection.
+    ConnectionMark,
+    /// What is known about its connection: 32 means that its destination was changed.
+    Status,
+}
+
+/// The answer to a refused packet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reply {
+    /// Ends the TCP connection.
+    Reset,
+    /// "Host unreachable".
+    Unreachable,
+    /// "Prohibited".
+    Prohibited,
+}
+
+/// One part of a rule. `at` is a register from 0.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Expression {
+    /// Reads a value.
+    Read { what: Space, at: u32 },
+    /// Loads a constant of four bytes.
+    Load { value: [u8; 4], at: u32 },
+    /// Marks the packet, so that another routing table is used.
+    Mark { at: u32 },
+    /// Marks its connection.
+    MarkConnection { at: u32 },
+    /// Keeps the bits of a mask.
+    Mask { at: u32, mask: Ipv4Addr },
+    /// The rule continues if the register has this value.
+    Is { at: u32, value: Vec<u8> },
+    /// The rule continues if the register has another value.
+    IsNot { at: u32, value: Vec<u8> },
+    /// The rule continues if the key that begins at `at` is in a set.
+    In { set: String, at: u32 },
+    /// The rule continues if the key that begins at `at` is not in a set.
+    NotIn { set: String, at: u32 },
+    /// Replaces the key at `at` by its value in a map.
+    Find { map: String, at: u32 },
+    /// Continues in the chain that a map has for the key at `at`, if it has one.
+    Go { map: String, at: u32 },
+    /// A random number below `below`.
+    Random { below: u32, at: u32 },
+    /// A number below `below` that follows from the value at `from`, the same on every node.
+    Hash { from: u32, below: u32, at: u32 },
+    /// Sends the connection to the address at `at`, and to the port in the next register if `has_port`.
+    Redirect { at: u32, has_port: bool },
+    /// Replaces the source address by that of the outgoing interface.
+    Masquerade,
+    /// Lets the packet pass.
+    Accept,
+    /// Drops the packet.
+    Drop,
+    /// Refuses the packet with an answer.
+    Refuse(Reply),
+}
+
+impl Expression {
+    /// Adds this part to the list of a rule.
+    pub(super) fn add_to(&self, list: &mut Attributes) {
+        const ELEMENT: u16 = 1;
+        const NAME: u16 = 1;
+        const DATA: u16 = 2;
+        list.nest(ELEMENT, |element| {
+            let (name, data) = self.encoded();
+            element.text(NAME, name).nest(DATA, |inner| {
+                inner.raw(data.as_slice());
+            });
+        });
+    }
+
+    /// Its name in the kernel, and its attributes.
+    fn encoded(&self) -> (&'static str, Attributes) {
+        let mut data = Attributes::default();
+        let register = |at: &u32| FIRST_REGISTER + at;
+        let value = |data: &mut Attributes, kind: u16, bytes: &[u8]| {
+            const VALUE: u16 = 1;
+            data.nest(kind, |inner| {
+                inner.bytes(VALUE, bytes);
+            });
+        };
+        let name = match self {
+            Self::Read { what, at } => return read(*what, register(at)),
+            Self::Load { value: constant, at } => {
+                data.word(1, register(at));
+                value(&mut data, 2, constant);
+                "immediate"
+            }
+            Self::Mark { at } => {
+                data.word(2, MARK).word(3, register(at));
+                "meta"
+            }
+            Self::MarkConnection { at } => {
+                data.word(2, CONNECTION_MARK).word(4, register(at));
+                "ct"
+            }
+            Self::Mask { at, mask } => {
+                data.word(1, register(at)).word(2, register(at)).word(3, 4);
+                value(&mut data, 4, &mask.octets());
+                value(&mut data, 5, &[0; 4]);
+                "bitwise"
+            }
+            Self::Is { at, value: expected } | Self::IsNot { at, value: expected } => {
+                data.word(1, register(at)).word(2, u32::from(matches!(self, Self::IsNot { .. })));
+                value(&mut data, 3, expected);
+                "cmp"
+            }
+            Self::In { set: name, at }
+            | Self::NotIn { set: name, at }
+            | Self::Find { map: name, at }
+            | Self::Go { map: name, at } => return self.lookup(name, register(at)),
+            Self::Random { below, at } => {
+                const RANDOM: u32 = 1;
+                data.word(1, register(at)).word(2, *below).word(3, RANDOM);
+                "numgen"
+            }
+            Self::Hash { from, below, at } => {
+                const LENGTH: u32 = 4;
+                const SEED: u32 = 1;
+                data.word(1, register(from)).word(2, register(at)).word(3, LENGTH);
+                data.word(4, *below).word(5, SEED);
+                "hash"
+            }
+            Self::Redirect { at, has_port } => {
+                const DESTINATION: u32 = 1;
+                const IPV4: u32 = 2;
+                data.word(1, DESTINATION).word(2, IPV4).word(3, register(at));
+                if *has_port {
+                    data.word(5, register(at) + 1);
+                }
+                "nat"
+            }
+            Self::Masquerade => "masq",
+            Self::Accept => return verdict(1),
+            Self::Drop => return verdict(0),
+            Self::Refuse(reply) => return refuse(*reply),
+        };
+        (name, data)
+    }
+
+    /// Looks the key at `from` up in a set or a map.
+    fn lookup(&self, name: &str, from: u32) -> (&'static str, Attributes) {
+        const INVERTED: u32 = 1;
+        let mut data = Attributes::default();
+        data.text(1, name).word(2, from);
+        match self {
+            Self::NotIn { .. } => data.word(5, INVERTED),
+            Self::Find { .. } => data.word(3, from),
+            Self::Go { .. } => data.word(3, VERDICT),
+            _ => &mut data,
+        };
+        ("lookup", data)
+    }
+}
+
+/// A final decision: 0 drops the packet, 1 accepts it.
+fn verdict(code: u32) -> (&'static str, Attributes) {
+    let mut data = Attributes::default();
+    data.word(1, VERDICT).nest(2, |inner| {
+        inner.nest(2, |verdict| {
+            verdict.word(1, code);
+        });
+    });
+    ("immediate", data)
+}
+
+fn refuse(reply: Reply) -> (&'static str, Attributes) {
+    // ICMP's codes for a destination that cannot be reached.
+    let (kind, code) = match reply {
+        Reply::Reset => (1, 0),
+        Reply::Unreachable => (0, 1),
+        Reply::Prohibited => (0, 13),
+    };
+    let mut data = Attributes::default();
+    data.word(1, kind).bytes(2, &[code]);
+    ("reject", data)
+}
+
+fn read(what: Space, to: u32) -> (&'static str, Attributes) {
+    const LINK: u32 = 0;
+    const NETWORK: u32 = 1;
+    const TRANSPORT: u32 = 2;
+    let mut data = Attributes::default();
+    data.word(1, to);
+    let payload = |base: u32, offset: u32, length: u32| ("payload", vec![base, offset, length]);
+    let (name, rest) = match what {
+        Space::Source => payload(NETWORK, 12, 4),
+        Space::Destination => payload(NETWORK, 16, 4),
+        Space::Port => payload(TRANSPORT, 2, 2),
+        Space::Neighbour => payload(LINK, 8, 4),
+        Space::Protocol => ("meta", vec![16]),
+        Space::From => ("meta", vec![4]),
+        Space::To => ("meta", vec![5]),
+        Space::State => ("ct", vec![0]),
+        Space::Status => ("ct", vec![2]),
+        Space::ConnectionMark => ("ct", vec![CONNECTION_MARK]),
+        Space::AddressType => {
+            const TYPE: u32 = 3;
+            const OF_DESTINATION: u32 = 2;
+            ("fib", vec![TYPE, OF_DESTINATION])
+        }
+    };
+    for (kind, value) in (2..).zip(rest) {
+        data.word(kind, value);
+    }
+    (name, data)
+}

@@ -1,0 +1,141 @@
+//! Interfaces and addresses of one network namespace.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::os::fd::{AsRawFd, BorrowedFd};
+
+use rustix::net::netdevice::name_to_index;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
+
+use super::netlink::{Attributes, Netlink, Request};
+
+/// Kinds of messages and their flags, from `include/uapi/linux/rtnetlink.h`.
+const NEW_LINK: u16 = 16;
+const DELETE_LINK: u16 = 17;
+const NEW_ADDRESS: u16 = 20;
+const REPLACE: u16 = 0x100;
+const EXCLUSIVE: u16 = 0x200;
+const CREATE: u16 = 0x400;
+/// The address family, and the scope of addresses.
+const IPV4: u8 = 2;
+const EVERYWHERE: u8 = 0;
+
+/// An Ethernet address.
+pub(crate) type Ethernet = [u8; 6];
+
+/// A pair of connected interfaces. One end is in this namespace, the other one in `peer_in`.
+#[derive(Debug)]
+pub(crate) struct Pair<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) peer: &'a str,
+    pub(crate) peer_in: BorrowedFd<'a>,
+    pub(crate) mtu: u32,
+}
+
+/// The interfaces of the network namespace in which this value was created.
+#[derive(Debug)]
+pub(crate) struct Links {
+    pub(super) netlink: Netlink,
+    /// Any socket of this namespace: the kernel looks names up through it.
+    any: std::os::fd::OwnedFd,
+}
+
+impl Links {
+    pub(crate) fn here() -> io::Result<Self> {
+        let flags = SocketFlags::CLOEXEC;
+        let any = socket_with(AddressFamily::INET, SocketType::DGRAM, flags, None)?;
+        Ok(Self { netlink: Netlink::routes()?, any })
+    }
+
+    /// The number of an interface; `None` if there is none of that name.
+    pub(crate) fn index(&self, name: &str) -> Option<u32> {
+        name_to_index(&self.any, name).ok()
+    }
+
+    pub(super) fn known_index(&self, name: &str) -> io::Result<u32> {
+        Ok(name_to_index(&self.any, name)?)
+    }
+
+    /// Creates a pair of interfaces. Both are down.
+    pub(crate) fn add_pair(&mut self, pair: &Pair<'_>) -> io::Result<()> {
+        const NAME: u16 = 3;
+        const MTU: u16 = 4;
+        const INFO: u16 = 18;
+        const KIND: u16 = 1;
+        const DATA: u16 = 2;
+        const PEER: u16 = 1;
+        const NAMESPACE: u16 = 28;
+        let namespace = u32::try_from(pair.peer_in.as_raw_fd()).unwrap_or_default();
+        let mut attributes = Attributes::default();
+        attributes.text(NAME, pair.name).number(MTU, pair.mtu).nest(INFO, |info| {
+            info.text(KIND, "veth").nest(DATA, |data| {
+                data.nest(PEER, |peer| {
+                    peer.raw(&interface(0, 0)).text(NAME, pair.peer);
+                    peer.number(MTU, pair.mtu).number(NAMESPACE, namespace);
+                });
+            });
+        });
+        let flags = CREATE | EXCLUSIVE;
+        self.netlink.one(Request::new(NEW_LINK, flags, &interface(0, 0), &attributes))
+    }
+
+    /// Removes an interface. Removing one end of a pair removes the other one, too.
+    pub(crate) fn remove(&mut self, name: &str) -> io::Result<()> {
+        let Some(index) = self.index(name) else { return Ok(()) };
+        let header = interface(index, 0);
+        let request = Request::new(DELETE_LINK, 0, &header, &Attributes::default());
+        // The interface of an ended container goes at any moment.
+        unless_missing(self.netlink.one(request))
+    }
+
+    /// Enables an interface.
+    pub(crate) fn set_up(&mut self, name: &str) -> io::Result<()> {
+        let header = interface(self.known_index(name)?, libc::IFF_UP.unsigned_abs());
+        self.netlink.one(Request::new(NEW_LINK, 0, &header, &Attributes::default()))
+    }
+
+    /// Sets the largest packet of an interface.
+    pub(crate) fn set_mtu(&mut self, name: &str, mtu: u32) -> io::Result<()> {
+        const MTU: u16 = 4;
+        let header = interface(self.known_index(name)?, 0);
+        let mut attributes = Attributes::default();
+        attributes.number(MTU, mtu);
+        self.netlink.one(Request::new(NEW_LINK, 0, &header, &attributes))
+    }
+
+    /// Sets the Ethernet address of an interface.
+    pub(crate) fn set_ethernet(&mut self, name: &str, address: Ethernet) -> io::Result<()> {
+        const ADDRESS: u16 = 1;
+        let header = interface(self.known_index(name)?, 0);
+        let mut attributes = Attributes::default();
+        attributes.bytes(ADDRESS, &address);
+        self.netlink.one(Request::new(NEW_LINK, 0, &header, &attributes))
+    }
+
+    /// Gives an interface an address, if it does not have it yet.
+    pub(crate) fn add_address(&mut self, name: &str, address: Ipv4Addr) -> io::Result<()> {
+        const ADDRESS: u16 = 1;
+        const LOCAL: u16 = 2;
+        const WHOLE: u8 = 32;
+        let index = self.known_index(name)?.to_ne_bytes();
+        let header = [&[IPV4, WHOLE, 0, EVERYWHERE][..], &index].concat();
+        let mut attributes = Attributes::default();
+        attributes.bytes(LOCAL, &address.octets()).bytes(ADDRESS, &address.octets());
+        self.netlink.one(Request::new(NEW_ADDRESS, CREATE | REPLACE, &header, &attributes))
+    }
+}
+
+/// Removing what does not exist is no error.
+pub(super) fn unless_missing(done: io::Result<()>) -> io::Result<()> {
+    const MISSING: [i32; 3] = [libc::ESRCH, libc::ENODEV, libc::ENOENT];
+    done.or_else(|error| match error.raw_os_error() {
+        Some(code) if MISSING.contains(&code) => Ok(()),
+        _ => Err(error),
+    })
+}
+
+/// `struct ifinfomsg`. `flags` are those to set; others stay as they are.
+fn interface(index: u32, flags: u32) -> Vec<u8> {
+    let words = [[0; 4], index.to_ne_bytes(), flags.to_ne_bytes(), flags.to_ne_bytes()];
+    words.concat()
+}

@@ -1,0 +1,97 @@
+//! Network namespaces with names, as `ip netns` shows them.
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::thread;
+
+use rustix::fs::fstatfs;
+use rustix::mount::{UnmountFlags, mount_bind, unmount};
+use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space, unshare_unsafe};
+
+/// The directory in which `ip netns` looks.
+const NAMES: &str = "/run/netns";
+/// The file system of namespaces: `NSFS_MAGIC`.
+const NAMESPACES: u32 = 0x6e73_6673;
+
+/// A network namespace that exists until it is removed, even if no process is in it.
+#[derive(Debug)]
+pub(crate) struct Namespace(File);
+
+impl Namespace {
+    /// Opens the namespace of this name, or creates it.
+    pub(crate) fn named(name: &str) -> io::Result<Self> {
+        let path = Path::new(NAMES).join(name);
+        if let Ok(file) = File::open(&path)
+            && is_namespace(&file)
+        {
+            return Ok(Self(file));
+        }
+        fs::create_dir_all(NAMES)?;
+        OpenOptions::new().write(true).create(true).truncate(false).mode(0o400).open(&path)?;
+        let target = path.clone();
+        on_own_thread(move || {
+            unshare_network()?;
+            Ok(mount_bind("/proc/thread-self/ns/net", &target)?)
+        })?;
+        Ok(Self(File::open(&path)?))
+    }
+
+    /// Removes a namespace with all its interfaces. Processes in it keep it alive.
+    pub(crate) fn remove(name: &str) -> io::Result<()> {
+        let path = Path::new(NAMES).join(name);
+        match File::open(&path) {
+            Ok(file) if is_namespace(&file) => unmount(&path, UnmountFlags::DETACH)?,
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) => return Err(error),
+        }
+        fs::remove_file(&path)
+    }
+}
+
+impl AsFd for Namespace {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
+
+fn is_namespace(file: &File) -> bool {
+    fstatfs(file).is_ok_and(|of| u32::try_from(of.f_type).is_ok_and(|it| it == NAMESPACES))
+}
+
+/// Runs `work` in a network namespace. Sockets that it opens stay there.
+pub(crate) fn within<T: Send>(
+    namespace: impl AsFd + Sync,
+    work: impl FnOnce() -> io::Result<T> + Send,
+) -> io::Result<T> {
+    on_own_thread(|| {
+        move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+        work()
+    })
+}
+
+/// Runs `work` in a new network namespace, which ends with it.
+pub(crate) fn apart<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    on_own_thread(|| {
+        unshare_network()?;
+        work()
+    })
+}
+
+/// Runs `work` on a thread that ends afterwards, so that its namespace changes no other code.
+fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    thread::scope(|scope| {
+        let thread =
+            thread::Builder::new().name("namespace".to_owned()).spawn_scoped(scope, work)?;
+        thread.join().unwrap_or_else(|_panic| Err(io::Error::other("its thread ended")))
+    })
+}
+
+#[expect(unsafe_code, reason = "rustix marks unshare unsafe because of CLONE_FILES")]
+fn unshare_network() -> rustix::io::Result<()> {
+    // SAFETY: no file descriptors are unshared.
+    unsafe { unshare_unsafe(UnshareFlags::NEWNET) }
+}

@@ -1,0 +1,95 @@
+//! Ports of this host: reserves them, and finds the program that has one.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::os::fd::OwnedFd;
+
+use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_reuseaddr};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
+use swarm_model::port::Protocol;
+
+/// A port that no program can take while this value exists. Nothing listens there.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    _socket: OwnedFd,
+}
+
+impl Reservation {
+    /// Reserves a port on all addresses.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::AddrInUse`] if a program has it.
+    pub(crate) fn new(protocol: Protocol, port: u16) -> io::Result<Self> {
+        let kind = match protocol {
+            Protocol::Tcp => SocketType::STREAM,
+            Protocol::Udp => SocketType::DGRAM,
+        };
+        let socket = socket_with(AddressFamily::INET, kind, SocketFlags::CLOEXEC, None)?;
+        // Connections that a program has left behind do not matter. Afterwards, nobody may share the port.
+        set_socket_reuseaddr(&socket, protocol == Protocol::Tcp)?;
+        bind(&socket, &SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port))?;
+        set_socket_reuseaddr(&socket, false)?;
+        // Nobody reads from it.
+        set_socket_recv_buffer_size(&socket, 0)?;
+        Ok(Self { _socket: socket })
+    }
+}
+
+/// The name and the id of the process that has a port; `None` if it cannot be found.
+pub(crate) fn holder(protocol: Protocol, port: u16) -> Option<(String, u32)> {
+    let tables = match protocol {
+        Protocol::Tcp => ["tcp", "tcp6"],
+        Protocol::Udp => ["udp", "udp6"],
+    };
+    let read = |table| fs::read_to_string(format!("/proc/thread-self/net/{table}"));
+    let read = tables.into_iter().filter_map(|table| read(table).ok());
+    let sockets: BTreeSet<String> =
+        read.flat_map(|table| sockets(&table, protocol, port)).collect();
+    let processes = fs::read_dir("/proc").ok()?.filter_map(Result::ok);
+    let mut ids = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    let id = ids.find(|id| {
+        let files = fs::read_dir(format!("/proc/{id}/fd")).into_iter().flatten();
+        let mut targets = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
+        targets.any(|target| target.to_str().is_some_and(|target| sockets.contains(target)))
+    })?;
+    let name = fs::read_to_string(format!("/proc/{id}/comm")).ok()?;
+    Some((name.trim_end().to_owned(), id))
+}
+
+/// The sockets that have a port, in the kernel's list of sockets, as links to open files show them.
+fn sockets(table: &str, protocol: Protocol, port: u16) -> Vec<String> {
+    const LISTENS: &str = "0A";
+    let socket = |line: &str| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let (_, number) = fields.get(1)?.rsplit_once(':')?;
+        let is_open = protocol == Protocol::Udp || *fields.get(3)? == LISTENS;
+        let is_here = u16::from_str_radix(number, 16) == Ok(port);
+        (is_open && is_here).then(|| Some(format!("socket:[{}]", fields.get(9)?)))?
+    };
+    table.lines().filter_map(socket).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_port_is_reserved_or_belongs_to_a_program() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
+        let port = listener.local_addr().expect("it is bound").port();
+        let refused = Reservation::new(Protocol::Tcp, port).expect_err("it is taken");
+        assert_eq!(refused.kind(), io::ErrorKind::AddrInUse);
+        let (_, process) = holder(Protocol::Tcp, port).expect("this process has it");
+        assert_eq!(process, std::process::id());
+        assert_eq!(holder(Protocol::Udp, port), None);
+        drop(listener);
+        let reservation = Reservation::new(Protocol::Tcp, port).expect("it is free");
+        assert!(TcpListener::bind(("127.0.0.1", port)).is_err(), "it is reserved");
+        drop(reservation);
+        assert!(TcpListener::bind(("127.0.0.1", port)).is_ok());
+    }
+}

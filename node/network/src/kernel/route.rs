@@ -1,0 +1,218 @@
+//! Routes of one network namespace, and what chooses them: rules for marked packets, and next hops.
+
+use std::io;
+use std::net::Ipv4Addr;
+
+use swarm_model::subnet::Subnet;
+
+use super::link::{Ethernet, Links, unless_missing};
+use super::netlink::{Attributes, Request, attribute, number};
+
+/// Kinds of messages and their flags, from `include/uapi/linux/rtnetlink.h`.
+const NEW_ROUTE: u16 = 24;
+const DELETE_ROUTE: u16 = 25;
+const LIST_ROUTES: u16 = 26;
+const NEW_NEIGHBOUR: u16 = 28;
+const DELETE_NEIGHBOUR: u16 = 29;
+const NEW_RULE: u16 = 32;
+const DELETE_RULE: u16 = 33;
+const LIST_RULES: u16 = 34;
+const REPLACE: u16 = 0x100;
+const EXCLUSIVE: u16 = 0x200;
+const CREATE: u16 = 0x400;
+/// Address family, and the routing table for everything without a table of its own.
+const IPV4: u8 = 2;
+const MAIN: u32 = 254;
+/// The table with this namespace's own addresses, which the kernel searches first.
+const OWN: u32 = 255;
+/// Marks routes and rules as those of this program: 83 is free in `/etc/iproute2/rt_protos`.
+const OWN_PROTOCOL: u8 = 83;
+const UNICAST: u8 = 1;
+/// The next hop is reachable although no route says so.
+const ON_LINK: u32 = 4;
+/// The scopes of routes.
+const EVERYWHERE: u8 = 0;
+const DIRECT: u8 = 253;
+/// The order of rules: packets without a mark need not be compared with the others.
+const FIRST: u32 = 100;
+const OTHERS: u32 = 200;
+
+/// A route to a subnet.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Route<'a> {
+    to: Subnet,
+    interface: &'a str,
+    via: Option<Ipv4Addr>,
+    from: Option<Ipv4Addr>,
+    table: u32,
+}
+
+impl<'a> Route<'a> {
+    /// A route to a subnet that is directly connected.
+    pub(crate) fn new(to: Subnet, interface: &'a str) -> Self {
+        Self { to, interface, via: None, from: None, table: MAIN }
+    }
+
+    /// Through this next hop.
+    pub(crate) fn via(self, hop: Ipv4Addr) -> Self {
+        Self { via: Some(hop), ..self }
+    }
+
+    /// To an address that otherwise belongs to this namespace, like those of the loopback interface.
+    pub(crate) fn instead_of_own(self) -> Self {
+        Self { table: OWN, ..self }
+    }
+
+    /// With this source address for packets of the host itself.
+    pub(crate) fn from(self, address: Ipv4Addr) -> Self {
+        Self { from: Some(address), ..self }
+    }
+}
+
+/// A route of this program that the kernel has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Known {
+    pub(crate) to: Subnet,
+    /// The number of its interface.
+    pub(crate) interface: u32,
+    table: u32,
+}
+
+/// Another way for marked packets: they all go through one next hop.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Detour<'a> {
+    /// The mark, which is also the number of its routing table.
+    pub(crate) mark: u32,
+    pub(crate) interface: &'a str,
+    /// Any address that has no other use.
+    pub(crate) hop: Ipv4Addr,
+    pub(crate) ethernet: Ethernet,
+}
+
+impl Links {
+    /// Adds a route, or replaces the one to the same subnet.
+    pub(crate) fn add_route(&mut self, route: &Route<'_>) -> io::Result<()> {
+        self.change_route(NEW_ROUTE, CREATE | REPLACE, route)
+    }
+
+    /// Removes a route, if there is one.
+    pub(crate) fn remove_route(&mut self, route: &Route<'_>) -> io::Result<()> {
+        unless_missing(self.change_route(DELETE_ROUTE, 0, route))
+    }
+
+    /// The routes in the main table that this program has added.
+    pub(crate) fn routes(&mut self) -> io::Result<Vec<Known>> {
+        const TO: u16 = 1;
+        const INTERFACE: u16 = 4;
+        const TABLE: u16 = 15;
+        let all = self.netlink.list(request(LIST_ROUTES, 0, [0; 8], 0, &Attributes::default()))?;
+        let known = |message: &Vec<u8>| {
+            let (header, attributes) = message.split_first_chunk::<12>()?;
+            let to = attribute(attributes, TO).and_then(|to| <[u8; 4]>::try_from(to).ok());
+            let to = Subnet::around(to.unwrap_or_default().into(), header[1]);
+            let (interface, table) = (number(attributes, INTERFACE)?, number(attributes, TABLE)?);
+            (header[5] == OWN_PROTOCOL).then_some(Known { to, interface, table })
+        };
+        Ok(all.iter().filter_map(known).filter(|route| route.table == MAIN).collect())
+    }
+
+    fn change_route(&mut self, kind: u16, flags: u16, route: &Route<'_>) -> io::Result<()> {
+        const TO: u16 = 1;
+        const INTERFACE: u16 = 4;
+        const VIA: u16 = 5;
+        const FROM: u16 = 7;
+        const TABLE: u16 = 15;
+        let Route { to, interface, via, from, table } = *route;
+        let scope = if via.is_some() { EVERYWHERE } else { DIRECT };
+        let next_hop = via.map_or(0, |_| ON_LINK);
+        let header = [IPV4, to.prefix(), 0, 0, 0, OWN_PROTOCOL, scope, UNICAST];
+        let mut attributes = Attributes::default();
+        attributes.bytes(TO, &to.first().octets()).number(TABLE, table);
+        attributes.number(INTERFACE, self.known_index(interface)?);
+        via.iter().for_each(|via| {
+            attributes.bytes(VIA, &via.octets());
+        });
+        from.iter().for_each(|from| {
+            attributes.bytes(FROM, &from.octets());
+        });
+        self.netlink.one(request(kind, flags, header, next_hop, &attributes))
+    }
+
+    /// The marks for which there is a detour.
+    pub(crate) fn detours(&mut self) -> io::Result<Vec<u32>> {
+        const MARK: u16 = 10;
+        const PROTOCOL: u16 = 21;
+        let all = self.netlink.list(request(LIST_RULES, 0, [0; 8], 0, &Attributes::default()))?;
+        let mark = |message: &Vec<u8>| {
+            let attributes = message.get(12..)?;
+            let is_own = attribute(attributes, PROTOCOL) == Some(&[OWN_PROTOCOL]);
+            number(attributes, MARK).filter(|mark| is_own && *mark != 0)
+        };
+        Ok(all.iter().filter_map(mark).collect())
+    }
+
+    /// Sends marked packets another way.
+    pub(crate) fn add_detour(&mut self, detour: &Detour<'_>) -> io::Result<()> {
+        unless_there(self.change_rule(NEW_RULE, FIRST, 0, MAIN))?;
+        let Detour { mark, interface, hop, ethernet } = *detour;
+        self.change_neighbour(NEW_NEIGHBOUR, interface, hop, &ethernet)?;
+        let route = Route { table: mark, ..Route::new(Subnet::ALL, interface).via(hop) };
+        self.add_route(&route)?;
+        // The rule comes last: it shows that the detour is complete.
+        unless_there(self.change_rule(NEW_RULE, OTHERS, mark, mark))
+    }
+
+    /// Removes a detour, as far as it exists.
+    pub(crate) fn remove_detour(&mut self, detour: &Detour<'_>) -> io::Result<()> {
+        let Detour { mark, interface, hop, ethernet } = *detour;
+        let route = Route { table: mark, ..Route::new(Subnet::ALL, interface).via(hop) };
+        self.remove_route(&route)?;
+        unless_missing(self.change_neighbour(DELETE_NEIGHBOUR, interface, hop, &ethernet))?;
+        unless_missing(self.change_rule(DELETE_RULE, OTHERS, mark, mark))
+    }
+
+    fn change_rule(&mut self, kind: u16, order: u32, mark: u32, table: u32) -> io::Result<()> {
+        const TO_TABLE: u8 = 1;
+        let mut attributes = Attributes::default();
+        attributes.number(6, order).number(10, mark).number(16, u32::MAX).number(15, table);
+        attributes.bytes(21, &[OWN_PROTOCOL]);
+        let header = [IPV4, 0, 0, 0, 0, 0, 0, TO_TABLE];
+        let flags = if kind == NEW_RULE { CREATE | EXCLUSIVE } else { 0 };
+        self.netlink.one(request(kind, flags, header, 0, &attributes))
+    }
+
+    fn change_neighbour(
+        &mut self,
+        kind: u16,
+        interface: &str,
+        hop: Ipv4Addr,
+        ethernet: &Ethernet,
+    ) -> io::Result<()> {
+        const PERMANENT: u16 = 0x80;
+        let index = self.known_index(interface)?.to_ne_bytes();
+        let header = [&[IPV4, 0, 0, 0][..], &index, &PERMANENT.to_ne_bytes(), &[0, 0]].concat();
+        let mut attributes = Attributes::default();
+        attributes.bytes(1, &hop.octets()).bytes(2, ethernet);
+        let flags = if kind == NEW_NEIGHBOUR { CREATE | REPLACE } else { 0 };
+        self.netlink.one(Request::new(kind, flags, &header, &attributes))
+    }
+}
+
+/// A request about a route or a rule. Both begin with a struct of eight bytes and a number.
+fn request(
+    kind: u16,
+    flags: u16,
+    mut header: [u8; 8],
+    number: u32,
+    attributes: &Attributes,
+) -> Request {
+    header[0] = IPV4;
+    Request::new(kind, flags, &[&header[..], &number.to_ne_bytes()].concat(), attributes)
+}
+
+fn unless_there(done: io::Result<()>) -> io::Result<()> {
+    done.or_else(|error| match error.raw_os_error() {
+        Some(libc::EEXIST) => Ok(()),
+        _ => Err(error),
+    })
+}

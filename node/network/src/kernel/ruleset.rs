@@ -1,0 +1,72 @@
+//! Reads the tables of nftables of a network namespace, also those of other programs. Changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use super::netlink::{Attributes, Netlink, Request, attribute};
+
+/// Kinds of requests, and the number of the hook for packets that pass through this host. From
+/// `include/uapi/linux/netfilter/nf_tables.h` and `netfilter.h`.
+const GET_CHAINS: u16 = 10 << 8 | 4;
+const GET_RULES: u16 = 10 << 8 | 7;
+const PASSING: u32 = 2;
+const DROP: u32 = 0;
+/// `struct nfgenmsg` for all address families.
+const ALL: [u8; 4] = [0; 4];
+/// The name of the table in all messages.
+const TABLE: u16 = 1;
+
+/// What matters in a table for packets that pass through this host.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Contents {
+    pub(crate) chains: BTreeSet<String>,
+    /// The chain that drops such packets, unless one of its rules accepts them.
+    pub(crate) dropping: Option<String>,
+    /// Whether a rule names the interface.
+    pub(crate) names_interface: bool,
+}
+
+/// The tables of the namespace of the calling thread, by address family and name. `names` recognizes the interface
+/// in the bytes of a rule.
+pub(crate) fn tables(
+    names: impl Fn(&[u8]) -> bool,
+) -> io::Result<BTreeMap<(u8, String), Contents>> {
+    let mut tables: BTreeMap<_, Contents> = BTreeMap::new();
+    let mut netlink = Netlink::firewall()?;
+    let mut list = |kind| netlink.list(Request::new(kind, 0, &ALL, &Attributes::default()));
+    for message in list(GET_CHAINS)? {
+        const NAME: u16 = 3;
+        const HOOK: u16 = 4;
+        const POLICY: u16 = 5;
+        let Some((key, chain)) = split(&message) else { continue };
+        let contents = tables.entry(key).or_default();
+        let hook = attribute(chain, HOOK).and_then(|hook| word(hook, 1));
+        if hook == Some(PASSING) && word(chain, POLICY) == Some(DROP) {
+            contents.dropping = Some(text(chain, NAME));
+        }
+        contents.chains.insert(text(chain, NAME));
+    }
+    for message in list(GET_RULES)? {
+        const EXPRESSIONS: u16 = 4;
+        let Some((key, rule)) = split(&message) else { continue };
+        if attribute(rule, EXPRESSIONS).is_some_and(&names) {
+            tables.entry(key).or_default().names_interface = true;
+        }
+    }
+    Ok(tables)
+}
+
+/// The table of a message, and its attributes.
+fn split(message: &[u8]) -> Option<((u8, String), &[u8])> {
+    let (header, attributes) = message.split_first_chunk::<{ ALL.len() }>()?;
+    Some(((header[0], text(attributes, TABLE)), attributes))
+}
+
+fn word(attributes: &[u8], wanted: u16) -> Option<u32> {
+    Some(u32::from_be_bytes(attribute(attributes, wanted)?.try_into().ok()?))
+}
+
+fn text(attributes: &[u8], wanted: u16) -> String {
+    let bytes = attribute(attributes, wanted).unwrap_or_default();
+    String::from_utf8_lossy(bytes.strip_suffix(&[0]).unwrap_or(bytes)).into_owned()
+}

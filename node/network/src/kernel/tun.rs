@@ -1,0 +1,137 @@
+//! TUN and TAP devices: interfaces whose packets a program reads and writes.
+//!
+//! The device gives whole TCP segments of up to 64 KiB with a header that says how to cut them, and accepts them
+//! in the same form. This saves most of the cost of small packets. Packets of TAP devices have Ethernet addresses,
+//! by which the kernel names the next hop.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, IoSlice, Read as _, Write as _};
+use std::os::fd::AsRawFd as _;
+
+use super::link::Ethernet;
+
+/// Length of `struct virtio_net_hdr`, with which every packet begins.
+pub(crate) const HEADER: usize = 10;
+
+/// A TUN device. It stays when this process ends, so that the kernel keeps its routes and connections.
+#[derive(Debug)]
+pub(crate) struct Tun(File);
+
+impl Tun {
+    /// Opens or creates the device of this name in the namespace of the calling thread.
+    pub(crate) fn open(name: &str) -> io::Result<Self> {
+        let file = OpenOptions::new().read(true).write(true).open("/dev/net/tun")?;
+        set_up(&file, name, libc::IFF_TUN)?;
+        Ok(Self(file))
+    }
+
+    /// Waits for a packet, and writes it with its header to `buffer`.
+    pub(crate) fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        (&self.0).read(buffer)
+    }
+
+    /// Gives a packet to the kernel.
+    pub(crate) fn write(&self, header: &[u8; HEADER], packet: &[u8]) -> io::Result<()> {
+        (&self.0).write_vectored(&[IoSlice::new(header), IoSlice::new(packet)]).map(drop)
+    }
+}
+
+/// Length of the Ethernet header, and its end: IPv4.
+const LINK_HEADER: usize = 14;
+const IPV4: [u8; 2] = [8, 0];
+
+/// A packet from a TAP device.
+pub(crate) type Hopping<'a> = (Ethernet, [u8; HEADER], &'a [u8]);
+
+/// A TAP device. It stays, too.
+#[derive(Debug)]
+pub(crate) struct Tap(File);
+
+impl Tap {
+    /// Opens or creates the device of this name in the namespace of the calling thread.
+    pub(crate) fn open(name: &str) -> io::Result<Self> {
+        let file = OpenOptions::new().read(true).write(true).open("/dev/net/tun")?;
+        set_up(&file, name, libc::IFF_TAP)?;
+        Ok(Self(file))
+    }
+
+    /// Waits for a packet. Returns the address of its next hop, the header as a TUN device gives it, and the
+    /// packet; `None` if it is not IPv4.
+    pub(crate) fn read<'a>(&self, buffer: &'a mut [u8]) -> io::Result<Option<Hopping<'a>>> {
+        let length = (&self.0).read(buffer)?;
+        Ok(without_link(&buffer[..length]))
+    }
+
+    /// Gives a packet to the kernel, as if it came from `hop`.
+    pub(crate) fn write(
+        &self,
+        (hop, to): (Ethernet, Ethernet),
+        header: &[u8; HEADER],
+        packet: &[u8],
+    ) -> io::Result<()> {
+        let link = [&to[..], &hop, &IPV4].concat();
+        let header = moved(*header, |place, length| place + length);
+        let parts = [IoSlice::new(&header), IoSlice::new(&link), IoSlice::new(packet)];
+        (&self.0).write_vectored(&parts).map(drop)
+    }
+}
+
+/// Removes the Ethernet header.
+fn without_link(frame: &[u8]) -> Option<Hopping<'_>> {
+    let (header, frame) = frame.split_first_chunk::<HEADER>()?;
+    let (link, packet) = frame.split_first_chunk::<LINK_HEADER>()?;
+    let (to, _) = link.split_first_chunk()?;
+    link.ends_with(&IPV4).then(|| (*to, moved(*header, u16::saturating_sub), packet))
+}
+
+/// Changes the lengths in a device's header by that of the Ethernet header.
+fn moved(mut header: [u8; HEADER], by: impl Fn(u16, u16) -> u16) -> [u8; HEADER] {
+    const LENGTH: u16 = 14;
+    // The length of all headers, and the beginning of the summed part; 0 without them.
+    for at in [2, 6] {
+        let place = u16::from_le_bytes([header[at], header[at + 1]]);
+        if place > 0 {
+            header[at..at + 2].copy_from_slice(&by(place, LENGTH).to_le_bytes());
+        }
+    }
+    header
+}
+
+#[expect(unsafe_code, reason = "rustix has no TUN devices")]
+fn set_up(file: &File, name: &str, kind: libc::c_int) -> io::Result<()> {
+    let checked = |result| if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) };
+    // SAFETY: all fields may be zero.
+    let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
+    // The last byte stays zero.
+    let last = request.ifr_name.len() - 1;
+    for (to, from) in request.ifr_name[..last].iter_mut().zip(name.bytes()) {
+        *to = libc::c_char::from_ne_bytes([from]);
+    }
+    let kind = kind | libc::IFF_NO_PI | libc::IFF_VNET_HDR;
+    request.ifr_ifru.ifru_flags = i16::try_from(kind).unwrap_or_default();
+    let offloads = libc::TUN_F_CSUM | libc::TUN_F_TSO4;
+    let device = file.as_raw_fd();
+    // SAFETY: the request lives through the calls and has the expected type; the others take a number.
+    unsafe {
+        checked(libc::ioctl(device, libc::TUNSETIFF as _, &raw const request))?;
+        checked(libc::ioctl(device, libc::TUNSETOFFLOAD as _, libc::c_ulong::from(offloads)))?;
+        checked(libc::ioctl(device, libc::TUNSETPERSIST as _, 1 as libc::c_ulong))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lengths_do_not_count_the_ethernet_header() {
+        let header = [1, 1, 54, 0, 100, 0, 34, 0, 16, 0];
+        let link = [[2; 6], [4; 6]].concat();
+        let frame = [&header[..], &link, &IPV4, b"packet"].concat();
+        let expected = ([2; 6], [1, 1, 40, 0, 100, 0, 20, 0, 16, 0], &b"packet"[..]);
+        assert_eq!(without_link(&frame), Some(expected));
+        assert_eq!(moved(expected.1, |place, length| place + length), header);
+        let other = [&header[..], &link, &[8, 6], b"packet"].concat();
+        assert_eq!((without_link(&other), without_link(&frame[..20])), (None, None));
+    }
+}

@@ -1,0 +1,26 @@
+//! The networks of one node's containers.
+//!
+//! A process beside the daemon, the *data plane*, connects containers with each other and with those of other
+//! nodes, balances the connections to virtual addresses, and answers DNS queries. The daemon tells it what to do.
+//! This crate does not know the cluster, and does not choose addresses. See docs/design/network.md.
+
+pub mod control;
+mod frames;
+pub mod fuzz;
+mod kernel;
+mod names;
+mod plane;
+pub mod requirements;
+mod shared;
+mod start;
+mod time;
+pub mod topology;
+
+pub use frames::{Cipher, Start, Ticket};
+pub use names::DNS_SERVER;
+pub use plane::{ARGUMENT, interface, run_if_asked};
+pub use start::start;
+pub use topology::hostname;
+
+/// The file in the data plane's directory that says why it could not start, or why it ended.
+pub const FAILURE: &str = "failure";

@@ -1,0 +1,178 @@
+//! Answers to DNS queries, and their encoding. Pure.
+//!
+//! Rules that resolvers need (glibc, musl, busybox, Go, Java): a name that exists has an empty answer for other
+//! types and is never reported as missing. An answer that was cut says so, and is complete over TCP.
+
+use std::net::Ipv4Addr;
+
+use super::message::{
+    CLASS_INTERNET, Question, TYPE_A, TYPE_OPTIONS, TYPE_POINTER, TYPE_SERVICE, encoded,
+};
+
+/// How long resolvers may cache an answer, and the fact that a name has no records of a type. Both are short,
+/// because a task may start at any moment.
+const LIFETIME: u32 = 5;
+const NEGATIVE_LIFETIME: u32 = 1;
+const TYPE_AUTHORITY: u16 = 6;
+/// The largest message over UDP that is accepted.
+const SIZE: u16 = 1232;
+/// Names in records: that of the question, and the root.
+const ASKED: [u8; 2] = [0xc0, 0x0c];
+const ROOT: [u8; 1] = [0];
+
+/// What a question can be answered with.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Answer {
+    /// The records of a name; empty if it has none of the wanted type.
+    Found(Vec<Record>),
+    /// There is no such name.
+    Missing,
+    /// The servers for other names do not answer.
+    Failed,
+}
+
+/// A record.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Record {
+    Address(Ipv4Addr),
+    /// The name of an address.
+    Name(String),
+    /// A port, and the name of its host.
+    Service(u16, String),
+}
+
+impl Record {
+    /// Its type and data.
+    fn encode(&self) -> (u16, Vec<u8>) {
+        match self {
+            Self::Address(address) => (TYPE_A, address.octets().to_vec()),
+            Self::Name(name) => (TYPE_POINTER, encoded(name)),
+            Self::Service(port, host) => {
+                // All records are equal.
+                const PRIORITY_AND_WEIGHT: [u8; 4] = [0, 0, 0, 1];
+                let port = port.to_be_bytes();
+                (TYPE_SERVICE, [&PRIORITY_AND_WEIGHT, &port[..], &encoded(host)].concat())
+            }
+        }
+    }
+}
+
+impl Question {
+    /// The message with an answer.
+    pub(super) fn answer(&self, answer: &Answer) -> Vec<u8> {
+        /// Offsets of the counts of answers, authorities and additional records.
+        const ANSWERS: usize = 6;
+        const AUTHORITIES: usize = 9;
+        const ADDITIONAL: usize = 11;
+        const CUT: u8 = 2;
+        let mut message = self.asked.clone();
+        // A response from the authority; recursion is available if it was asked for.
+        message[2] = message[2] & 1 | 0x84;
+        message[3] = match answer {
+            Answer::Found(_) => 0x80,
+            Answer::Failed => 0x82,
+            Answer::Missing => 0x83,
+        };
+        message[ANSWERS..=ADDITIONAL].fill(0);
+        let options = if self.has_options { options() } else { Vec::new() };
+        match answer {
+            Answer::Found(records) if !records.is_empty() => {
+                let mut count = 0_u16;
+                for record in records {
+                    let before = message.len();
+                    let (kind, data) = record.encode();
+                    write(&mut message, &ASKED, kind, LIFETIME, &data);
+                    if message.len() + options.len() > self.longest {
+                        message.truncate(before);
+                        message[2] |= CUT;
+                        break;
+                    }
+                    count += 1;
+                }
+                message[ANSWERS..AUTHORITIES - 1].copy_from_slice(&count.to_be_bytes());
+            }
+            Answer::Found(_) | Answer::Missing => {
+                write_authority(&mut message);
+                message[AUTHORITIES] = 1;
+            }
+            Answer::Failed => {}
+        }
+        message[ADDITIONAL] = u8::from(self.has_options);
+        message.extend(options);
+        message
+    }
+}
+
+/// Adds a record.
+fn write(message: &mut Vec<u8>, name: &[u8], kind: u16, lifetime: u32, data: &[u8]) {
+    let length = u16::try_from(data.len()).unwrap_or_default();
+    message.extend(name);
+    message.extend([kind, CLASS_INTERNET].into_iter().flat_map(u16::to_be_bytes));
+    message.extend(lifetime.to_be_bytes());
+    message.extend(length.to_be_bytes());
+    message.extend(data);
+}
+
+/// Says how long resolvers may remember that there is no record.
+fn write_authority(message: &mut Vec<u8>) {
+    let numbers = [1, 3600, 600, 86_400, NEGATIVE_LIFETIME].into_iter().flat_map(u32::to_be_bytes);
+    let names = [encoded("swarm.internal"), encoded("admin.swarm.internal")].concat();
+    let data: Vec<u8> = names.into_iter().chain(numbers).collect();
+    write(message, &ROOT, TYPE_AUTHORITY, NEGATIVE_LIFETIME, &data);
+}
+
+/// The record that clients with options expect: the size of questions that this server accepts.
+fn options() -> Vec<u8> {
+    [&ROOT[..], &TYPE_OPTIONS.to_be_bytes(), &SIZE.to_be_bytes(), &[0; 6]].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::message::{Transport, question};
+    use super::*;
+
+    /// The answer with `count` addresses: its length, its code, whether it was cut, and the counts of its records.
+    fn answered(size: Option<u16>, transport: Transport, count: u8) -> (usize, u8, bool, [u8; 3]) {
+        let question = Question::read(&question("web", TYPE_A, size), transport).unwrap();
+        let records = (0..count).map(|last| Record::Address([10, 0, 0, last].into())).collect();
+        outline(&question.answer(&Answer::Found(records)))
+    }
+
+    fn outline(answer: &[u8]) -> (usize, u8, bool, [u8; 3]) {
+        (answer.len(), answer[3] & 15, answer[2] & 2 != 0, [answer[7], answer[9], answer[11]])
+    }
+
+    #[test]
+    fn an_answer_has_as_many_addresses_as_the_client_accepts() {
+        assert_eq!(answered(None, Transport::Udp, 2), (53, 0, false, [2, 0, 0]));
+        assert_eq!(answered(None, Transport::Udp, 100), (501, 0, true, [30, 0, 0]));
+        assert_eq!(answered(Some(4096), Transport::Udp, 100), (1232, 0, true, [75, 0, 1]));
+        assert_eq!(answered(None, Transport::Tcp, 100), (1621, 0, false, [100, 0, 0]));
+    }
+
+    #[test]
+    fn a_name_without_the_wanted_records_exists_nevertheless() {
+        const IPV6: u16 = 28;
+        let of = |answer| {
+            let question = Question::read(&question("web", IPV6, None), Transport::Udp).unwrap();
+            question.answer(&answer)
+        };
+        let empty = of(Answer::Found(Vec::new()));
+        assert_eq!((outline(&empty).1, outline(&empty).3), (0, [0, 1, 0]));
+        assert!(empty.ends_with(&NEGATIVE_LIFETIME.to_be_bytes()));
+        let missing = of(Answer::Missing);
+        assert_eq!((outline(&missing).1, outline(&missing).3), (3, [0, 1, 0]));
+        let failed = of(Answer::Failed);
+        assert_eq!((outline(&failed).1, outline(&failed).3), (2, [0, 0, 0]));
+    }
+
+    #[test]
+    fn names_in_records_are_written_as_labels() {
+        let asked = question("1.0.0.10.in-addr.arpa", TYPE_POINTER, None);
+        let read = Question::read(&asked, Transport::Udp).unwrap();
+        let answer = |record| read.answer(&Answer::Found(vec![record]));
+        assert!(answer(Record::Name("web.1".to_owned())).ends_with(b"\0\x07\x03web\x011\0"));
+        let service = answer(Record::Service(80, "web".to_owned()));
+        assert!(service.ends_with(b"\0\x0b\0\0\0\x01\0\x50\x03web\0"));
+    }
+}

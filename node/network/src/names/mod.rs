@@ -1,0 +1,20 @@
+//! DNS for containers: each node answers the queries of its own containers from its local state, without a leader.
+//!
+//! Names of services and tasks are answered here. All others go to the servers that the host uses.
+
+mod answer;
+pub(crate) mod fuzz;
+mod message;
+mod places;
+mod resolve;
+mod server;
+mod stream;
+mod upstream;
+
+use std::net::Ipv4Addr;
+
+pub(crate) use resolve::Zone;
+pub(crate) use server::Server;
+
+/// The address of the DNS server in each container, as in Docker: settings of proxies contain it.
+pub const DNS_SERVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);

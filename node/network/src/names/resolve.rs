@@ -1,0 +1,376 @@
+//! Which names a container can look up, and their records. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use swarm_model::port::Protocol;
+use swarm_model::subnet::Subnet;
+
+use super::answer::{Answer, Record};
+use super::message::{Question, Wanted};
+use crate::topology::{Network, Topology, hostname as hostname_of};
+
+/// The domain of all names, which may be left out.
+const DOMAIN: &str = "swarm.internal";
+/// The first part of the names for the addresses of all tasks.
+const TASKS: &str = "tasks.";
+
+/// The names of one network.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Names {
+    addresses: BTreeMap<String, BTreeSet<Ipv4Addr>>,
+    /// The addresses by the host names of tasks. A service with the same name takes precedence.
+    hostnames: BTreeMap<String, BTreeSet<Ipv4Addr>>,
+    hosts: BTreeMap<Ipv4Addr, Host>,
+}
+
+/// What an address belongs to: a service or a task.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Host {
+    /// Its full name.
+    name: String,
+    ports: Vec<(Protocol, u16)>,
+}
+
+/// All names that a node knows.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Zone {
+    /// By the name of the network.
+    networks: BTreeMap<String, Names>,
+    subnets: Vec<Subnet>,
+    /// The local containers, by their addresses.
+    members: BTreeMap<Ipv4Addr, Member>,
+}
+
+/// A local container.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Member {
+    /// The names of its networks.
+    networks: Vec<String>,
+    /// Whether it can connect to the outside, and so look up other names.
+    is_outward: bool,
+}
+
+/// Who answers a question.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    /// This node.
+    Own(Answer),
+    /// The servers for other names.
+    Others,
+    /// Nobody yet: the container is not known.
+    Unknown,
+}
+
+impl Zone {
+    pub(crate) fn new(topology: &Topology) -> Self {
+        let networks = topology.networks.values();
+        let mut members = BTreeMap::new();
+        for task in topology.tasks.values() {
+            let networks = || task.addresses.keys().filter_map(|id| topology.networks.get(id));
+            let member = Member {
+                networks: networks().map(|it| it.name.to_ascii_lowercase()).collect(),
+                is_outward: networks().any(|it| !it.is_internal),
+            };
+            members.extend(task.addresses.values().map(|address| (*address, member.clone())));
+        }
+        Self {
+            subnets: networks.clone().map(|it| it.subnet).collect(),
+            networks: networks.map(|it| (it.name.to_ascii_lowercase(), Names::new(it))).collect(),
+            members,
+        }
+    }
+
+    /// Whether a local container has this address.
+    pub(crate) fn knows(&self, asker: Ipv4Addr) -> bool {
+        self.members.contains_key(&asker)
+    }
+
+    /// The answer for the container at `asker`.
+    ///
+    /// Other servers are not asked for a container that cannot connect to the outside, because its queries could
+    /// carry data there.
+    pub(super) fn answer(&self, asker: Ipv4Addr, question: &Question) -> Source {
+        let Some(member) = self.members.get(&asker) else { return Source::Unknown };
+        let own = match reversed(&question.name) {
+            Some(address) => self.reverse(member, address, question.wanted),
+            None => self.forward(member, &question.name, question.wanted),
+        };
+        match own {
+            Some(answer) => Source::Own(answer),
+            None if member.is_outward => Source::Others,
+            None => Source::Own(Answer::Missing),
+        }
+    }
+
+    fn networks_of<'a>(&'a self, member: &'a Member) -> impl Iterator<Item = (&'a str, &'a Names)> {
+        let names = member.networks.iter().filter_map(|name| self.networks.get_key_value(name));
+        names.map(|(name, names)| (name.as_str(), names))
+    }
+
+    /// The answer about a name; `None` if it does not belong to the cluster.
+    fn forward(&self, member: &Member, name: &str, wanted: Wanted) -> Option<Answer> {
+        let empty = || Some(Answer::Found(Vec::new()));
+        let (name, is_in_domain) = match name.strip_suffix(DOMAIN).map(|it| it.strip_suffix('.')) {
+            Some(Some(name)) => (name, true),
+            Some(None) if name == DOMAIN => return empty(),
+            Some(None) | None => (name, false),
+        };
+        let found = self.networks_of(member).find_map(|(network, names)| {
+            let short = name.strip_suffix(network).and_then(|name| name.strip_suffix('.'));
+            names.records(name, wanted).or_else(|| names.records(short?, wanted))
+        });
+        if let Some(records) = found {
+            return Some(Answer::Found(records));
+        }
+        if is_in_domain && member.networks.iter().any(|network| network == name) {
+            return empty();
+        }
+        // No domain of the Internet is a number, so this is a task that does not run.
+        let is_task = name.rsplit('.').next().is_some_and(|last| last.parse::<u64>().is_ok());
+        (is_in_domain || is_task).then_some(Answer::Missing)
+    }
+
+    /// The answer about the name of an address; `None` if it does not belong to the cluster.
+    fn reverse(&self, member: &Member, address: Ipv4Addr, wanted: Wanted) -> Option<Answer> {
+        let host = self.networks_of(member).find_map(|(_, names)| names.hosts.get(&address));
+        if let Some(host) = host {
+            let name = (wanted == Wanted::Pointer).then(|| Record::Name(host.name.clone()));
+            return Some(Answer::Found(name.into_iter().collect()));
+        }
+        let is_own = address.is_link_local()
+            || address.is_loopback()
+            || self.subnets.iter().any(|subnet| subnet.contains(address));
+        is_own.then_some(Answer::Missing)
+    }
+}
+
+impl Names {
+    fn new(network: &Network) -> Self {
+        let mut names = Self::default();
+        let full = |name: &str| format!("{name}.{}.{DOMAIN}", network.name.to_ascii_lowercase());
+        for service in &network.services {
+            let name = service.name.to_ascii_lowercase();
+            let ready: BTreeSet<Ipv4Addr> = service.ready().collect();
+            let by_name = service.address.map_or_else(|| ready.clone(), |it| BTreeSet::from([it]));
+            let mut add = |name: String, addresses: &BTreeSet<Ipv4Addr>| {
+                // Several services may have the same alias.
+                names.addresses.entry(name).or_default().extend(addresses);
+            };
+            let aliases = service.aliases.iter().map(|it| it.to_ascii_lowercase());
+            let all: BTreeSet<String> = aliases.chain([name.clone()]).collect();
+            for alias in &all {
+                add(format!("{TASKS}{alias}"), &ready);
+                add(alias.clone(), &by_name);
+            }
+            let host = |name: &str| Host { name: full(name), ports: service.ports.clone() };
+            names.hosts.extend(service.address.map(|address| (address, host(&name))));
+            let ready: BTreeSet<&str> =
+                service.tasks.iter().filter(|task| task.is_ready).map(|task| &*task.slot).collect();
+            for task in &service.tasks {
+                let slot = task.slot.to_ascii_lowercase();
+                names.hosts.insert(task.address, host(&format!("{name}.{slot}")));
+                // While a task is replaced, its slot has two tasks.
+                if task.is_ready || !ready.contains(&*task.slot) {
+                    let hostname = task.hostname.as_ref().map(|it| it.to_ascii_lowercase());
+                    let hostname = hostname.unwrap_or_else(|| hostname_of(&name, &task.slot));
+                    names.hostnames.entry(hostname).or_default().insert(task.address);
+                    for alias in &all {
+                        let own = names.addresses.entry(format!("{alias}.{slot}")).or_default();
+                        own.insert(task.address);
+                    }
+                }
+            }
+        }
+        names
+    }
+
+    /// The records of a name; `None` if it does not exist.
+    fn records(&self, name: &str, wanted: Wanted) -> Option<Vec<Record>> {
+        let (port, name) = match service(name) {
+            Some((port, name)) => (Some(port), name),
+            None => (None, name),
+        };
+        let addresses = self.addresses.get(name).or_else(|| self.hostnames.get(name))?;
+        let hosts = || addresses.iter().filter_map(|address| self.hosts.get(address));
+        let services = hosts().flat_map(|host| {
+            let ports = host.ports.iter().filter(|it| port.is_none_or(|port| port == **it));
+            ports.map(|(_, number)| Record::Service(*number, host.name.clone()))
+        });
+        Some(match wanted {
+            Wanted::Services => services.collect(),
+            Wanted::Addresses if port.is_none() => {
+                addresses.iter().copied().map(Record::Address).collect()
+            }
+            Wanted::Addresses | Wanted::Pointer | Wanted::Other => Vec::new(),
+        })
+    }
+}
+
+/// The port and the rest of a name like `_80._tcp.web`.
+fn service(name: &str) -> Option<((Protocol, u16), &str)> {
+    let (port, rest) = name.strip_prefix('_')?.split_once("._")?;
+    let (protocol, name) = rest.split_once('.')?;
+    Some(((protocol.parse().ok()?, port.parse().ok()?), name))
+}
+
+/// The address in a name like `4.3.2.1.in-addr.arpa`.
+fn reversed(name: &str) -> Option<Ipv4Addr> {
+    let address: Ipv4Addr = name.strip_suffix(".in-addr.arpa")?.parse().ok()?;
+    Some(u32::from(address).swap_bytes().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::endpoint::Balance;
+    use swarm_model::id::{ObjectId, TaskId};
+
+    use super::super::message::{TYPE_A, TYPE_POINTER, TYPE_SERVICE, Transport, question};
+    use super::*;
+    use crate::topology::{Endpoint, LocalTask, Service};
+
+    const INSIDE: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 250);
+    const OUTSIDE: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 250);
+
+    fn service(name: &str, address: Option<[u8; 4]>, tasks: &[(&str, [u8; 4], bool)]) -> Service {
+        let endpoint = |&(slot, address, is_ready): &(&str, [u8; 4], bool)| Endpoint {
+            slot: slot.to_owned(),
+            address: address.into(),
+            is_ready,
+            hostname: (name == "db").then(|| "Db.example.org".to_owned()),
+        };
+        Service {
+            name: name.to_owned(),
+            address: address.map(Ipv4Addr::from),
+            aliases: vec!["site".to_owned()],
+            balance: Balance::Random,
+            tasks: tasks.iter().map(endpoint).collect(),
+            ports: vec![(Protocol::Tcp, 80), (Protocol::Udp, 53)],
+        }
+    }
+
+    /// An internal network `back` with a container, and `Shop` with a container and three services.
+    fn zone() -> Zone {
+        let mut topology = Topology::default();
+        for (number, name, address) in [(1, "back", INSIDE), (2, "Shop", OUTSIDE)] {
+            let id = ObjectId::from_raw(number);
+            let services = match number {
+                1 => Vec::new(),
+                _ => vec![
+                    service(
+                        "Web",
+                        Some([10, 0, 2, 1]),
+                        &[
+                            ("1", [10, 0, 2, 2], true),
+                            ("2", [10, 0, 2, 3], false),
+                            ("2", [10, 0, 2, 4], true),
+                        ],
+                    ),
+                    service("db", None, &[("1", [10, 0, 2, 5], false)]),
+                    service("idle", None, &[]),
+                ],
+            };
+            let subnet = Subnet::around(address, 24);
+            let (name, is_internal, is_isolated) = (name.to_owned(), number == 1, false);
+            let network = Network { name, subnet, is_internal, is_isolated, services };
+            topology.networks.insert(id, network);
+            let task =
+                LocalTask { addresses: BTreeMap::from([(id, address)]), ..LocalTask::default() };
+            topology.tasks.insert(TaskId::from_raw(number), task);
+        }
+        Zone::new(&topology)
+    }
+
+    /// The answer in words.
+    fn ask(asker: Ipv4Addr, name: &str, kind: u16) -> String {
+        let question = Question::read(&question(name, kind, None), Transport::Udp).unwrap();
+        let words = |record: &Record| match record {
+            Record::Address(address) => address.to_string(),
+            Record::Name(name) => name.clone(),
+            Record::Service(port, host) => format!("{host}:{port}"),
+        };
+        match zone().answer(asker, &question) {
+            Source::Own(Answer::Found(records)) => {
+                records.iter().map(words).collect::<Vec<_>>().join(" ")
+            }
+            Source::Own(Answer::Missing) => "missing".to_owned(),
+            Source::Own(Answer::Failed) => panic!("the zone cannot fail"),
+            Source::Others => "others".to_owned(),
+            Source::Unknown => "unknown".to_owned(),
+        }
+    }
+
+    #[test]
+    fn names_of_services_and_tasks_have_their_addresses() {
+        for (name, expect) in [
+            ("web", "10.0.2.1"),
+            ("WEB.shop", "10.0.2.1"),
+            ("web.swarm.internal", "10.0.2.1"),
+            ("web.shop.swarm.internal", "10.0.2.1"),
+            ("tasks.web", "10.0.2.2 10.0.2.4"),
+            ("web.2", "10.0.2.4"),
+            ("db", "10.0.2.5"),
+            ("db.1.shop", "10.0.2.5"),
+            ("web-2", "10.0.2.4"),
+            ("db-1", "others"),
+            ("db.example.org", "10.0.2.5"),
+            ("idle", ""),
+            ("site", "10.0.2.1 10.0.2.5"),
+            ("tasks.site", "10.0.2.2 10.0.2.4 10.0.2.5"),
+            ("site.2", "10.0.2.4"),
+            ("tasks.site.shop", "10.0.2.2 10.0.2.4 10.0.2.5"),
+            ("web.3", "missing"),
+            ("nothing.swarm.internal", "missing"),
+            ("shop.swarm.internal", ""),
+            ("swarm.internal", ""),
+            ("notswarm.internal", "others"),
+            ("shop", "others"),
+            ("example.shop", "others"),
+        ] {
+            assert_eq!(ask(OUTSIDE, name, TYPE_A), expect, "{name}");
+        }
+        const IPV6: u16 = 28;
+        assert_eq!(ask(OUTSIDE, "web", IPV6), "");
+        assert_eq!(ask(OUTSIDE, "web", TYPE_POINTER), "");
+    }
+
+    #[test]
+    fn addresses_have_full_names() {
+        for (name, expect) in [
+            ("1.2.0.10.in-addr.arpa", "web.shop.swarm.internal"),
+            ("3.2.0.10.in-addr.arpa", "web.2.shop.swarm.internal"),
+            ("99.2.0.10.in-addr.arpa", "missing"),
+            ("1.1.254.169.in-addr.arpa", "missing"),
+            ("8.8.8.8.in-addr.arpa", "others"),
+        ] {
+            assert_eq!(ask(OUTSIDE, name, TYPE_POINTER), expect, "{name}");
+        }
+        assert_eq!(ask(OUTSIDE, "1.2.0.10.in-addr.arpa", TYPE_A), "");
+    }
+
+    #[test]
+    fn services_have_their_ports() {
+        let [web, one, two] =
+            ["web", "web.1", "web.2"].map(|it| format!("{it}.shop.swarm.internal"));
+        for (name, expect) in [
+            ("web", format!("{web}:80 {web}:53")),
+            ("_80._tcp.web", format!("{web}:80")),
+            ("_80._tcp.tasks.web.shop", format!("{one}:80 {two}:80")),
+            ("_81._tcp.web", String::new()),
+            ("idle", String::new()),
+        ] {
+            assert_eq!(ask(OUTSIDE, name, TYPE_SERVICE), expect, "{name}");
+        }
+        assert_eq!(ask(OUTSIDE, "_80._tcp.web", TYPE_A), "");
+    }
+
+    #[test]
+    fn only_containers_with_a_way_to_the_outside_look_up_other_names() {
+        assert_eq!(ask(OUTSIDE, "example.org", TYPE_A), "others");
+        assert_eq!(ask(INSIDE, "example.org", TYPE_A), "missing");
+        assert_eq!(ask(INSIDE, "8.8.8.8.in-addr.arpa", TYPE_POINTER), "missing");
+        // The names of other networks do not exist.
+        assert_eq!(ask(INSIDE, "web", TYPE_A), "missing");
+        assert_eq!(ask([10, 0, 1, 1].into(), "example.org", TYPE_A), "unknown");
+    }
+}

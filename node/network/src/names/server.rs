@@ -1,0 +1,171 @@
+//! The DNS server of a node's containers, at one address inside their network.
+//!
+//! Questions about the cluster are answered at once. Each other question has its own thread, which waits for the
+//! host's DNS servers.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use super::answer::{Answer, Record};
+use super::message::{Question, Transport, refused};
+use super::places::{Place, Places};
+use super::resolve::Source;
+use super::{DNS_SERVER, stream, upstream};
+use crate::shared::Shared;
+use crate::time::now;
+
+const PORT: u16 = 53;
+/// Maximum number of questions for other servers, and of TCP connections, at the same time.
+const PLACES: usize = 256;
+/// Stack size of the threads for these, in bytes.
+const STACK: usize = 128 << 10;
+/// Time limit for other servers: clients wait for 5 s, and may ask again.
+const PATIENCE: Duration = Duration::from_millis(1900);
+/// Time limit for the next question on a TCP connection, and for sending an answer.
+const IDLE: Duration = Duration::from_secs(10);
+/// The longest question over UDP.
+const QUESTION_MAX: usize = 4096;
+
+/// The sockets of the server.
+#[derive(Debug)]
+pub(crate) struct Server {
+    datagrams: UdpSocket,
+    connections: TcpListener,
+    shared: Arc<Shared>,
+    places: Arc<Places>,
+}
+
+/// What to do with a message.
+enum Next {
+    Answer(Vec<u8>),
+    /// Others have to be asked, or the topology of this node is not there yet.
+    Wait(Question),
+    Ignore,
+}
+
+impl Server {
+    /// Opens the sockets in the network namespace of the calling thread.
+    pub(crate) fn bind(shared: Arc<Shared>) -> io::Result<Self> {
+        let datagrams = UdpSocket::bind((DNS_SERVER, PORT))?;
+        let connections = TcpListener::bind((DNS_SERVER, PORT))?;
+        Ok(Self { datagrams, connections, shared, places: Places::new(PLACES) })
+    }
+
+    /// Starts the threads that answer. They run in the namespace of the calling thread, which must be the host's.
+    pub(crate) fn start(self) -> io::Result<()> {
+        let server = Arc::new(self);
+        let of_datagrams = server.clone();
+        thread::Builder::new()
+            .name("names".to_owned())
+            .spawn(move || of_datagrams.serve_datagrams())?;
+        thread::Builder::new()
+            .name("names-tcp".to_owned())
+            .spawn(move || server.serve_connections())?;
+        Ok(())
+    }
+
+    fn serve_datagrams(self: &Arc<Self>) {
+        let mut buffer = vec![0; QUESTION_MAX];
+        loop {
+            // Errors belong to earlier answers whose client is gone.
+            let Ok((length, SocketAddr::V4(client))) = self.datagrams.recv_from(&mut buffer) else {
+                continue;
+            };
+            let message = &buffer[..length];
+            let question = match self.next(*client.ip(), message, Transport::Udp) {
+                Next::Answer(answer) => {
+                    self.datagrams.send_to(&answer, client).ok();
+                    continue;
+                }
+                Next::Wait(question) => question,
+                Next::Ignore => continue,
+            };
+            let (server, message) = (self.clone(), message.to_vec());
+            let failure = question.answer(&Answer::Failed);
+            let work = move |_place: Place| {
+                let answer = server.wait(*client.ip(), &question, &message, Transport::Udp);
+                server.datagrams.send_to(&answer, client).ok();
+            };
+            if !self.beside(*client.ip(), work) {
+                self.datagrams.send_to(&failure, client).ok();
+            }
+        }
+    }
+
+    fn serve_connections(self: &Arc<Self>) {
+        loop {
+            // Without free descriptors, the next connection may succeed.
+            let Ok((stream, SocketAddr::V4(client))) = self.connections.accept() else { continue };
+            let server = self.clone();
+            let client = *client.ip();
+            self.beside(client, move |_place| drop(server.serve_connection(stream, client)));
+        }
+    }
+
+    /// Answers all questions of a connection: some resolvers ask several, and expect the answers on the same one.
+    fn serve_connection(&self, mut stream: TcpStream, client: Ipv4Addr) -> io::Result<()> {
+        loop {
+            let message = stream::read(&mut stream, now() + IDLE)?;
+            let answer = match self.next(client, &message, Transport::Tcp) {
+                Next::Answer(answer) => answer,
+                Next::Wait(question) => self.wait(client, &question, &message, Transport::Tcp),
+                Next::Ignore => return Ok(()),
+            };
+            stream::write(&mut stream, &answer, now() + IDLE)?;
+        }
+    }
+
+    /// Runs `work` for a client on its own thread. Returns false if the client has too many threads.
+    fn beside(&self, client: Ipv4Addr, work: impl FnOnce(Place) + Send + 'static) -> bool {
+        let Some(place) = self.places.take(client) else { return false };
+        let thread = thread::Builder::new().name("names-other".to_owned()).stack_size(STACK);
+        thread.spawn(move || work(place)).is_ok()
+    }
+
+    /// Answers a message, if that is possible at once.
+    fn next(&self, asker: Ipv4Addr, message: &[u8], transport: Transport) -> Next {
+        let Some(question) = Question::read(message, transport) else {
+            return refused(message).map_or(Next::Ignore, Next::Answer);
+        };
+        match self.shared.zone().answer(asker, &question) {
+            Source::Own(answer) => Next::Answer(self.write(&question, answer)),
+            Source::Others | Source::Unknown => Next::Wait(question),
+        }
+    }
+
+    /// Answers a question that needs other servers, or whose container is not known yet. There is always an
+    /// answer, because the client waits for one.
+    fn wait(
+        &self,
+        asker: Ipv4Addr,
+        question: &Question,
+        message: &[u8],
+        transport: Transport,
+    ) -> Vec<u8> {
+        let until = now() + PATIENCE;
+        match self.shared.zone_for(asker, PATIENCE).answer(asker, question) {
+            Source::Own(answer) => self.write(question, answer),
+            Source::Unknown => question.answer(&Answer::Failed),
+            Source::Others => {
+                let given = self.shared.resolvers(asker);
+                let servers = if given.is_empty() { upstream::of_host() } else { given };
+                let answer = upstream::ask(&servers, question, message, transport, until);
+                answer.unwrap_or_else(|| question.answer(&Answer::Failed))
+            }
+        }
+    }
+
+    fn write(&self, question: &Question, mut answer: Answer) -> Vec<u8> {
+        if let Answer::Found(records) = &mut answer
+            && !matches!(records[..], [] | [Record::Name(_)])
+        {
+            // Clients that take the first address spread over all of them.
+            let first = self.shared.turn() % records.len();
+            records.rotate_left(first);
+        }
+        question.answer(&answer)
+    }
+}

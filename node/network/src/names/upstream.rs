@@ -1,0 +1,200 @@
+//! Asks other DNS servers, for names outside of the cluster.
+
+use std::collections::VecDeque;
+use std::fs;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
+use std::time::{Duration, Instant};
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+use super::message::{Question, STREAM, Transport, code};
+use super::stream;
+use crate::time::now;
+
+const PORT: u16 = 53;
+/// The host's list of servers, and how many of them the C library uses.
+const LIST: &str = "/etc/resolv.conf";
+const SERVERS_MAX: usize = 3;
+/// The next server is asked after this time, although the first one may still answer. A single one is asked again:
+/// links lose packets.
+const NEXT_AFTER: Duration = Duration::from_millis(450);
+
+/// The servers that this host uses.
+pub(super) fn of_host() -> Vec<IpAddr> {
+    servers(&fs::read_to_string(LIST).unwrap_or_default())
+}
+
+fn servers(list: &str) -> Vec<IpAddr> {
+    let server = |line: &str| {
+        let mut words = line.split_whitespace();
+        let address =
+            words.next().filter(|word| *word == "nameserver").and_then(|_| words.next())?;
+        // An interface may follow a link-local address.
+        address.split('%').next()?.parse().ok()
+    };
+    list.lines().filter_map(server).collect()
+}
+
+/// Forwards a question unchanged, and returns the first useful answer. `None` if no server answers before `until`.
+pub(super) fn ask(
+    servers: &[IpAddr],
+    question: &Question,
+    message: &[u8],
+    transport: Transport,
+    until: Instant,
+) -> Option<Vec<u8>> {
+    let servers = servers.iter().take(SERVERS_MAX).map(|server| SocketAddr::new(*server, PORT));
+    match transport {
+        Transport::Udp => by_udp(servers, question, message, until),
+        Transport::Tcp => by_tcp(&servers.collect::<Vec<_>>(), question, message, until),
+    }
+}
+
+/// How a message from a server is used.
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    Answer,
+    /// The server does not know whether the name exists. Another one may.
+    Failure,
+    /// The message does not belong to the question.
+    Noise,
+}
+
+fn judge(question: &Question, message: &[u8]) -> Verdict {
+    /// Codes for a bad format, failure, not implemented, and refused.
+    const FAILURES: [u8; 4] = [1, 2, 4, 5];
+    if !question.is_answered_by(message) {
+        Verdict::Noise
+    } else if FAILURES.contains(&code(message)) {
+        Verdict::Failure
+    } else {
+        Verdict::Answer
+    }
+}
+
+/// A server that was asked, or will be.
+struct Server {
+    address: SocketAddr,
+    socket: Option<UdpSocket>,
+}
+
+impl Server {
+    /// Asks, with a socket of its own for each question: its random port protects against forged answers.
+    fn ask(&mut self, message: &[u8]) -> io::Result<()> {
+        if self.socket.is_none() {
+            let any: IpAddr = match self.address {
+                SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+                SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+            };
+            let socket = UdpSocket::bind((any, 0))?;
+            socket.connect(self.address)?;
+            socket.set_nonblocking(true)?;
+            self.socket = Some(socket);
+        }
+        self.socket.as_ref().map_or(Ok(0), |socket| socket.send(message)).map(drop)
+    }
+
+    /// The next message; `None` if there is none yet.
+    fn receive<'a>(&self, buffer: &'a mut [u8]) -> io::Result<Option<&'a [u8]>> {
+        let Some(socket) = &self.socket else { return Ok(None) };
+        match socket.recv(buffer) {
+            Ok(length) => Ok(Some(&buffer[..length])),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Asks one server after the other, again and again, and accepts the answer of each.
+fn by_udp(
+    servers: impl Iterator<Item = SocketAddr>,
+    question: &Question,
+    message: &[u8],
+    until: Instant,
+) -> Option<Vec<u8>> {
+    let mut servers: VecDeque<Server> =
+        servers.map(|address| Server { address, socket: None }).collect();
+    let (mut buffer, mut failure) = (vec![0; STREAM], None);
+    while now() < until
+        && let Some(mut server) = servers.pop_front()
+    {
+        if server.ask(message).is_err() {
+            continue;
+        }
+        servers.push_back(server);
+        let (next, asked) = (until.min(now() + NEXT_AFTER), servers.len());
+        // If a server cannot help, the next one is asked at once.
+        while servers.len() == asked && wait(&servers, next) {
+            let mut answer = None;
+            servers.retain(|server| match server.receive(&mut buffer) {
+                Ok(None) => true,
+                Ok(Some(message)) => match judge(question, message) {
+                    Verdict::Answer => {
+                        answer = Some(message.to_vec());
+                        true
+                    }
+                    Verdict::Failure => {
+                        failure = Some(message.to_vec());
+                        false
+                    }
+                    Verdict::Noise => true,
+                },
+                // Nothing listens there.
+                Err(_) => false,
+            });
+            if answer.is_some() {
+                return answer;
+            }
+        }
+    }
+    failure
+}
+
+/// Asks one server after the other. They share the time.
+fn by_tcp(
+    servers: &[SocketAddr],
+    question: &Question,
+    message: &[u8],
+    until: Instant,
+) -> Option<Vec<u8>> {
+    let mut failure = None;
+    for (server, others) in servers.iter().zip((1..=servers.len()).rev()) {
+        let began = now();
+        let share = until.saturating_duration_since(began) / u32::try_from(others).unwrap_or(1);
+        let ask = || {
+            let (mut stream, until) = (TcpStream::connect_timeout(server, share)?, began + share);
+            stream::write(&mut stream, message, until)?;
+            stream::read(&mut stream, until)
+        };
+        let Ok(answer) = ask() else { continue };
+        match judge(question, &answer) {
+            Verdict::Answer => return Some(answer),
+            Verdict::Failure => failure = Some(answer),
+            Verdict::Noise => {}
+        }
+    }
+    failure
+}
+
+/// Waits for a message. Returns false if there is none before `until`.
+fn wait(servers: &VecDeque<Server>, until: Instant) -> bool {
+    let left = until.saturating_duration_since(now());
+    let sockets = servers.iter().filter_map(|server| server.socket.as_ref());
+    let mut sockets: Vec<_> = sockets.map(|socket| PollFd::new(socket, PollFlags::IN)).collect();
+    let Ok(patience) = Timespec::try_from(left) else { return false };
+    // An interrupted call is repeated. A server that never stops sending must not extend the time limit.
+    !left.is_zero() && poll(&mut sockets, Some(&patience)).map_or(true, |ready| ready > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn servers_are_read_as_the_c_library_does() {
+        let list = "# nameserver 10.0.0.9\nsearch lan\nnameserver 10.0.0.1\n\tnameserver fe80::1%eth0 # x\nnameserver x";
+        let expect: [IpAddr; 2] = ["10.0.0.1".parse().unwrap(), "fe80::1".parse().unwrap()];
+        assert_eq!(servers(list), expect);
+    }
+}

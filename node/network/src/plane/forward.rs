@@ -1,0 +1,311 @@
+//! Forwards packets between the containers of this node and those of other nodes.
+
+use std::io::{self, IoSliceMut};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::Instant;
+
+use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
+use rustix::event::{PollFd, PollFlags, poll};
+
+use super::entry;
+use super::network::Devices;
+use super::path::Question;
+use super::paths::Paths;
+use super::peer::Peer;
+use super::peers::{Peers, Place};
+use crate::frames::{AROUND, FACTS, Joined, Message, Opener, Smaller, addresses, cut, smaller};
+use crate::kernel::{TUN_HEADER, allow_fragments, forbid_fragments};
+
+/// The most bytes that the kernel sends in one call.
+const BATCH: usize = 65_000;
+/// The largest packet with its headers.
+const PACKET: usize = 64 + 65_536;
+/// Size of the socket's buffers in bytes, which is enough for bursts.
+const SOCKET_BUFFER: usize = 8 << 20;
+/// The number of buffers for one receiving call.
+const BUFFERS: usize = 4;
+
+/// The path between the containers' network and the other nodes.
+#[derive(Debug)]
+pub(super) struct Forwarder {
+    devices: Devices,
+    socket: UdpSocket,
+    is_ipv6: bool,
+    state: UdpSocketState,
+    peers: Arc<Peers>,
+    paths: Arc<Paths>,
+    lost: AtomicU64,
+}
+
+impl Forwarder {
+    /// Opens the port for frames in the host's network. The devices are in that of the containers.
+    pub(super) fn new(
+        devices: Devices,
+        listen: SocketAddr,
+        peers: Arc<Peers>,
+        paths: Arc<Paths>,
+    ) -> io::Result<Arc<Self>> {
+        // If the port is taken, any other one will do: the other nodes learn it from the frames that they receive.
+        let any = SocketAddr::new(listen.ip(), 0);
+        let socket = UdpSocket::bind(listen).or_else(|_taken| UdpSocket::bind(any))?;
+        let state = UdpSocketState::new((&socket).into())?;
+        // Smaller buffers work, too.
+        state.set_send_buffer_size((&socket).into(), SOCKET_BUFFER).ok();
+        state.set_recv_buffer_size((&socket).into(), SOCKET_BUFFER).ok();
+        allow_fragments(&socket)?;
+        let (is_ipv6, lost) = (socket.local_addr()?.is_ipv6(), AtomicU64::new(0));
+        Ok(Arc::new(Self { devices, socket, is_ipv6, state, peers, paths, lost }))
+    }
+
+    /// The port for frames.
+    pub(super) fn port(&self) -> io::Result<u16> {
+        Ok(self.socket.local_addr()?.port())
+    }
+
+    /// Number of packets without a known destination.
+    pub(super) fn lost(&self) -> u64 {
+        self.lost.load(Ordering::Relaxed)
+    }
+
+    /// Starts a thread for each direction.
+    pub(super) fn start(self: &Arc<Self>) -> io::Result<()> {
+        let (out, back, into) = (self.clone(), self.clone(), self.clone());
+        thread::Builder::new().name("frames-out".to_owned()).spawn(move || out.send_all())?;
+        thread::Builder::new().name("answers-out".to_owned()).spawn(move || back.answer_all())?;
+        thread::Builder::new().name("frames-in".to_owned()).spawn(move || into.receive_all())?;
+        Ok(())
+    }
+
+    /// Sends the packets to containers of other nodes.
+    fn send_all(&self) {
+        let (mut buffer, mut frames) = (vec![0; PACKET], Vec::with_capacity(BATCH));
+        loop {
+            // An interrupted call, or a device that is down for a moment.
+            let Ok(length) = self.devices.overlay.read(&mut buffer) else { continue };
+            let packet = buffer[..length].split_first_chunk::<TUN_HEADER>();
+            let routes = self.peers.routes();
+            let sent = packet.and_then(|(header, packet)| {
+                let (_, to) = addresses(packet)?;
+                self.send((routes.to(to)?, Place::Containers), *header, packet, &mut frames)
+            });
+            self.count_lost(sent);
+        }
+    }
+
+    /// Sends the answers to clients that have connected through other nodes.
+    fn answer_all(&self) {
+        let (mut buffer, mut frames) = (vec![0; PACKET], Vec::with_capacity(BATCH));
+        loop {
+            let Ok(packet) = self.devices.ingress.read(&mut buffer) else { continue };
+            let routes = self.peers.routes();
+            let sent = packet.and_then(|(hop, header, packet)| {
+                let number = entry::number_in(hop);
+                let place = Place::Entered(number);
+                self.send((routes.entered(number)?, place), header, packet, &mut frames)
+            });
+            self.count_lost(sent);
+        }
+    }
+
+    fn count_lost(&self, sent: Option<()>) {
+        if sent.is_none() {
+            self.lost.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Sends one packet to `peer` in as many frames as it needs. A refusal returns through `place`.
+    fn send(
+        &self,
+        (peer, place): (&Peer, Place),
+        header: [u8; TUN_HEADER],
+        packet: &[u8],
+        frames: &mut Vec<u8>,
+    ) -> Option<()> {
+        let sealer = peer.sealer()?;
+        self.paths.note_packet();
+        let (limit, is_certain) = peer.limit();
+        let most = limit - AROUND - FACTS;
+        let smaller = (packet.len() > most && is_certain).then(|| smaller(header, packet, most));
+        match smaller.flatten() {
+            Some(Smaller::Refusal(answer)) => {
+                self.give(place, &[0; TUN_HEADER], &answer);
+                return Some(());
+            }
+            Some(Smaller::Fragments(all)) => {
+                for fragment in all {
+                    frames.clear();
+                    sealer.seal([&[0; FACTS], &fragment], frames);
+                    self.transmit(peer, frames, frames.len());
+                }
+                return Some(());
+            }
+            None => {}
+        }
+        // The length of all frames but the last one.
+        let mut each = 0;
+        frames.clear();
+        let count = self.state.max_gso_segments();
+        cut(header, packet, most, |content| {
+            if each > 0 && (frames.len() + each > BATCH || frames.len() / each >= count) {
+                self.transmit(peer, frames, each);
+                frames.clear();
+            }
+            let before = frames.len();
+            sealer.seal(content, frames);
+            each = each.max(frames.len() - before);
+        });
+        self.transmit(peer, frames, each);
+        Some(())
+    }
+
+    /// Looks at the path to a node, and asks it what has to be known. Returns the time of the next look.
+    pub(super) fn look(&self, peer: &Peer) -> Option<Instant> {
+        let (questions, next) = peer.look();
+        for question in questions {
+            if !self.ask(peer, question) {
+                peer.refuse(question);
+            }
+        }
+        next
+    }
+
+    /// Sends a question that must not arrive in fragments. Returns whether this host can send this size.
+    fn ask(&self, peer: &Peer, question: Question) -> bool {
+        // Other threads may send at the same time. This changes nothing for frames that fit.
+        forbid_fragments(&self.socket).ok();
+        let sent = self.tell(peer, Message::Question(question.id), question.size);
+        allow_fragments(&self.socket).ok();
+        sent.err().and_then(|error| error.raw_os_error()) != Some(libc::EMSGSIZE)
+    }
+
+    /// Sends a message in a datagram of at least `size` bytes.
+    fn tell(&self, peer: &Peer, message: Message, size: usize) -> io::Result<()> {
+        let Some(sealer) = peer.sealer() else { return Ok(()) };
+        let expects_answer = matches!(message, Message::Question(_));
+        let (message, mut frame) = (message.encode(), Vec::new());
+        let padding = vec![0; size.saturating_sub(AROUND + message.len())];
+        sealer.seal([&message, &padding], &mut frame);
+        if expects_answer {
+            peer.record_sent(frame.len(), 0);
+        }
+        self.socket.send_to(&frame, self.reachable(peer.place())).map(drop)
+    }
+
+    /// The address in the form that the socket takes.
+    fn reachable(&self, place: SocketAddr) -> SocketAddr {
+        match place.ip() {
+            IpAddr::V4(ip) if self.is_ipv6 => (ip.to_ipv6_mapped(), place.port()).into(),
+            _ => place,
+        }
+    }
+
+    fn transmit(&self, peer: &Peer, frames: &[u8], each: usize) {
+        if frames.is_empty() {
+            return;
+        }
+        peer.record_sent(frames.len(), each);
+        let destination = self.reachable(peer.place());
+        let send = |contents: &[u8], segment_size| {
+            let transmit =
+                Transmit { destination, ecn: None, contents, segment_size, src_ip: None };
+            match self.state.try_send((&self.socket).into(), &transmit) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    poll(&mut [PollFd::new(&self.socket, PollFlags::OUT)], None)?;
+                    self.state.try_send((&self.socket).into(), &transmit)
+                }
+                sent => sent,
+            }
+        };
+        if send(frames, Some(each).filter(|each| *each < frames.len())).is_err() {
+            // The frames are larger than the link's packets: one by one, they can be sent in fragments. A lost
+            // frame is repeated by the containers.
+            frames.chunks(each).for_each(|frame| drop(send(frame, None)));
+        }
+    }
+
+    fn receive_all(&self) {
+        let mut buffers = vec![vec![0; 65_536]; BUFFERS];
+        let mut joined = Joined::default();
+        loop {
+            let mut facts = [RecvMeta::default(); BUFFERS];
+            let mut slices: Vec<_> =
+                buffers.iter_mut().map(|buffer| IoSliceMut::new(buffer)).collect();
+            match self.state.recv((&self.socket).into(), &mut slices, &mut facts) {
+                Ok(count) => {
+                    for (buffer, fact) in buffers.iter_mut().zip(&facts[..count]) {
+                        self.receive(&mut buffer[..fact.len], fact, &mut joined);
+                    }
+                }
+                // Other errors belong to frames that were sent to a node that is gone.
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], None).ok();
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    fn receive(&self, frames: &mut [u8], fact: &RecvMeta, joined: &mut Joined) {
+        let routes = self.peers.routes();
+        // The place of the packet in `joined`, whose parts all have the same one.
+        let mut place = Place::Containers;
+        for frame in frames.chunks_mut(fact.stride.max(1)) {
+            let Some(ticket) = Opener::number(frame) else { continue };
+            let Some((peer, opener)) = routes.from(ticket) else { continue };
+            let bytes = u64::try_from(frame.len()).unwrap_or_default();
+            let opened = opener.open(frame);
+            if let Some((_, content)) = opened {
+                let place = SocketAddr::new(fact.addr.ip().to_canonical(), fact.addr.port());
+                peer.heard(place, ticket, bytes);
+                if let Some(message) = Message::decode(content) {
+                    self.hear(peer, message, opener);
+                    continue;
+                }
+            }
+            let placed = opened.and_then(|(counter, content)| {
+                let both = content.get(FACTS..).and_then(addresses)?;
+                Some((counter, content, routes.place(peer, both)?))
+            });
+            match placed {
+                Some((counter, content, next)) => {
+                    if next != place {
+                        joined.finish(&mut |header, packet| self.give(place, &header, packet));
+                        place = next;
+                    }
+                    let mut give = |header, packet: &[u8]| self.give(place, &header, packet);
+                    joined.add((ticket, counter), content, &mut give);
+                }
+                None => drop(peer.refused.fetch_add(1, Ordering::Relaxed)),
+            }
+        }
+        joined.finish(&mut |header, packet| self.give(place, &header, packet));
+    }
+
+    fn give(&self, place: Place, header: &[u8; TUN_HEADER], packet: &[u8]) {
+        let Devices { overlay, ingress } = &self.devices;
+        let given = match place {
+            Place::Containers => overlay.write(header, packet),
+            Place::Entered(number) => {
+                ingress.write((entry::ethernet(number), entry::OWN), header, packet)
+            }
+        };
+        // The kernel refuses packets while the device is being set up. The sender tries again.
+        given.unwrap_or_default();
+    }
+
+    fn hear(&self, peer: &Peer, message: Message, opener: &Opener) {
+        match message {
+            // A lost answer is the same as a lost question.
+            Message::Question(id) => {
+                drop(self.tell(peer, Message::Answer(id, opener.count()), 0));
+            }
+            Message::Answer(id, count) => {
+                peer.answered(id, count);
+                self.paths.note_answer();
+            }
+        }
+    }
+}

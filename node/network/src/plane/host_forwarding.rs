@@ -1,0 +1,125 @@
+//! Lets the host forward packets to and from containers, and no others.
+//!
+//! The host's own switch (`net.ipv4.ip_forward`) stays as it is. Interfaces that do not forward get the value
+//! [`OWN`], which the kernel treats like 1. A rule drops their packets, unless they are for containers. Another
+//! program that turns forwarding on writes 1, and then the rule no longer applies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::{fs, io};
+
+use crate::kernel::{
+    Chain, Expression, Firewall, Hook, Links, Map, SETTINGS, Space, Table, Value, set,
+};
+
+/// Marks interfaces that forward only for containers.
+const OWN: &str = "83";
+const OFF: &str = "0";
+/// The links to containers' networks, also those of other nodes on this machine, have names like this.
+const LINK: &str = "swarm-";
+
+/// Turns the forwarding of containers' packets on and off.
+#[derive(Debug)]
+pub(super) struct HostForwarding {
+    links: Links,
+    table: Table,
+    /// `None` until the first topology: an earlier process may have turned it on.
+    is_needed: Option<bool>,
+    /// Whether the last change was complete.
+    is_done: bool,
+}
+
+impl HostForwarding {
+    /// For the network namespace of the calling thread. `name` is that of the table of nftables.
+    pub(super) fn here(name: String) -> io::Result<Self> {
+        let (links, table) = (Links::here()?, Table::here(name)?);
+        Ok(Self { links, table, is_needed: None, is_done: false })
+    }
+
+    /// Turns forwarding on or off.
+    pub(super) fn set(&mut self, is_needed: bool) -> io::Result<()> {
+        match self.is_needed.replace(is_needed) {
+            Some(before) if before == is_needed && self.is_done => Ok(()),
+            _ => self.update(),
+        }
+    }
+
+    /// The rule.
+    pub(super) fn table(&self) -> &Table {
+        &self.table
+    }
+
+    /// Notes that somebody else has changed the rule.
+    pub(super) fn forget_rules(&mut self) {
+        self.table.forget();
+    }
+
+    /// Adapts to new interfaces and changed settings.
+    pub(super) fn update(&mut self) -> io::Result<()> {
+        let Some(is_needed) = self.is_needed else { return Ok(()) };
+        self.is_done = false;
+        let (mut own, mut links, mut changes) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        for entry in fs::read_dir(format!("{SETTINGS}/conf"))? {
+            let Ok(name) = entry?.file_name().into_string() else { continue };
+            // `all` and `default` are no interfaces, and others may disappear.
+            let Some(index) = self.links.index(&name).filter(|_| name != "lo") else { continue };
+            let setting = format!("conf/{name}/forwarding");
+            let value = fs::read_to_string(format!("{SETTINGS}/{setting}")).unwrap_or_default();
+            match value.trim() {
+                _ if name.starts_with(LINK) => {
+                    links.insert(index);
+                    changes.push((setting, "1"));
+                }
+                OFF if is_needed => {
+                    own.insert(index);
+                    changes.push((setting, OWN));
+                }
+                OWN if is_needed => drop(own.insert(index)),
+                OWN => changes.push((setting, OFF)),
+                _ => {}
+            }
+        }
+        // Nothing may pass before the rule exists, or after it is gone.
+        if is_needed {
+            self.table.set(guard(&own, &links))?;
+        }
+        for (setting, value) in changes {
+            match set(&setting, value) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                done => done?,
+            }
+        }
+        if !is_needed {
+            self.table.remove()?;
+        }
+        self.is_done = true;
+        Ok(())
+    }
+}
+
+/// Drops packets that come from the interfaces `own` and do not leave through one of `links`.
+fn guard(own: &BTreeSet<u32>, links: &BTreeSet<u32>) -> Firewall {
+    let set = |key, elements: Vec<Vec<u8>>| {
+        let elements = elements.into_iter().map(|element| (element, Value::None)).collect();
+        Map { key, value: None, elements }
+    };
+    let bytes = |index: &u32| index.to_ne_bytes().to_vec();
+    let all = |of: &BTreeSet<u32>| of.iter().map(bytes).collect();
+    // Bridges show packets between their ports to the firewall, too. They are not forwarded.
+    let bridged = own.iter().map(|index| [bytes(index), bytes(index)].concat()).collect();
+    let maps = BTreeMap::from([
+        ("own".to_owned(), set(4, all(own))),
+        ("links".to_owned(), set(4, all(links))),
+        ("bridged".to_owned(), set(8, bridged)),
+    ]);
+    let not_in = |set: &str, at| Expression::NotIn { set: set.to_owned(), at };
+    let rule = vec![
+        Expression::Read { what: Space::From, at: 0 },
+        Expression::Read { what: Space::To, at: 1 },
+        Expression::In { set: "own".to_owned(), at: 0 },
+        not_in("links", 1),
+        not_in("bridged", 0),
+        Expression::Drop,
+    ];
+    let chain = Chain { name: "guard".to_owned(), hook: Some(Hook::Passing), rules: vec![rule] };
+    Firewall { maps, chains: vec![chain] }
+}

@@ -1,0 +1,120 @@
+//! The data plane: a process beside the daemon that carries the packets of containers and answers their DNS
+//! queries. It continues while the daemon restarts, and needs no leader.
+
+mod ending;
+mod entry;
+mod forward;
+mod host_forwarding;
+mod host_ports;
+mod keeper;
+mod network;
+mod path;
+mod paths;
+mod peer;
+mod peers;
+mod rules;
+mod serve;
+mod signal;
+mod watcher;
+
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder, OpenOptions, Permissions};
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::net::UnixListener;
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use rustix::fs::{FlockOperation, flock};
+use rustix::process::setsid;
+
+use self::ending::end_with_any_thread;
+use self::forward::Forwarder;
+use self::keeper::Keeper;
+use self::network::ContainerNetwork;
+pub use self::network::interface;
+use self::paths::Paths;
+use self::peers::Peers;
+use self::serve::Plane;
+use self::watcher::Watcher;
+use crate::control::Client;
+use crate::kernel::ignore_requests_to_end;
+use crate::names::Server;
+use crate::shared::Shared;
+
+/// The first argument with which the program becomes a data plane. The others are its directory, the node's id and
+/// the address for frames.
+pub const ARGUMENT: &str = "data-plane";
+const NAME: &std::ffi::CStr = c"data-plane";
+/// The file that a running data plane locks.
+const LOCK: &str = "lock";
+/// The data plane is better protected from the out-of-memory killer than tasks.
+const OOM_SCORE: &str = "-500";
+
+/// Runs as a data plane if `arguments` (the program's name first) say so. Call it before any thread is started.
+pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+    if arguments.nth(1)? != ARGUMENT {
+        return None;
+    }
+    let words: Vec<String> = arguments.filter_map(|word| word.into_string().ok()).collect();
+    let [dir, node, listen] = words.as_slice() else { return Some(ExitCode::from(2)) };
+    let Ok(listen) = listen.parse() else { return Some(ExitCode::from(2)) };
+    Some(match run(Path::new(dir), node, listen) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            // The daemon reads this.
+            fs::write(Path::new(dir).join(crate::FAILURE), error.to_string()).ok();
+            ExitCode::FAILURE
+        }
+    })
+}
+
+fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
+    setsid().ok();
+    rustix::thread::set_name(NAME).ok();
+    ignore_requests_to_end();
+    fs::write("/proc/self/oom_score_adj", OOM_SCORE).ok();
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    let lock = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(dir.join(LOCK))?;
+    end_with_any_thread(&dir.join(crate::FAILURE));
+    // The former data plane may be ending.
+    flock(&lock, FlockOperation::LockExclusive)?;
+    let about = |what: &str| {
+        let what = what.to_owned();
+        move |error: io::Error| io::Error::new(error.kind(), format!("{what}: {error}"))
+    };
+    let (network, devices) =
+        ContainerNetwork::open(node).map_err(about("create the network of containers"))?;
+    let peers = Arc::new(Peers::new().map_err(io::Error::other)?);
+    let paths = Arc::new(Paths::default());
+    let forwarder = Forwarder::new(devices, listen, peers.clone(), paths.clone())
+        .map_err(about("open the port for frames"))?;
+    let shared = Arc::new(Shared::default());
+    let names = network.within(|| Server::bind(shared.clone()));
+    names.map_err(about("open the port of the DNS server"))?.start()?;
+    forwarder.start()?;
+    let socket = Client::new(dir).socket().to_owned();
+    fs::remove_file(&socket).ok();
+    let listener = UnixListener::bind(&socket)?;
+    fs::set_permissions(&socket, Permissions::from_mode(0o600))?;
+    fs::remove_file(dir.join(crate::FAILURE)).ok();
+    let watcher = Arc::new(Watcher::default());
+    let keeper = Keeper::start(network, peers.clone(), shared.clone(), watcher.clone())
+        .map_err(about("watch the networks of this host"))?;
+    let (looking, changing) = (forwarder.clone(), keeper.clone());
+    let change = move || changing.refresh();
+    paths.clone().start(peers.clone(), move |peer| looking.look(peer), change)?;
+    let ends = AtomicBool::new(false);
+    Arc::new(Plane { keeper, peers, forwarder, shared, paths, watcher, ends }).serve(&listener);
+    fs::remove_file(&socket).ok();
+    drop(lock);
+    Ok(())
+}

@@ -1,0 +1,321 @@
+//! The containers' network on this node: a namespace of its own, with a device to the other nodes, a link to the
+//! host, and a link to each container.
+//!
+//! The host's firewall sees only traffic with the outside.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::net::Ipv4Addr;
+use std::os::fd::AsFd as _;
+
+use swarm_model::id::{ObjectId, TaskId};
+use swarm_model::subnet::Subnet;
+
+use super::entry;
+use super::host_ports::HostPorts;
+use super::rules::{self, Interfaces};
+use crate::control::TakenPort;
+use crate::kernel::{
+    Connections, Links, Namespace, Pair, Route, Table, Tap, Tun, disable_ipv6, set, within,
+};
+use crate::names::DNS_SERVER;
+use crate::topology::Topology;
+
+/// The address of the gateway, as every container sees it.
+const GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
+/// The pairs of addresses between hosts and their containers' network begin here. Each interface has another pair.
+const LINKS: u32 = u32::from_be_bytes([169, 254, 64, 0]);
+const LINKS_MAX: u32 = 8192;
+/// The largest packet of containers: with the frame around it, it fits into the packets of usual links.
+const MTU: u32 = 1420;
+/// The link between host and containers' network.
+const LINK_MTU: u32 = 1500;
+/// Names of interfaces.
+const OVERLAY: &str = "overlay";
+const HOST: &str = "host";
+const INSIDE: &str = "eth0";
+/// Settings that are off in the containers' network. Containers must not change its routes or choose the route of
+/// a packet. All of them must get an answer to their ARP requests for the gateway.
+const OFF: [&str; 9] = [
+    "accept_local",
+    "accept_redirects",
+    "accept_source_route",
+    "arp_filter",
+    "arp_ignore",
+    "arp_announce",
+    "proxy_arp",
+    "route_localnet",
+    "send_redirects",
+];
+/// The table of nftables in the containers' network.
+const TABLE: &str = "swarm";
+
+/// The containers' network on this node.
+#[derive(Debug)]
+pub(super) struct ContainerNetwork {
+    namespace: Namespace,
+    interfaces: Interfaces,
+    /// Links and rules in the containers' network, and in the host's.
+    links: Links,
+    table: Table,
+    connections: Connections,
+    /// The containers in the newest topology.
+    tasks: BTreeSet<Ipv4Addr>,
+    host_links: Links,
+    host_table: Table,
+    host_ports: HostPorts,
+    /// The host's link to the containers, and the address behind it.
+    device: String,
+    behind: Ipv4Addr,
+}
+
+/// The devices for packets to and from other nodes: those between containers, and those of clients outside.
+#[derive(Debug)]
+pub(super) struct Devices {
+    pub(super) overlay: Tun,
+    pub(super) ingress: Tap,
+}
+
+/// The name of the interface that leads to the containers of a node, and of all that it creates on its host.
+pub fn interface(node: &str) -> String {
+    format!("swarm-{}", node.chars().take(8).collect::<String>())
+}
+
+/// Makes this namespace a router. Its settings are complete, because a new namespace copies those of the host.
+fn set_up_forwarding() -> io::Result<()> {
+    // This setting resets others, so it comes first.
+    set("ip_forward", "1")?;
+    for setting in OFF {
+        set(&format!("conf/all/{setting}"), "0")?;
+        set(&format!("conf/default/{setting}"), "0")?;
+    }
+    // The reverse path of each packet must lead back to its interface, so no container can use the address of
+    // another one. The setting applies to interfaces that are created later.
+    set("conf/all/rp_filter", "0")?;
+    set("conf/default/rp_filter", "1")?;
+    // The address of the DNS server is one of the loopback network. Nothing else listens there.
+    set("conf/default/route_localnet", "1")?;
+    // The rules only know IPv4.
+    disable_ipv6("all")?;
+    disable_ipv6("default")
+}
+
+/// Names of interfaces have at most 15 characters.
+fn task_device(task: TaskId) -> String {
+    let id = task.to_string();
+    format!("t{}", &id[id.len().saturating_sub(13)..])
+}
+
+impl ContainerNetwork {
+    /// Creates the network, or takes it over from an earlier process. `node` is unique on this machine.
+    pub(super) fn open(node: &str) -> io::Result<(Self, Devices)> {
+        let device = interface(node);
+        let namespace = Namespace::named(&device)?;
+        let (devices, links, table, connections) = within(&namespace, || {
+            set_up_forwarding()?;
+            let devices =
+                Devices { overlay: Tun::open(OVERLAY)?, ingress: Tap::open(entry::INTERFACE)? };
+            let mut links = Links::here()?;
+            links.set_up("lo")?;
+            links.add_address("lo", GATEWAY)?;
+            links.set_ethernet(entry::INTERFACE, entry::OWN)?;
+            // Clients can have any address. The other nodes' data planes have checked the packets.
+            set(&format!("conf/{}/rp_filter", entry::INTERFACE), "0")?;
+            for device in [OVERLAY, entry::INTERFACE] {
+                links.set_mtu(device, MTU)?;
+                links.set_up(device)?;
+            }
+            Ok((devices, links, Table::here(TABLE.to_owned())?, Connections::here()?))
+        })?;
+        let host_links = Links::here()?;
+        let host_table = Table::here(device.clone())?;
+        let mut network = Self {
+            namespace,
+            interfaces: Interfaces::default(),
+            links,
+            table,
+            connections,
+            tasks: BTreeSet::new(),
+            host_links,
+            host_table,
+            host_ports: HostPorts::default(),
+            device,
+            behind: GATEWAY,
+        };
+        network.connect_host()?;
+        Ok((network, devices))
+    }
+
+    /// Creates the link to the host, if it is missing, and the default route.
+    fn connect_host(&mut self) -> io::Result<()> {
+        if self.host_links.index(&self.device).is_none() {
+            let peer_in = self.namespace.as_fd();
+            let pair = Pair { name: &self.device, peer: HOST, peer_in, mtu: LINK_MTU };
+            self.host_links.add_pair(&pair)?;
+        }
+        let missing = || io::Error::from(io::ErrorKind::NotFound);
+        let index = self.host_links.index(&self.device).ok_or_else(missing)?;
+        let first = LINKS + index % LINKS_MAX * 2;
+        let (here, behind) = (Ipv4Addr::from(first), Ipv4Addr::from(first + 1));
+        let to = |address| Subnet::one(address);
+        self.host_links.add_address(&self.device, here)?;
+        self.host_links.add_address(&self.device, swarm_model::container::NODE_ADDRESS)?;
+        disable_ipv6(&self.device)?;
+        self.host_links.set_up(&self.device)?;
+        self.host_links.add_route(&Route::new(to(behind), &self.device))?;
+        // Connections from this host's loopback addresses to published ports go through here.
+        set(&format!("conf/{}/route_localnet", self.device), "1")?;
+        self.links.add_address(HOST, behind)?;
+        self.links.set_up(HOST)?;
+        self.links.add_route(&Route::new(to(here), HOST).from(behind))?;
+        self.links.add_route(&Route::new(Subnet::ALL, HOST).via(here).from(behind))?;
+        self.behind = behind;
+        let index = |name| self.links.index(name).ok_or_else(missing);
+        let (overlay, ingress) = (index(OVERLAY)?, index(entry::INTERFACE)?);
+        self.interfaces = Interfaces { overlay, ingress, host: index(HOST)? };
+        Ok(())
+    }
+
+    /// Changes routes and rules for a topology, which may be the same as before. Returns a description of each
+    /// failure.
+    pub(super) fn set(&mut self, topology: &Topology) -> Vec<String> {
+        let mut problems = Vec::new();
+        let mut note = |what: &str, done: io::Result<()>| {
+            problems.extend(done.err().map(|error| format!("{what}: {error}")));
+        };
+        note("set the routes to other nodes", self.set_routes(topology));
+        note("set the ways back to other nodes", self.set_detours(topology));
+        let inside = rules::inside(topology, self.interfaces);
+        note("set the rules of containers", self.table.set(inside));
+        note("forget datagrams to ended tasks", self.forget_ended(topology));
+        let device = self.host_links.index(&self.device).unwrap_or_default();
+        self.host_ports.set(&topology.ports);
+        let ports = topology.ports.iter().filter(|port| !self.host_ports.is_taken(port));
+        let mut outside = rules::outside(ports, device, self.behind);
+        rules::close(&mut outside, &topology.closed, device);
+        note("set the rules of this host", self.host_table.set(outside));
+        problems
+    }
+
+    /// The published ports that other programs of this host have.
+    pub(super) fn taken(&self) -> &[TakenPort] {
+        self.host_ports.taken()
+    }
+
+    /// The rules of the host.
+    pub(super) fn host_table(&self) -> &Table {
+        &self.host_table
+    }
+
+    /// Notes that somebody else has changed the rules of the host.
+    pub(super) fn forget_rules(&mut self) {
+        self.host_table.forget();
+    }
+
+    /// Clients that send datagrams to ended tasks get other ones. TCP connections are reset by a rule.
+    fn forget_ended(&mut self, topology: &Topology) -> io::Result<()> {
+        let local = topology.tasks.values().flat_map(|task| task.addresses.values());
+        let tasks: BTreeSet<Ipv4Addr> = local.chain(topology.remote.keys()).copied().collect();
+        if tasks == self.tasks {
+            return Ok(());
+        }
+        let subnets: Vec<Subnet> = topology.networks.values().map(|it| it.subnet).collect();
+        self.connections.forget(|from| {
+            !tasks.contains(&from) && subnets.iter().any(|subnet| subnet.contains(from))
+        })?;
+        self.tasks = tasks;
+        Ok(())
+    }
+
+    /// Lets the routes of all networks lead to the other nodes. Containers of this node have routes of their own.
+    fn set_routes(&mut self, topology: &Topology) -> io::Result<()> {
+        let there = self.links.routes()?;
+        let there = there.into_iter().filter(|route| route.interface == self.interfaces.overlay);
+        let there: BTreeSet<Subnet> = there.map(|route| route.to).collect();
+        let wanted: BTreeSet<Subnet> = topology.networks.values().map(|it| it.subnet).collect();
+        for old in there.difference(&wanted) {
+            self.links.remove_route(&Route::new(*old, OVERLAY))?;
+        }
+        wanted
+            .difference(&there)
+            .try_for_each(|new| self.links.add_route(&Route::new(*new, OVERLAY)))
+    }
+
+    /// Lets answers to clients return through the nodes at which their connections entered.
+    fn set_detours(&mut self, topology: &Topology) -> io::Result<()> {
+        let there: BTreeSet<u32> = self.links.detours()?.into_iter().collect();
+        let nodes = topology.peers.keys().filter(|_node| !topology.ports.is_empty());
+        let wanted: BTreeSet<u32> = nodes.map(|node| entry::number(*node)).collect();
+        for old in there.difference(&wanted) {
+            self.links.remove_detour(&entry::detour(*old))?;
+        }
+        wanted.difference(&there).try_for_each(|new| self.links.add_detour(&entry::detour(*new)))
+    }
+
+    /// Creates the interface of a container. `inside` is its network namespace.
+    pub(super) fn attach(
+        &mut self,
+        task: TaskId,
+        addresses: &BTreeMap<ObjectId, Ipv4Addr>,
+        subnets: &BTreeMap<ObjectId, Subnet>,
+        inside: &File,
+    ) -> io::Result<()> {
+        let (name, peer_in) = (task_device(task), self.namespace.as_fd());
+        // An earlier start may have failed after this step.
+        self.links.remove(&name)?;
+        within(inside, || {
+            let mut links = Links::here()?;
+            links.add_pair(&Pair { name: INSIDE, peer: &name, peer_in, mtu: MTU })?;
+            links.set_up("lo")?;
+            for address in addresses.values() {
+                links.add_address(INSIDE, *address)?;
+            }
+            links.set_up(INSIDE)?;
+            links.add_route(&Route::new(Subnet::one(GATEWAY), INSIDE))?;
+            let through = |to, from| Route::new(to, INSIDE).via(GATEWAY).from(from);
+            for (network, address) in addresses {
+                let Some(to) = subnets.get(network) else { continue };
+                links.add_route(&through(*to, *address))?;
+            }
+            let first = addresses.values().next().copied().unwrap_or(GATEWAY);
+            links.add_route(&through(Subnet::ALL, first))?;
+            set(&format!("conf/{INSIDE}/route_localnet"), "1")?;
+            links.add_route(&through(Subnet::one(DNS_SERVER), first).instead_of_own())
+        })?;
+        self.links.set_up(&name)?;
+        for address in addresses.values() {
+            self.links.add_route(&Route::new(Subnet::one(*address), &name).from(GATEWAY))?;
+        }
+        Ok(())
+    }
+
+    /// The name of everything that it has created on its host.
+    pub(super) fn name(&self) -> &str {
+        &self.device
+    }
+
+    /// The interface that has been removed by somebody else.
+    pub(super) fn lost(&self) -> Option<&str> {
+        let Interfaces { overlay, ingress, host } = self.interfaces;
+        let inside = [(OVERLAY, overlay), (entry::INTERFACE, ingress), (HOST, host)];
+        let is_lost = |(name, index): &(&str, u32)| self.links.index(name) != Some(*index);
+        inside.into_iter().find(is_lost).map(|(name, _)| name)
+    }
+
+    /// Runs `work` in the containers' network.
+    pub(super) fn within<T: Send>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send,
+    ) -> io::Result<T> {
+        within(&self.namespace, work)
+    }
+
+    /// Removes everything that this node has created on its host.
+    pub(super) fn remove(&mut self) -> io::Result<()> {
+        self.host_table.remove()?;
+        // The other end goes with it.
+        self.host_links.remove(&self.device)?;
+        Namespace::remove(&self.device)
+    }
+}

@@ -1,0 +1,83 @@
+//! A thread that checks the paths to the other nodes while there is traffic: it asks nodes that do not answer, and
+//! tests how large datagrams may be. Without traffic, it sleeps.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::peer::Peer;
+use super::peers::Peers;
+use super::signal::Signal;
+use crate::time::now;
+
+/// How long all nodes together may take for a measurement.
+const MEASURED_WITHIN: Duration = Duration::from_millis(500);
+
+/// The signals between this thread and the others.
+#[derive(Debug, Default)]
+pub(super) struct Paths {
+    /// The thread sleeps until the next packet.
+    rests: AtomicBool,
+    news: Signal,
+    answers: Signal,
+}
+
+impl Paths {
+    /// Wakes the thread for a packet to another node.
+    pub(super) fn note_packet(&self) {
+        if self.rests.load(Ordering::Relaxed) {
+            self.look();
+        }
+    }
+
+    /// Makes the thread check all paths now.
+    pub(super) fn look(&self) {
+        self.rests.store(false, Ordering::Relaxed);
+        self.news.notify();
+    }
+
+    /// A node has answered a question.
+    pub(super) fn note_answer(&self) {
+        self.answers.notify();
+    }
+
+    /// Starts the thread. It sends questions with `ask`, and calls `change` when the set of silent nodes has
+    /// changed.
+    pub(super) fn start(
+        self: Arc<Self>,
+        peers: Arc<Peers>,
+        ask: impl Fn(&Peer) -> Option<Instant> + Send + 'static,
+        change: impl Fn() + Send + 'static,
+    ) -> io::Result<()> {
+        let work = move || {
+            let (mut silent, mut known) = (BTreeSet::new(), 0);
+            loop {
+                let routes = peers.routes();
+                let next = routes.all().filter_map(|peer| ask(peer)).min();
+                let now_silent = peers.silent();
+                if now_silent != silent {
+                    silent = now_silent;
+                    change();
+                }
+                self.rests.store(next.is_none(), Ordering::Relaxed);
+                known = self.news.wait(known, next);
+            }
+        };
+        thread::Builder::new().name("paths".to_owned()).spawn(work).map(drop)
+    }
+
+    /// Measures the round trip to all nodes that answer.
+    pub(super) fn measure(&self, peers: &Peers) {
+        let (start, mut known) = (now(), self.answers.count());
+        let routes = peers.routes();
+        routes.all().for_each(|peer| peer.greet());
+        self.look();
+        let is_open = |peer: &Arc<Peer>| peer.may_answer() && !peer.has_answered_since(start);
+        while routes.all().any(is_open) && start.elapsed() < MEASURED_WITHIN {
+            known = self.answers.wait(known, Some(start + MEASURED_WITHIN));
+        }
+    }
+}

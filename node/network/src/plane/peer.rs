@@ -1,0 +1,224 @@
+//! One of the other nodes: its address, the keys for frames to it, and the path there.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use swarm_model::id::NodeId;
+
+use super::path::{self, Path, Question, Traffic};
+use crate::control::PeerStatus;
+use crate::frames::{Sealer, Ticket};
+use crate::time::now;
+
+/// Frames count as large if the path carries at most this many bytes more.
+const NEARLY: usize = 64;
+
+/// The keys for frames to a node.
+#[derive(Debug, Default)]
+struct Sealers {
+    current: Option<Arc<Sealer>>,
+    /// Used when the node has confirmed that it has the same key.
+    next: Option<Arc<Sealer>>,
+    since: Option<Instant>,
+}
+
+/// Another node.
+#[derive(Debug)]
+pub(super) struct Peer {
+    pub(super) node: NodeId,
+    place: Mutex<SocketAddr>,
+    sealers: Mutex<Sealers>,
+    /// The number of the ticket whose first frame confirms the next key; 0 without one.
+    confirms: AtomicU32,
+    path: Mutex<Path>,
+    /// The present result of `path`, for the threads that forward packets.
+    limit: AtomicUsize,
+    is_measured: AtomicBool,
+    /// Milliseconds from `born` to its last frame; 0 before the first one.
+    heard: AtomicU64,
+    born: Instant,
+    sent: AtomicU64,
+    large: AtomicU64,
+    received: AtomicU64,
+    pub(super) refused: AtomicU64,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Milliseconds since `start`.
+fn millis(start: Instant) -> u64 {
+    u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX)
+}
+
+impl Peer {
+    pub(super) fn new(node: NodeId, place: SocketAddr) -> Self {
+        let path = Path::new(place.is_ipv4(), now());
+        Self {
+            node,
+            place: Mutex::new(place),
+            sealers: Mutex::default(),
+            confirms: AtomicU32::new(0),
+            limit: AtomicUsize::new(path.limit().0),
+            is_measured: AtomicBool::new(false),
+            path: Mutex::new(path),
+            heard: AtomicU64::new(0),
+            born: now(),
+            sent: AtomicU64::new(0),
+            large: AtomicU64::new(0),
+            received: AtomicU64::new(0),
+            refused: AtomicU64::new(0),
+        }
+    }
+
+    /// The address of the node.
+    pub(super) fn place(&self) -> SocketAddr {
+        *lock(&self.place)
+    }
+
+    /// Sets the address that the cluster knows. It is ignored while the node is heard at another one: then the
+    /// node has moved, and the cluster learns that later.
+    pub(super) fn expect_at(&self, place: SocketAddr) {
+        if self.heard.load(Ordering::Relaxed) == 0 || self.is_silent() {
+            self.move_to(place);
+        }
+        lock(&self.path).hurry(now());
+    }
+
+    fn move_to(&self, place: SocketAddr) {
+        let before = std::mem::replace(&mut *lock(&self.place), place);
+        if before != place {
+            self.change_path(|path| path.move_away(place.is_ipv4(), now()));
+        }
+    }
+
+    /// Records authentic frames from this address with this ticket: nodes may move.
+    pub(super) fn heard(&self, place: SocketAddr, ticket: u32, bytes: u64) {
+        self.received.fetch_add(bytes, Ordering::Relaxed);
+        self.heard.store(millis(self.born).max(1), Ordering::Relaxed);
+        if self.place() != place {
+            self.move_to(place);
+        }
+        if self.confirms.load(Ordering::Relaxed) == ticket {
+            self.confirms.store(0, Ordering::Relaxed);
+            let mut sealers = lock(&self.sealers);
+            sealers.current = sealers.next.take().or(sealers.current.take());
+        }
+    }
+
+    /// Records frames to the node, which have up to `each` bytes.
+    pub(super) fn record_sent(&self, bytes: usize, each: usize) {
+        self.sent.fetch_add(u64::try_from(bytes).unwrap_or_default(), Ordering::Relaxed);
+        if each > path::LEAST || each + NEARLY >= self.limit.load(Ordering::Relaxed) {
+            self.large.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// The key for frames to the node.
+    pub(super) fn sealer(&self) -> Option<Arc<Sealer>> {
+        let sealers = lock(&self.sealers);
+        sealers.current.as_ref().or(sealers.next.as_ref()).cloned()
+    }
+
+    /// Whether there is a key for this ticket. A repeated call must not begin again with the first counter.
+    pub(super) fn has_key_for(&self, ticket: &Ticket) -> bool {
+        let sealers = lock(&self.sealers);
+        [&sealers.current, &sealers.next].into_iter().flatten().any(|it| it.is_for(ticket))
+    }
+
+    /// Takes over a new key. Without `confirms`, the node certainly has it; otherwise its first frame with this
+    /// ticket proves that.
+    pub(super) fn install(&self, sealer: Sealer, confirms: Option<u32>) {
+        let mut sealers = lock(&self.sealers);
+        sealers.since = Some(now());
+        let sealer = Some(Arc::new(sealer));
+        match confirms {
+            None => (sealers.current, sealers.next) = (sealer, None),
+            Some(_) => sealers.next = sealer,
+        }
+        self.confirms.store(confirms.unwrap_or_default(), Ordering::Relaxed);
+        drop(sealers);
+        lock(&self.path).greet();
+    }
+
+    fn change_path<T>(&self, change: impl FnOnce(&mut Path) -> T) -> T {
+        let mut path = lock(&self.path);
+        let result = change(&mut path);
+        let (limit, is_searching) = path.limit();
+        self.limit.store(limit, Ordering::Relaxed);
+        self.is_measured.store(!is_searching, Ordering::Relaxed);
+        result
+    }
+
+    /// The size of the largest datagrams that reach the node, and whether that is certain.
+    pub(super) fn limit(&self) -> (usize, bool) {
+        (self.limit.load(Ordering::Relaxed), self.is_measured.load(Ordering::Relaxed))
+    }
+
+    /// Whether the node does not answer.
+    pub(super) fn is_silent(&self) -> bool {
+        lock(&self.path).is_silent()
+    }
+
+    /// See [`Path::greet`].
+    pub(super) fn greet(&self) {
+        lock(&self.path).greet();
+    }
+
+    /// Whether an answer can be expected.
+    pub(super) fn may_answer(&self) -> bool {
+        !self.is_silent() && self.sealer().is_some()
+    }
+
+    /// Whether the node has answered a question since `time`.
+    pub(super) fn has_answered_since(&self, time: Instant) -> bool {
+        lock(&self.path).answered_at().is_some_and(|at| at >= time)
+    }
+
+    /// See [`Path::look`].
+    pub(super) fn look(&self) -> (Vec<Question>, Option<Instant>) {
+        // Without a key, nothing can be asked.
+        let Some(sealer) = self.sealer() else { return (Vec::new(), None) };
+        let load = |count: &AtomicU64| count.load(Ordering::Relaxed);
+        let traffic = Traffic {
+            sent: load(&self.sent),
+            received: load(&self.received),
+            large: load(&self.large),
+        };
+        self.change_path(|path| path.look(now(), traffic, sealer.count()))
+    }
+
+    /// This host cannot send such a question.
+    pub(super) fn refuse(&self, question: Question) {
+        self.change_path(|path| path.refuse(question, now()));
+    }
+
+    /// Records the answer to a question.
+    pub(super) fn answered(&self, id: u32, count: u64) {
+        self.change_path(|path| path.answered(id, count, now()));
+    }
+
+    pub(super) fn status(&self) -> PeerStatus {
+        let path = lock(&self.path);
+        let age = lock(&self.sealers).since.map(|since| since.elapsed().as_secs());
+        let load = |count: &AtomicU64| count.load(Ordering::Relaxed);
+        let heard = load(&self.heard);
+        PeerStatus {
+            address: Some(self.place()),
+            is_silent: path.is_silent(),
+            round_trip_us: path
+                .round_trip()
+                .map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
+            lost_permille: path.loss(),
+            mtu: (!path.limit().1).then(|| path.mtu()),
+            key_age_s: age,
+            last_heard_ms: (heard > 0).then(|| millis(self.born).saturating_sub(heard)),
+            sent_bytes: load(&self.sent),
+            received_bytes: load(&self.received),
+            refused_frames: load(&self.refused),
+        }
+    }
+}

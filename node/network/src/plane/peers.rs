@@ -1,0 +1,314 @@
+//! The other nodes: where they are, their keys, and which addresses belong to them.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::net::Ipv4Addr;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use ring::rand::{SecureRandom as _, SystemRandom};
+use swarm_model::id::NodeId;
+
+use super::entry;
+use super::peer::Peer;
+use crate::control::{Hello, PeerStatus};
+use crate::frames::{Cipher, Opener, Sealer, Start, Ticket};
+use crate::topology::Topology;
+
+/// The number of tickets for one node that are valid at the same time.
+const TICKETS_MAX: usize = 4;
+
+/// A ticket that this node drew.
+#[derive(Debug, Clone)]
+struct Drawn {
+    ticket: Ticket,
+    peer: Arc<Peer>,
+    /// `None` until the start of the other node is known.
+    opener: Option<Arc<Opener>>,
+}
+
+/// An immutable state of all peers, for the threads that forward packets.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Routes {
+    peers: BTreeMap<NodeId, Arc<Peer>>,
+    /// By the number with which the kernel names them.
+    numbers: HashMap<u32, Arc<Peer>>,
+    remote: HashMap<Ipv4Addr, Arc<Peer>>,
+    local: HashSet<Ipv4Addr>,
+    /// The tickets by their numbers.
+    drawn: HashMap<u32, Drawn>,
+    /// The numbers of `drawn`, the oldest first.
+    order: Vec<u32>,
+}
+
+impl Routes {
+    /// All nodes.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Peer>> {
+        self.peers.values()
+    }
+
+    /// The node of a container.
+    pub(super) fn to(&self, address: Ipv4Addr) -> Option<&Arc<Peer>> {
+        self.remote.get(&address)
+    }
+
+    /// The node with this number, through which clients have connected.
+    pub(super) fn entered(&self, number: u32) -> Option<&Arc<Peer>> {
+        self.numbers.get(&number)
+    }
+
+    /// The sender of frames with this ticket, and the key for them.
+    pub(super) fn from(&self, ticket: u32) -> Option<(&Arc<Peer>, &Arc<Opener>)> {
+        let drawn = self.drawn.get(&ticket)?;
+        Some((&drawn.peer, drawn.opener.as_ref()?))
+    }
+
+    /// Where a packet from `peer` with these addresses belongs; `None` if it may not have them.
+    pub(super) fn place(&self, peer: &Peer, (from, to): (Ipv4Addr, Ipv4Addr)) -> Option<Place> {
+        let is_container =
+            |address| self.local.contains(&address) || self.remote.contains_key(&address);
+        let is_answer = || !is_container(to);
+        match self.remote.get(&from) {
+            Some(owner) if owner.node != peer.node => None,
+            Some(_) => (self.local.contains(&to) || is_answer()).then_some(Place::Containers),
+            None if is_container(from) || !self.local.contains(&to) => None,
+            None => Some(Place::Entered(entry::number(peer.node))),
+        }
+    }
+}
+
+/// Where a packet from another node belongs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Place {
+    /// A container has sent it to one of this node, or as an answer to a client outside. The kernel only lets
+    /// answers pass that belong to a connection through this node.
+    Containers,
+    /// A client outside has sent it, through the node with this number.
+    Entered(u32),
+}
+
+/// All peers.
+#[derive(Debug)]
+pub(super) struct Peers {
+    start: Start,
+    routes: RwLock<Arc<Routes>>,
+}
+
+impl Peers {
+    /// Draws the start of this process.
+    ///
+    /// # Errors
+    /// When the machine has no randomness.
+    pub(super) fn new() -> Result<Self, String> {
+        Ok(Self { start: Start(random()?), routes: RwLock::default() })
+    }
+
+    pub(super) fn routes(&self) -> Arc<Routes> {
+        self.routes.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Routes) -> T) -> T {
+        let mut routes = self.routes.write().unwrap_or_else(PoisonError::into_inner);
+        change(Arc::make_mut(&mut routes))
+    }
+
+    /// Takes over addresses and members. The keys of removed nodes are dropped.
+    pub(super) fn set(&self, topology: &Topology) {
+        self.change(|routes| {
+            routes.peers.retain(|node, _| topology.peers.contains_key(node));
+            for (node, place) in &topology.peers {
+                let new = || Arc::new(Peer::new(*node, *place));
+                routes.peers.entry(*node).or_insert_with(new).expect_at(*place);
+            }
+            let Routes { peers, numbers, drawn, order, .. } = routes;
+            let number = |(node, peer): (&NodeId, &Arc<Peer>)| (entry::number(*node), peer.clone());
+            *numbers = peers.iter().map(number).collect();
+            drawn.retain(|_, drawn| peers.contains_key(&drawn.peer.node));
+            order.retain(|number| drawn.contains_key(number));
+            let owner =
+                |(address, node): (&Ipv4Addr, &NodeId)| Some((*address, peers.get(node)?.clone()));
+            routes.remote = topology.remote.iter().filter_map(owner).collect();
+            let local = topology.tasks.values().flat_map(|task| task.addresses.values());
+            routes.local = local.copied().collect();
+        });
+    }
+
+    /// Draws a ticket for a node. Its key is known when the node has answered.
+    pub(super) fn offer(&self, node: NodeId) -> Result<Hello, String> {
+        self.draw(node, None)
+    }
+
+    /// Accepts the ticket of a node that asked first, and draws one for it.
+    pub(super) fn answer(&self, node: NodeId, hello: &Hello) -> Result<Hello, String> {
+        let own = self.draw(node, Some(hello.start))?;
+        self.install(node, &hello.ticket, Some(own.ticket.number))?;
+        Ok(own)
+    }
+
+    /// Accepts the ticket in the answer to an offer.
+    pub(super) fn accept(&self, node: NodeId, hello: &Hello) -> Result<(), String> {
+        self.change(|routes| {
+            for drawn in routes.drawn.values_mut() {
+                if drawn.peer.node == node && drawn.opener.is_none() {
+                    drawn.opener = Opener::new(&drawn.ticket, hello.start).map(Arc::new);
+                }
+            }
+        });
+        self.install(node, &hello.ticket, None)
+    }
+
+    fn draw(&self, node: NodeId, sender: Option<Start>) -> Result<Hello, String> {
+        let (secret, numbers) = (random()?, random::<16>()?);
+        self.change(|routes| {
+            let peer = routes.peers.get(&node).ok_or_else(unknown)?.clone();
+            let candidates =
+                numbers.windows(3).map(|it| u32::from_be_bytes([0, it[0], it[1], it[2]]));
+            // 0 means that there is none.
+            let free = |number: &u32| *number > 0 && !routes.drawn.contains_key(number);
+            let number =
+                candidates.into_iter().find(free).ok_or("no ticket number is free: try again")?;
+            let ticket = Ticket { number, cipher: Cipher::here(), secret };
+            let opener = sender.and_then(|start| Opener::new(&ticket, start)).map(Arc::new);
+            let Routes { drawn, order, .. } = routes;
+            if sender.is_none() {
+                // The last offer was not answered. It must not displace keys that the node still uses.
+                drawn.retain(|_, it| it.peer.node != node || it.opener.is_some());
+                order.retain(|number| drawn.contains_key(number));
+            }
+            let own: Vec<u32> =
+                order.iter().copied().filter(|it| drawn[it].peer.node == node).collect();
+            for oldest in own.iter().rev().skip(TICKETS_MAX - 1) {
+                drawn.remove(oldest);
+                order.retain(|number| number != oldest);
+            }
+            routes.drawn.insert(number, Drawn { ticket: ticket.clone(), peer, opener });
+            routes.order.push(number);
+            Ok(Hello { start: self.start, ticket })
+        })
+    }
+
+    /// See [`Peer::install`].
+    fn install(&self, node: NodeId, ticket: &Ticket, confirms: Option<u32>) -> Result<(), String> {
+        let routes = self.routes();
+        let peer = routes.peers.get(&node).ok_or_else(unknown)?;
+        if !peer.has_key_for(ticket) {
+            let sealer = Sealer::new(ticket, self.start).ok_or("the ticket is invalid")?;
+            peer.install(sealer, confirms);
+        }
+        Ok(())
+    }
+
+    /// The nodes that do not answer.
+    pub(super) fn silent(&self) -> BTreeSet<NodeId> {
+        let routes = self.routes();
+        routes.all().filter(|peer| peer.is_silent()).map(|peer| peer.node).collect()
+    }
+
+    pub(super) fn status(&self) -> BTreeMap<NodeId, PeerStatus> {
+        self.routes().peers.iter().map(|(node, peer)| (*node, peer.status())).collect()
+    }
+}
+
+fn unknown() -> String {
+    "this node does not know the other one yet".to_owned()
+}
+
+fn random<const LENGTH: usize>() -> Result<[u8; LENGTH], String> {
+    let mut bytes = [0; LENGTH];
+    let drawn = SystemRandom::new().fill(&mut bytes);
+    drawn.map(|()| bytes).map_err(|_unspecified| "this machine has no random numbers".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::topology::LocalTask;
+    use swarm_model::id::{ObjectId, TaskId};
+
+    fn knowing(other: NodeId) -> Peers {
+        let peers = Peers::new().unwrap();
+        let place = "127.0.0.1:1".parse().unwrap();
+        peers.set(&Topology { peers: BTreeMap::from([(other, place)]), ..Topology::default() });
+        peers
+    }
+
+    /// Sends one frame from `from` to `to`.
+    fn send(from: &Peers, to: &Peers, node: NodeId) -> bool {
+        let mut frame = Vec::new();
+        let routes = from.routes();
+        let Some(sealer) = routes.peers[&node].sealer() else { return false };
+        sealer.seal([b"packet", b""], &mut frame);
+        let routes = to.routes();
+        let opener = Opener::number(&frame).and_then(|number| routes.from(number));
+        opener.is_some_and(|(_, opener)| opener.open(&mut frame).is_some())
+    }
+
+    #[test]
+    fn two_nodes_agree_on_keys_and_replace_them() {
+        let [a, b] = [1, 2].map(NodeId::from_raw);
+        let (at_a, at_b) = (knowing(b), knowing(a));
+        for _round in 0..9 {
+            let offer = at_a.offer(b).unwrap();
+            let answer = at_b.answer(a, &offer).unwrap();
+            at_a.accept(b, &answer).unwrap();
+            // A repeated call changes nothing.
+            at_a.accept(b, &answer).unwrap();
+            assert!(send(&at_a, &at_b, b) && send(&at_b, &at_a, a));
+        }
+        assert_eq!(at_a.routes().drawn.len(), TICKETS_MAX);
+        at_a.set(&Topology::default());
+        assert!(at_a.routes().drawn.is_empty(), "the keys of a removed node are dropped");
+        assert!(at_a.offer(b).is_err());
+    }
+
+    #[test]
+    fn a_node_that_does_not_answer_keeps_its_key() {
+        let [a, b] = [1, 2].map(NodeId::from_raw);
+        let (at_a, at_b) = (knowing(b), knowing(a));
+        let answer = at_b.answer(a, &at_a.offer(b).unwrap()).unwrap();
+        at_a.accept(b, &answer).unwrap();
+        for _attempt in 0..9 {
+            at_a.offer(b).unwrap();
+        }
+        assert!(send(&at_b, &at_a, a));
+    }
+
+    #[test]
+    fn packets_of_other_nodes_have_their_places() {
+        let [a, b] = [1, 2].map(NodeId::from_raw);
+        let [local, of_a, of_b, outside, other] =
+            [1, 2, 3, 4, 5].map(|last| Ipv4Addr::new(10, 0, 0, last));
+        let peers = Peers::new().unwrap();
+        let task = LocalTask {
+            addresses: BTreeMap::from([(ObjectId::from_raw(1), local)]),
+            ..LocalTask::default()
+        };
+        peers.set(&Topology {
+            tasks: BTreeMap::from([(TaskId::from_raw(1), task)]),
+            remote: BTreeMap::from([(of_a, a), (of_b, b)]),
+            peers: [a, b].map(|node| (node, "127.0.0.1:1".parse().unwrap())).into(),
+            ..Topology::default()
+        });
+        let routes = peers.routes();
+        let place = |from, to| routes.place(&routes.peers[&a], (from, to));
+        assert_eq!(place(of_a, local), Some(Place::Containers));
+        assert_eq!(place(of_a, outside), Some(Place::Containers), "the answer to a client");
+        assert_eq!(place(outside, local), Some(Place::Entered(entry::number(a))));
+        assert!(routes.entered(entry::number(b)).is_some_and(|peer| peer.node == b));
+        for (from, to) in
+            [(of_b, local), (of_a, of_b), (local, local), (outside, other), (outside, of_b)]
+        {
+            assert_eq!(place(from, to), None, "{from} {to}");
+        }
+    }
+
+    #[test]
+    fn a_node_that_restarted_uses_no_key_again() {
+        let [a, b] = [1, 2].map(NodeId::from_raw);
+        let (at_a, at_b) = (knowing(b), knowing(a));
+        let offer = at_a.offer(b).unwrap();
+        let answer = at_b.answer(a, &offer).unwrap();
+        at_a.accept(b, &answer).unwrap();
+        let restarted = knowing(a);
+        let _late = restarted.answer(a, &offer).unwrap();
+        assert!(!send(&restarted, &at_a, a), "the repeated ticket leads to another key");
+    }
+}

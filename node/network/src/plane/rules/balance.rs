@@ -1,0 +1,193 @@
+//! Balancing: a map leads from an address or a port to a chain, which chooses a task in a second map. The chain
+//! depends on the number of tasks only.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddrV4;
+
+use swarm_model::endpoint::Balance;
+
+use super::{Interfaces, Maps, bytes, except, only, port, read, rule};
+use crate::kernel::{Chain, Expression, Hook, Space, Value};
+use crate::topology::Topology;
+
+/// The tasks of [`Balance::Client`] share this number of places.
+const PLACES: u32 = 1024;
+
+/// What leads to tasks: virtual addresses, or published ports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Origin {
+    Address,
+    Port,
+}
+
+/// How a chain chooses a number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Choice {
+    Random(u32),
+    ByClient,
+}
+
+impl Origin {
+    /// Its maps: to chains, and to tasks.
+    fn maps(self) -> [&'static str; 2] {
+        match self {
+            Self::Address => ["services", "endpoints"],
+            Self::Port => ["ports", "targets"],
+        }
+    }
+
+    /// The fields of its keys.
+    fn key(self) -> Vec<Expression> {
+        match self {
+            Self::Address => vec![read(Space::Destination, 0)],
+            Self::Port => vec![read(Space::Protocol, 0), read(Space::Port, 1)],
+        }
+    }
+
+    fn chain(self, choice: Choice) -> String {
+        let endpoints = self.maps()[1];
+        match choice {
+            Choice::Random(size) => format!("{endpoints}-{size}"),
+            Choice::ByClient => format!("{endpoints}-by-client"),
+        }
+    }
+
+    /// The chain that makes this choice.
+    fn choose(self, choice: Choice) -> Chain {
+        let mut rule = self.key();
+        let at = u32::try_from(rule.len()).unwrap_or_default();
+        match choice {
+            Choice::Random(below) => rule.push(Expression::Random { below, at }),
+            Choice::ByClient => {
+                let from = at + 1;
+                let below = PLACES;
+                rule.extend([read(Space::Source, from), Expression::Hash { from, below, at }]);
+            }
+        }
+        rule.extend([
+            Expression::Find { map: self.maps()[1].to_owned(), at: 0 },
+            Expression::Redirect { at: 0, has_port: self == Self::Port },
+        ]);
+        Chain { name: self.chain(choice), hook: None, rules: vec![rule] }
+    }
+
+    /// A task as a value of the second map.
+    fn value(self, task: SocketAddrV4) -> Vec<u8> {
+        let [high, low] = task.port().to_be_bytes();
+        match self {
+            Self::Address => bytes(*task.ip()),
+            Self::Port => [bytes(*task.ip()), vec![high, low, 0, 0]].concat(),
+        }
+    }
+}
+
+/// Fills the maps, and returns the chains.
+pub(super) fn balance(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Vec<Chain> {
+    maps.add("services", 4, Some(0));
+    maps.add("endpoints", 8, Some(4));
+    maps.add("ports", 8, Some(0));
+    maps.add("targets", 12, Some(8));
+    let mut choices = BTreeSet::new();
+    let mut lead = |origin: Origin, key: Vec<u8>, how: Balance, tasks: Vec<SocketAddrV4>| {
+        let is_remote = |task: &SocketAddrV4| topology.remote.contains_key(task.ip());
+        let (choice, tasks) = choose(how, tasks, is_remote);
+        if tasks.is_empty() {
+            return;
+        }
+        let [chains, endpoints] = origin.maps();
+        for (number, task) in (0_u32..).zip(tasks) {
+            let key = [&key[..], &number.to_ne_bytes()].concat();
+            maps.put(endpoints, key, Value::Data(origin.value(task)));
+        }
+        maps.put(chains, key, Value::Chain(origin.chain(choice)));
+        choices.insert((origin, choice));
+    };
+    for service in topology.networks.values().flat_map(|network| &network.services) {
+        if let Some(address) = service.address {
+            let tasks = service.ready().map(|task| SocketAddrV4::new(task, 0)).collect();
+            lead(Origin::Address, bytes(address), service.balance, tasks);
+        }
+    }
+    for it in &topology.ports {
+        let key = port(it.protocol, it.published);
+        lead(Origin::Port, key, it.balance, it.targets.clone());
+    }
+    let go = |origin: Origin, start: [Expression; 2]| {
+        let map = origin.maps()[0].to_owned();
+        let go = Expression::Go { map, at: 0 };
+        rule(start, []).into_iter().chain(origin.key()).chain([go]).collect()
+    };
+    let rules = vec![
+        go(Origin::Port, only(Space::From, interfaces.host)),
+        go(Origin::Address, except(Space::From, interfaces.host)),
+    ];
+    let chains = choices.into_iter().map(|(origin, choice)| origin.choose(choice));
+    chains.chain([super::chain("arriving", Hook::Arriving, rules)]).collect()
+}
+
+/// The tasks in the order of their numbers, and how to draw one.
+fn choose(
+    how: Balance,
+    mut tasks: Vec<SocketAddrV4>,
+    is_remote: impl Fn(&SocketAddrV4) -> bool,
+) -> (Choice, Vec<SocketAddrV4>) {
+    match how {
+        Balance::Client => {
+            let places = (0..PLACES).filter_map(|place| highest(place, &tasks));
+            return (Choice::ByClient, places.collect());
+        }
+        Balance::Near if tasks.iter().any(|task| !is_remote(task)) => {
+            tasks.retain(|task| !is_remote(task));
+        }
+        Balance::Near | Balance::Random => {}
+    }
+    (Choice::Random(u32::try_from(tasks.len()).unwrap_or(u32::MAX)), tasks)
+}
+
+/// The task with the highest weight for a place (rendezvous hashing): if a task starts or ends, only its own
+/// places change. All nodes come to the same result.
+fn highest(place: u32, tasks: &[SocketAddrV4]) -> Option<SocketAddrV4> {
+    let weight = |task: &&SocketAddrV4| {
+        let seed = u64::from(place) << 32 | u64::from(u32::from(*task.ip()));
+        // The finalizer of SplitMix64 (Steele et al., 2014).
+        let mixed = (seed ^ seed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (mixed ^ mixed >> 31, **task)
+    };
+    tasks.iter().max_by_key(weight).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    fn task(last: u8) -> SocketAddrV4 {
+        SocketAddrV4::new(Ipv4Addr::new(10, 0, 0, last), 80)
+    }
+
+    #[test]
+    fn clients_keep_their_task_when_another_one_starts_or_ends() {
+        let places = |tasks: Vec<SocketAddrV4>| choose(Balance::Client, tasks, |_| false).1;
+        let ten = places((1..=10).map(task).collect());
+        let nine = places((1..=9).map(task).collect());
+        for last in 1..=10 {
+            let count = ten.iter().filter(|it| **it == task(last)).count();
+            assert!((60..=145).contains(&count), "task {last} has {count} of {PLACES} places");
+        }
+        let moved = ten.iter().zip(&nine).filter(|(one, other)| one != other);
+        assert!(moved.clone().all(|(one, _)| *one == task(10)), "only those of the ended task");
+        assert!(places(Vec::new()).is_empty());
+    }
+
+    #[test]
+    fn near_tasks_are_preferred_if_there_are_any() {
+        let near = |remote: &[u8]| {
+            let is_remote = |task: &SocketAddrV4| remote.contains(&task.ip().octets()[3]);
+            choose(Balance::Near, vec![task(1), task(2), task(3)], is_remote)
+        };
+        assert_eq!(near(&[1, 3]), (Choice::Random(1), vec![task(2)]));
+        assert_eq!(near(&[1, 2, 3]).0, Choice::Random(3));
+    }
+}

@@ -1,0 +1,36 @@
+//! Keeps containers from the ports of nodes: those of the mesh and of frames.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddrV4;
+
+use super::outside::LOCAL;
+use super::{UDP, bytes, chain, only, read, rule};
+use crate::kernel::{Expression, Firewall, Hook, Map, Reply, Space, Value};
+use crate::topology::Closed;
+
+/// Ports of this host, and addresses with ports.
+const PORTS: &str = "closed-ports";
+const PLACES: &str = "closed-places";
+
+/// Adds this to the rules of the host's own network. `device` leads to the containers.
+pub(in crate::plane) fn close(host: &mut Firewall, closed: &Closed, device: u32) {
+    let set = |key, elements: Vec<Vec<u8>>| {
+        let elements: BTreeMap<_, _> = elements.into_iter().map(|it| (it, Value::None)).collect();
+        Map { key, value: None, elements }
+    };
+    // Each field has a register of its own.
+    let port = |port: &u16| [&port.to_be_bytes()[..], &[0; 2]].concat();
+    let place = |at: &SocketAddrV4| [bytes(*at.ip()), port(&at.port())].concat();
+    host.maps.insert(PORTS.to_owned(), set(4, closed.own.iter().map(port).collect()));
+    host.maps.insert(PLACES.to_owned(), set(8, closed.known.iter().map(place).collect()));
+    let udp = [read(Space::Protocol, 0), Expression::Is { at: 0, value: vec![UDP] }];
+    let from_containers = rule(only(Space::From, device), udp);
+    let refuse = |to: &[Expression]| {
+        let end = [Expression::Refuse(Reply::Prohibited)];
+        [&from_containers[..], to, &end].concat()
+    };
+    let in_set = |set: &str| Expression::In { set: set.to_owned(), at: 0 };
+    let here = rule(only(Space::AddressType, LOCAL), [read(Space::Port, 0), in_set(PORTS)]);
+    let anywhere = [read(Space::Destination, 0), read(Space::Port, 1), in_set(PLACES)];
+    host.chains.push(chain("closed", Hook::Received, vec![refuse(&here), refuse(&anywhere)]));
+}

@@ -1,0 +1,97 @@
+//! The rules of nftables for a topology. Pure.
+//!
+//! Starting and ending tasks changes only elements of maps: there is a chain for each *number* of tasks that an
+//! address or a port leads to, and a rule for each length of subnet.
+
+mod balance;
+mod closed;
+mod inside;
+mod outside;
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use swarm_model::port::Protocol;
+
+use crate::kernel::{Chain, Expression, Hook, Map, Space, Value};
+
+pub(super) use closed::close;
+pub(super) use inside::inside;
+pub(super) use outside::outside;
+
+const TCP: u8 = 6;
+const UDP: u8 = 17;
+
+/// The numbers of the interfaces in the containers' network.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Interfaces {
+    /// To the other nodes.
+    pub(super) overlay: u32,
+    /// To the other nodes, for connections from the outside.
+    pub(super) ingress: u32,
+    /// To the host.
+    pub(super) host: u32,
+}
+
+/// Maps and their elements while they are collected.
+#[derive(Default)]
+struct Maps(BTreeMap<String, Map>);
+
+impl Maps {
+    /// Adds an empty map. See [`Map`] for the lengths.
+    fn add(&mut self, name: &str, key: u32, value: Option<u32>) {
+        self.0.insert(name.to_owned(), Map { key, value, elements: BTreeMap::new() });
+    }
+
+    fn put(&mut self, name: &str, key: Vec<u8>, value: Value) {
+        if let Some(map) = self.0.get_mut(name) {
+            map.elements.insert(key, value);
+        }
+    }
+}
+
+fn bytes(address: Ipv4Addr) -> Vec<u8> {
+    address.octets().to_vec()
+}
+
+/// A port with its protocol as a key. Each field has a register of its own.
+fn port(protocol: Protocol, number: u16) -> Vec<u8> {
+    let protocol = match protocol {
+        Protocol::Tcp => TCP,
+        Protocol::Udp => UDP,
+    };
+    let [high, low] = number.to_be_bytes();
+    vec![protocol, 0, 0, 0, high, low, 0, 0]
+}
+
+fn read(what: Space, at: u32) -> Expression {
+    Expression::Read { what, at }
+}
+
+/// The beginning of a rule for packets with this value.
+fn only(what: Space, value: u32) -> [Expression; 2] {
+    [read(what, 0), Expression::Is { at: 0, value: value.to_ne_bytes().to_vec() }]
+}
+
+/// The beginning of a rule for packets with another value.
+fn except(what: Space, value: u32) -> [Expression; 2] {
+    [read(what, 0), Expression::IsNot { at: 0, value: value.to_ne_bytes().to_vec() }]
+}
+
+/// The beginning of a rule for connections in any of these states.
+fn any(what: Space, states: u32) -> [Expression; 3] {
+    let mask = Ipv4Addr::from(states.to_ne_bytes());
+    let some = Expression::IsNot { at: 0, value: vec![0; 4] };
+    [read(what, 0), Expression::Mask { at: 0, mask }, some]
+}
+
+fn rule<const START: usize, const END: usize>(
+    start: [Expression; START],
+    end: [Expression; END],
+) -> Vec<Expression> {
+    start.into_iter().chain(end).collect()
+}
+
+fn chain(name: &str, hook: Hook, rules: Vec<Vec<Expression>>) -> Chain {
+    Chain { name: name.to_owned(), hook: Some(hook), rules }
+}

@@ -1,0 +1,25 @@
+//! The connection that the daemon keeps open. It ends with this process, so the daemon notices that at once.
+
+use std::io::Write as _;
+use std::os::unix::net::UnixStream;
+use std::sync::{Mutex, PoisonError};
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Watcher(Mutex<Option<UnixStream>>);
+
+impl Watcher {
+    /// Takes over a new connection. There is one daemon: the former one has ended.
+    pub(super) fn set(&self, stream: UnixStream) {
+        stream.set_nonblocking(true).ok();
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(stream);
+        self.notify();
+    }
+
+    /// Tells the daemon that the status has changed.
+    pub(super) fn notify(&self) {
+        let stream = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        // If the buffer is full, the daemon has not asked for a long time, and will.
+        stream.iter().for_each(|mut stream| drop(stream.write(&[0])));
+    }
+}

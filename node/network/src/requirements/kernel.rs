@@ -1,0 +1,94 @@
+//! Tries the features of the kernel.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::AsFd as _;
+
+use crate::kernel::{
+    Chain, Expression, Firewall, Hook, Links, Pair, Reply, Space, Table, Tun, apart,
+};
+
+/// The name of the device and the table that are created for the trial.
+const TRIAL: &str = "trial";
+
+/// A feature that the kernel does not have, or does not give to this process.
+#[derive(Debug)]
+pub struct Missing {
+    /// What it is, for people.
+    pub feature: &'static str,
+    /// The option with which kernels are built.
+    pub option: &'static str,
+    /// The kernel's answer.
+    pub why: io::Error,
+}
+
+/// Tries all features that networks need, in a network namespace that ends with this call.
+///
+/// # Errors
+/// When this process cannot have a network namespace, for example without root.
+pub fn missing() -> io::Result<Vec<Missing>> {
+    apart(|| {
+        let mut tried = vec![
+            ("TUN devices", "TUN", Tun::open(TRIAL).map(drop)),
+            ("pairs of interfaces", "VETH", pair()),
+        ];
+        let mut table = Table::here(TRIAL.to_owned());
+        let mut attempt = |hook, rule: Vec<Expression>| {
+            let chain = Chain { name: TRIAL.to_owned(), hook: Some(hook), rules: vec![rule] };
+            let table = table.as_mut().map_err(|error| io::Error::from(error.kind()))?;
+            table.set(Firewall { chains: vec![chain], ..Firewall::default() })
+        };
+        let nftables = attempt(Hook::Passing, vec![Expression::Accept]);
+        let has_nftables = nftables.is_ok();
+        tried.push(("nftables", "NF_TABLES_IPV4", nftables));
+        if has_nftables {
+            let each = rules().into_iter();
+            tried
+                .extend(each.map(|(what, option, hook, rule)| (what, option, attempt(hook, rule))));
+        }
+        let missing = |(feature, option, tried): (_, _, io::Result<()>)| {
+            tried.err().map(|why| Missing { feature, option, why })
+        };
+        Ok(tried.into_iter().filter_map(missing).collect())
+    })
+}
+
+/// Creates a pair of interfaces in the namespace of the calling thread.
+fn pair() -> io::Result<()> {
+    let here = File::open("/proc/thread-self/ns/net")?;
+    Links::here()?.add_pair(&Pair { name: "one", peer: "other", peer_in: here.as_fd(), mtu: 1500 })
+}
+
+/// A rule for each feature of nftables that is a module of its own.
+fn rules() -> [(&'static str, &'static str, Hook, Vec<Expression>); 7] {
+    let read = |what| Expression::Read { what, at: 0 };
+    let redirect = Expression::Redirect { at: 0, has_port: false };
+    let hash = Expression::Hash { from: 0, below: 2, at: 0 };
+    let random = Expression::Random { below: 2, at: 0 };
+    let refuse = Expression::Refuse(Reply::Prohibited);
+    [
+        ("new destinations", "NFT_NAT", Hook::Arriving, vec![read(Space::Destination), redirect]),
+        ("new sources", "NFT_MASQ", Hook::Leaving, vec![Expression::Masquerade]),
+        ("random numbers", "NFT_NUMGEN", Hook::Arriving, vec![random]),
+        ("hashes", "NFT_HASH", Hook::Arriving, vec![read(Space::Source), hash]),
+        ("states of connections", "NFT_CT", Hook::Passing, vec![read(Space::State)]),
+        ("types of addresses", "NFT_FIB_IPV4", Hook::Received, vec![read(Space::AddressType)]),
+        ("refused packets", "NFT_REJECT_IPV4", Hook::Received, vec![refuse]),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kernel_that_runs_networks_lacks_nothing() {
+        match missing() {
+            Ok(missing) if std::path::Path::new("/dev/net/tun").exists() => {
+                assert!(missing.is_empty(), "{missing:?}");
+            }
+            Ok(missing) => assert_eq!(missing[0].option, "TUN"),
+            Err(error) => assert_eq!(error.kind(), io::ErrorKind::PermissionDenied),
+        }
+    }
+}

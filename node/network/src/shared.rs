@@ -1,0 +1,88 @@
+//! The state that the threads of a data plane share. It is replaced as a whole when the topology changes.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Condvar, Mutex, PoisonError, RwLock};
+use std::time::Duration;
+
+use swarm_model::id::TaskId;
+use swarm_model::subnet::Subnet;
+
+use crate::names::Zone;
+use crate::topology::Topology;
+
+/// The newest topology, and what follows from it.
+#[derive(Debug, Default)]
+struct Current {
+    zone: Arc<Zone>,
+    resolvers: BTreeMap<Ipv4Addr, Vec<IpAddr>>,
+    networks: BTreeMap<String, Subnet>,
+}
+
+/// The shared state.
+#[derive(Debug, Default)]
+pub(crate) struct Shared {
+    current: RwLock<Current>,
+    /// The tasks in the newest topology, for those that wait until theirs is there.
+    known: Mutex<Vec<TaskId>>,
+    changed: Condvar,
+    turns: AtomicUsize,
+}
+
+impl Shared {
+    /// Replaces the topology. Routes and rules for it must exist already.
+    pub(crate) fn set(&self, topology: &Topology) {
+        let tasks = topology.tasks.values();
+        let resolvers = tasks.filter(|task| !task.resolvers.is_empty()).flat_map(|task| {
+            task.addresses.values().map(|address| (*address, task.resolvers.clone()))
+        });
+        let networks = topology.networks.values().map(|it| (it.name.clone(), it.subnet));
+        let current = Current {
+            zone: Arc::new(Zone::new(topology)),
+            resolvers: resolvers.collect(),
+            networks: networks.collect(),
+        };
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
+        let known = topology.tasks.keys().copied().collect();
+        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = known;
+        self.changed.notify_all();
+    }
+
+    /// All names.
+    pub(crate) fn zone(&self) -> Arc<Zone> {
+        self.current.read().unwrap_or_else(PoisonError::into_inner).zone.clone()
+    }
+
+    /// All names, as soon as `asker` is known, or when the time is over.
+    pub(crate) fn zone_for(&self, asker: Ipv4Addr, patience: Duration) -> Arc<Zone> {
+        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_missing = |_: &mut Vec<TaskId>| !self.zone().knows(asker);
+        drop(self.changed.wait_timeout_while(known, patience, is_missing));
+        self.zone()
+    }
+
+    /// The DNS servers that a container wants for other names; empty for those of the host.
+    pub(crate) fn resolvers(&self, asker: Ipv4Addr) -> Vec<IpAddr> {
+        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        current.resolvers.get(&asker).cloned().unwrap_or_default()
+    }
+
+    /// The networks of the cluster by name.
+    pub(crate) fn networks(&self) -> BTreeMap<String, Subnet> {
+        self.current.read().unwrap_or_else(PoisonError::into_inner).networks.clone()
+    }
+
+    /// A number that grows with each call.
+    pub(crate) fn turn(&self) -> usize {
+        self.turns.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Waits until the topology contains a task. Returns whether it does.
+    pub(crate) fn wait_for(&self, task: TaskId, patience: Duration) -> bool {
+        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_missing = |known: &mut Vec<TaskId>| !known.contains(&task);
+        let waited = self.changed.wait_timeout_while(known, patience, is_missing);
+        !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
+    }
+}

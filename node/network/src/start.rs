@@ -1,0 +1,35 @@
+//! Starts a data plane as a process that outlives this one.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use swarm_model::id::NodeId;
+
+use crate::plane::ARGUMENT;
+
+/// Starts the data plane of a node. `program` is the binary whose `main` calls [`run_if_asked`], `dir` the data
+/// plane's directory, and `listen` the address for frames.
+///
+/// # Errors
+/// When the program cannot be executed. Whether the data plane works is known when it answers.
+///
+/// [`run_if_asked`]: crate::run_if_asked
+pub fn start(program: &Path, dir: &Path, node: NodeId, listen: SocketAddr) -> io::Result<()> {
+    let mut child = Command::new(program)
+        .arg(ARGUMENT)
+        .arg(dir)
+        .arg(node.to_string())
+        .arg(listen.to_string())
+        .env_clear()
+        .current_dir("/")
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()?;
+    // The thread reaps the process if it ends before this one.
+    let wait = move || drop(child.wait());
+    std::thread::Builder::new().name("data-plane".to_owned()).stack_size(32 << 10).spawn(wait)?;
+    Ok(())
+}

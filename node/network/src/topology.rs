@@ -1,0 +1,172 @@
+//! The desired state of a node's networks, as plain data. The daemon computes it from its replica.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
+
+use serde::{Deserialize, Serialize};
+use swarm_model::endpoint::Balance;
+use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::port::Protocol;
+use swarm_model::subnet::Subnet;
+
+/// Everything that the data plane of a node needs to know.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Topology {
+    /// The networks of the cluster.
+    pub networks: BTreeMap<ObjectId, Network>,
+    /// The containers on this node that have an address.
+    pub tasks: BTreeMap<TaskId, LocalTask>,
+    /// The addresses of containers on other nodes.
+    pub remote: BTreeMap<Ipv4Addr, NodeId>,
+    /// Where the other nodes can be reached.
+    pub peers: BTreeMap<NodeId, SocketAddr>,
+    /// The published ports of this node. Each protocol has a port once.
+    pub ports: Vec<PublishedPort>,
+    /// Ports that containers cannot reach.
+    pub closed: Closed,
+}
+
+/// UDP ports of nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Closed {
+    /// Those of this node, at each address of its machine.
+    pub own: BTreeSet<u16>,
+    /// Those of all nodes, at the addresses that the cluster knows.
+    pub known: BTreeSet<SocketAddrV4>,
+}
+
+impl Topology {
+    /// The same topology, in which the tasks on some nodes are not ready. Ports only lead to them if there are no
+    /// others.
+    pub(crate) fn avoiding(&self, nodes: &BTreeSet<NodeId>) -> Cow<'_, Self> {
+        if nodes.is_empty() {
+            return Cow::Borrowed(self);
+        }
+        let is_there =
+            |task: &Ipv4Addr| self.remote.get(task).is_some_and(|node| nodes.contains(node));
+        let mut topology = self.clone();
+        let services = topology.networks.values_mut().flat_map(|network| &mut network.services);
+        for task in services.flat_map(|service| &mut service.tasks) {
+            task.is_ready &= !is_there(&task.address);
+        }
+        for port in &mut topology.ports {
+            let answers = |target: &SocketAddrV4| !is_there(target.ip());
+            if port.targets.iter().any(answers) {
+                port.targets.retain(answers);
+            }
+        }
+        Cow::Owned(topology)
+    }
+}
+
+/// A network and its services.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Network {
+    /// Its name.
+    pub name: String,
+    /// The addresses of its services and tasks.
+    pub subnet: Subnet,
+    /// Whether its containers cannot connect to the outside.
+    #[serde(default)]
+    pub is_internal: bool,
+    /// Whether its containers do not reach each other.
+    #[serde(default)]
+    pub is_isolated: bool,
+    /// The services in it.
+    #[serde(default)]
+    pub services: Vec<Service>,
+}
+
+/// A service in a network.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Service {
+    /// Its name.
+    pub name: String,
+    /// Its virtual address, which leads to its ready tasks; `None` if its name has the addresses of the tasks.
+    pub address: Option<Ipv4Addr>,
+    /// Its other names in this network.
+    #[serde(default)]
+    pub aliases: Vec<String>,
+    /// How its virtual address chooses one of them.
+    #[serde(default)]
+    pub balance: Balance,
+    /// Its running tasks.
+    pub tasks: Vec<Endpoint>,
+    /// The ports on which they listen, as far as they are known.
+    #[serde(default)]
+    pub ports: Vec<(Protocol, u16)>,
+}
+
+impl Service {
+    /// The addresses of the tasks that can serve. If none is ready, all of them count: one may still answer.
+    pub fn ready(&self) -> impl Iterator<Item = Ipv4Addr> {
+        let has_ready = self.tasks.iter().any(|task| task.is_ready);
+        self.tasks.iter().filter(move |task| task.is_ready || !has_ready).map(|task| task.address)
+    }
+}
+
+/// A task of a service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Endpoint {
+    /// Its slot in the service, as in its name.
+    pub slot: String,
+    /// Its address.
+    pub address: Ipv4Addr,
+    /// Whether it may receive new connections.
+    pub is_ready: bool,
+    /// Its host name, if it is not [`hostname`].
+    #[serde(default)]
+    pub hostname: Option<String>,
+}
+
+/// A container on this node.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LocalTask {
+    /// Its addresses by network.
+    pub addresses: BTreeMap<ObjectId, Ipv4Addr>,
+    /// The ports on which it listens for the outside.
+    pub ports: Vec<(Protocol, u16)>,
+    /// The servers for names outside of the cluster; those of the host if empty.
+    pub resolvers: Vec<IpAddr>,
+}
+
+/// A port of this node that leads to containers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PublishedPort {
+    /// Its protocol.
+    pub protocol: Protocol,
+    /// The port of the node.
+    pub published: u16,
+    /// Whether other programs of the node must not take the port.
+    #[serde(default)]
+    pub is_reserved: bool,
+    /// How it chooses a container.
+    #[serde(default)]
+    pub balance: Balance,
+    /// The containers that can serve, on any node, with the ports on which they listen.
+    pub targets: Vec<SocketAddrV4>,
+}
+
+/// The host name of a task that its service does not name.
+pub fn hostname(service: &str, slot: &str) -> String {
+    /// The longest label of a name.
+    const LONGEST: usize = 63;
+    let most = LONGEST.saturating_sub(slot.len() + 1);
+    let name = format!("{}-{slot}", &service[..service.len().min(most)]);
+    name.replace(['.', '_'], "-").to_ascii_lowercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_names_are_valid_labels() {
+        assert_eq!(hostname("Shop_web.front", "2"), "shop-web-front-2");
+        assert_eq!(hostname(&"x".repeat(63), "12"), format!("{}-12", "x".repeat(60)));
+    }
+}

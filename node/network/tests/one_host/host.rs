@@ -1,0 +1,239 @@
+//! A network namespace with a data plane, and containers in it.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::os::fd::AsFd as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
+use std::thread;
+
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use swarm_model::endpoint::Balance;
+use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::port::Protocol;
+use swarm_network::control::{Ask, Client, Told};
+use swarm_network::topology::{Closed, Endpoint, LocalTask, Network, Service, Topology};
+use tempfile::TempDir;
+
+use super::PATIENCE;
+use super::machine::OTHER;
+
+/// The number of tasks of the service `many`.
+pub(super) const MANY: u8 = 100;
+/// The mesh and the frames have these ports, on the host and on another node.
+pub(super) const MESH: u16 = 2377;
+pub(super) const FRAMES: u16 = 2378;
+
+pub(super) struct Host {
+    name: String,
+    node: NodeId,
+    dir: TempDir,
+    plane: Child,
+    client: Client,
+    topology: Mutex<Topology>,
+}
+
+/// A container that does nothing.
+pub(super) struct Container {
+    child: Child,
+    network: File,
+}
+
+fn program() -> PathBuf {
+    let mut path = std::env::current_exe().unwrap();
+    path.pop();
+    path.pop();
+    path.join("examples/data_plane")
+}
+
+/// Runs `work` in a network namespace.
+pub(super) fn within<T: Send>(network: &File, work: impl FnOnce() -> T + Send) -> T {
+    thread::scope(|scope| {
+        let work = || {
+            let kind = Some(LinkNameSpaceType::Network);
+            move_into_link_name_space(network.as_fd(), kind).unwrap();
+            work()
+        };
+        scope.spawn(work).join().unwrap()
+    })
+}
+
+impl Host {
+    /// `name` is a letter that no other test uses.
+    pub(super) fn new(name: &str) -> Self {
+        let name = format!("swr{}{name}", std::process::id());
+        for arguments in [&["netns", "add", &name][..], &["-n", &name, "link", "set", "lo", "up"]] {
+            assert!(Command::new("ip").args(arguments).status().unwrap().success());
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let number =
+            u128::from(std::process::id()) << 8 | u128::from(name.as_bytes()[name.len() - 1]);
+        let node = NodeId::from_raw(number << 96);
+        let mut plane = Command::new("nsenter");
+        plane.arg(format!("--net=/run/netns/{name}")).arg("--").arg(program());
+        plane.arg(swarm_network::ARGUMENT).arg(dir.path()).arg(node.to_string());
+        let plane = plane.arg(format!("127.0.0.1:{FRAMES}")).stdin(Stdio::null()).spawn().unwrap();
+        let client = Client::new(dir.path());
+        let began = std::time::Instant::now();
+        while client.ask(&Ask::Status, PATIENCE).is_err() {
+            let failure = std::fs::read_to_string(dir.path().join(swarm_network::FAILURE));
+            assert!(failure.is_err() && began.elapsed() < PATIENCE, "{failure:?}");
+            thread::yield_now();
+        }
+        Self { name, node, dir, plane, client, topology: Mutex::new(topology()) }
+    }
+
+    /// The interface to its containers.
+    pub(super) fn interface(&self) -> String {
+        swarm_network::interface(&self.node.to_string())
+    }
+
+    /// The name of its namespace.
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Runs `work` in the network of the host.
+    pub(super) fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        within(&File::open(Path::new("/run/netns").join(&self.name)).unwrap(), work)
+    }
+
+    /// Starts a container whose questions for other names go to `servers`.
+    pub(super) fn container(&self, servers: &[&str]) -> Container {
+        self.container_in(SHOP, servers)
+    }
+
+    /// Starts a container in a network without a way to the outside.
+    pub(super) fn internal_container(&self) -> Container {
+        self.container_in(BACK, &[])
+    }
+
+    fn container_in(&self, network: u8, servers: &[&str]) -> Container {
+        let (task, address) = {
+            let mut topology = self.topology.lock().unwrap();
+            let number = u8::try_from(topology.tasks.len() + 1).unwrap();
+            let (task, address) =
+                (TaskId::from_raw(number.into()), Ipv4Addr::new(10, network, 1, number));
+            let addresses = BTreeMap::from([(id(network), address)]);
+            let resolvers = servers.iter().map(|server| server.parse().unwrap()).collect();
+            topology.tasks.insert(task, LocalTask { addresses, resolvers, ..LocalTask::default() });
+            let told = self.client.ask(&Ask::Set(Box::new(topology.clone())), PATIENCE).unwrap();
+            assert!(matches!(&told, Told::Done(problems) if problems.is_empty()), "{told:?}");
+            (task, address)
+        };
+        let mut command = Command::new("nsenter");
+        command
+            .arg(format!("--net=/run/netns/{}", self.name))
+            .args(["--", "unshare", "--net", "--"]);
+        command.arg(program()).arg("run").arg(self.dir.path()).arg(task.to_string());
+        command.arg(format!("{}={address}", id(network))).args([
+            "--",
+            "sh",
+            "-c",
+            "echo; exec cat",
+        ]);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        BufReader::new(child.stdout.take().unwrap()).read_line(&mut String::new()).unwrap();
+        let network = File::open(format!("/proc/{}/ns/net", child.id())).unwrap();
+        Container { child, network }
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        self.client.ask(&Ask::Remove, PATIENCE).ok();
+        self.plane.wait().ok();
+        Command::new("ip").args(["netns", "del", &self.name]).status().ok();
+    }
+}
+
+impl Container {
+    /// Runs `work` in the network of the container.
+    pub(super) fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        within(&self.network, work)
+    }
+
+    /// A command that runs in the network of the container, with this file as `/etc/resolv.conf`.
+    pub(super) fn command(&self, resolver: &Path, program: &Path) -> Command {
+        let mut command = Command::new("nsenter");
+        command
+            .arg(format!("--net=/proc/{}/ns/net", self.child.id()))
+            .args(["--", "unshare", "--mount"]);
+        command.args(["--", "sh", "-c", r#"mount --bind "$0" /etc/resolv.conf && exec "$@""#]);
+        command.arg(resolver).arg(program);
+        command
+    }
+}
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        self.child.kill().and_then(|()| self.child.wait()).ok();
+    }
+}
+
+/// The networks by the second number of their addresses. `BACK` is internal.
+const SHOP: u8 = 77;
+const BACK: u8 = 78;
+
+fn id(network: u8) -> ObjectId {
+    ObjectId::from_raw(network.into())
+}
+
+/// The network `shop` with `web`, whose tasks are 1 and 2, and `many` without a virtual address.
+fn topology() -> Topology {
+    let service = |name: &str, address, place, count| {
+        let endpoint = |slot: u8| Endpoint {
+            slot: slot.to_string(),
+            address: Ipv4Addr::new(10, 77, place, slot),
+            is_ready: true,
+            hostname: None,
+        };
+        let ports = vec![(Protocol::Tcp, 80)];
+        let (name, tasks) = (name.to_owned(), (1..=count).map(endpoint).collect());
+        Service { name, address, aliases: Vec::new(), balance: Balance::Random, tasks, ports }
+    };
+    let shop = Network {
+        name: "shop".to_owned(),
+        subnet: "10.77.0.0/20".parse().unwrap(),
+        is_internal: false,
+        is_isolated: false,
+        services: vec![
+            service("web", Some(Ipv4Addr::new(10, 77, 0, 200)), 0, 2),
+            service("many", None, 2, MANY),
+        ],
+    };
+    let mut back = shop.clone();
+    (back.name, back.is_internal) = ("back".to_owned(), true);
+    back.subnet = "10.78.0.0/20".parse().unwrap();
+    back.services.clear();
+    let networks = BTreeMap::from([(id(SHOP), shop), (id(BACK), back)]);
+    let known = [MESH, FRAMES].map(|port| SocketAddrV4::new(OTHER, port)).into();
+    let closed = Closed { own: [MESH].into(), known };
+    Topology { networks, closed, ..Topology::default() }
+}
+
+/// Whether this machine has what the tests need; otherwise says what is missing.
+pub(super) fn is_able() -> bool {
+    match rustix::process::geteuid().is_root() {
+        true => has(Path::new("/dev/net/tun")),
+        false => skip("root"),
+    }
+}
+
+/// Whether this machine has a file that a test needs.
+pub(super) fn has(path: &Path) -> bool {
+    path.exists() || skip(&path.display().to_string())
+}
+
+fn skip(missing: &str) -> bool {
+    let line = format!("containers of one host need {missing}\n");
+    print!("skipped: {line}");
+    if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
+        let mut file = std::fs::OpenOptions::new().create(true).append(true).open(path).unwrap();
+        file.write_all(line.as_bytes()).unwrap();
+    }
+    false
+}

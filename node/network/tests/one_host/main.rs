@@ -1,0 +1,20 @@
+//! Containers of one host: the answers of their DNS server, and whom they reach outside of their networks.
+#![expect(
+    clippy::disallowed_methods,
+    clippy::panic,
+    clippy::print_stdout,
+    clippy::unwrap_used,
+    reason = "tests end at the first surprise, and real processes need real time"
+)]
+
+mod firewall;
+mod host;
+mod machine;
+mod names;
+mod programs;
+mod reach;
+mod servers;
+
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(5);

@@ -1,0 +1,119 @@
+//! The DNS server of containers, asked by clients that misbehave.
+
+use std::io::{Read as _, Write as _};
+use std::net::{TcpStream, UdpSocket};
+
+use super::PATIENCE;
+use super::host::{Container, Host, is_able};
+use super::servers::{Behaviour, Upstream};
+
+const SERVER: (&str, u16) = ("127.0.0.11", 53);
+
+/// A question for an address.
+fn question(number: u8, name: &str) -> Vec<u8> {
+    let mut message = vec![number, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    for label in name.split('.') {
+        message.push(u8::try_from(label.len()).unwrap());
+        message.extend(label.as_bytes());
+    }
+    message.extend([0, 0, 1, 0, 1]);
+    message
+}
+
+/// The code of the answer to a question over UDP, and its last byte.
+fn ask(container: &Container, name: &str) -> (u8, u8) {
+    container.within(|| {
+        let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
+        socket.connect(SERVER).unwrap();
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.send(&question(1, name)).unwrap();
+        let mut answer = [0; 1500];
+        let length = socket.recv(&mut answer).unwrap();
+        assert_eq!(answer[..2], [1, 7]);
+        (answer[3] & 15, answer[length - 1])
+    })
+}
+
+#[test]
+fn a_question_is_always_answered_whatever_other_servers_do() {
+    if !is_able() {
+        return;
+    }
+    let host = Host::new("s");
+    let [good, silent, failing, lying] =
+        [Behaviour::Good, Behaviour::Silent, Behaviour::Failing, Behaviour::Lying]
+            .map(|behaviour| Upstream::start(&host, behaviour));
+    const NOBODY: &str = "127.5.0.99";
+    let cases: [(&[&str], u8); 7] = [
+        (&[&good], 0),
+        (&[&silent], 2),
+        (&[&silent, &good], 0),
+        (&[NOBODY, &failing, &good], 0),
+        (&[&failing], 2),
+        (&[NOBODY], 2),
+        (&[&lying], 0),
+    ];
+    for (servers, code) in cases {
+        let container = host.container(servers);
+        let (answered, last) = ask(&container, "example.test");
+        assert_eq!((answered, last), (code, if code == 0 { 9 } else { last }), "{servers:?}");
+        // Names of the cluster never wait for others.
+        assert_eq!(ask(&container, "web").0, 0);
+    }
+}
+
+#[test]
+fn one_container_does_not_take_the_answers_of_others() {
+    if !is_able() {
+        return;
+    }
+    let host = Host::new("l");
+    let [good, silent] =
+        [Behaviour::Good, Behaviour::Silent].map(|behaviour| Upstream::start(&host, behaviour));
+    let (greedy, modest) = (host.container(&[&silent]), host.container(&[&good]));
+    // More open questions and connections than the server can have.
+    let open = greedy.within(|| {
+        let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
+        socket.connect(SERVER).unwrap();
+        for number in 0..200 {
+            socket.send(&question(number, "example.test")).unwrap();
+        }
+        let connect = |_| TcpStream::connect(SERVER).unwrap();
+        (socket, (0..200).map(connect).collect::<Vec<_>>())
+    });
+    assert_eq!((ask(&modest, "example.test").0, ask(&greedy, "web").0), (0, 0));
+    // The excessive questions have failed at once, and the others fail, too.
+    let (socket, connections) = open;
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut answer = [0; 1500];
+    for _ in 0..200 {
+        socket.recv(&mut answer).unwrap();
+        assert_eq!(answer[3] & 15, 2);
+    }
+    drop(connections);
+}
+
+#[test]
+fn a_connection_serves_several_questions_and_no_endless_one() {
+    if !is_able() {
+        return;
+    }
+    let host = Host::new("t");
+    let good = Upstream::start(&host, Behaviour::Good);
+    let container = host.container(&[&good]);
+    let mut stream = container.within(|| TcpStream::connect(SERVER).unwrap());
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    for (number, name, last) in [(1, "web", 200), (2, "example.test", 9), (3, "web.2", 2)] {
+        let message = question(number, name);
+        stream.write_all(&[0, u8::try_from(message.len()).unwrap()]).unwrap();
+        stream.write_all(&message).unwrap();
+        let mut length = [0; 2];
+        stream.read_exact(&mut length).unwrap();
+        let mut answer = vec![0; usize::from(u16::from_be_bytes(length))];
+        stream.read_exact(&mut answer).unwrap();
+        assert_eq!((answer[0], answer.last()), (number, Some(&last)), "{name}");
+    }
+    // A response is no question, and gets no answer.
+    stream.write_all(&[0, 12, 0, 0, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0]).unwrap();
+    assert_eq!(stream.read(&mut [0]).unwrap(), 0);
+}

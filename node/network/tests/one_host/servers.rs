@@ -1,0 +1,92 @@
+//! Name servers for other names, each at a loopback address of the host.
+
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, UdpSocket};
+use std::ops::Deref;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::thread;
+
+use super::host::Host;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Behaviour {
+    /// Answers with an address that ends with 9.
+    Good,
+    Silent,
+    /// Says that it cannot help.
+    Failing,
+    /// Sends messages that are no answers, before the right one.
+    Lying,
+}
+
+/// The address of a server. It runs until the test ends.
+pub(super) struct Upstream(String);
+
+impl Upstream {
+    pub(super) fn start(host: &Host, behaviour: Behaviour) -> Self {
+        static LAST: AtomicU8 = AtomicU8::new(0);
+        let address = format!("127.5.0.{}", LAST.fetch_add(1, Ordering::Relaxed) + 1);
+        let (datagrams, connections) = host.within(|| {
+            let at = (&*address, 53);
+            (UdpSocket::bind(at).unwrap(), TcpListener::bind(at).unwrap())
+        });
+        thread::spawn(move || {
+            let mut buffer = [0; 1500];
+            while let Ok((length, client)) = datagrams.recv_from(&mut buffer) {
+                for answer in answers(&buffer[..length], behaviour) {
+                    datagrams.send_to(&answer, client).unwrap();
+                }
+            }
+        });
+        thread::spawn(move || {
+            while let Ok((mut client, _)) = connections.accept() {
+                let mut length = [0; 2];
+                client.read_exact(&mut length).unwrap();
+                let mut question = vec![0; usize::from(u16::from_be_bytes(length))];
+                client.read_exact(&mut question).unwrap();
+                for answer in answers(&question, behaviour) {
+                    let length = u16::try_from(answer.len()).unwrap().to_be_bytes();
+                    client.write_all(&[&length[..], &answer].concat()).unwrap();
+                }
+            }
+        });
+        Self(address)
+    }
+}
+
+impl Deref for Upstream {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+fn answers(question: &[u8], behaviour: Behaviour) -> Vec<Vec<u8>> {
+    let end = 12 + question[12..].iter().position(|byte| *byte == 0).unwrap() + 5;
+    let is_address = question[end - 3] == 1;
+    let mut answer = question[..end].to_vec();
+    answer[2..12].copy_from_slice(&[0x81, 0x80, 0, 1, 0, u8::from(is_address), 0, 0, 0, 0]);
+    if is_address {
+        answer.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 192, 0, 2, 9]);
+    }
+    let changed = |change: &dyn Fn(&mut Vec<u8>)| {
+        let mut other = answer.clone();
+        change(&mut other);
+        other
+    };
+    match behaviour {
+        Behaviour::Good => vec![answer],
+        Behaviour::Silent => Vec::new(),
+        Behaviour::Failing => vec![changed(&|it| it[3] |= 2)],
+        Behaviour::Lying => vec![
+            Vec::new(),
+            vec![0xff; 1400],
+            question.to_vec(),
+            changed(&|it| it[0] ^= 1),
+            changed(&|it| it[13] ^= 1),
+            changed(&|it| it.truncate(15)),
+            answer,
+        ],
+    }
+}

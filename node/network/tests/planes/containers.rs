@@ -1,0 +1,106 @@
+//! Containers on two hosts that talk to each other.
+
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+use swarm_model::id::TaskId;
+use swarm_network::control::Ask;
+
+use crate::hosts::{
+    BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, is_able, network, on, program,
+    two_hosts,
+};
+
+/// A program in the host's own network gets no interface, which would replace the host's routes.
+fn refuses_interface(host: &Host, client: (TaskId, Ipv4Addr)) {
+    let mut misplaced = on(&host.name, &program());
+    misplaced.arg("run").arg(&host.dir).arg(client.0.to_string());
+    misplaced.arg(format!("{}={}", network(), client.1)).args(["--", BUSYBOX, "true"]);
+    let output = misplaced.output().unwrap();
+    let why = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(!output.status.success() && why.contains("namespace of its own"), "{why}");
+}
+
+#[test]
+fn containers_of_two_hosts_reach_each_other_by_name() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, mut b] = two_hosts(home.path());
+    let plan = Plan::new();
+    plan.set([&a, &b], &[1, 2]);
+    exchange_keys([&a, &b]);
+    let [client, local, remote, far_client] = plan.tasks[..] else { panic!() };
+    a.serves(local, "one");
+    b.serves(remote, "two");
+    // Servers start, and the virtual address leads to each of them in turn.
+    let expect = |host: &Host, task, server, expected: &str| {
+        eventually(&format!("{server}: {expected}"), || match host.gets(task, server) {
+            answer if answer == expected => Ok(()),
+            answer => Err(answer),
+        });
+    };
+    // By address: on the same host, and on the other one, in both directions.
+    expect(&a, client, local.1, "one for 10.77.0.1");
+    expect(&a, client, remote.1, "two for 10.77.0.1");
+    expect(&b, far_client, local.1, "one for 10.77.0.4");
+
+    expect(&a, client, plan.virtual_address, "one for 10.77.0.1");
+    expect(&a, client, plan.virtual_address, "two for 10.77.0.1");
+    let look_up = |name: &str| a.asks(client, &[BUSYBOX, "nslookup", name, "127.0.0.11"]);
+    for name in ["web", "site", "web.shop", "web.swarm.internal", "WEB"] {
+        let answer = look_up(name);
+        assert!(answer.contains(&plan.virtual_address.to_string()), "{name}: {answer}");
+    }
+    let answer = look_up("tasks.web");
+    assert!(answer.contains("10.77.0.2") && answer.contains("10.77.0.3"), "{answer}");
+    assert!(look_up("web.2").contains("10.77.0.2"));
+
+    refuses_interface(&a, client);
+
+    // A published port of the other host. The task sees the address of the client.
+    let outside = |host: &Host, server: &str| {
+        let output = on(&host.name, &program()).args(["ask", server]).output().unwrap();
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    assert_eq!(outside(&a, "10.99.0.2:8080"), "two for 10.99.0.1");
+    assert!(outside(&b, "127.0.0.1:8080").starts_with("two for 169.254."));
+    // The containers' own addresses are unknown outside.
+    assert_eq!(outside(&a, "10.77.0.3:80"), "");
+    // Containers reach the outside, under the address of their host.
+    let server = on(&b.name, &program()).args(["serve", "99", "host"]).spawn();
+    b.children.push(server.unwrap());
+    let ask = [&*program().display().to_string(), "ask", "10.99.0.2:99"].map(str::to_owned);
+    let ask: Vec<&str> = ask.iter().map(String::as_str).collect();
+    eventually("the outside", || match a.asks(client, &ask) {
+        answer if answer == "host for 10.99.0.1" => Ok(()),
+        answer => Err(answer),
+    });
+
+    // A task that is gone gets no connections.
+    plan.set([&a, &b], &[2]);
+    for _ in 0..10 {
+        assert_eq!(a.gets(client, plan.virtual_address), "two for 10.77.0.1");
+    }
+    let traffic = a.status().peers[&b.node];
+    assert!(traffic.sent_bytes > 0 && traffic.received_bytes > 0 && traffic.refused_frames == 0);
+
+    // Another data plane takes over, with new keys, and corrects settings.
+    a.client.ask(&Ask::End, PATIENCE).unwrap();
+    a.plane.wait().unwrap();
+    let inside = format!("swarm-{}", &a.node.to_string()[..8]);
+    let in_network = |script: &str| {
+        let output = on(&inside, Path::new(BUSYBOX)).args(["sh", "-c", script]).output().unwrap();
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    // Hosts with virtual addresses on their loopback interface have this setting, and namespaces copy it.
+    in_network("echo 8 >/proc/sys/net/ipv4/conf/all/arp_ignore");
+    a.plane = Host::start_plane(&a.name, a.address, a.node, &a.dir);
+    a.wait_for_plane();
+    plan.set([&a, &b], &[1, 2]);
+    exchange_keys([&a, &b]);
+    expect(&a, client, plan.virtual_address, "two for 10.77.0.1");
+    expect(&a, client, plan.virtual_address, "one for 10.77.0.1");
+    assert_eq!(in_network("cat /proc/net/if_inet6"), "", "no interface has an IPv6 address");
+}

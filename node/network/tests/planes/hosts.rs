@@ -1,0 +1,288 @@
+//! Hosts with real data planes, each in a network namespace, and containers on them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::{Duration, Instant};
+
+use swarm_model::endpoint::Balance;
+use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::port::Protocol;
+use swarm_network::control::{Ask, Client, Status, Told};
+use swarm_network::topology::{Endpoint, LocalTask, Network, PublishedPort, Service, Topology};
+
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const BUSYBOX: &str = "/bin/busybox";
+
+/// Repeats an attempt until it succeeds. Servers start at any speed.
+pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    const LONGEST: Duration = Duration::from_secs(120);
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(why) => assert!(began.elapsed() < LONGEST, "{what}: {why}"),
+        }
+    }
+}
+
+/// A network namespace with an address that the other host reaches, and its data plane.
+pub(crate) struct Host {
+    pub(crate) name: String,
+    pub(crate) address: Ipv4Addr,
+    pub(crate) node: NodeId,
+    pub(crate) dir: PathBuf,
+    pub(crate) plane: Child,
+    pub(crate) client: Client,
+    pub(crate) children: Vec<Child>,
+}
+
+pub(crate) fn run(program: &str, arguments: &[&str]) -> Output {
+    let output = Command::new(program).args(arguments).output().unwrap();
+    assert!(output.status.success(), "{program} {arguments:?}: {output:?}");
+    output
+}
+
+/// A command that runs in the network of a host.
+pub(crate) fn on(host: &str, program: &Path) -> Command {
+    let mut command = Command::new("nsenter");
+    command.arg(format!("--net=/run/netns/{host}")).arg("--").arg(program);
+    command
+}
+
+pub(crate) fn program() -> PathBuf {
+    let mut path = std::env::current_exe().unwrap();
+    path.pop();
+    path.pop();
+    path.join("examples/data_plane")
+}
+
+impl Host {
+    fn new(name: String, number: u8, address: Ipv4Addr, home: &Path) -> Self {
+        let node =
+            NodeId::from_raw((u128::from(std::process::id()) << 8 | u128::from(number)) << 96);
+        let dir = home.join(&name);
+        let plane = Self::start_plane(&name, address, node, &dir);
+        let client = Client::new(&dir);
+        let host = Self { name, address, node, dir, plane, client, children: Vec::new() };
+        host.wait_for_plane();
+        host
+    }
+
+    pub(crate) fn start_plane(name: &str, address: Ipv4Addr, node: NodeId, dir: &Path) -> Child {
+        let mut command = on(name, &program());
+        let frames = format!("{address}:2378");
+        command.arg(swarm_network::ARGUMENT).arg(dir).arg(node.to_string()).arg(frames);
+        command.stdin(Stdio::null()).spawn().unwrap()
+    }
+
+    pub(crate) fn wait_for_plane(&self) {
+        eventually("the data plane answers", || {
+            let failure = std::fs::read_to_string(self.dir.join(swarm_network::FAILURE));
+            assert!(failure.is_err(), "{failure:?}");
+            self.client.ask(&Ask::Status, PATIENCE).map(drop).map_err(|error| error.to_string())
+        });
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        let Told::Status(status) = self.client.ask(&Ask::Status, PATIENCE).unwrap() else {
+            panic!()
+        };
+        status
+    }
+
+    /// Runs a program as a container with this address.
+    pub(crate) fn container(&self, task: TaskId, address: Ipv4Addr, program: &[&str]) -> Command {
+        let mut command = on(&self.name, Path::new("unshare"));
+        command
+            .arg("--net")
+            .arg("--")
+            .arg(self::program())
+            .arg("run")
+            .arg(&self.dir)
+            .arg(task.to_string());
+        command.arg(format!("{}={address}", network())).arg("--").args(program);
+        command
+    }
+
+    /// What a container prints.
+    pub(crate) fn asks(&self, (task, address): (TaskId, Ipv4Addr), program: &[&str]) -> String {
+        let output = self.container(task, address, program).output().unwrap();
+        let text = [output.stdout, output.stderr].concat();
+        String::from_utf8_lossy(&text).into_owned()
+    }
+
+    /// Starts a server in a container.
+    pub(crate) fn serves(&mut self, (task, address): (TaskId, Ipv4Addr), text: &str) {
+        let program = program().display().to_string();
+        let server = [&*program, "serve", "80", text];
+        self.children.push(self.container(task, address, &server).spawn().unwrap());
+    }
+
+    /// The answer that a container gets from a server.
+    pub(crate) fn gets(&self, task: (TaskId, Ipv4Addr), server: Ipv4Addr) -> String {
+        let program = program().display().to_string();
+        self.asks(task, &[&program, "ask", &format!("{server}:80")])
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        for child in &mut self.children {
+            child.kill().and_then(|()| child.wait()).ok();
+        }
+        self.client.ask(&Ask::Remove, PATIENCE).ok();
+        self.plane.wait().ok();
+        Command::new("ip").args(["netns", "del", &self.name]).status().ok();
+    }
+}
+
+pub(crate) fn network() -> ObjectId {
+    ObjectId::from_raw(77)
+}
+
+/// Two connected hosts that have exchanged keys.
+pub(crate) fn two_hosts(home: &Path) -> [Host; 2] {
+    static HOSTS: AtomicU8 = AtomicU8::new(0);
+    let (id, first) = (std::process::id(), HOSTS.fetch_add(2, Ordering::Relaxed));
+    let numbers = [first, first + 1];
+    let names = numbers.map(|number| format!("swt{id}-{number}"));
+    names.iter().for_each(|name| drop(run("ip", &["netns", "add", name])));
+    let [a, b] = &names;
+    run(
+        "ip",
+        &["-n", a, "link", "add", "wire", "type", "veth", "peer", "name", "wire", "netns", b],
+    );
+    let addresses = [Ipv4Addr::new(10, 99, 0, 1), Ipv4Addr::new(10, 99, 0, 2)];
+    for (name, address) in names.iter().zip(addresses) {
+        run("ip", &["-n", name, "address", "add", &format!("{address}/24"), "dev", "wire"]);
+        run("ip", &["-n", name, "link", "set", "wire", "up"]);
+        run("ip", &["-n", name, "link", "set", "lo", "up"]);
+    }
+    let [a, b] = names;
+    [Host::new(a, numbers[0], addresses[0], home), Host::new(b, numbers[1], addresses[1], home)]
+}
+
+pub(crate) fn exchange_keys([a, b]: [&Host; 2]) {
+    let hello = |told| match told {
+        Told::Hello(hello) => hello,
+        other => panic!("{other:?}"),
+    };
+    let offer = hello(a.client.ask(&Ask::Offer(b.node), PATIENCE).unwrap());
+    let answer = hello(b.client.ask(&Ask::Answer(a.node, offer), PATIENCE).unwrap());
+    a.client.ask(&Ask::Accept(b.node, answer), PATIENCE).unwrap();
+}
+
+/// Tasks by number: the first two run on the first host.
+pub(crate) struct Plan {
+    pub(crate) tasks: Vec<(TaskId, Ipv4Addr)>,
+    pub(crate) virtual_address: Ipv4Addr,
+    pub(crate) balance: Balance,
+    ended: BTreeSet<usize>,
+}
+
+impl Plan {
+    pub(crate) fn new() -> Self {
+        let task = |number: u8| (TaskId::from_raw(number.into()), Ipv4Addr::new(10, 77, 0, number));
+        Self {
+            tasks: (1..=4).map(task).collect(),
+            virtual_address: Ipv4Addr::new(10, 77, 0, 200),
+            balance: Balance::Random,
+            ended: BTreeSet::new(),
+        }
+    }
+
+    /// Removes a task.
+    pub(crate) fn end(&mut self, at: usize) {
+        self.ended.insert(at);
+    }
+
+    /// The topology for `host`. Service `web` has the tasks in `serving`.
+    pub(crate) fn topology(&self, host: &Host, other: &Host, serving: &[usize]) -> Topology {
+        let is_first = host.address.octets()[3] == 1;
+        let (mut tasks, mut remote) = (BTreeMap::new(), BTreeMap::new());
+        let all = self.tasks.iter().enumerate();
+        for (at, (task, address)) in all.filter(|(at, _)| !self.ended.contains(at)) {
+            if (at < 2) == is_first {
+                let addresses = BTreeMap::from([(network(), *address)]);
+                let ports = vec![(Protocol::Tcp, 80), (Protocol::Udp, 80)];
+                tasks.insert(*task, LocalTask { addresses, ports, resolvers: Vec::new() });
+            } else {
+                remote.insert(*address, other.node);
+            }
+        }
+        let endpoint = |at: &usize| Endpoint {
+            slot: (at + 1).to_string(),
+            address: self.tasks[*at].1,
+            is_ready: true,
+            hostname: None,
+        };
+        let web = Service {
+            name: "web".to_owned(),
+            address: Some(self.virtual_address),
+            aliases: vec!["site".to_owned()],
+            balance: self.balance,
+            tasks: serving.iter().map(endpoint).collect(),
+            ports: Vec::new(),
+        };
+        let shop = Network {
+            name: "shop".to_owned(),
+            subnet: "10.77.0.0/24".parse().unwrap(),
+            is_internal: false,
+            is_isolated: false,
+            services: vec![web],
+        };
+        // All tasks that serve have port 81 of both hosts, and the third task has port 8080 of its own one.
+        let port = |protocol, published, to: &[usize]| PublishedPort {
+            protocol,
+            published,
+            is_reserved: true,
+            balance: self.balance,
+            targets: to.iter().map(|at| SocketAddrV4::new(self.tasks[*at].1, 80)).collect(),
+        };
+        let own = port(Protocol::Tcp, 8080, &[2]);
+        let shared = [Protocol::Tcp, Protocol::Udp].map(|protocol| port(protocol, 81, serving));
+        let ports = shared.into_iter().chain((!is_first).then_some(own)).collect();
+        Topology {
+            networks: BTreeMap::from([(network(), shop)]),
+            tasks,
+            remote,
+            peers: BTreeMap::from([(other.node, (other.address, 2378).into())]),
+            ports,
+            ..Topology::default()
+        }
+    }
+
+    pub(crate) fn set(&self, [a, b]: [&Host; 2], serving: &[usize]) {
+        for (host, other) in [(a, b), (b, a)] {
+            let topology = Box::new(self.topology(host, other, serving));
+            match host.client.ask(&Ask::Set(topology), PATIENCE).unwrap() {
+                Told::Done(problems) => assert_eq!(problems, Vec::<String>::new()),
+                other => panic!("{other:?}"),
+            }
+        }
+    }
+}
+
+/// Whether this machine has what the tests need; otherwise says what is missing.
+pub(crate) fn is_able() -> bool {
+    let missing = if !rustix::process::geteuid().is_root() {
+        "root"
+    } else if !Path::new(BUSYBOX).exists() {
+        BUSYBOX
+    } else if !Path::new("/dev/net/tun").exists() {
+        "/dev/net/tun"
+    } else {
+        return true;
+    };
+    let line = format!("networks of containers need {missing}\n");
+    print!("skipped: {line}");
+    if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
+        let mut file = std::fs::OpenOptions::new().create(true).append(true).open(path).unwrap();
+        file.write_all(line.as_bytes()).unwrap();
+    }
+    false
+}

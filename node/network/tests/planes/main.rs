@@ -1,0 +1,14 @@
+//! Two hosts with real data planes, and containers on them.
+#![expect(
+    clippy::disallowed_methods,
+    clippy::panic,
+    clippy::print_stdout,
+    clippy::unwrap_used,
+    reason = "tests end at the first surprise, and real processes need real time"
+)]
+
+mod containers;
+mod hosts;
+mod outsider;
+mod paths;
+mod ports;

@@ -1,0 +1,157 @@
+//! The paths between hosts, and what a data plane changes on its own host.
+
+use std::io::Read as _;
+
+use swarm_network::control::{Ask, PeerStatus, Told};
+
+use crate::hosts::{
+    BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, is_able, on, program, run, two_hosts,
+};
+use crate::outsider::Outsider;
+
+/// The path from one host to the other.
+fn path(from: &Host, to: &Host) -> PeerStatus {
+    match from.client.ask(&Ask::Measure, PATIENCE).unwrap() {
+        Told::Status(status) => status.peers[&to.node],
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Sets the largest packet that a host takes from its wire. The other host does not learn that.
+fn narrow(host: &Host, mtu: &str) {
+    run("ip", &["-n", &host.name, "link", "set", "wire", "mtu", mtu]);
+}
+
+#[test]
+fn large_packets_pass_a_path_that_only_takes_smaller_ones() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, mut b] = two_hosts(home.path());
+    // Otherwise, packets of the same connection pass the wire as one.
+    for host in [&a, &b] {
+        run("ip", &["-n", &host.name, "link", "set", "wire", "gso_max_segs", "1"]);
+    }
+    let plan = Plan::new();
+    plan.set([&a, &b], &[1]);
+    exchange_keys([&a, &b]);
+    let [_, server, client, _] = plan.tasks[..] else { panic!() };
+    let text = "text ".repeat(20_000);
+    a.serves(server, &text);
+    let answer = format!("{text} for {}", client.1);
+    let passes = || match b.gets(client, server.1) {
+        got if got == answer => Ok(()),
+        got => Err(format!("{} bytes of {}", got.len(), answer.len())),
+    };
+    eventually("Ethernet", passes);
+    assert_eq!((path(&a, &b).mtu, path(&b, &a).mtu), (Some(1500), Some(1500)));
+
+    // The wire still takes what the mesh needs, and drops the rest silently.
+    narrow(&b, "1310");
+    eventually("a smaller path", passes);
+    eventually("its size", || match path(&a, &b).mtu {
+        Some(1300) => Ok(()),
+        mtu => Err(format!("{mtu:?}")),
+    });
+    // Datagrams that must not be cut are refused, so their sender learns the size; others travel in fragments.
+    b.serves(client, "");
+    let ping = [BUSYBOX, "ping", "-c", "5", "-A", "-W", "1", "-s", "1380", &client.1.to_string()];
+    eventually("large datagrams", || {
+        let printed = a.asks(plan.tasks[0], &ping);
+        if printed.contains("bytes from") { Ok(()) } else { Err(printed) }
+    });
+}
+
+#[test]
+fn a_host_that_does_not_answer_gets_no_new_connections() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, mut b] = two_hosts(home.path());
+    let plan = Plan::new();
+    plan.set([&a, &b], &[1, 2]);
+    exchange_keys([&a, &b]);
+    let [client, local, remote, _] = plan.tasks[..] else { panic!() };
+    a.serves(local, "one");
+    b.serves(remote, "two");
+    let reaches = |expected: &str| {
+        let answer = a.gets(client, plan.virtual_address);
+        if answer.starts_with(expected) { Ok(()) } else { Err(answer) }
+    };
+    eventually("the other host", || reaches("two"));
+    assert!(path(&a, &b).round_trip_us.is_some_and(|time| time > 0));
+
+    run("ip", &["-n", &b.name, "link", "set", "wire", "down"]);
+    eventually("all connections lead to this host", || (0..20).try_for_each(|_| reaches("one")));
+    assert!(path(&a, &b).is_silent);
+
+    run("ip", &["-n", &b.name, "link", "set", "wire", "up"]);
+    eventually("the other host is back", || reaches("two"));
+    assert!(!path(&a, &b).is_silent);
+}
+
+#[test]
+fn a_host_routes_for_containers_and_otherwise_only_if_its_owner_wants_that() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = two_hosts(home.path());
+    let sysctl = |script: &str| {
+        let output = on(&a.name, BUSYBOX.as_ref()).args(["sh", "-c", script]).output().unwrap();
+        String::from_utf8_lossy(&output.stdout).trim().to_owned()
+    };
+    // New namespaces have the settings of this machine.
+    sysctl("echo 0 >/proc/sys/net/ipv4/ip_forward");
+    let neighbour = Outsider::new(&a);
+    run("ip", &["-n", &b.name, "route", "add", "10.98.0.0/24", "via", "10.99.0.1"]);
+    let plan = Plan::new();
+    plan.set([&a, &b], &[1]);
+    let server = on(&b.name, &program()).args(["serve", "99", "outside"]).spawn().unwrap();
+    a.children.push(server);
+    let ask = program().display().to_string();
+    let container = || a.asks(plan.tasks[0], &[&ask, "ask", "10.99.0.2:99"]);
+    let machine = || neighbour.asks("ask", "10.99.0.2:99");
+    let expect = |what: &str, attempt: &dyn Fn() -> String, expected: &str| {
+        eventually(what, || match attempt() {
+            got if got == expected => Ok(()),
+            got => Err(got),
+        });
+    };
+    expect("a container reaches the outside", &container, "outside for 10.99.0.1");
+    assert_eq!(
+        (machine(), sysctl("cat /proc/sys/net/ipv4/ip_forward")),
+        (String::new(), "0".into())
+    );
+
+    sysctl("echo 1 >/proc/sys/net/ipv4/ip_forward");
+    expect("the owner wants a router", &machine, &format!("outside for {}", Outsider::ADDRESS));
+    expect("a container, too", &container, "outside for 10.99.0.1");
+    sysctl("echo 0 >/proc/sys/net/ipv4/ip_forward");
+    expect("a container without a router", &container, "outside for 10.99.0.1");
+    assert_eq!(machine(), "");
+
+    a.client.ask(&Ask::Remove, PATIENCE).unwrap();
+    assert_eq!(sysctl("cat /proc/sys/net/ipv4/conf/wire/forwarding"), "0");
+}
+
+#[test]
+fn a_data_plane_ends_when_its_interface_is_removed() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, _b] = two_hosts(home.path());
+    let watch = a.client.watch(PATIENCE).unwrap();
+    let inside = format!("swarm-{}", &a.node.to_string()[..8]);
+    run("ip", &["-n", &inside, "link", "del", "overlay"]);
+    (&watch).read_to_end(&mut Vec::new()).expect("the connection ends with the process");
+    assert!(!a.plane.wait().unwrap().success());
+    let why = std::fs::read_to_string(a.dir.join(swarm_network::FAILURE)).unwrap();
+    assert!(why.contains("interface overlay"), "{why}");
+    std::fs::remove_file(a.dir.join(swarm_network::FAILURE)).unwrap();
+    a.plane = Host::start_plane(&a.name, a.address, a.node, &a.dir);
+    a.wait_for_plane();
+}

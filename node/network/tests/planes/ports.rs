@@ -1,0 +1,190 @@
+//! Published ports, the ways of balancing, and what is left in the kernel.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::process::Command;
+
+use swarm_model::endpoint::Balance;
+use swarm_model::id::ObjectId;
+use swarm_model::port::Protocol;
+use swarm_network::control::{Ask, Told};
+use swarm_network::topology::{Network, PublishedPort};
+
+use crate::hosts::{
+    PATIENCE, Plan, eventually, exchange_keys, is_able, network, on, program, two_hosts,
+};
+use crate::outsider::Outsider;
+
+#[test]
+fn a_port_of_each_host_leads_to_all_tasks_which_see_the_client() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, mut b] = two_hosts(home.path());
+    let outsider = Outsider::new(&a);
+    let plan = Plan::new();
+    plan.set([&a, &b], &[1, 2]);
+    exchange_keys([&a, &b]);
+    let [client, local, remote, _] = plan.tasks[..] else { panic!() };
+    a.serves(local, "one");
+    b.serves(remote, "two");
+    for how in ["ask", "ask-udp"] {
+        for text in ["one", "two"] {
+            let expected = format!("{text} for {}", Outsider::ADDRESS);
+            outsider.expect(how, "10.98.0.1:81", |answer| answer == expected);
+        }
+    }
+    // The second host has no way to the client but through the first one, and nothing else is open.
+    for closed in ["10.98.0.1:80", "10.98.0.1:8080", "10.77.0.2:80", "10.77.0.3:80"] {
+        assert_eq!(outsider.asks("ask", closed), "", "{closed}");
+    }
+    // Programs of the hosts are clients, too.
+    let own = on(&b.name, &program()).args(["ask", "127.0.0.1:81"]).output().unwrap();
+    assert!(String::from_utf8_lossy(&own.stdout).contains(" for 169.254."), "{own:?}");
+    let program = program().display().to_string();
+    for address in ["10.99.0.1:81", "10.99.0.2:81"] {
+        let inside = a.asks(client, &[&program, "ask", address]);
+        assert!(inside.contains(" for "), "{address}: {inside}");
+    }
+
+    plan.set([&a, &b], &[]);
+    assert_eq!(outsider.asks("ask", "10.98.0.1:81"), "", "no task serves");
+}
+
+#[test]
+fn each_way_of_balancing_chooses_its_task() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, mut b] = two_hosts(home.path());
+    let outsider = Outsider::new(&a);
+    let mut plan = Plan::new();
+    plan.set([&a, &b], &[1, 2]);
+    exchange_keys([&a, &b]);
+    a.serves(plan.tasks[1], "one");
+    b.serves(plan.tasks[2], "two");
+    for text in ["one", "two"] {
+        outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with(text));
+    }
+    let client = plan.tasks[0];
+    for (balance, from) in [(Balance::Near, "one"), (Balance::Client, "")] {
+        plan.balance = balance;
+        plan.set([&a, &b], &[1, 2]);
+        let first = outsider.asks("ask", "10.98.0.1:81");
+        assert!(first.starts_with(from) && !first.is_empty(), "{first}");
+        let inside = a.gets(client, plan.virtual_address);
+        for _ in 0..10 {
+            assert_eq!(outsider.asks("ask", "10.98.0.1:81"), first, "{balance:?}");
+            assert_eq!(a.gets(client, plan.virtual_address), inside, "{balance:?}");
+        }
+    }
+
+    // A client that goes on sending datagrams gets another task when its own one has ended.
+    plan.balance = Balance::Random;
+    plan.set([&a, &b], &[2]);
+    let mut asking = outsider.client("ask-udp", "10.98.0.1:81");
+    let (mut questions, answers) = (asking.stdin.take().unwrap(), asking.stdout.take().unwrap());
+    let mut answers = BufReader::new(answers).lines();
+    let mut ask = || {
+        questions.write_all(b"\n").unwrap();
+        answers.next().unwrap().unwrap()
+    };
+    assert!(ask().starts_with("two"));
+    plan.end(2);
+    plan.set([&a, &b], &[1]);
+    assert!(ask().starts_with("one"));
+    asking.kill().and_then(|()| asking.wait()).unwrap();
+}
+
+#[test]
+fn rules_come_back_and_ports_of_other_programs_are_left_alone() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = two_hosts(home.path());
+    let outsider = Outsider::new(&a);
+    let plan = Plan::new();
+    let mut other = on(&a.name, &program()).args(["serve", "81", "other"]).spawn().unwrap();
+    outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("other"));
+    plan.set([&a, &b], &[1]);
+    a.serves(plan.tasks[1], "one");
+    assert!(outsider.asks("ask", "10.98.0.1:81").starts_with("other"), "it keeps its port");
+    let taken = a.status().taken_ports;
+    let both = taken.iter().map(|it| (it.protocol, it.port, it.process)).collect::<Vec<_>>();
+    let process = Some(other.id());
+    assert_eq!(both, [(Protocol::Tcp, 81, process), (Protocol::Udp, 81, process)]);
+    assert_eq!(taken[0].program.as_deref(), Some("data_plane"));
+    other.kill().and_then(|()| other.wait()).unwrap();
+    outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("one"));
+    assert_eq!(a.status().taken_ports, []);
+    let late = on(&a.name, &program()).args(["serve", "81", "late"]).output().unwrap();
+    assert!(!late.status.success(), "the port is reserved");
+
+    // An administrator removes all rules of the host.
+    let nft = Command::new("nft").arg("--version").output();
+    if nft.is_ok_and(|found| found.status.success()) {
+        let nft = |words: &str| {
+            let output = on(&a.name, Path::new("nft")).args(words.split(' ')).output().unwrap();
+            if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
+        };
+        let table = format!("swarm-{}", &a.node.to_string()[..8]);
+        for what in ["flush ruleset", &format!("flush table ip {table}")] {
+            nft(what).unwrap();
+            outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("one"));
+            // Without this one, the host would be a router.
+            eventually("the guard", || nft(&format!("list chain ip {table}-guard guard")));
+        }
+    }
+}
+
+#[test]
+fn two_hundred_services_leave_nothing_behind() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [a, b] = two_hosts(home.path());
+    let plan = Plan::new();
+    let inside = format!("swarm-{}", &a.node.to_string()[..8]);
+    let state = || {
+        let show = |network: &str, words: &str| {
+            let words = words.split(' ').collect::<Vec<_>>();
+            let output = on(network, Path::new(words[0])).args(&words[1..]).output().unwrap();
+            String::from_utf8_lossy(&output.stdout).into_owned()
+        };
+        // The host's own addresses for IPv6 become valid after a while.
+        let parts = ["-br link", "-4 addr", "-4 route show table all", "-4 rule", "-4 neigh"];
+        let parts = parts.map(|part| format!("ip {part}"));
+        let parts = parts.iter().map(String::as_str).chain(["nft list ruleset"]);
+        let both = [&a.name, &inside].map(|network| {
+            parts.clone().map(|part| (part.to_owned(), show(network, part))).collect::<Vec<_>>()
+        });
+        both.concat()
+    };
+    plan.set([&a, &b], &[]);
+    let before = state();
+    let mut many = plan.topology(&a, &b, &[1]);
+    for number in 0..200_u8 {
+        let network = many.networks[&network()].clone();
+        let mut services = network.services.clone();
+        services[0].address = Some(Ipv4Addr::new(10, 78, number, 2));
+        let subnet = format!("10.78.{number}.0/24").parse().unwrap();
+        let id = ObjectId::from_raw(100 + u128::from(number));
+        many.networks.insert(id, Network { subnet, services, ..network });
+        let port = PublishedPort { published: 1000 + u16::from(number), ..many.ports[0].clone() };
+        many.ports.push(port);
+        let task = Ipv4Addr::new(10, 78, number, 3);
+        many.remote.insert(task, b.node);
+    }
+    let set = a.client.ask(&Ask::Set(Box::new(many)), PATIENCE).unwrap();
+    assert!(matches!(set, Told::Done(problems) if problems.is_empty()));
+    assert_ne!(state(), before);
+    plan.set([&a, &b], &[]);
+    for (after, before) in state().into_iter().zip(before) {
+        assert_eq!(after, before);
+    }
+}

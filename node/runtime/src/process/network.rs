@@ -1,0 +1,85 @@
+//! The interface of a task in the networks of the cluster. A program of the host also gets a network namespace of
+//! its own, and files by which it finds the DNS server there.
+
+use std::fs;
+use std::io;
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::path::Path;
+
+use rustix::io::Errno;
+use rustix::mount::{
+    MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_bind, mount_change, unmount,
+};
+use rustix::thread::{ThreadNameSpaceType, UnshareFlags, move_into_thread_name_spaces};
+use swarm_network::control::Client;
+
+use super::isolate::{set_loopback_up, unshare};
+use super::launch_record::LaunchRecord;
+use crate::{Interface, container};
+
+/// The host's files that programs use to look up names.
+const FILES: [&str; 4] =
+    ["/etc/hosts", "/etc/resolv.conf", "/etc/nsswitch.conf", "/var/run/nscd/socket"];
+/// The number of the first files, which must exist.
+const NEEDED: usize = 2;
+
+/// A directory that is covered for a moment, by a file system for the files.
+const STAGE: &str = "/proc";
+
+/// Connects the network namespace of this process, if the task is in a network.
+///
+/// # Errors
+/// When the data plane does not answer, or refuses it.
+pub(super) fn connect(launch: &LaunchRecord) -> io::Result<()> {
+    let Some(Interface { addresses, data_plane }) = &launch.interface else { return Ok(()) };
+    Ok(Client::new(data_plane).attach(launch.task, addresses.clone())?)
+}
+
+/// Runs in the child that becomes a program of the host: enters a network of its own, if the task is in one.
+///
+/// # Errors
+/// When the kernel or the data plane refuses it.
+pub(super) fn enter(launch: &LaunchRecord) -> io::Result<()> {
+    let Some(interface) = &launch.interface else { return Ok(()) };
+    unshare(UnshareFlags::NEWNS | UnshareFlags::NEWNET)?;
+    // Later mounts on the host still appear.
+    mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)?;
+    set_loopback_up()?;
+    connect(launch)?;
+    let name = launch.hostname.as_deref().unwrap_or_default();
+    let file = |path: &'static str| {
+        // A socket has no text. Without it, programs do not ask the host's cache for names.
+        let old = fs::read_to_string(path).unwrap_or_default();
+        (path, container::file_of_program(interface, name, path, &old))
+    };
+    let exists = |(at, path): &(usize, &str)| *at < NEEDED || Path::new(path).exists();
+    let files = FILES.into_iter().enumerate().filter(exists).map(|(_, path)| file(path));
+    replace(&files.collect::<Vec<_>>())
+}
+
+/// Joins the network of the task's program, and sees the same files.
+///
+/// # Errors
+/// When the kernel refuses it.
+pub(super) fn share(launch: &LaunchRecord, program: &OwnedFd) -> Result<(), Errno> {
+    match launch.interface {
+        Some(_) => {
+            let kinds = ThreadNameSpaceType::NETWORK | ThreadNameSpaceType::MOUNT;
+            move_into_thread_name_spaces(program.as_fd(), kinds)
+        }
+        None => Ok(()),
+    }
+}
+
+/// Mounts other files in place of those of the host, for this process and its children.
+fn replace(files: &[(&'static str, String)]) -> io::Result<()> {
+    let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
+    mount("files", STAGE, "tmpfs", flags, Some(c"mode=755,size=1m"))?;
+    for (at, (path, text)) in files.iter().enumerate() {
+        let file = Path::new(STAGE).join(at.to_string());
+        fs::write(&file, text)?;
+        mount_bind(&file, *path)?;
+    }
+    // The files stay mounted.
+    Ok(unmount(STAGE, UnmountFlags::DETACH)?)
+}

@@ -1,0 +1,23 @@
+//! The small processes beside the daemon: this binary becomes one of them if its first argument says so.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use super::{children, descriptors, keeper, prober, renew, supervisor, zygote};
+
+/// Runs as a supervisor, a zygote, a keeper, a prober or a renewer if `arguments` (the program's name first) say
+/// so. Call it first in `main`, before any thread is started.
+///
+/// Programs that this process starts later do not get the descriptors that it has inherited.
+pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+    children::keep_ended();
+    descriptors::keep_from_children();
+    match arguments.nth(1)? {
+        asked if asked == supervisor::ARGUMENT => Some(supervisor::run(arguments)),
+        asked if asked == zygote::ARGUMENT => Some(zygote::run()),
+        asked if asked == keeper::ARGUMENT => Some(keeper::run()),
+        asked if asked == prober::ARGUMENT => Some(prober::run(arguments)),
+        asked if asked == renew::ARGUMENT => Some(renew::run(arguments)),
+        _ => None,
+    }
+}

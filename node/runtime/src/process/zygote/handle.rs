@@ -1,0 +1,154 @@
+//! The daemon's side of the zygote.
+
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::retry_on_intr;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
+use rustix::pipe::{PipeFlags, pipe_with};
+use rustix::process::{Pid, Signal, kill_process};
+use swarm_model::id::ID_LEN;
+
+use super::message;
+use super::server::ARGUMENT;
+use crate::process::processes::reap;
+use crate::process::supervisor;
+
+/// Time limit for a fork. A zygote that needs longer was stopped by a user, or the machine is overloaded.
+const FORK_DEADLINE: Timespec = Timespec { tv_sec: 2, tv_nsec: 0 };
+/// Time limit for a supervisor that was forked before its zygote was killed.
+const LAST_DEADLINE: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
+
+/// The zygote of a runtime. It is started for the first task.
+#[derive(Debug, Default)]
+pub(in crate::process) struct Zygote {
+    process: Mutex<Option<Arc<Process>>>,
+    /// Whether a zygote was too late. On such a machine each further one would delay a start again.
+    is_late: AtomicBool,
+}
+
+#[derive(Debug)]
+struct Process {
+    pid: Pid,
+    /// The zygote ends when this is closed.
+    line: OwnedFd,
+}
+
+/// What a zygote needs to start.
+#[derive(Debug)]
+pub(in crate::process) struct Home<'a> {
+    /// The binary to execute.
+    pub(in crate::process) binary: &'a Path,
+    /// The parent directory of the run directories.
+    pub(in crate::process) root: &'a Path,
+    /// The groups for supervisors.
+    pub(in crate::process) refuge: &'a [PathBuf],
+}
+
+impl Zygote {
+    /// Forks a supervisor for the run directory `dir`. Returns its process id and the pipe for its report.
+    ///
+    /// `None` means that no supervisor was started. The next call then starts another zygote if this one has
+    /// ended.
+    ///
+    /// # Errors
+    /// When it is unknown whether a supervisor was started, so that the task must not be started again.
+    pub(in crate::process) fn fork(
+        &self,
+        home: &Home<'_>,
+        dir: &Path,
+        lock: &File,
+        files: &OwnedFd,
+    ) -> io::Result<Option<(Pid, File)>> {
+        let Some(process) = self.process(home) else { return Ok(None) };
+        let (report, theirs) = pipe_with(PipeFlags::CLOEXEC)?;
+        if message::send(&process.line, dir, [lock.as_fd(), theirs.as_fd(), files.as_fd()]).is_err()
+        {
+            self.forget(&process);
+            return Ok(None);
+        }
+        drop(theirs);
+        if !is_readable(&report, &FORK_DEADLINE) {
+            self.is_late.store(true, Ordering::Relaxed);
+            kill_process(process.pid, Signal::KILL).ok();
+            self.forget(&process);
+            if !is_readable(&report, &LAST_DEADLINE) {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+        }
+        // A supervisor first writes its process id. The pipe ends without one when no process can start the task
+        // any more.
+        let (mut report, mut pid) = (File::from(report), [0; size_of::<i32>()]);
+        if report.read_exact(&mut pid).is_err() {
+            self.forget(&process);
+            return Ok(None);
+        }
+        Ok(Pid::from_raw(i32::from_ne_bytes(pid)).map(|pid| (pid, report)))
+    }
+
+    fn process(&self, home: &Home<'_>) -> Option<Arc<Process>> {
+        if self.is_late.load(Ordering::Relaxed) {
+            return None;
+        }
+        let mut process = self.process.lock().unwrap_or_else(PoisonError::into_inner);
+        if process.is_none() {
+            // A machine without memory may refuse it.
+            *process = Process::start(home).ok().map(Arc::new);
+        }
+        process.clone()
+    }
+
+    /// Makes the next call start another zygote.
+    fn forget(&self, ended: &Arc<Process>) {
+        let mut process = self.process.lock().unwrap_or_else(PoisonError::into_inner);
+        if process.as_ref().is_some_and(|process| Arc::ptr_eq(process, ended)) {
+            *process = None;
+        }
+    }
+}
+
+/// Whether the pipe has data or has ended, at the latest after this time.
+fn is_readable(pipe: &OwnedFd, within: &Timespec) -> bool {
+    retry_on_intr(|| poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(within))) == Ok(1)
+}
+
+impl Process {
+    fn start(home: &Home<'_>) -> io::Result<Self> {
+        let kind = SocketType::SEQPACKET;
+        let (line, theirs) = socketpair(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
+        // Supervisors replace these arguments by their own, which are longer.
+        let space = " ".repeat(supervisor::ARGUMENT.len() - ARGUMENT.len() + ID_LEN);
+        let child = Command::new(home.binary)
+            .arg0("swarm")
+            .arg(ARGUMENT)
+            .arg(home.root)
+            .arg(space)
+            .env_clear()
+            .current_dir("/")
+            .stdin(Stdio::from(theirs))
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
+        let process = Self { pid: Pid::from_child(&child), line };
+        for group in home.refuge {
+            let mut processes = File::options().write(true).open(group.join("cgroup.procs"))?;
+            processes.write_all(process.pid.as_raw_pid().to_string().as_bytes())?;
+        }
+        Ok(process)
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // Its supervisors are not its children and go on.
+        kill_process(self.pid, Signal::KILL).ok();
+        reap(self.pid);
+    }
+}

@@ -1,0 +1,61 @@
+//! The process that forks supervisors.
+
+use std::ffi::OsStr;
+use std::process::ExitCode;
+
+use rustix::process::getpid;
+use rustix::stdio::{stdin, stdout};
+
+use super::message::{Order, receive};
+use super::title::Title;
+use crate::container;
+use crate::process::children::Children;
+use crate::process::descriptors;
+use crate::process::processes::boot_id;
+use crate::process::supervised_task::{Origin, detach, protect};
+use crate::process::supervisor;
+
+/// The first argument with which this binary becomes a zygote.
+pub(in crate::process) const ARGUMENT: &str = "task-zygote";
+/// The name of its process, so that `killall swarm` does not affect it.
+const NAME: &std::ffi::CStr = c"task-zygote";
+
+/// Forks a supervisor for each order on standard input, until the daemon closes the other end. In a supervisor, it
+/// returns after the end of the task.
+pub(in crate::process) fn run() -> ExitCode {
+    descriptors::close_inherited();
+    // No signal may end a supervisor before it has blocked them itself.
+    let _blocked = Children::watch();
+    detach(NAME);
+    protect();
+    // Supervisors need these, and then do not have to find them out.
+    container::compile_usual_filter();
+    boot_id();
+    let title = Title::find();
+    while let Ok(Some(order)) = receive(stdin()) {
+        // A sibling is a child of the daemon, like an executed supervisor. If the fork fails, the daemon notices
+        // that nobody has the order's descriptors any more.
+        if let Ok(None) = container::fork_sibling() {
+            return supervise(order, title);
+        }
+    }
+    ExitCode::SUCCESS
+}
+
+/// Runs in the fork.
+fn supervise(order: Order, title: Option<Title>) -> ExitCode {
+    let Order { dir, stdio: [lock, report, files] } = order;
+    // This closes the line to the daemon, too.
+    if descriptors::keep_stdio(Some(lock), report, files).is_err() {
+        return ExitCode::FAILURE;
+    }
+    // From now on, the daemon knows that this process has the task.
+    let own = getpid().as_raw_pid().to_ne_bytes();
+    if rustix::io::write(stdout(), &own) != Ok(own.len()) {
+        return ExitCode::FAILURE;
+    }
+    if let Some(title) = title {
+        title.set(&[OsStr::new("swarm"), OsStr::new(supervisor::ARGUMENT), dir.as_os_str()]);
+    }
+    supervisor::supervise(dir, Origin::Forked)
+}

@@ -1,0 +1,80 @@
+//! Answers the requests of one connection: HTTP/1.1 with keep-alive over hyper.
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use axum::response::Response;
+use http::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::net::UnixStream;
+use tokio::time::{Instant, timeout};
+
+use super::closing::{Closing, LAST_ANSWER};
+
+/// Time limit for the head of the next request on a connection.
+const HEADER_PATIENCE: Duration = Duration::from_secs(60);
+/// A request without an answer after this time is logged.
+const SLOW: Duration = Duration::from_secs(5);
+/// How long a client that connected just before the server's end may take to send its first request.
+const FIRST_REQUEST: Duration = Duration::from_millis(50);
+
+/// Serves a connection until the client closes it, or the server ends.
+pub(super) async fn serve<F>(
+    stream: UnixStream,
+    closing: &Closing,
+    answer: impl Fn(Request<Incoming>) -> F,
+) where
+    F: Future<Output = Response>,
+{
+    let (asked, begun) = (AtomicBool::new(false), closing.begun().clone());
+    let service = service_fn(|request: Request<Incoming>| {
+        asked.store(true, Relaxed);
+        let asked_for = format!("{} {}", request.method(), request.uri().path());
+        let is_read = request.method().is_safe();
+        let answer = answer(request);
+        let answer = async { Ok::<_, Infallible>(answer.await) };
+        noted(asked_for, closing.answer(is_read, answer))
+    });
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADER_PATIENCE)
+        .serve_connection(TokioIo::new(stream), service)
+        .with_upgrades();
+    let mut connection = pin!(connection);
+    let served = tokio::select! {
+        served = connection.as_mut() => served,
+        () = begun.cancelled() => {
+            // hyper closes a connection without a request at once, but its client may be about to send one.
+            let silent = !asked.load(Relaxed);
+            let patience = if silent { FIRST_REQUEST } else { Duration::ZERO };
+            match timeout(patience, connection.as_mut()).await {
+                Ok(served) => served,
+                Err(_elapsed) => {
+                    connection.as_mut().graceful_shutdown();
+                    timeout(LAST_ANSWER, connection).await.unwrap_or(Ok(()))
+                }
+            }
+        }
+    };
+    if let Err(error) = served {
+        tracing::debug!(%error, "an api connection broke");
+    }
+}
+
+/// Awaits `answer`; logs the request if it takes long, so that the log shows what was slow.
+async fn noted<T>(request: String, answer: impl Future<Output = T>) -> T {
+    let began = Instant::now();
+    let mut answer = pin!(answer);
+    if let Ok(answer) = timeout(SLOW, answer.as_mut()).await {
+        return answer;
+    }
+    tracing::warn!(request, "an api request waits for its answer");
+    let answer = answer.await;
+    tracing::warn!(request, took = ?began.elapsed(), "an api request was slow");
+    answer
+}

@@ -1,0 +1,81 @@
+//! Replaces the image names of a service by digests.
+
+use swarm_images::{Error, Reference};
+use swarm_model::actor::Actor;
+use swarm_model::service::ServiceSpec;
+
+use super::errors::ApiError;
+use super::image_names::{failed, images};
+use super::registry_access::Access;
+use super::state::Api;
+use crate::images::not_provided;
+
+/// Replaces the image names of a service by their current digests, so that all nodes run the same images. The
+/// registries are asked with the logins that `caller` may use.
+///
+/// # Errors
+/// When a name is invalid, or neither a node nor the registry has the image.
+pub(super) async fn pin(
+    api: &Api,
+    caller: &Actor,
+    mut spec: ServiceSpec,
+) -> Result<ServiceSpec, ApiError> {
+    for image in spec.task_template.runtime.images_mut() {
+        let name: Reference = image.parse().map_err(failed)?;
+        if name.digest().is_none() {
+            let (images, access) = (images(api)?, Access::of(api, caller));
+            let how = access.pull(&images, &name).await;
+            let digest = images.resolve(&name, &how).await.map_err(|error| match error {
+                Error::Unreachable { .. } => ApiError::unavailable(not_provided(&name, &error)),
+                error => access.failed(&name, error),
+            })?;
+            *image = name.pinned(digest).familiar();
+        }
+    }
+    Ok(spec)
+}
+
+/// Uses the digests of `before` for the images of `spec` whose names have not changed.
+pub(super) fn keep_pins(spec: &mut ServiceSpec, before: &ServiceSpec) {
+    let name = |text: &str| text.parse::<Reference>().ok();
+    for image in spec.task_template.runtime.images_mut() {
+        let new = name(image.as_str()).filter(|new| new.digest().is_none());
+        let same =
+            |old: &&String| new.is_some() && name(old.as_str()).and_then(|old| old.tagged()) == new;
+        if let Some(old) = before.task_template.runtime.images().find(same) {
+            image.clone_from(old);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::container::ContainerSpec;
+    use swarm_model::fuzz::sample;
+    use swarm_model::runtime::RuntimeSpec;
+    use swarm_model::service::ServiceMode;
+
+    use super::*;
+
+    #[test]
+    fn a_digest_stays_while_the_name_is_the_same() {
+        let spec = |image: &str| {
+            let mut spec = sample::service(ServiceMode::Global {});
+            let container = ContainerSpec { image: image.to_owned(), ..Default::default() };
+            spec.task_template.runtime = RuntimeSpec::Container(Box::new(container));
+            spec
+        };
+        let digest = format!("@sha256:{}", "a".repeat(64));
+        let pinned = |name: &str| format!("{name}{digest}");
+        for (new, before, expected) in [
+            ("nginx", pinned("nginx:latest"), pinned("nginx:latest")),
+            ("docker.io/library/nginx:1.27", pinned("nginx:1.27"), pinned("nginx:1.27")),
+            ("nginx:1.28", pinned("nginx:1.27"), "nginx:1.28".to_owned()),
+            ("nginx", pinned("nginx"), "nginx".to_owned()),
+        ] {
+            let mut spec_of_file = spec(new);
+            keep_pins(&mut spec_of_file, &spec(&before));
+            assert_eq!(spec_of_file, spec(&expected), "{new}");
+        }
+    }
+}

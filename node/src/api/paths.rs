@@ -1,0 +1,99 @@
+//! `/v1/paths`: the paths of containers' packets from this node to the others.
+
+use std::net::SocketAddr;
+
+use axum::extract::State;
+use axum::response::Response;
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use swarm_model::id::NodeId;
+use swarm_model::view::View;
+use swarm_network::control::PeerStatus;
+use utoipa::ToSchema;
+
+use super::answer;
+use super::errors::ApiError;
+use super::request::Params;
+use super::state::Api;
+use super::types::ErrorBody;
+
+/// Whether containers reach those on another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum PathState {
+    /// They do.
+    Up,
+    /// The node does not answer. Its tasks get no new connections from this node.
+    Silent,
+    /// The nodes have not agreed on keys yet.
+    Connecting,
+}
+
+/// The path to another node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct PathEntry {
+    /// The other node.
+    #[serde(rename = "NodeID")]
+    #[schema(value_type = String)]
+    pub node_id: NodeId,
+    /// Its host name.
+    pub hostname: String,
+    /// The address to which the packets go.
+    #[schema(value_type = Option<String>)]
+    pub address: Option<SocketAddr>,
+    /// Whether it answers.
+    pub state: PathState,
+    /// The round trip, in microseconds; `None` before the first answer.
+    pub round_trip_us: Option<u64>,
+    /// The packets to it that are lost, of a thousand; `None` before the first ones.
+    pub lost_permille: Option<u64>,
+    /// The largest packets of the links on the way, in bytes; `None` while it is being measured.
+    #[serde(rename = "MTU")]
+    pub mtu: Option<usize>,
+    /// Bytes to it, since the start of this node's data plane.
+    pub sent_bytes: u64,
+    /// Bytes from it.
+    pub received_bytes: u64,
+    /// Packets from it that were forged, repeated or not allowed.
+    pub refused_packets: u64,
+}
+
+/// Measures the paths to all other nodes. This takes at most half a second.
+#[utoipa::path(get, path = "/v1/paths", tag = "networks",
+    responses((status = 200, description = "the paths, by host name; none without networks",
+            body = [PathEntry]),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn list(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let view = api.backend.view();
+    if view.networks().next().is_none() {
+        return Ok(answer::json(StatusCode::OK, &[(); 0]));
+    }
+    let peers = api.backend.paths().await.map_err(ApiError::unavailable)?;
+    let mut paths: Vec<_> =
+        peers.into_iter().map(|(node, peer)| entry(&view, node, peer)).collect();
+    paths.sort_by(|a, b| (&a.hostname, a.node_id).cmp(&(&b.hostname, b.node_id)));
+    Ok(answer::json(StatusCode::OK, &paths))
+}
+
+fn entry(view: &View, node_id: NodeId, peer: PeerStatus) -> PathEntry {
+    let node = view.nodes.get(&node_id);
+    let state = match peer.key_age_s {
+        None => PathState::Connecting,
+        Some(_) if peer.is_silent => PathState::Silent,
+        Some(_) => PathState::Up,
+    };
+    PathEntry {
+        node_id,
+        hostname: node.map(|node| node.description.hostname.clone()).unwrap_or_default(),
+        address: peer.address,
+        state,
+        round_trip_us: peer.round_trip_us,
+        lost_permille: peer.lost_permille,
+        mtu: peer.mtu,
+        sent_bytes: peer.sent_bytes,
+        received_bytes: peer.received_bytes,
+        refused_packets: peer.refused_frames,
+    }
+}

@@ -1,0 +1,77 @@
+//! Recoveries without a majority, and backups.
+
+use serde::{Deserialize, Serialize};
+use swarm_model::config::Data;
+use swarm_model::id::NodeId;
+use swarm_model::meta::{Revision, Term};
+use swarm_model::node::Role;
+use swarm_model::units::Timestamp;
+use utoipa::ToSchema;
+
+/// One member in a recovery report.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct RecoveryMember {
+    /// The node.
+    #[serde(rename = "NodeID")]
+    pub node_id: NodeId,
+    /// Its host name.
+    pub hostname: String,
+    /// Its role.
+    pub role: Role,
+    /// Its last known address, `ip:port`.
+    pub addr: String,
+    /// Whether it is a voter.
+    pub voter: bool,
+}
+
+/// The state of this node, and the effect of a recovery without the majority.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct RecoveryReport {
+    /// This node, which would become the only voter.
+    #[serde(rename = "NodeID")]
+    pub node_id: NodeId,
+    /// The epoch that would end.
+    pub epoch: u64,
+    /// The newest revision that is known here to be committed.
+    pub revision: Revision,
+    /// Number of later records on this node, which a recovery would keep as committed.
+    pub uncommitted: u64,
+    /// The Raft term.
+    pub term: Term,
+    /// When the newest change in the local log was made.
+    pub newest_change: Option<Timestamp>,
+    /// Time since a leader was last heard. Later changes on other nodes would be lost.
+    pub leader_silent_ms: Option<u64>,
+    /// Number of voters.
+    pub voters: u32,
+    /// Number of services.
+    pub services: u32,
+    /// Number of running tasks, as far as known here.
+    pub tasks: u32,
+    /// Running tasks on this node: they keep running.
+    pub tasks_here: u32,
+    /// Running tasks on lost nodes: they are replaced on other nodes.
+    pub tasks_lost: u32,
+    /// Members that remain.
+    pub kept: Vec<RecoveryMember>,
+    /// Members that are removed permanently.
+    pub lost: Vec<RecoveryMember>,
+}
+
+/// A request to continue without the majority.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RecoverRequest {
+    /// The lost members according to the report: the request is refused if they have changed.
+    pub lost: Vec<NodeId>,
+}
+
+/// A backup without encryption.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct BackupAnswer {
+    /// The archive.
+    pub archive: Data,
+}

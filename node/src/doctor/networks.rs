@@ -1,0 +1,181 @@
+//! Checks what networks of containers need: features of the kernel, a firewall that lets packets through, and
+//! subnets that the machine does not use otherwise.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, io};
+
+use swarm_model::subnet::Subnet;
+use swarm_net::ca::Identity;
+use swarm_network::control::{Ask, Status, Told};
+use swarm_network::requirements::{HostFirewall, Missing, closed_firewalls, missing};
+
+use super::Finding;
+use crate::network::client;
+
+/// How long the data plane may take for an answer.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Interfaces of networks have names like this.
+const OWN: &str = "swarm-";
+
+/// A route of this machine: its destination and its interface.
+type Route = (Subnet, String);
+
+pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
+    let mut findings = vec![kernel(missing())];
+    // The other checks matter while the cluster has networks.
+    let node = Identity::load(data_dir).ok().map(|it| it.node_id().to_string());
+    if let (Some(node), Some(status)) = (node, status(data_dir)) {
+        let interface = swarm_network::interface(&node);
+        findings.push(firewall(closed_firewalls(&interface), &interface));
+        let routes = fs::read_to_string("/proc/net/route").unwrap_or_default();
+        findings.push(subnets(&status.networks, &read(&routes)));
+    }
+    findings
+}
+
+fn status(data_dir: &Path) -> Option<Status> {
+    match client(data_dir).ask(&Ask::Status, PATIENCE) {
+        Ok(Told::Status(status)) => Some(status),
+        Ok(_) | Err(_) => None,
+    }
+}
+
+fn kernel(tried: io::Result<Vec<Missing>>) -> Finding {
+    const CHECK: &str = "networks";
+    match tried {
+        Ok(missing) if missing.is_empty() => {
+            Finding::ok(CHECK, "the kernel has what networks of containers need")
+        }
+        Ok(missing) => {
+            let all = |part: &dyn Fn(&Missing) -> String| {
+                missing.iter().map(part).collect::<Vec<_>>().join(", ")
+            };
+            let lacks = all(&|it| format!("{} ({})", it.feature, it.why));
+            let found = format!(
+                "no service can use --network, because the kernel lacks {lacks}; everything else works"
+            );
+            let options = all(&|it| format!("CONFIG_{}", it.option));
+            let fix = format!(
+                "install the package with all modules of this kernel, or run a kernel with {options}"
+            );
+            Finding::warn(CHECK, found, fix)
+        }
+        Err(error) => {
+            let found = format!("services with --network cannot run here: {error}");
+            Finding::warn(CHECK, found, "run the daemon as root, and doctor as the same user")
+        }
+    }
+}
+
+fn firewall(closed: io::Result<Vec<HostFirewall>>, interface: &str) -> Finding {
+    const CHECK: &str = "host firewall";
+    match closed {
+        Ok(closed) if closed.is_empty() => {
+            let found =
+                "lets packets of containers pass, unless rules of iptables-legacy drop them";
+            Finding::ok(CHECK, found)
+        }
+        Ok(closed) => {
+            let names: Vec<&str> = closed.iter().map(HostFirewall::name).collect();
+            let found = format!(
+                "{} drops packets between containers and the outside, also those to published ports",
+                names.join(" and ")
+            );
+            let remedies: Vec<String> = closed.iter().map(|it| it.remedy(interface)).collect();
+            Finding::warn(CHECK, found, remedies.join(" && "))
+        }
+        Err(error) => {
+            let found = format!("cannot be read: {error}");
+            Finding::warn(CHECK, found, "run doctor as the user of the daemon")
+        }
+    }
+}
+
+fn subnets(networks: &BTreeMap<String, Subnet>, routes: &[Route]) -> Finding {
+    const CHECK: &str = "subnets";
+    let overlaps = networks.iter().flat_map(|(name, subnet)| {
+        let routes = routes.iter().filter(|(to, _)| to.overlaps(*subnet));
+        routes.map(move |(to, interface)| (name, subnet, to, interface))
+    });
+    let overlaps: Vec<_> = overlaps.collect();
+    match overlaps.first() {
+        None => Finding::ok(CHECK, "this machine has no other routes to addresses of containers"),
+        Some((name, subnet, to, interface)) => {
+            let more = match overlaps.len() - 1 {
+                0 => String::new(),
+                more => format!(" ({more} more like this)"),
+            };
+            let found = format!(
+                "the network {name} and {interface} have common addresses ({subnet} and {to}), which lead its \
+                 containers to each other{more}"
+            );
+            let fix = "if containers need those behind the interface, create another network with --subnet";
+            Finding::warn(CHECK, found, fix)
+        }
+    }
+}
+
+/// The routes in `/proc/net/route`, without default routes and those to containers.
+fn read(text: &str) -> Vec<Route> {
+    let address =
+        |word: &str| Some(Ipv4Addr::from(u32::from_str_radix(word, 16).ok()?.to_ne_bytes()));
+    let route = |line: &str| {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let [interface, to, _gateway, _flags, _uses, _count, _metric, mask, ..] = words[..] else {
+            return None;
+        };
+        let prefix = u8::try_from(u32::from(address(mask)?).count_ones()).ok()?;
+        let is_other = prefix > 0 && !interface.starts_with(OWN);
+        is_other.then_some((Subnet::around(address(to)?, prefix), interface.to_owned()))
+    };
+    text.lines().skip(1).filter_map(route).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::Verdict;
+
+    #[test]
+    fn missing_features_are_named_with_their_options() {
+        let tun =
+            Missing { feature: "TUN devices", option: "TUN", why: io::ErrorKind::NotFound.into() };
+        let finding = kernel(Ok(vec![tun]));
+        assert_eq!(finding.verdict, Verdict::Warn);
+        assert!(finding.found.contains("TUN devices") && finding.fix.contains("CONFIG_TUN"));
+        assert_eq!(kernel(Ok(Vec::new())).verdict, Verdict::Ok);
+        assert!(kernel(Err(io::ErrorKind::PermissionDenied.into())).fix.contains("as root"));
+    }
+
+    #[test]
+    fn the_line_for_each_firewall_is_shown() {
+        let finding = firewall(Ok(vec![HostFirewall::Docker]), "swarm-1");
+        assert!(finding.found.starts_with("Docker drops"), "{finding:?}");
+        assert!(finding.fix.starts_with("iptables -I DOCKER-USER -i swarm-1 -j ACCEPT"));
+        assert_eq!(firewall(Ok(Vec::new()), "swarm-1").verdict, Verdict::Ok);
+    }
+
+    /// Numbers in this file have the byte order of the machine.
+    #[cfg(target_endian = "little")]
+    #[test]
+    fn routes_to_addresses_of_containers_are_found() {
+        let text = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\n\
+                    eth0 00000000 0100A8C0 0003 0 0 0 00000000 0 0 0\n\
+                    eth0 0000A8C0 00000000 0001 0 0 0 00FFFFFF 0 0 0\n\
+                    swarm-1 0500800A 0140FEA9 0007 0 0 0 FFFFFFFF 0 0 0\n\
+                    vpn0 0000800A 00000000 0001 0 0 0 0000FFFF 0 0 0\n";
+        let routes = read(text);
+        let expect = [("192.168.0.0/24", "eth0"), ("10.128.0.0/16", "vpn0")];
+        assert_eq!(routes, expect.map(|(to, at)| (to.parse().unwrap(), at.to_owned())));
+        let judge = |subnet: &str| {
+            subnets(&BTreeMap::from([("shop".to_owned(), subnet.parse().unwrap())]), &routes)
+        };
+        let finding = judge("10.128.0.0/20");
+        assert_eq!(finding.verdict, Verdict::Warn);
+        assert!(finding.found.contains("shop and vpn0 have common addresses"), "{finding:?}");
+        assert_eq!(judge("10.9.0.0/24").verdict, Verdict::Ok);
+    }
+}

@@ -1,0 +1,29 @@
+//! Mirrors of image registries for all nodes: configs with a label that names the registry.
+
+use std::sync::Weak;
+
+use swarm_images::Mirrors;
+use swarm_model::config::ConfigSpec;
+use swarm_model::object::Declaration as _;
+use swarm_model::secret::REGISTRY_LABEL;
+use swarm_model::view::View;
+
+use super::Connection;
+
+/// Finds mirrors in the newest state of the cluster. There are none until the node is connected.
+pub(super) fn of(cluster: Connection) -> Mirrors {
+    Mirrors::new(move |registry| {
+        let cluster = cluster.get().and_then(Weak::upgrade);
+        cluster.map_or_else(Vec::new, |cluster| declared(&cluster.view(), registry))
+    })
+}
+
+/// The mirrors of a registry, one a line.
+fn declared(view: &View, registry: &str) -> Vec<String> {
+    let configs = view.objects.values().filter_map(|object| ConfigSpec::of(&object.spec));
+    let mut its = configs
+        .filter(|config| config.labels.get(REGISTRY_LABEL).is_some_and(|label| label == registry));
+    let Some(config) = its.next() else { return Vec::new() };
+    let text = String::from_utf8_lossy(config.data.as_slice());
+    text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect()
+}

@@ -1,0 +1,51 @@
+//! Finds out which machines cannot run an image, so that no task of the image is placed there.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use swarm_control::{Lacks, Platforms};
+use swarm_images::{Reference, machines_without};
+use swarm_model::service::Service;
+use swarm_model::view::View;
+use tokio::time::timeout;
+
+use super::NodeImages;
+
+/// Time limit for each image. Its tasks wait for the answer.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Whether the nodes have different architectures. If not, all of them can run an image or none can.
+pub(crate) fn is_mixed(view: &View) -> bool {
+    let mut machines = view.nodes.values().map(|node| &node.description.arch);
+    let first = machines.next();
+    machines.any(|other| Some(other) != first)
+}
+
+impl NodeImages {
+    /// The machines that cannot run `image`, which is a name with a digest; `None` if there was no answer in time.
+    pub(crate) async fn lacks(&self, image: &str) -> Option<Lacks<String>> {
+        let name: Reference = image.parse().ok()?;
+        let ask = async {
+            let how = self.pull(&name).await;
+            self.here().platforms(&name, &how).await
+        };
+        let error = match timeout(PATIENCE, ask).await {
+            Ok(Ok(offered)) => return Some(machines_without(&offered)),
+            Ok(Err(error)) => error.to_string(),
+            Err(late) => late.to_string(),
+        };
+        tracing::debug!(image, error, "the platforms of an image are not known");
+        None
+    }
+
+    /// The machines that cannot run the images of `service`.
+    pub(crate) async fn platforms_of(&self, view: &View, service: &Service) -> Platforms {
+        let mut platforms = Platforms::default();
+        if is_mixed(view) {
+            let ask = async |image: &String| Some((image.clone(), self.lacks(image).await?));
+            let found = join_all(service.template.runtime.images().map(ask)).await;
+            found.into_iter().flatten().for_each(|(image, lacks)| platforms.insert(image, lacks));
+        }
+        platforms
+    }
+}

@@ -1,0 +1,24 @@
+//! The ports of nodes that containers cannot reach. Pure.
+
+use std::net::{IpAddr, SocketAddr, SocketAddrV4};
+
+use swarm_model::view::View;
+use swarm_network::topology::Closed;
+
+use super::frames_port::for_frames;
+
+/// Those of the mesh and of frames. `listen` is the listening address of this node's mesh.
+pub(super) fn of(view: &View, listen: SocketAddr) -> Closed {
+    let both = |mesh: SocketAddr| [mesh, for_frames(mesh)];
+    let addresses =
+        view.nodes.values().filter_map(|node| node.status.addr.parse::<SocketAddr>().ok());
+    // Containers have no IPv6.
+    let ipv4 = |at: SocketAddr| match at.ip().to_canonical() {
+        IpAddr::V4(ip) => Some(SocketAddrV4::new(ip, at.port())),
+        IpAddr::V6(_) => None,
+    };
+    Closed {
+        own: both(listen).map(|at| at.port()).into(),
+        known: addresses.flat_map(both).filter_map(ipv4).collect(),
+    }
+}

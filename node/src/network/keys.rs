@@ -1,0 +1,111 @@
+//! The keys for frames between nodes. The mesh carries them, so only members get one.
+//!
+//! Each pair of nodes agrees on them directly, without a leader. They stay valid until they are replaced, also
+//! while a daemon is down.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::iter;
+use swarm_model::id::NodeId;
+use swarm_net::frame;
+use swarm_net::rpc::{Method, Refusal, RefusalCode};
+use swarm_net::transport::Peer;
+use swarm_network::control::{Ask, Hello, Told};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::{ask, status};
+use crate::core::Core;
+
+/// Keys are replaced after this time.
+const LIFETIME: Duration = Duration::from_secs(3600);
+/// The first pause after a failure. It doubles up to the longest one, because a node may never run containers.
+const RETRY: Duration = Duration::from_millis(250);
+const RETRY_MAX: Duration = Duration::from_secs(60);
+/// Deadline of a call to another node.
+const DEADLINE: Duration = Duration::from_secs(3);
+/// The number of nodes that are asked at the same time.
+const CALLS: usize = 16;
+
+/// Agrees with all reachable nodes on keys, and replaces old ones. `told` changes when the data plane has got a
+/// new state.
+pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
+    let mut members = core.gossip.members();
+    let mut retry = RETRY;
+    loop {
+        told.borrow_and_update();
+        members.borrow_and_update();
+        let heard = core.heard();
+        let pause = renew(core, &heard).await.unwrap_or(retry);
+        let news = async {
+            loop {
+                tokio::select! {
+                    changed = told.changed() => return changed.is_ok(),
+                    changed = members.changed() => match changed {
+                        Ok(()) if core.heard() == heard => {}
+                        changed => return changed.is_ok(),
+                    },
+                }
+            }
+        };
+        match timeout(pause, news).await {
+            Ok(true) => retry = RETRY,
+            Ok(false) => return,
+            Err(_elapsed) => retry = (retry * 2).min(RETRY_MAX),
+        }
+    }
+}
+
+/// Agrees on keys where they are missing or old. Returns the time until the next one is old; `None` if a node did
+/// not answer.
+async fn renew(core: &Core, heard: &BTreeSet<NodeId>) -> Option<Duration> {
+    let peers = status(core).await.unwrap_or_default().peers;
+    let left = |age: Option<u64>| LIFETIME.checked_sub(Duration::from_secs(age?));
+    let of_peer = peers.into_iter().map(|(node, peer)| (node, left(peer.key_age_s)));
+    let (fresh, due): (Vec<_>, Vec<_>) =
+        of_peer.partition(|(_, left)| left.is_some_and(|left| !left.is_zero()));
+    let due = due.into_iter().map(|(node, _)| node).filter(|node| heard.contains(node));
+    let agree = async |node| match agree(core, node).await {
+        Ok(()) => true,
+        Err(why) => {
+            tracing::debug!(peer = %node, why, "no keys for the networks of containers yet");
+            false
+        }
+    };
+    let agreed = iter(due).map(agree).buffer_unordered(CALLS);
+    let have_all = agreed.fold(true, async |all, one| all && one).await;
+    let next = fresh.into_iter().filter_map(|(_, left)| left).min();
+    have_all.then(|| next.unwrap_or(LIFETIME))
+}
+
+async fn agree(core: &Core, node: NodeId) -> Result<(), String> {
+    let offer = hello(ask(core, Ask::Offer(node)).await)?;
+    let call = core.transport.call(node, Method::NetworkKeys, frame::encode(&offer), DEADLINE);
+    let answer = call.await.map_err(|error| error.to_string())?;
+    let answer: Hello = frame::decode(&answer).map_err(|error| error.to_string())?;
+    ask(core, Ask::Accept(node, answer)).await.map(drop).map_err(|error| error.to_string())
+}
+
+fn hello(told: Result<Told, swarm_network::control::Error>) -> Result<Hello, String> {
+    match told {
+        Ok(Told::Hello(hello)) => Ok(hello),
+        Ok(_) => Err("the data plane gave another answer".to_owned()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Answers [`Method::NetworkKeys`].
+///
+/// # Errors
+/// When this node has no data plane, or it does not know the caller yet.
+pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<Bytes, Refusal> {
+    let theirs = frame::decode(&body)
+        .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
+    let answer = hello(ask(&core, Ask::Answer(from.node_id, theirs)).await);
+    let answer = answer.map_err(|why| Refusal::new(RefusalCode::Unavailable, why))?;
+    Ok(frame::encode(&answer))
+}

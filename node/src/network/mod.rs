@@ -1,0 +1,221 @@
+//! The networks of containers on this node: runs their data plane, and tells it the state of the cluster.
+//!
+//! The data plane is a process of its own ([`swarm_network`]), so packets and names do not depend on this daemon.
+
+mod closed;
+mod frames_port;
+mod hostname;
+mod keys;
+mod ports;
+mod taken_ports;
+mod topology;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join;
+use swarm_model::id::NodeId;
+use swarm_model::view::View;
+use swarm_network::FAILURE;
+use swarm_network::control::{Ask, Client, Error, PeerStatus, Status, Told};
+use swarm_network::topology::Topology;
+use swarm_runtime::process::DATA_PLANE as DIR;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::UnixStream;
+use tokio::sync::watch;
+
+use self::frames_port::for_frames;
+use crate::core::Core;
+
+pub(crate) use keys::serve;
+pub(crate) use taken_ports::of as taken_ports_of;
+
+/// How long the data plane may take for an answer.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// How long it may take to start.
+const STARTS_WITHIN: Duration = Duration::from_secs(5);
+/// Pause between questions to a data plane that is starting.
+const ASK_AGAIN: Duration = Duration::from_millis(20);
+/// Changes of the cluster within this time are applied together.
+const GATHER: Duration = Duration::from_millis(20);
+/// Pause after a failure. A data plane that ends sooner is started again after this time.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// A client for the data plane of the node in `data_dir`.
+pub(crate) fn client(data_dir: &Path) -> Client {
+    Client::new(&data_dir.join(DIR))
+}
+
+/// Performs a request on a thread for blocking work.
+async fn ask(core: &Core, ask: Ask) -> Result<Told, Error> {
+    let client = client(&core.data_dir);
+    core.work.run(move || client.ask(&ask, PATIENCE)).await
+}
+
+/// The state of the data plane; `None` if it does not run.
+pub(crate) async fn status(core: &Core) -> Option<Status> {
+    match ask(core, Ask::Status).await {
+        Ok(Told::Status(status)) => Some(status),
+        Ok(_) | Err(_) => None,
+    }
+}
+
+/// Measures the paths to the other nodes.
+///
+/// # Errors
+/// The reason, if the data plane does not answer.
+pub(crate) async fn paths(core: &Core) -> Result<BTreeMap<NodeId, PeerStatus>, String> {
+    match ask(core, Ask::Measure).await {
+        Ok(Told::Status(status)) => Ok(status.peers),
+        Ok(_) => Err("the data plane gave another answer".to_owned()),
+        Err(error) => {
+            let why = std::fs::read_to_string(core.data_dir.join(DIR).join(FAILURE));
+            Err(why.map_or_else(|_none| error.to_string(), |why| format!("{error}: {why}")))
+        }
+    }
+}
+
+/// Runs until the node ends. `listen` is the listening address of the mesh.
+pub(crate) async fn run(core: Arc<Core>, listen: SocketAddr) {
+    let cancel = core.tasks.token();
+    let (told, hears) = watch::channel(0);
+    let work = join(follow(&core, listen, told), keys::run(&core, hears));
+    cancel.run_until_cancelled(Box::pin(work)).await;
+}
+
+fn has_networks(view: &Arc<View>) -> bool {
+    view.networks().next().is_some()
+}
+
+/// Keeps a data plane running while the cluster has networks. Changes `told` after each of its new states.
+async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
+    let mut views = core.consensus.views();
+    let mut members = core.gossip.members();
+    // The taken ports that the other nodes know.
+    let mut reported = String::new();
+    loop {
+        if views.wait_for(has_networks).await.is_err() {
+            return;
+        }
+        let mut connection = match start(core, listen).await {
+            Ok(connection) => connection,
+            Err(why) => {
+                tracing::error!(why, "the networks of containers do not work on this node yet");
+                tokio::time::sleep(RETRY).await;
+                continue;
+            }
+        };
+        let mut earliest_end = pin!(tokio::time::sleep(RETRY));
+        let mut last = None;
+        loop {
+            let view = views.borrow_and_update().clone();
+            members.borrow_and_update();
+            if !has_networks(&view) {
+                remove(core).await;
+                taken_ports::tell(core, &[], &mut reported);
+                break;
+            }
+            let topology = Topology {
+                closed: closed::of(&view, listen),
+                ..topology::of(&view, core.id, &core.heard())
+            };
+            if last.as_ref() != Some(&topology) {
+                if !set(core, &topology).await {
+                    break;
+                }
+                told.send_modify(|count| *count += 1);
+                last = Some(topology);
+            }
+            tokio::select! {
+                changed = views.changed() => if changed.is_err() { return },
+                changed = members.changed() => if changed.is_err() { return },
+                news = connection.read_u8() => match news {
+                    Ok(_) => if let Some(status) = status(core).await {
+                        taken_ports::tell(core, &status.taken_ports, &mut reported);
+                    },
+                    Err(_closed) => {
+                        let why = std::fs::read_to_string(core.data_dir.join(DIR).join(FAILURE));
+                        let why = why.unwrap_or_default();
+                        tracing::error!(why, "the data plane has ended and is started again");
+                        earliest_end.as_mut().await;
+                        break
+                    }
+                },
+            }
+            tokio::time::sleep(GATHER).await;
+        }
+    }
+}
+
+/// Tells the data plane its new state. Returns whether it answers.
+async fn set(core: &Core, topology: &Topology) -> bool {
+    match ask(core, Ask::Set(Box::new(topology.clone()))).await {
+        Ok(Told::Done(problems)) => {
+            for problem in problems {
+                tracing::error!(problem, "a network of containers is incomplete");
+            }
+            true
+        }
+        Ok(_) => true,
+        Err(error) => {
+            tracing::error!(%error, "the networks of containers are out of date");
+            false
+        }
+    }
+}
+
+async fn remove(core: &Core) {
+    if let Err(error) = ask(core, Ask::Remove).await {
+        tracing::warn!(%error, "the last network of containers is not removed");
+    }
+}
+
+/// Starts a data plane of this version, unless one is running. Returns a connection on which it sends a byte when
+/// its status changes, and which it closes when it ends.
+async fn start(core: &Core, listen: SocketAddr) -> Result<UnixStream, String> {
+    match status(core).await {
+        Some(status) if status.version == env!("CARGO_PKG_VERSION") => return connect(core).await,
+        // Its successor takes over the devices, so connections continue.
+        Some(_older) => drop(ask(core, Ask::End).await),
+        None => {}
+    }
+    let (dir, node) = (core.data_dir.join(DIR), core.id);
+    let failure = dir.join(FAILURE);
+    let begin = move || launch(&dir, node, for_frames(listen));
+    core.work.run(begin).await.map_err(|error| error.to_string())?;
+    let answers = async {
+        while status(core).await.is_none() {
+            tokio::time::sleep(ASK_AGAIN).await;
+        }
+    };
+    let late = |_elapsed| {
+        let why = std::fs::read_to_string(&failure);
+        why.unwrap_or_else(|_none| "their data plane does not start".to_owned())
+    };
+    tokio::time::timeout(STARTS_WITHIN, answers).await.map_err(late)?;
+    connect(core).await
+}
+
+async fn connect(core: &Core) -> Result<UnixStream, String> {
+    let client = client(&core.data_dir);
+    let connection = core.work.run(move || client.watch(PATIENCE)).await;
+    let connection = connection.map_err(|error| error.to_string())?;
+    let connected =
+        connection.set_nonblocking(true).and_then(|()| UnixStream::from_std(connection));
+    connected.map_err(|error| error.to_string())
+}
+
+fn launch(dir: &Path, node: NodeId, listen: SocketAddr) -> std::io::Result<()> {
+    std::fs::remove_file(dir.join(FAILURE)).ok();
+    swarm_network::start(&PathBuf::from("/proc/self/exe"), dir, node, listen)
+}
+
+/// Removes the networks of a node that has left its cluster. Blocking.
+pub(crate) fn clean_up(data_dir: &Path) {
+    // Usually there are none.
+    client(data_dir).ask(&Ask::Remove, PATIENCE).ok();
+}

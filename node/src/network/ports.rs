@@ -1,0 +1,186 @@
+//! The published ports of a node's containers, computed from the replica. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddrV4;
+
+use swarm_model::endpoint::Balance;
+use swarm_model::id::NodeId;
+use swarm_model::port::{Port, Protocol, PublishMode};
+use swarm_model::service::Service;
+use swarm_model::task::Task;
+use swarm_model::view::View;
+use swarm_network::topology::PublishedPort;
+
+use super::topology::{addresses, takes_connections};
+
+/// A port of a node.
+type Key = (Protocol, u16);
+
+fn key(port: &Port) -> Key {
+    (port.protocol, port.published)
+}
+
+/// The containers that a port leads to. If none is ready, all of them count: one may still answer.
+#[derive(Default)]
+struct Targets {
+    /// Whether the number was declared. Others may go to another program, and the task gets a new one.
+    is_reserved: bool,
+    balance: Balance,
+    ready: Vec<SocketAddrV4>,
+    all: Vec<SocketAddrV4>,
+}
+
+/// The ports of node `own`: those of its own tasks, and those on which every node answers.
+pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<PublishedPort> {
+    let services = view.services.values().filter(|service| !service.removing);
+    let declared = services.flat_map(|service| {
+        let ports = service.spec.task_template.ports.iter().filter(|port| port.is_ingress());
+        ports.map(move |port| (key(port), service))
+    });
+    let owners: BTreeMap<Key, &Service> = declared.map(|(key, it)| (key, &**it)).collect();
+    // A port without tasks refuses connections.
+    let empty = |service: &Service| Targets {
+        is_reserved: true,
+        balance: service.spec.endpoint.balance,
+        ..Targets::default()
+    };
+    let mut found: BTreeMap<Key, Targets> =
+        owners.iter().map(|(key, service)| (*key, empty(service))).collect();
+    // During an update, some tasks have ports that their service gives up. Another one may have them already.
+    let is_owner = |task: &Task, port: &Port| {
+        let owner = owners.get(&key(port));
+        owner.map_or_else(|| !is_removed(view, task), |owner| owner.id == task.service)
+    };
+    for task in view.tasks.values().filter(|task| task.holds_node() && !task.ports().is_empty()) {
+        let Some((_, address)) = addresses(view, task).next() else { continue };
+        for port in task.ports().iter().filter(|port| !port.is_free()) {
+            let (leads_there, is_ready) = match port.mode {
+                PublishMode::Host => (task.node == Some(own), true),
+                PublishMode::Ingress => (
+                    task.status.runs() && is_owner(task, port),
+                    takes_connections(task, own, heard),
+                ),
+            };
+            if leads_there {
+                let targets = found.entry(key(port)).or_default();
+                targets.is_reserved |= task.template.ports.contains(port);
+                let target = SocketAddrV4::new(address, port.target);
+                targets.all.push(target);
+                targets.ready.extend(is_ready.then_some(target));
+            }
+        }
+    }
+    let port = |((protocol, published), targets): (Key, Targets)| {
+        let Targets { is_reserved, balance, ready, all } = targets;
+        let targets = if ready.is_empty() { all } else { ready };
+        PublishedPort { protocol, published, is_reserved, balance, targets }
+    };
+    found.into_iter().map(port).collect()
+}
+
+/// Whether the service of a task is gone, or goes.
+fn is_removed(view: &View, task: &Task) -> bool {
+    view.services.get(&task.service).is_none_or(|service| service.removing)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use swarm_model::address::Holder;
+    use swarm_model::id::{ObjectId, ServiceId, TaskId};
+    use swarm_model::meta::{Meta, Version};
+    use swarm_model::reference::NetworkReference;
+    use swarm_model::service::{ServiceMode, ServiceSpec};
+    use swarm_model::task_state::{DesiredState, ObservedState};
+    use swarm_model::task_template::TaskTemplate;
+
+    use super::*;
+    use crate::dispatch::assignments::testing;
+
+    const NETWORK: ObjectId = ObjectId::from_raw(7);
+    const HERE: NodeId = NodeId::from_raw(1);
+    const THERE: NodeId = NodeId::from_raw(2);
+    const AWAY: NodeId = NodeId::from_raw(3);
+
+    fn template(published: u16, mode: PublishMode) -> TaskTemplate {
+        let mut template = TaskTemplate::clone(&testing::task(1, "web").template);
+        let (name, aliases) = ("shop".to_owned(), Vec::new());
+        template.runtime.program_mut().networks =
+            vec![NetworkReference { network: NETWORK, name, aliases }];
+        template.ports = vec![Port { protocol: Protocol::Tcp, target: 80, published, mode }];
+        template
+    }
+
+    /// A service with one task on each of the nodes, with addresses that end with the number of the task.
+    fn add(
+        view: &mut View,
+        service: u128,
+        declared: &TaskTemplate,
+        tasks: &[(NodeId, &TaskTemplate)],
+    ) {
+        let id = ServiceId::from_raw(service);
+        let name = format!("s{service}").parse().expect("is a name");
+        let spec = ServiceSpec::new(name, ServiceMode::Global {}, declared.clone());
+        view.put_service(Service {
+            id,
+            meta: Meta::default(),
+            spec: Arc::new(spec),
+            previous_spec: None,
+            template_version: Version(1),
+            template: Arc::new(declared.clone()),
+            removing: false,
+            update: None,
+            schedule: None,
+            scaling: None,
+            created_by: None,
+        });
+        for (number, (node, template)) in (1..).zip(tasks) {
+            let mut task = testing::task(service * 10 + number, "web");
+            (task.service, task.node) = (id, Some(*node));
+            task.template = Arc::new((*template).clone());
+            task.status.state = ObservedState::Running;
+            let last = u8::try_from(service * 10 + number).expect("is small");
+            view.set_address(NETWORK, Holder::Task(task.id), Some([10, 0, 0, last].into()));
+            view.put_task(task);
+        }
+    }
+
+    /// The last parts of the addresses that each port of node `own` leads to.
+    fn leads(view: &View, own: NodeId) -> Vec<(u16, Vec<u8>)> {
+        let heard = BTreeSet::from([HERE, THERE]);
+        let last = |it: SocketAddrV4| it.ip().octets()[3];
+        let port = |it: PublishedPort| (it.published, it.targets.into_iter().map(last).collect());
+        of(view, own, &heard).into_iter().map(port).collect()
+    }
+
+    #[test]
+    fn every_node_leads_to_all_ready_tasks_and_the_others_only_to_their_own() {
+        let mut view = View::default();
+        let (shared, own) = (template(80, PublishMode::Ingress), template(81, PublishMode::Host));
+        add(&mut view, 1, &shared, &[(HERE, &shared), (THERE, &shared), (AWAY, &shared)]);
+        add(&mut view, 2, &own, &[(HERE, &own), (THERE, &own)]);
+        assert_eq!(leads(&view, HERE), [(80, vec![11, 12]), (81, vec![21])]);
+        assert_eq!(leads(&view, THERE), [(80, vec![11, 12]), (81, vec![22])]);
+
+        // A task that has to stop gets no new connections.
+        let mut ending = view.tasks[&TaskId::from_raw(11)].as_ref().clone();
+        ending.desired = DesiredState::Shutdown;
+        view.put_task(ending);
+        assert_eq!(leads(&view, HERE)[0], (80, vec![12]));
+        let mut service = view.services[&ServiceId::from_raw(1)].as_ref().clone();
+        service.removing = true;
+        view.put_service(service);
+        assert_eq!(leads(&view, HERE), [(81, vec![21])]);
+    }
+
+    #[test]
+    fn an_update_keeps_the_old_port_until_another_service_has_it() {
+        let mut view = View::default();
+        let [old, new] = [80, 81].map(|published| template(published, PublishMode::Ingress));
+        add(&mut view, 1, &new, &[(HERE, &old), (THERE, &new)]);
+        assert_eq!(leads(&view, HERE), [(80, vec![11]), (81, vec![12])]);
+        add(&mut view, 2, &old, &[]);
+        assert_eq!(leads(&view, HERE), [(80, vec![]), (81, vec![12])]);
+    }
+}

@@ -1,0 +1,70 @@
+//! Published ports that other programs of a node have. Gossip tells all nodes, so that users see it everywhere.
+
+use bytes::Bytes;
+use swarm_model::port::HostPort;
+use swarm_model::service::Service;
+use swarm_net::gossip::StatusKey;
+use swarm_network::control::TakenPort;
+
+use crate::core::Core;
+
+/// One line for each port: the port, and who has it.
+fn lines(ports: &[TakenPort]) -> String {
+    let line = |taken: &TakenPort| {
+        let port = HostPort { number: taken.port, protocol: taken.protocol };
+        let holder = match (&taken.program, taken.process) {
+            (Some(program), Some(process)) => format!("{program} (process {process})"),
+            _ => "another program".to_owned(),
+        };
+        format!("{port} {holder}\n")
+    };
+    ports.iter().map(line).collect()
+}
+
+/// Publishes the ports if they have changed. `told` is what was published last.
+pub(super) fn tell(core: &Core, ports: &[TakenPort], told: &mut String) {
+    let now = lines(ports);
+    if now == *told {
+        return;
+    }
+    if now.is_empty() {
+        tracing::info!("all published ports are free on this node again");
+        core.gossip.retract(StatusKey::TakenPorts);
+    } else {
+        tracing::warn!(ports = now.trim_end(), "other programs have published ports of this node");
+        let value = Bytes::copy_from_slice(now.as_bytes());
+        if let Err(error) = core.gossip.publish(StatusKey::TakenPorts, value) {
+            tracing::debug!(%error, "the taken ports are not gossiped");
+        }
+    }
+    *told = now;
+}
+
+/// The ports of `service` among those in `lines`, with the programs that have them.
+pub(crate) fn of<'a>(
+    service: &'a Service,
+    lines: &'a str,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let is_own = |port: &str| {
+        service.spec.task_template.ports.iter().any(|own| own.host().to_string() == port)
+    };
+    lines.lines().filter_map(|line| line.split_once(' ')).filter(move |(port, _)| is_own(port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use swarm_model::port::Protocol;
+
+    #[test]
+    fn each_port_has_a_line_with_its_program() {
+        let taken = |port, program: Option<&str>| TakenPort {
+            protocol: Protocol::Tcp,
+            port,
+            program: program.map(str::to_owned),
+            process: program.map(|_| 812),
+        };
+        let ports = [taken(80, Some("nginx")), taken(81, None)];
+        assert_eq!(lines(&ports), "80/tcp nginx (process 812)\n81/tcp another program\n");
+    }
+}

@@ -1,0 +1,106 @@
+//! The state of a node's networks, computed from the replica. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use swarm_model::address::Holder;
+use swarm_model::endpoint::EndpointMode;
+use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::ingress::INGRESS;
+use swarm_model::service::Service;
+use swarm_model::task::Task;
+use swarm_model::view::View;
+use swarm_network::topology::{self, Endpoint, LocalTask, Network, Topology};
+
+use super::frames_port::for_frames;
+use super::{hostname, ports};
+
+/// The networks as node `own` needs them. `heard` are the other nodes that gossip can reach: tasks elsewhere do
+/// not get connections, even if there is no leader to notice that.
+pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology {
+    let mut topology = Topology::default();
+    for (id, spec) in view.networks() {
+        let Some(subnet) = view.subnet(id) else { continue };
+        // Containers that only have ports in common are no neighbours.
+        let is_isolated = spec.name.as_str() == INGRESS;
+        let services = view.services.values().filter(|_service| !is_isolated);
+        let services = services.filter_map(|it| service(view, id, it, own, heard));
+        let network = Network {
+            name: spec.name.to_string(),
+            subnet,
+            is_internal: spec.internal,
+            is_isolated,
+            services: services.collect(),
+        };
+        topology.networks.insert(id, network);
+    }
+    for task in view.tasks.values().filter(|task| task.holds_node()) {
+        let addresses: BTreeMap<_, _> = addresses(view, task).collect();
+        match task.node {
+            _ if addresses.is_empty() => {}
+            Some(node) if node == own => {
+                drop(topology.tasks.insert(task.id, local(task, addresses)))
+            }
+            Some(node) => topology.remote.extend(addresses.into_values().map(|it| (it, node))),
+            None => {}
+        }
+    }
+    let others = view.nodes.values().filter(|node| node.id != own);
+    let place = |addr: &str| addr.parse::<SocketAddr>().ok().map(for_frames);
+    topology.peers = others.filter_map(|it| Some((it.id, place(&it.status.addr)?))).collect();
+    topology.ports = ports::of(view, own, heard);
+    topology
+}
+
+/// The addresses of a task, by network.
+pub(super) fn addresses<'a>(
+    view: &'a View,
+    task: &'a Task,
+) -> impl Iterator<Item = (ObjectId, core::net::Ipv4Addr)> + 'a {
+    let networks = task.template.runtime.program().networks.iter().map(|it| it.network);
+    view.addresses_of(Holder::Task(task.id), networks)
+}
+
+fn local(task: &Task, addresses: BTreeMap<ObjectId, core::net::Ipv4Addr>) -> LocalTask {
+    let container = task.template.runtime.container();
+    let dns = container.and_then(|container| container.dns.clone()).unwrap_or_default();
+    let ports = task.ports().iter().map(|port| (port.protocol, port.target)).collect();
+    LocalTask { addresses, ports, resolvers: dns.servers }
+}
+
+/// Whether a task can serve, as far as node `own` knows.
+pub(super) fn takes_connections(task: &Task, own: NodeId, heard: &BTreeSet<NodeId>) -> bool {
+    task.takes_work() && task.node.is_some_and(|node| node == own || heard.contains(&node))
+}
+
+/// The topology of a service in `network`; `None` if the service does not use this network.
+fn service(
+    view: &View,
+    network: ObjectId,
+    service: &Service,
+    own: NodeId,
+    heard: &BTreeSet<NodeId>,
+) -> Option<topology::Service> {
+    let joined = &service.template.runtime.program().networks;
+    let reference = joined.iter().find(|it| it.network == network)?;
+    let address = view.addresses.get(&(network, Holder::Service(service.id)));
+    let endpoint = service.spec.endpoint;
+    let member = |task: &std::sync::Arc<Task>| {
+        let address = *view.addresses.get(&(network, Holder::Task(task.id)))?;
+        let is_ready = takes_connections(task, own, heard);
+        task.status.runs().then(|| Endpoint {
+            slot: task.slot.to_string(),
+            address,
+            is_ready,
+            hostname: hostname::of(view, task),
+        })
+    };
+    Some(topology::Service {
+        name: service.spec.name.to_string(),
+        address: address.copied().filter(|_address| endpoint.mode == EndpointMode::Vip),
+        balance: endpoint.balance,
+        aliases: reference.aliases.iter().map(ToString::to_string).collect(),
+        tasks: view.tasks_of(service.id).filter_map(member).collect(),
+        ports: service.template.ports.iter().map(|port| (port.protocol, port.target)).collect(),
+    })
+}

@@ -1,0 +1,76 @@
+//! Keeps space on the disk free: large writes stop before the disk is full.
+
+use std::os::fd::AsFd;
+
+use rustix::fs::fstatvfs;
+use rustix::io::Errno;
+
+/// Number of bytes that large writes leave free on the disk, so that the cluster's own small ones succeed.
+pub const RESERVE_BYTES: u64 = 256 << 20;
+
+/// The free space is checked again after this many bytes.
+const LOOK_EVERY: u64 = 32 << 20;
+
+/// The free space is also checked again after this many files and directories: empty ones need space, too, and
+/// each may add all of its parent directories.
+const LOOK_EVERY_FILES: u64 = 64;
+/// Large writes leave one in this many of the disk's inodes free.
+pub const FILES_SHARE: u64 = 100;
+
+/// Counts written data, and checks the free space from time to time.
+#[derive(Debug, Clone)]
+pub struct DiskReserve {
+    reserve: u64,
+    written: u64,
+    look_at: u64,
+    files: u64,
+}
+
+impl DiskReserve {
+    /// Keeps `reserve` bytes free.
+    pub fn new(reserve: u64) -> Self {
+        Self { reserve, written: 0, look_at: 0, files: 0 }
+    }
+
+    /// The same as [`DiskReserve::new`], but without a check for the first `bytes` bytes and the first few files.
+    pub fn beyond(bytes: u64, reserve: u64) -> Self {
+        Self { reserve, written: 0, look_at: bytes, files: 1 }
+    }
+
+    /// Number of bytes written.
+    pub fn written(&self) -> u64 {
+        self.written
+    }
+
+    /// Counts `bytes` that were written to the disk of `file`.
+    ///
+    /// # Errors
+    /// [`Errno::NOSPC`] if less than the reserve is free.
+    pub fn take(&mut self, file: impl AsFd, bytes: u64) -> Result<(), Errno> {
+        self.written += bytes;
+        if self.written >= self.look_at {
+            self.look_at = self.written + LOOK_EVERY;
+            return self.look(file);
+        }
+        Ok(())
+    }
+
+    /// Counts a new file or directory on the disk of `dir`, regardless of its size.
+    ///
+    /// # Errors
+    /// [`Errno::NOSPC`] as above, or if the disk is close to its maximum number of files.
+    pub fn take_file(&mut self, dir: impl AsFd) -> Result<(), Errno> {
+        self.files += 1;
+        if self.files % LOOK_EVERY_FILES == 1 { self.look(dir) } else { Ok(()) }
+    }
+
+    fn look(&self, file: impl AsFd) -> Result<(), Errno> {
+        let disk = fstatvfs(file)?;
+        let is_full = disk.f_bavail.saturating_mul(disk.f_frsize) < self.reserve;
+        // Some file systems have no limit, and report 0.
+        if is_full || disk.f_favail < disk.f_files / FILES_SHARE {
+            return Err(Errno::NOSPC);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,64 @@
+//! Addresses in networks, and their owners.
+
+use core::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{ObjectId, ServiceId, TaskId};
+use crate::kind::network::PREFIX;
+use crate::network::NetworkSpec;
+use crate::object::{Declaration as _, ObjectSpec};
+use crate::subnet::Subnet;
+use crate::view::View;
+
+/// The owner of an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Holder {
+    /// No owner: records the address that was assigned last. The search for a free address starts after it, so
+    /// that addresses are not reused soon.
+    Last,
+    /// A service, for its whole life: its virtual address.
+    Service(ServiceId),
+    /// A task, until it has ended.
+    Task(TaskId),
+}
+
+impl View {
+    /// The subnet of a network.
+    pub fn subnet(&self, network: ObjectId) -> Option<Subnet> {
+        let ObjectSpec::Network(spec) = &self.objects.get(&network)?.spec else { return None };
+        let last = self.addresses.get(&(network, Holder::Last));
+        spec.subnet.or_else(|| Some(Subnet::around(*last?, PREFIX)))
+    }
+
+    /// All networks with their ids.
+    pub fn networks(&self) -> impl Iterator<Item = (ObjectId, &NetworkSpec)> {
+        self.objects.values().filter_map(|it| Some((it.id, NetworkSpec::of(&it.spec)?)))
+    }
+
+    /// The addresses of `holder`, by network.
+    pub fn addresses_of(
+        &self,
+        holder: Holder,
+        networks: impl IntoIterator<Item = ObjectId>,
+    ) -> impl Iterator<Item = (ObjectId, Ipv4Addr)> {
+        let address = move |id| Some((id, *self.addresses.get(&(id, holder))?));
+        networks.into_iter().filter_map(address)
+    }
+
+    /// Assigns an address to `holder`; `None` removes its address.
+    pub fn set_address(&mut self, network: ObjectId, holder: Holder, address: Option<Ipv4Addr>) {
+        let before = match address {
+            Some(address) => self.addresses.insert((network, holder), address),
+            None => self.addresses.remove(&(network, holder)),
+        };
+        if holder != Holder::Last {
+            if let Some(before) = before {
+                self.taken.remove(&(network, before));
+            }
+            if let Some(address) = address {
+                self.taken.insert((network, address));
+            }
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The answer of `swarm service explain`: where the tasks of a service can run, and why some of them do not run.
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{NodeId, ServiceId};
+use crate::placement::Preference;
+use crate::slot::Slot;
+use crate::units::{Bytes, MilliCpu, Timestamp};
+
+/// The explanation for one service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct Explanation {
+    /// The service.
+    #[serde(rename = "ServiceID")]
+    pub service: ServiceId,
+    /// Its name.
+    pub service_name: String,
+    /// Why no node is suitable for one more task, in one line; empty if there is one.
+    pub refusal: String,
+    /// The services for which one more task would wait, regardless of free resources; may be empty.
+    #[serde(default)]
+    pub waits_for: String,
+    /// Tasks that do not run, with the reason: those that wait, and those that are not restarted.
+    pub waiting: Vec<Waiting>,
+    /// Tasks that can run on one node only, because the data of their volumes are there.
+    #[serde(default)]
+    pub bound: Vec<Waiting>,
+    /// Tasks on nodes whose probes fail, with the output of the probes.
+    #[serde(default)]
+    pub unready: Vec<Waiting>,
+    /// The tasks of lower priority that would be stopped for one more task; may be empty.
+    #[serde(default)]
+    pub preemption: String,
+    /// The result for one more task on each node, the best node first.
+    pub nodes: Vec<NodeVerdict>,
+}
+
+/// A task that does not run, with the reason.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct Waiting {
+    /// Its slot.
+    pub slot: Slot,
+    /// Since when it waits.
+    pub since: Timestamp,
+    /// The reason.
+    pub reason: String,
+    /// The time of its start, if it waits for a time.
+    #[serde(default)]
+    pub until: Option<Timestamp>,
+}
+
+/// The result for one more task on one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct NodeVerdict {
+    /// The node.
+    #[serde(rename = "NodeID")]
+    pub node: NodeId,
+    /// Its host name.
+    pub hostname: String,
+    /// Every reason why the node is not suitable; empty if it is.
+    pub refusals: Vec<String>,
+    /// Its score.
+    pub score: Score,
+}
+
+/// The score of a node: first its preferences, then whether it is the last choice, then its tasks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct Score {
+    /// The score for each preference, in order of precedence.
+    pub preferences: Vec<PreferenceScore>,
+    /// Whether five tasks of the service failed there within five minutes.
+    pub last_choice: bool,
+    /// Number of tasks of the service there.
+    pub service_tasks: u32,
+    /// Number of tasks of all services there.
+    pub tasks: u32,
+    /// CPU that can still be reserved; only relevant for `binpack`.
+    #[serde(rename = "FreeCPUMilli")]
+    pub free_cpu: MilliCpu,
+    /// Memory that can still be reserved; only relevant for `binpack`.
+    #[serde(rename = "FreeMemoryBytes")]
+    pub free_memory: Bytes,
+}
+
+/// The score of one node for one preference.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct PreferenceScore {
+    /// `spread`: number of tasks of the service on the nodes with the same value (and the same values for the
+    /// preceding preferences). Fewer are better.
+    pub tasks: u32,
+    /// The preference, as it is written.
+    #[cfg_attr(feature = "schema", schema(value_type = String))]
+    pub preference: Preference,
+    /// `spread`: the node's value, empty if it has none. An affinity: its weight if the node meets it, otherwise
+    /// zero. `binpack`: how full the node is, as the sum of CPU and memory in thousandths.
+    pub value: String,
+}

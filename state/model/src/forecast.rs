@@ -1,0 +1,162 @@
+//! The results of `swarm plan` and `swarm rebalance`: what a change would do.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{ServiceId, TaskId};
+use crate::meta::{Revision, Version};
+use crate::place::Place;
+use crate::slot::Slot;
+use crate::units::Timestamp;
+
+/// The effect of a change if nothing else happens.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct Forecast {
+    /// The revision on which it is based, for `if_revision`.
+    pub revision: Revision,
+    /// Whether everything is settled at its end; otherwise the forecast reached a limit.
+    pub finished: bool,
+    /// Time from the change to the last step, if tasks start at once.
+    pub lasts_ms: u64,
+    /// The services that the change affects.
+    pub services: Vec<ServiceForecast>,
+    /// The steps in order.
+    pub steps: Vec<Step>,
+    /// Number of further steps, which are only counted in `services`.
+    pub left_out: u64,
+}
+
+impl Forecast {
+    /// Whether the result is good: everything desired runs at the end, no update ended early, and the new runs are
+    /// complete. False if the forecast reached a limit.
+    pub fn is_well(&self) -> bool {
+        let is_well = |service: &ServiceForecast| {
+            let ends = ["", "completed", "canary", "rollback_completed"]
+                .contains(&service.update.as_str());
+            let done = service.run.as_ref().is_none_or(|run| run.state == "complete");
+            service.waiting == 0 && (ends || !service.named) && !service.turns_back && done
+        };
+        self.finished && self.services.iter().all(is_well)
+    }
+}
+
+/// The kind of a step in a slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum StepKind {
+    /// A task is stopped to make room for one of higher priority.
+    Preempt,
+    /// A task is stopped and not replaced. A successful task of a job is not reported as a step, but counted for
+    /// its run.
+    Stop,
+    /// A task starts.
+    Start,
+    /// A running task is replaced by one of another version.
+    Replace,
+    /// A task is replaced by one on another node.
+    Move,
+    /// A task has no node, or cannot leave the node that it should leave.
+    Wait,
+}
+
+/// One step of a forecast.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct Step {
+    /// Time after the change.
+    pub after_ms: u64,
+    /// The batch of its service's update, from 1; 0 if it is not part of an update.
+    pub batch: u32,
+    /// Its kind.
+    pub kind: StepKind,
+    /// The service.
+    #[serde(rename = "ServiceID")]
+    pub service: ServiceId,
+    /// Service and slot, as shown in lists.
+    pub name: String,
+    /// The slot.
+    pub slot: Slot,
+    /// The current task that is stopped by this step, if any.
+    #[serde(rename = "TaskID")]
+    pub task: Option<TaskId>,
+    /// The previous node of the slot.
+    pub from: Option<Place>,
+    /// The new node of the slot.
+    pub to: Option<Place>,
+    /// Why it waits, or for which task it is stopped; may be empty.
+    pub reason: String,
+}
+
+/// The forecast for one service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct ServiceForecast {
+    /// The service.
+    #[serde(rename = "ID")]
+    pub id: ServiceId,
+    /// Its name.
+    pub name: String,
+    /// Whether the change refers to it.
+    pub named: bool,
+    /// Number of steps of each kind.
+    pub steps: BTreeMap<StepKind, u64>,
+    /// Number of tasks that do not change.
+    pub unchanged: u64,
+    /// Number of tasks that have no node at the end, or cannot leave a node that they should leave.
+    pub waiting: u64,
+    /// The final state of its update, as in `UpdateStatus`; empty if it has none.
+    pub update: String,
+    /// The reason for that state.
+    pub reason: String,
+    /// Whether the update is rolled back automatically.
+    pub turns_back: bool,
+    /// The run of a job that begins with the change.
+    pub run: Option<RunForecast>,
+    /// The next due time of a scheduled job to which the change refers.
+    pub next_run_at: Option<Timestamp>,
+}
+
+/// The forecast for a job's run, whose programs are assumed to succeed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct RunForecast {
+    /// Its number.
+    pub number: u64,
+    /// Its final state, as shown in lists.
+    pub state: String,
+    /// The reason; may be empty.
+    pub reason: String,
+    /// Number of slots that must succeed.
+    pub completions: u32,
+    /// Number of slots that do succeed.
+    pub succeeded: u32,
+}
+
+/// A proposed move of one task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct Move {
+    /// The task.
+    #[serde(rename = "TaskID")]
+    pub task: TaskId,
+    /// Its version.
+    pub version: Version,
+    /// Service and slot.
+    pub name: String,
+    /// Its current node.
+    pub from: Place,
+    /// The node for its replacement.
+    pub to: Place,
+    /// The difference that the move reduces.
+    pub gain: u64,
+    /// A description of that difference.
+    pub reason: String,
+}

@@ -1,0 +1,148 @@
+//! Networks: their subnets, and the addresses of services and tasks.
+//!
+//! Which address is given follows from the state alone, so all replicas choose the same one.
+
+use core::net::Ipv4Addr;
+
+use swarm_model::address::Holder;
+use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::ingress::{self, INGRESS_ID};
+use swarm_model::kind::Kind;
+use swarm_model::network::{NetworkSpec, POOL, PREFIX};
+use swarm_model::object::{Declaration as _, ObjectSpec};
+use swarm_model::outcome::Rejection;
+use swarm_model::spec_error::SpecError;
+use swarm_model::subnet::Subnet;
+use swarm_model::task::Task;
+use swarm_model::task_template::TaskTemplate;
+
+use super::Change;
+
+fn invalid(reason: String) -> Rejection {
+    Rejection::Invalid { kind: Kind::Network, error: SpecError::new("Subnet", reason) }
+}
+
+impl Change<'_> {
+    /// Gives a new network its subnet. Other objects need nothing.
+    pub(super) fn lay_out(&mut self, id: ObjectId, spec: &ObjectSpec) -> Result<(), Rejection> {
+        let Some(spec) = NetworkSpec::of(spec) else { return Ok(()) };
+        let known = self.view.networks().filter_map(|(id, it)| Some((self.view.subnet(id)?, it)));
+        let known: Vec<(Subnet, String)> =
+            known.map(|(subnet, it)| (subnet, it.name.to_string())).collect();
+        let taken = |wanted: Subnet| known.iter().find(|(subnet, _)| subnet.overlaps(wanted));
+        let subnet = match spec.subnet {
+            Some(wanted) => match taken(wanted) {
+                Some((subnet, name)) => {
+                    return Err(invalid(format!(
+                        "{wanted} overlaps with {subnet} of network {name}"
+                    )));
+                }
+                None => wanted,
+            },
+            None => {
+                let free = POOL.parts(PREFIX).find(|part| taken(*part).is_none());
+                let full = || {
+                    invalid(format!(
+                        "no subnet in {POOL} is free: choose another one with --subnet"
+                    ))
+                };
+                free.ok_or_else(full)?
+            }
+        };
+        self.view.set_address(id, Holder::Last, Some(subnet.first()));
+        Ok(())
+    }
+
+    /// Creates the network for ingress ports if `template` needs it and it does not exist. Call it after all
+    /// checks: a refused command must not create networks.
+    pub(super) fn declare_ingress(&mut self, template: &TaskTemplate) -> Result<(), Rejection> {
+        let mut networks = template.runtime.program().networks.iter();
+        if self.view.objects.contains_key(&INGRESS_ID)
+            || !networks.any(|it| it.network == INGRESS_ID)
+        {
+            return Ok(());
+        }
+        self.create_object(INGRESS_ID, &ingress::network().into()).map(drop)
+    }
+
+    /// Refuses another subnet for an existing network.
+    pub(super) fn keep_subnet(&self, id: ObjectId, spec: &ObjectSpec) -> Result<(), Rejection> {
+        let Some(spec) = NetworkSpec::of(spec) else { return Ok(()) };
+        match (spec.subnet, self.view.subnet(id)) {
+            (Some(wanted), Some(subnet)) if wanted != subnet => {
+                Err(invalid(format!("the subnet {subnet} of a network cannot change")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Forgets the addresses in a removed network.
+    pub(super) fn clear_network(&mut self, id: ObjectId) {
+        let all =
+            self.view.addresses.range((id, Holder::Last)..).take_while(|((of, _), _)| *of == id);
+        let holders: Vec<Holder> = all.map(|((_, holder), _)| *holder).collect();
+        holders.into_iter().for_each(|holder| self.view.set_address(id, holder, None));
+    }
+
+    /// Gives a service its virtual addresses. It keeps them even if it leaves a network for some time.
+    pub(super) fn address_service(&mut self, id: ServiceId, template: &TaskTemplate) {
+        for network in template.runtime.program().networks.iter().map(|it| it.network) {
+            self.give(network, Holder::Service(id));
+        }
+    }
+
+    /// Takes the virtual addresses of a deleted service back.
+    pub(super) fn forget_service_addresses(&mut self, id: ServiceId) {
+        let networks: Vec<ObjectId> = self.view.networks().map(|(id, _)| id).collect();
+        for network in networks {
+            self.view.set_address(network, Holder::Service(id), None);
+        }
+    }
+
+    /// Gives a new task its addresses, and takes them back when it has ended.
+    pub(super) fn address_task(&mut self, task: &Task) {
+        for network in task.template.runtime.program().networks.iter().map(|it| it.network) {
+            if task.takes_slot() {
+                self.give(network, Holder::Task(task.id));
+            }
+        }
+        if !task.takes_slot() {
+            self.forget_task_addresses(task);
+        }
+    }
+
+    /// Takes the addresses of a task back.
+    pub(super) fn forget_task_addresses(&mut self, task: &Task) {
+        for network in task.template.runtime.program().networks.iter().map(|it| it.network) {
+            self.view.set_address(network, Holder::Task(task.id), None);
+        }
+    }
+
+    /// Gives `holder` the next free address of a network. If none is free, a task stays without one, and its node
+    /// reports that.
+    fn give(&mut self, network: ObjectId, holder: Holder) {
+        let Some(subnet) = self.view.subnet(network) else { return };
+        if self.view.addresses.contains_key(&(network, holder)) {
+            return;
+        }
+        let last = self.view.addresses.get(&(network, Holder::Last));
+        let last = last.copied().unwrap_or_else(|| subnet.first());
+        let Some(next) = self.next_free(network, subnet, last) else { return };
+        self.view.set_address(network, holder, Some(next));
+        self.view.set_address(network, Holder::Last, Some(next));
+    }
+
+    /// The first free address after `last`. At the end of the subnet, the search continues at its beginning. The
+    /// first and the last address of a subnet are reserved.
+    fn next_free(&self, network: ObjectId, subnet: Subnet, last: Ipv4Addr) -> Option<Ipv4Addr> {
+        let (start, size) = (u64::from(u32::from(subnet.first())), subnet.size());
+        let offset = u64::from(u32::from(last)).saturating_sub(start);
+        let usable = size.saturating_sub(2);
+        let address = |step: u64| {
+            let place = (offset + step) % usable + 1;
+            u32::try_from(start + place).ok().map(Ipv4Addr::from)
+        };
+        let is_free = |it: &Ipv4Addr| !self.view.taken.contains(&(network, *it));
+        (0..usable).filter_map(address).find(is_free)
+    }
+}
