@@ -2,7 +2,8 @@
 
 use swarm_model::fuzz::Target;
 
-use crate::names;
+use crate::{frames, names};
 
 /// The decoders of this crate.
-pub const TARGETS: &[Target] = &[names::fuzz::QUESTION, names::fuzz::ANSWER];
+pub const TARGETS: &[Target] =
+    &[names::fuzz::QUESTION, names::fuzz::ANSWER, frames::fuzz::FRAME, frames::fuzz::CONTENTS];

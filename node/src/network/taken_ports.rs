@@ -14,7 +14,8 @@ fn lines(ports: &[TakenPort]) -> String {
         let port = HostPort { number: taken.port, protocol: taken.protocol };
         let holder = match (&taken.program, taken.process) {
             (Some(program), Some(process)) => format!("{program} (process {process})"),
-            _ => "another program".to_owned(),
+            (Some(program), None) => program.clone(),
+            (None, _) => "another program".to_owned(),
         };
         format!("{port} {holder}\n")
     };

@@ -2,6 +2,8 @@
 //!
 //! See docs/design/network.md for the format and its rules.
 
+pub(crate) mod fuzz;
+mod key;
 mod message;
 mod packet;
 mod replay;

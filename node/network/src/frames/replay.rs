@@ -25,6 +25,11 @@ impl Window {
         (usize::try_from(at / BITS).unwrap_or(0), 1 << (at % BITS))
     }
 
+    /// Whether this is the highest counter so far.
+    pub(super) fn is_newest(&self, counter: u64) -> bool {
+        self.next.checked_sub(1) == Some(counter)
+    }
+
     /// Records a counter. Returns whether it is new. Only authentic frames may be recorded.
     pub(super) fn take(&mut self, counter: u64) -> bool {
         if counter.saturating_add(WINDOW) < self.next || counter == u64::MAX {

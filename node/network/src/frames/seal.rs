@@ -2,18 +2,17 @@
 //!
 //! A receiver draws a ticket for each sender: a secret, and the number by which the receiver recognizes the
 //! sender's frames. It sends the ticket over the mesh. Sender and receiver derive the key from the secret and the
-//! sender's start. A counter is therefore never used twice with a key, even if a ticket is delivered again after
-//! the sender has restarted.
+//! sender's start. The frames to a node have one counter for all its tickets. A counter is therefore never used twice
+//! with a key, even if a ticket is delivered again, before or after the sender has restarted.
 
 use std::fmt;
-use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use ring::aead::{AES_128_GCM, Aad, Algorithm, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
-use ring::hkdf::{HKDF_SHA256, Salt};
+use ring::aead::{AES_128_GCM, Aad, Algorithm, CHACHA20_POLY1305, Nonce};
 use serde::{Deserialize, Serialize};
 
+use super::key::Keys;
 use super::replay::Window;
 
 /// The first byte of a frame. QUIC packets have the second highest bit set, so both can share a port.
@@ -24,8 +23,6 @@ const HEAD: usize = 12;
 const TAG: usize = 16;
 /// Length of everything in a frame besides its content.
 pub(crate) const AROUND: usize = HEAD + TAG;
-/// Separates these keys from all others.
-const CONTEXT: &[u8] = b"swarm frames of containers, version 1";
 
 /// The cipher of frames. The receiver chooses the faster one for its processor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,11 +76,9 @@ impl fmt::Debug for Ticket {
 }
 
 impl Ticket {
-    /// The key for the frames of a sender with this start.
-    fn key(&self, sender: Start) -> Option<LessSafeKey> {
-        let secret = Salt::new(HKDF_SHA256, &sender.0).extract(&self.secret);
-        let material = secret.expand(&[CONTEXT], self.cipher.algorithm()).ok()?;
-        Some(LessSafeKey::new(UnboundKey::from(material)))
+    /// The keys for the frames of a sender with this start.
+    fn keys(&self, sender: Start) -> Keys {
+        Keys::new(&self.secret, &sender.0, self.cipher.algorithm())
     }
 }
 
@@ -97,14 +92,16 @@ fn nonce(counter: u64) -> Nonce {
 #[derive(Debug)]
 pub(crate) struct Sealer {
     ticket: Ticket,
-    key: LessSafeKey,
-    counter: AtomicU64,
+    keys: Mutex<Keys>,
+    counter: Arc<AtomicU64>,
+    count: AtomicU64,
 }
 
 impl Sealer {
-    /// `own` is the start of this process. Returns `None` if the ticket is invalid.
-    pub(crate) fn new(ticket: &Ticket, own: Start) -> Option<Self> {
-        Some(Self { ticket: ticket.clone(), key: ticket.key(own)?, counter: AtomicU64::new(0) })
+    /// `own` is the start of this process, and `counter` that of all its frames to the node.
+    pub(crate) fn new(ticket: &Ticket, own: Start, counter: Arc<AtomicU64>) -> Self {
+        let keys = Mutex::new(ticket.keys(own));
+        Self { ticket: ticket.clone(), keys, counter, count: AtomicU64::new(0) }
     }
 
     /// Whether it was created for this ticket.
@@ -114,22 +111,27 @@ impl Sealer {
 
     /// The number of frames so far.
     pub(crate) fn count(&self) -> u64 {
-        self.counter.load(Ordering::Relaxed)
+        self.count.load(Ordering::Relaxed)
     }
 
     /// Encrypts a frame and appends it to `out`. Its content is given in two parts.
     pub(crate) fn seal(&self, content: [&[u8]; 2], out: &mut Vec<u8>) {
         let counter = self.counter.fetch_add(1, Ordering::Relaxed);
+        self.count.fetch_add(1, Ordering::Relaxed);
         let start = out.len();
         out.extend(self.ticket.number.to_be_bytes());
         out[start] = KIND;
         out.extend(counter.to_be_bytes());
         content.iter().for_each(|part| out.extend_from_slice(part));
         let (head, body) = out[start..].split_at_mut(HEAD);
-        match self.key.seal_in_place_separate_tag(nonce(counter), Aad::from(head), body) {
-            Ok(tag) => out.extend_from_slice(tag.as_ref()),
+        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let tag = keys.with(counter, |key| {
+            key.seal_in_place_separate_tag(nonce(counter), Aad::from(head), body).ok()
+        });
+        match tag {
+            Some(tag) => out.extend_from_slice(tag.as_ref()),
             // This happens only with contents of many gigabytes.
-            Err(_too_long) => out.truncate(start),
+            None => out.truncate(start),
         }
     }
 }
@@ -137,16 +139,20 @@ impl Sealer {
 /// Decrypts the frames from one node.
 #[derive(Debug)]
 pub(crate) struct Opener {
-    key: LessSafeKey,
     count: AtomicU64,
-    window: Mutex<Window>,
+    state: Mutex<(Keys, Window)>,
 }
 
 impl Opener {
-    /// `sender` is the start of the sending process. Returns `None` if the ticket is invalid.
-    pub(crate) fn new(ticket: &Ticket, sender: Start) -> Option<Self> {
-        let (count, window) = Default::default();
-        Some(Self { key: ticket.key(sender)?, count, window })
+    /// `sender` is the start of the sending process.
+    pub(crate) fn new(ticket: &Ticket, sender: Start) -> Self {
+        let state = Mutex::new((ticket.keys(sender), Window::default()));
+        Self { count: AtomicU64::new(0), state }
+    }
+
+    /// Whether no frame with a higher counter was opened.
+    pub(crate) fn is_newest(&self, counter: u64) -> bool {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).1.is_newest(counter)
     }
 
     /// The number of frames that were opened.
@@ -166,8 +172,9 @@ impl Opener {
     pub(crate) fn open<'a>(&self, datagram: &'a mut [u8]) -> Option<(u64, &'a [u8])> {
         let (head, body) = datagram.split_at_mut_checked(HEAD)?;
         let counter = u64::from_be_bytes(*head.last_chunk()?);
-        let content = self.key.open_in_place(nonce(counter), Aad::from(&*head), body).ok()?;
-        let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
+        let (keys, window) = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let content = keys
+            .with(counter, |key| key.open_in_place(nonce(counter), Aad::from(&*head), body).ok())?;
         if !window.take(counter) {
             return None;
         }
@@ -189,8 +196,8 @@ mod tests {
     #[test]
     fn a_frame_opens_once_and_only_with_the_keys_of_both_starts() {
         for cipher in [Cipher::Aes, Cipher::ChaCha] {
-            let sealer = Sealer::new(&ticket(cipher), OWN).unwrap();
-            let opener = Opener::new(&ticket(cipher), OWN).unwrap();
+            let sealer = Sealer::new(&ticket(cipher), OWN, Arc::default());
+            let opener = Opener::new(&ticket(cipher), OWN);
             let mut frames = [Vec::new(), Vec::new()];
             frames.iter_mut().for_each(|frame| sealer.seal([b"pa", b"cket"], frame));
             assert_ne!(frames[0][HEAD..], frames[1][HEAD..], "the counter changes the key stream");
@@ -204,7 +211,7 @@ mod tests {
                 changed[at] ^= 1;
                 assert_eq!(opener.open(&mut changed), None, "byte {at}");
             }
-            let restarted = Opener::new(&ticket(cipher), Start([2; 16])).unwrap();
+            let restarted = Opener::new(&ticket(cipher), Start([2; 16]));
             assert_eq!(restarted.open(&mut second.clone()), None);
             assert_eq!(opener.open(&mut second.clone()), Some((1, &b"packet"[..])));
         }
@@ -215,8 +222,8 @@ mod tests {
         let quic = [0x40; 64];
         assert_eq!(Opener::number(&quic), None);
         let mut frame = Vec::new();
-        Sealer::new(&ticket(Cipher::Aes), OWN).unwrap().seal([b"x", b""], &mut frame);
-        let opener = Opener::new(&ticket(Cipher::Aes), OWN).unwrap();
+        Sealer::new(&ticket(Cipher::Aes), OWN, Arc::default()).seal([b"x", b""], &mut frame);
+        let opener = Opener::new(&ticket(Cipher::Aes), OWN);
         for length in 0..frame.len() {
             assert_eq!(opener.open(&mut frame[..length].to_vec()), None);
             assert_eq!(Opener::number(&frame[..length]).is_some(), length > HEAD + TAG);
@@ -226,5 +233,25 @@ mod tests {
     #[test]
     fn a_ticket_does_not_show_its_secret() {
         assert_eq!(format!("{:?}", ticket(Cipher::Aes)), "Ticket(658188, Aes)");
+    }
+
+    #[test]
+    fn each_epoch_has_its_own_key_and_frames_may_overtake_each_other() {
+        use super::super::key::EPOCH;
+        let ticket = ticket(Cipher::Aes);
+        let sealer = Sealer::new(&ticket, OWN, Arc::new(AtomicU64::new(EPOCH - 1)));
+        let mut frames = [Vec::new(), Vec::new()];
+        frames.iter_mut().for_each(|frame| sealer.seal([b"packet", b""], frame));
+        let [mut last, mut first] = frames;
+        let mut copy = first.clone();
+        let (head, body) = copy.split_at_mut(HEAD);
+        let with_old_key = ticket
+            .keys(OWN)
+            .with(0, |key| key.open_in_place(nonce(EPOCH), Aad::from(&*head), body).ok().map(drop));
+        assert_eq!(with_old_key, None);
+        let opener = Opener::new(&ticket, OWN);
+        assert_eq!(opener.open(&mut first), Some((EPOCH, &b"packet"[..])));
+        assert_eq!(opener.open(&mut last), Some((EPOCH - 1, &b"packet"[..])));
+        assert!(opener.is_newest(EPOCH) && !opener.is_newest(EPOCH - 1));
     }
 }

@@ -1,8 +1,8 @@
-//! Forgets connections of UDP whose task is gone: the kernel would send the client's packets there as long as the
-//! client sends any.
+//! Forgets connections of UDP that lead to the wrong place: the kernel would send the client's packets there as long
+//! as the client sends any.
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::SocketAddrV4;
 
 use super::netlink::{Attributes, Netlink, Request, attribute};
 
@@ -23,11 +23,11 @@ impl Connections {
         Ok(Self(Netlink::firewall()?))
     }
 
-    /// Forgets the UDP connections to the tasks that `is_gone` selects.
-    pub(crate) fn forget(&mut self, is_gone: impl Fn(Ipv4Addr) -> bool) -> io::Result<()> {
+    /// Forgets the UDP connections that `is_gone` selects by the source of their answers.
+    pub(crate) fn forget(&mut self, is_gone: &dyn Fn(SocketAddrV4) -> bool) -> io::Result<()> {
         let request = Request::new(LIST, 0, &HEADER, &Attributes::default());
         for connection in self.0.list(request)? {
-            let Some(tuple) = to_delete(&connection, &is_gone) else { continue };
+            let Some(tuple) = to_delete(&connection, is_gone) else { continue };
             let mut attributes = Attributes::default();
             attributes.nest(ORIGINAL, |inner| {
                 inner.raw(tuple);
@@ -48,15 +48,18 @@ const REPLY: u16 = 2;
 const ADDRESSES: u16 = 1;
 const PROTOCOL: u16 = 2;
 
-/// The identity of a connection if it is one over UDP whose answers come from a task that is gone.
-fn to_delete(connection: &[u8], is_gone: impl Fn(Ipv4Addr) -> bool) -> Option<&[u8]> {
+/// The identity of a connection if it is one over UDP whose answers come from a place that is gone.
+fn to_delete(connection: &[u8], is_gone: impl Fn(SocketAddrV4) -> bool) -> Option<&[u8]> {
     const SOURCE: u16 = 1;
     const NUMBER: u16 = 1;
+    const SOURCE_PORT: u16 = 2;
     let attributes = connection.get(HEADER.len()..)?;
     let (original, reply) = (attribute(attributes, ORIGINAL)?, attribute(attributes, REPLY)?);
     let from: [u8; 4] = attribute(attribute(reply, ADDRESSES)?, SOURCE)?.try_into().ok()?;
-    let is_udp = attribute(attribute(reply, PROTOCOL)?, NUMBER)? == [UDP];
-    (is_udp && is_gone(from.into())).then_some(original)
+    let protocol = attribute(reply, PROTOCOL)?;
+    let port = u16::from_be_bytes(attribute(protocol, SOURCE_PORT)?.try_into().ok()?);
+    let is_udp = attribute(protocol, NUMBER)? == [UDP];
+    (is_udp && is_gone(SocketAddrV4::new(from.into(), port))).then_some(original)
 }
 
 #[cfg(test)]
@@ -75,12 +78,12 @@ mod tests {
                     both.bytes(1, &task).bytes(2, &[10, 0, 0, 9]);
                 });
                 reply.nest(PROTOCOL, |inner| {
-                    inner.bytes(1, &[protocol]);
+                    inner.bytes(1, &[protocol]).bytes(2, &[0, 53]);
                 });
             });
             all.as_slice().to_vec()
         };
-        let is_gone = |task: Ipv4Addr| task == Ipv4Addr::new(10, 0, 0, 1);
+        let is_gone = |task| task == SocketAddrV4::new([10, 0, 0, 1].into(), 53);
         assert_eq!(to_delete(&connection(UDP, [10, 0, 0, 1]), is_gone), Some(&b"itself12"[..]));
         assert_eq!(to_delete(&connection(UDP, [10, 0, 0, 2]), is_gone), None);
         assert_eq!(to_delete(&connection(6, [10, 0, 0, 1]), is_gone), None);

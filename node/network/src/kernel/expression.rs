@@ -41,6 +41,8 @@ pub(crate) enum Space {
     ConnectionMark,
     /// What is known about its connection: 32 means that its destination was changed.
     Status,
+    /// Its direction in its connection, in one byte: 1 is an answer.
+    Direction,
 }
 
 /// The answer to a refused packet.
@@ -65,6 +67,9 @@ pub(crate) enum Expression {
     Mark { at: u32 },
     /// Marks its connection.
     MarkConnection { at: u32 },
+    /// Looks for its connection among those with the same first two bytes of the register. Answers find all of them,
+    /// because the kernel changes the source port of a connection that would have the same answers as another one.
+    Zone { at: u32 },
     /// Keeps the bits of a mask.
     Mask { at: u32, mask: Ipv4Addr },
     /// The rule continues if the register has this value.
@@ -134,6 +139,12 @@ impl Expression {
                 data.word(2, CONNECTION_MARK).word(4, register(at));
                 "ct"
             }
+            Self::Zone { at } => {
+                const ZONE: u32 = 17;
+                const ORIGINAL_DIRECTION: u8 = 0;
+                data.word(2, ZONE).bytes(3, &[ORIGINAL_DIRECTION]).word(4, register(at));
+                "ct"
+            }
             Self::Mask { at, mask } => {
                 data.word(1, register(at)).word(2, register(at)).word(3, 4);
                 value(&mut data, 4, &mask.octets());
@@ -149,18 +160,8 @@ impl Expression {
             | Self::NotIn { set: name, at }
             | Self::Find { map: name, at }
             | Self::Go { map: name, at } => return self.lookup(name, register(at)),
-            Self::Random { below, at } => {
-                const RANDOM: u32 = 1;
-                data.word(1, register(at)).word(2, *below).word(3, RANDOM);
-                "numgen"
-            }
-            Self::Hash { from, below, at } => {
-                const LENGTH: u32 = 4;
-                const SEED: u32 = 1;
-                data.word(1, register(from)).word(2, register(at)).word(3, LENGTH);
-                data.word(4, *below).word(5, SEED);
-                "hash"
-            }
+            Self::Random { below, at } => return random(*below, register(at)),
+            Self::Hash { from, below, at } => return hash(register(from), *below, register(at)),
             Self::Redirect { at, has_port } => {
                 const DESTINATION: u32 = 1;
                 const IPV4: u32 = 2;
@@ -191,6 +192,21 @@ impl Expression {
         };
         ("lookup", data)
     }
+}
+
+fn random(below: u32, to: u32) -> (&'static str, Attributes) {
+    const RANDOM: u32 = 1;
+    let mut data = Attributes::default();
+    data.word(1, to).word(2, below).word(3, RANDOM);
+    ("numgen", data)
+}
+
+fn hash(from: u32, below: u32, to: u32) -> (&'static str, Attributes) {
+    const LENGTH: u32 = 4;
+    const SEED: u32 = 1;
+    let mut data = Attributes::default();
+    data.word(1, from).word(2, to).word(3, LENGTH).word(4, below).word(5, SEED);
+    ("hash", data)
 }
 
 /// A final decision: 0 drops the packet, 1 accepts it.
@@ -232,6 +248,7 @@ fn read(what: Space, to: u32) -> (&'static str, Attributes) {
         Space::From => ("meta", vec![4]),
         Space::To => ("meta", vec![5]),
         Space::State => ("ct", vec![0]),
+        Space::Direction => ("ct", vec![1]),
         Space::Status => ("ct", vec![2]),
         Space::ConnectionMark => ("ct", vec![CONNECTION_MARK]),
         Space::AddressType => {

@@ -28,6 +28,8 @@ const ELEMENTS_BYTES: usize = 60_000;
 /// The place of a chain in the path of a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hook {
+    /// Sees packets that arrive before the kernel looks for their connection.
+    Untracked,
     /// Changes destinations of packets that arrive.
     Arriving,
     /// Decides about packets that have arrived, with their new destinations.
@@ -107,6 +109,11 @@ impl Table {
         }
         self.content = Some(new);
         Ok(())
+    }
+
+    /// Whether the last change has succeeded.
+    pub(crate) fn is_known(&self) -> bool {
+        self.content.is_some()
     }
 
     /// Its name.
@@ -233,6 +240,7 @@ impl<'a> Transaction<'a> {
             // other programs that translate addresses.
             let (kind, number, priority) = match chain.hook {
                 None => return,
+                Some(Hook::Untracked) => ("filter", 0, -300),
                 Some(Hook::Arriving) => ("nat", 0, -101),
                 Some(Hook::Received) => ("filter", 0, 0),
                 Some(Hook::Own) => ("nat", 3, -101),

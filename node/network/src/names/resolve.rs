@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use swarm_model::id::ObjectId;
 use swarm_model::port::Protocol;
 use swarm_model::subnet::Subnet;
 
@@ -35,8 +36,8 @@ struct Host {
 /// All names that a node knows.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Zone {
-    /// By the name of the network.
-    networks: BTreeMap<String, Names>,
+    /// Each with the name of its network in lower case, which several networks may have.
+    networks: BTreeMap<ObjectId, (String, Names)>,
     subnets: Vec<Subnet>,
     /// The local containers, by their addresses.
     members: BTreeMap<Ipv4Addr, Member>,
@@ -45,8 +46,7 @@ pub(crate) struct Zone {
 /// A local container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Member {
-    /// The names of its networks.
-    networks: Vec<String>,
+    networks: Vec<ObjectId>,
     /// Whether it can connect to the outside, and so look up other names.
     is_outward: bool,
 }
@@ -64,19 +64,19 @@ pub(super) enum Source {
 
 impl Zone {
     pub(crate) fn new(topology: &Topology) -> Self {
-        let networks = topology.networks.values();
+        let names = |it: &Network| (it.name.to_ascii_lowercase(), Names::new(it));
         let mut members = BTreeMap::new();
         for task in topology.tasks.values() {
             let networks = || task.addresses.keys().filter_map(|id| topology.networks.get(id));
             let member = Member {
-                networks: networks().map(|it| it.name.to_ascii_lowercase()).collect(),
+                networks: task.addresses.keys().copied().collect(),
                 is_outward: networks().any(|it| !it.is_internal),
             };
             members.extend(task.addresses.values().map(|address| (*address, member.clone())));
         }
         Self {
-            subnets: networks.clone().map(|it| it.subnet).collect(),
-            networks: networks.map(|it| (it.name.to_ascii_lowercase(), Names::new(it))).collect(),
+            subnets: topology.networks.values().map(|it| it.subnet).collect(),
+            networks: topology.networks.iter().map(|(id, it)| (*id, names(it))).collect(),
             members,
         }
     }
@@ -104,7 +104,7 @@ impl Zone {
     }
 
     fn networks_of<'a>(&'a self, member: &'a Member) -> impl Iterator<Item = (&'a str, &'a Names)> {
-        let names = member.networks.iter().filter_map(|name| self.networks.get_key_value(name));
+        let names = member.networks.iter().filter_map(|id| self.networks.get(id));
         names.map(|(name, names)| (name.as_str(), names))
     }
 
@@ -123,12 +123,18 @@ impl Zone {
         if let Some(records) = found {
             return Some(Answer::Found(records));
         }
-        if is_in_domain && member.networks.iter().any(|network| network == name) {
+        if is_in_domain && self.networks_of(member).any(|(network, _)| network == name) {
             return empty();
         }
         // No domain of the Internet is a number, so this is a task that does not run.
         let is_task = name.rsplit('.').next().is_some_and(|last| last.parse::<u64>().is_ok());
-        (is_in_domain || is_task).then_some(Answer::Missing)
+        // Other servers do not know the names below a network like `cluster.local`.
+        let is_below = |(network, _): (&str, &Names)| {
+            network.ends_with(".local")
+                && name.strip_suffix(network).is_some_and(|it| it.ends_with('.'))
+        };
+        (is_in_domain || is_task || self.networks_of(member).any(is_below))
+            .then_some(Answer::Missing)
     }
 
     /// The answer about the name of an address; `None` if it does not belong to the cluster.
@@ -250,7 +256,7 @@ mod tests {
     }
 
     /// An internal network `back` with a container, and `Shop` with a container and three services.
-    fn zone() -> Zone {
+    fn topology() -> Topology {
         let mut topology = Topology::default();
         for (number, name, address) in [(1, "back", INSIDE), (2, "Shop", OUTSIDE)] {
             let id = ObjectId::from_raw(number);
@@ -278,7 +284,19 @@ mod tests {
                 LocalTask { addresses: BTreeMap::from([(id, address)]), ..LocalTask::default() };
             topology.tasks.insert(TaskId::from_raw(number), task);
         }
-        Zone::new(&topology)
+        topology
+    }
+
+    fn zone() -> Zone {
+        Zone::new(&topology())
+    }
+
+    #[test]
+    fn networks_whose_names_differ_in_case_have_their_own_names() {
+        let mut topology = topology();
+        topology.networks.get_mut(&ObjectId::from_raw(1)).unwrap().name = "shop".to_owned();
+        let question = Question::read(&question("web", TYPE_A, None), Transport::Udp).unwrap();
+        assert_eq!(Zone::new(&topology).answer(INSIDE, &question), Source::Own(Answer::Missing));
     }
 
     /// The answer in words.

@@ -257,9 +257,13 @@ impl Forwarder {
             let Some((peer, opener)) = routes.from(ticket) else { continue };
             let bytes = u64::try_from(frame.len()).unwrap_or_default();
             let opened = opener.open(frame);
-            if let Some((_, content)) = opened {
+            if let Some((counter, content)) = opened {
                 let place = SocketAddr::new(fact.addr.ip().to_canonical(), fact.addr.port());
-                peer.heard(place, ticket, bytes);
+                // Nodes may move. A frame that was held back says nothing about that.
+                if peer.place() != place && opener.is_newest(counter) {
+                    peer.move_to(place);
+                }
+                peer.heard(ticket, bytes);
                 if let Some(message) = Message::decode(content) {
                     self.hear(peer, message, opener);
                     continue;
@@ -301,6 +305,8 @@ impl Forwarder {
             // A lost answer is the same as a lost question.
             Message::Question(id) => {
                 drop(self.tell(peer, Message::Answer(id, opener.count()), 0));
+                // The first question with a new key ends the old ones.
+                self.paths.note_packet();
             }
             Message::Answer(id, count) => {
                 peer.answered(id, count);

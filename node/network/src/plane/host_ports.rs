@@ -1,13 +1,14 @@
 //! The published ports of this host: other programs cannot take them, and those that programs already have are not
 //! published.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::{fs, io};
 
 use swarm_model::port::Protocol;
 
 use crate::control::TakenPort;
-use crate::kernel::{Reservation, holder};
+use crate::kernel::{Connections, Reservation, holder};
 use crate::topology::PublishedPort;
 
 /// Whether the program that has a port still runs.
@@ -17,19 +18,38 @@ fn runs(taken: &TakenPort) -> bool {
 }
 
 /// See the module.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct HostPorts {
+    connections: Connections,
+    /// The published ports for UDP at the last call of [`HostPorts::redirect`].
+    datagrams: BTreeSet<u16>,
     reserved: BTreeMap<(Protocol, u16), Reservation>,
     taken: Vec<TakenPort>,
 }
 
 impl HostPorts {
-    /// Reserves these ports, as far as they are free, and releases others.
-    pub(super) fn set(&mut self, ports: &[PublishedPort]) {
-        let wanted = ports.iter().filter(|port| port.is_reserved);
-        let wanted: Vec<_> = wanted.map(|port| (port.protocol, port.published)).collect();
+    /// For the network namespace of the calling thread.
+    pub(super) fn here() -> io::Result<Self> {
+        let (datagrams, reserved, taken) = Default::default();
+        Ok(Self { connections: Connections::here()?, datagrams, reserved, taken })
+    }
+
+    /// Reserves these ports, as far as they are free, and releases others. The UDP ports `of_node` are never
+    /// published, also while the daemon is down: a container would get the packets of the other nodes.
+    pub(super) fn set(&mut self, ports: &[PublishedPort], of_node: &BTreeSet<u16>) {
+        let is_of_node = |port: &&PublishedPort| {
+            port.protocol == Protocol::Udp && of_node.contains(&port.published)
+        };
+        let wanted = ports.iter().filter(|port| port.is_reserved && !is_of_node(port));
+        let wanted: BTreeSet<_> = wanted.map(|port| (port.protocol, port.published)).collect();
         self.reserved.retain(|port, _| wanted.contains(port));
         let before = std::mem::take(&mut self.taken);
+        self.taken.extend(ports.iter().filter(is_of_node).map(|port| TakenPort {
+            protocol: port.protocol,
+            port: port.published,
+            program: Some("swarm".to_owned()),
+            process: None,
+        }));
         let own = fs::read_to_string("/proc/self/comm").unwrap_or_default().trim_end().to_owned();
         for (protocol, port) in wanted {
             if self.reserved.contains_key(&(protocol, port)) {
@@ -55,6 +75,29 @@ impl HostPorts {
                 Err(_other) => {}
             }
         }
+    }
+
+    /// Lets clients that keep sending datagrams follow when a port is published, or no longer is. The rules for
+    /// `ports` must exist already. `behind` is the address to which they lead.
+    pub(super) fn redirect(&mut self, ports: &[PublishedPort], behind: Ipv4Addr) -> io::Result<()> {
+        let published =
+            ports.iter().filter(|it| it.protocol == Protocol::Udp && !self.is_taken(it));
+        let now: BTreeSet<u16> = published.map(|port| port.published).collect();
+        if now == self.datagrams {
+            return Ok(());
+        }
+        let before = &self.datagrams;
+        self.connections.forget(&|from| match (
+            before.contains(&from.port()),
+            now.contains(&from.port()),
+        ) {
+            (true, false) => *from.ip() == behind,
+            // Only addresses of this host can be bound.
+            (false, true) => UdpSocket::bind((*from.ip(), 0)).is_ok(),
+            (true, true) | (false, false) => false,
+        })?;
+        self.datagrams = now;
+        Ok(())
     }
 
     /// The ports that programs of this host have.

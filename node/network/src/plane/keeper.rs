@@ -148,7 +148,13 @@ impl Keeper {
         inside: &File,
     ) -> io::Result<()> {
         let mut kept = self.lock();
-        let Kept { network, wanted, .. } = &mut *kept;
+        let Kept { network, wanted, problems, .. } = &mut *kept;
+        if !network.has_rules() {
+            let problems = problems.join("; ");
+            return Err(io::Error::other(format!(
+                "this node cannot isolate containers: {problems}"
+            )));
+        }
         let networks = wanted.iter().flat_map(|topology| &topology.networks);
         let subnets = networks.map(|(id, network)| (*id, network.subnet)).collect();
         network.attach(task, addresses, &subnets, inside)

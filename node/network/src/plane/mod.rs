@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use rustix::fs::{FlockOperation, flock};
-use rustix::process::setsid;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, setsid};
 
 use self::ending::end_with_any_thread;
 use self::forward::Forwarder;
@@ -77,6 +77,9 @@ fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
     rustix::thread::set_name(NAME).ok();
     ignore_requests_to_end();
     fs::write("/proc/self/oom_score_adj", OOM_SCORE).ok();
+    // Each published port and each open question of a container has a descriptor.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok();
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let lock = OpenOptions::new()
         .write(true)

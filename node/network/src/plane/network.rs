@@ -139,7 +139,7 @@ impl ContainerNetwork {
             tasks: BTreeSet::new(),
             host_links,
             host_table,
-            host_ports: HostPorts::default(),
+            host_ports: HostPorts::here()?,
             device,
             behind: GATEWAY,
         };
@@ -190,12 +190,21 @@ impl ContainerNetwork {
         note("set the rules of containers", self.table.set(inside));
         note("forget datagrams to ended tasks", self.forget_ended(topology));
         let device = self.host_links.index(&self.device).unwrap_or_default();
-        self.host_ports.set(&topology.ports);
+        self.host_ports.set(&topology.ports, &topology.closed.own);
         let ports = topology.ports.iter().filter(|port| !self.host_ports.is_taken(port));
         let mut outside = rules::outside(ports, device, self.behind);
         rules::close(&mut outside, &topology.closed, device);
         note("set the rules of this host", self.host_table.set(outside));
+        note(
+            "forget datagrams to published ports",
+            self.host_ports.redirect(&topology.ports, self.behind),
+        );
         problems
+    }
+
+    /// Whether the kernel has the rules that keep containers apart, and away from the ports of nodes.
+    pub(super) fn has_rules(&self) -> bool {
+        self.table.is_known() && self.host_table.is_known()
     }
 
     /// The published ports that other programs of this host have.
@@ -221,8 +230,8 @@ impl ContainerNetwork {
             return Ok(());
         }
         let subnets: Vec<Subnet> = topology.networks.values().map(|it| it.subnet).collect();
-        self.connections.forget(|from| {
-            !tasks.contains(&from) && subnets.iter().any(|subnet| subnet.contains(from))
+        self.connections.forget(&|from| {
+            !tasks.contains(from.ip()) && subnets.iter().any(|subnet| subnet.contains(*from.ip()))
         })?;
         self.tasks = tasks;
         Ok(())

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::path::LOOK;
 use super::peer::Peer;
 use super::peers::Peers;
 use super::signal::Signal;
@@ -55,14 +56,16 @@ impl Paths {
         let work = move || {
             let (mut silent, mut known) = (BTreeSet::new(), 0);
             loop {
-                let routes = peers.routes();
-                let next = routes.all().filter_map(|peer| ask(peer)).min();
+                let next = peers.routes().all().filter_map(|peer| ask(peer)).min();
                 let now_silent = peers.silent();
                 if now_silent != silent {
                     silent = now_silent;
                     change();
                 }
-                self.rests.store(next.is_none(), Ordering::Relaxed);
+                // The long pauses for a silent node must not delay the checks of the others.
+                let rests = next.is_none_or(|next| next > now() + LOOK);
+                self.rests.store(rests, Ordering::Relaxed);
+                let next = next.into_iter().chain(peers.retire(now())).min();
                 known = self.news.wait(known, next);
             }
         };

@@ -30,6 +30,8 @@ pub(super) struct Peer {
     pub(super) node: NodeId,
     place: Mutex<SocketAddr>,
     sealers: Mutex<Sealers>,
+    /// The counter of the next frame to it, with any key.
+    pub(super) counter: Arc<AtomicU64>,
     /// The number of the ticket whose first frame confirms the next key; 0 without one.
     confirms: AtomicU32,
     path: Mutex<Path>,
@@ -61,6 +63,7 @@ impl Peer {
             node,
             place: Mutex::new(place),
             sealers: Mutex::default(),
+            counter: Arc::default(),
             confirms: AtomicU32::new(0),
             limit: AtomicUsize::new(path.limit().0),
             is_measured: AtomicBool::new(false),
@@ -88,20 +91,18 @@ impl Peer {
         lock(&self.path).hurry(now());
     }
 
-    fn move_to(&self, place: SocketAddr) {
+    /// Sends further frames to this address.
+    pub(super) fn move_to(&self, place: SocketAddr) {
         let before = std::mem::replace(&mut *lock(&self.place), place);
         if before != place {
             self.change_path(|path| path.move_away(place.is_ipv4(), now()));
         }
     }
 
-    /// Records authentic frames from this address with this ticket: nodes may move.
-    pub(super) fn heard(&self, place: SocketAddr, ticket: u32, bytes: u64) {
+    /// Records authentic frames with this ticket.
+    pub(super) fn heard(&self, ticket: u32, bytes: u64) {
         self.received.fetch_add(bytes, Ordering::Relaxed);
         self.heard.store(millis(self.born).max(1), Ordering::Relaxed);
-        if self.place() != place {
-            self.move_to(place);
-        }
         if self.confirms.load(Ordering::Relaxed) == ticket {
             self.confirms.store(0, Ordering::Relaxed);
             let mut sealers = lock(&self.sealers);
@@ -123,7 +124,7 @@ impl Peer {
         sealers.current.as_ref().or(sealers.next.as_ref()).cloned()
     }
 
-    /// Whether there is a key for this ticket. A repeated call must not begin again with the first counter.
+    /// Whether there is a key for this ticket.
     pub(super) fn has_key_for(&self, ticket: &Ticket) -> bool {
         let sealers = lock(&self.sealers);
         [&sealers.current, &sealers.next].into_iter().flatten().any(|it| it.is_for(ticket))

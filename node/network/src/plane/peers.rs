@@ -3,23 +3,30 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::Ipv4Addr;
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::{Duration, Instant};
 
 use ring::rand::{SecureRandom as _, SystemRandom};
 use swarm_model::id::NodeId;
+use swarm_model::subnet::Subnet;
 
 use super::entry;
 use super::peer::Peer;
 use crate::control::{Hello, PeerStatus};
 use crate::frames::{Cipher, Opener, Sealer, Start, Ticket};
+use crate::time::now;
 use crate::topology::Topology;
 
 /// The number of tickets for one node that are valid at the same time.
 const TICKETS_MAX: usize = 4;
+/// How long a replaced ticket stays valid. Tickets that were drawn within this time do not replace each other: if two
+/// nodes ask each other at once, either of them may be the last to arrive.
+const OVERLAP: Duration = Duration::from_secs(30);
 
 /// A ticket that this node drew.
 #[derive(Debug, Clone)]
 struct Drawn {
     ticket: Ticket,
+    at: Instant,
     peer: Arc<Peer>,
     /// `None` until the start of the other node is known.
     opener: Option<Arc<Opener>>,
@@ -33,6 +40,7 @@ pub(super) struct Routes {
     numbers: HashMap<u32, Arc<Peer>>,
     remote: HashMap<Ipv4Addr, Arc<Peer>>,
     local: HashSet<Ipv4Addr>,
+    subnets: Vec<Subnet>,
     /// The tickets by their numbers.
     drawn: HashMap<u32, Drawn>,
     /// The numbers of `drawn`, the oldest first.
@@ -69,9 +77,16 @@ impl Routes {
         match self.remote.get(&from) {
             Some(owner) if owner.node != peer.node => None,
             Some(_) => (self.local.contains(&to) || is_answer()).then_some(Place::Containers),
-            None if is_container(from) || !self.local.contains(&to) => None,
+            None if !self.local.contains(&to) || !self.may_be_outside(from) => None,
             None => Some(Place::Entered(entry::number(peer.node))),
         }
+    }
+
+    /// Whether a client can have this address. Another one of a network is forged, or belongs to a task that this
+    /// node does not know yet, and which sends its packet again.
+    fn may_be_outside(&self, address: Ipv4Addr) -> bool {
+        let is_in_network = self.subnets.iter().any(|subnet| subnet.contains(address));
+        !is_in_network && !address.is_loopback() && !self.local.contains(&address)
     }
 }
 
@@ -128,6 +143,7 @@ impl Peers {
             routes.remote = topology.remote.iter().filter_map(owner).collect();
             let local = topology.tasks.values().flat_map(|task| task.addresses.values());
             routes.local = local.copied().collect();
+            routes.subnets = topology.networks.values().map(|network| network.subnet).collect();
         });
     }
 
@@ -148,7 +164,7 @@ impl Peers {
         self.change(|routes| {
             for drawn in routes.drawn.values_mut() {
                 if drawn.peer.node == node && drawn.opener.is_none() {
-                    drawn.opener = Opener::new(&drawn.ticket, hello.start).map(Arc::new);
+                    drawn.opener = Some(Arc::new(Opener::new(&drawn.ticket, hello.start)));
                 }
             }
         });
@@ -166,7 +182,7 @@ impl Peers {
             let number =
                 candidates.into_iter().find(free).ok_or("no ticket number is free: try again")?;
             let ticket = Ticket { number, cipher: Cipher::here(), secret };
-            let opener = sender.and_then(|start| Opener::new(&ticket, start)).map(Arc::new);
+            let opener = sender.map(|start| Arc::new(Opener::new(&ticket, start)));
             let Routes { drawn, order, .. } = routes;
             if sender.is_none() {
                 // The last offer was not answered. It must not displace keys that the node still uses.
@@ -179,7 +195,7 @@ impl Peers {
                 drawn.remove(oldest);
                 order.retain(|number| number != oldest);
             }
-            routes.drawn.insert(number, Drawn { ticket: ticket.clone(), peer, opener });
+            routes.drawn.insert(number, Drawn { ticket: ticket.clone(), at: now(), peer, opener });
             routes.order.push(number);
             Ok(Hello { start: self.start, ticket })
         })
@@ -190,10 +206,31 @@ impl Peers {
         let routes = self.routes();
         let peer = routes.peers.get(&node).ok_or_else(unknown)?;
         if !peer.has_key_for(ticket) {
-            let sealer = Sealer::new(ticket, self.start).ok_or("the ticket is invalid")?;
-            peer.install(sealer, confirms);
+            peer.install(Sealer::new(ticket, self.start, peer.counter.clone()), confirms);
         }
         Ok(())
+    }
+
+    /// Drops the tickets whose node has changed to a newer one. Returns the time at which the next one is due.
+    pub(super) fn retire(&self, now: Instant) -> Option<Instant> {
+        let routes = self.routes();
+        let all = || routes.order.iter().filter_map(|number| routes.drawn.get(number));
+        let used = all().filter(|it| it.opener.as_ref().is_some_and(|opener| opener.count() > 0));
+        let newest: BTreeMap<NodeId, Instant> = used.map(|it| (it.peer.node, it.at)).collect();
+        let end = |old: &Drawn| {
+            let successor = newest.get(&old.peer.node).filter(|at| old.at + OVERLAP <= **at)?;
+            Some((old.ticket.number, *successor + OVERLAP))
+        };
+        let (due, later): (Vec<_>, Vec<_>) =
+            all().filter_map(end).partition(|(_, end)| *end <= now);
+        drop(routes);
+        for (number, _) in due {
+            self.change(|routes| {
+                routes.drawn.remove(&number);
+                routes.order.retain(|other| *other != number);
+            });
+        }
+        later.into_iter().map(|(_, end)| end).min()
     }
 
     /// The nodes that do not answer.
@@ -310,5 +347,35 @@ mod tests {
         let restarted = knowing(a);
         let _late = restarted.answer(a, &offer).unwrap();
         assert!(!send(&restarted, &at_a, a), "the repeated ticket leads to another key");
+    }
+
+    #[test]
+    fn a_ticket_that_arrives_again_after_its_successor_uses_no_counter_again() {
+        let [a, b] = [1, 2].map(NodeId::from_raw);
+        let (at_a, at_b) = (knowing(b), knowing(a));
+        let answers = [(); 2].map(|()| at_b.answer(a, &at_a.offer(b).unwrap()).unwrap());
+        for answer in [&answers[0], &answers[1], &answers[0]] {
+            at_a.accept(b, answer).unwrap();
+            assert!(send(&at_a, &at_b, b), "the receiver has seen this counter");
+        }
+    }
+
+    #[test]
+    fn an_old_key_ends_soon_after_its_node_uses_a_new_one() {
+        let [a, b] = [1, 2].map(NodeId::from_raw);
+        let (at_a, at_b) = (knowing(b), knowing(a));
+        let answer = || at_b.answer(a, &at_a.offer(b).unwrap()).unwrap();
+        at_a.accept(b, &answer()).unwrap();
+        at_b.change(|routes| routes.drawn.values_mut().for_each(|it| it.at -= OVERLAP));
+        let new = answer();
+        assert_eq!(at_b.retire(now() + 9 * OVERLAP), None);
+        assert!(send(&at_a, &at_b, b), "the new key has not arrived");
+        at_a.accept(b, &new).unwrap();
+        assert!(send(&at_a, &at_b, b));
+        let end = at_b.retire(now()).expect("frames with the old key may be on their way");
+        assert_eq!(at_b.routes().drawn.len(), 2);
+        assert_eq!(at_b.retire(end), None);
+        assert_eq!(at_b.routes().order, [new.ticket.number]);
+        assert!(send(&at_a, &at_b, b));
     }
 }

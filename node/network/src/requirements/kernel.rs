@@ -60,11 +60,12 @@ fn pair() -> io::Result<()> {
 }
 
 /// A rule for each feature of nftables that is a module of its own.
-fn rules() -> [(&'static str, &'static str, Hook, Vec<Expression>); 7] {
+fn rules() -> [(&'static str, &'static str, Hook, Vec<Expression>); 8] {
     let read = |what| Expression::Read { what, at: 0 };
     let redirect = Expression::Redirect { at: 0, has_port: false };
     let hash = Expression::Hash { from: 0, below: 2, at: 0 };
     let random = Expression::Random { below: 2, at: 0 };
+    let zone = Expression::Zone { at: 0 };
     let refuse = Expression::Refuse(Reply::Prohibited);
     [
         ("new destinations", "NFT_NAT", Hook::Arriving, vec![read(Space::Destination), redirect]),
@@ -72,6 +73,12 @@ fn rules() -> [(&'static str, &'static str, Hook, Vec<Expression>); 7] {
         ("random numbers", "NFT_NUMGEN", Hook::Arriving, vec![random]),
         ("hashes", "NFT_HASH", Hook::Arriving, vec![read(Space::Source), hash]),
         ("states of connections", "NFT_CT", Hook::Passing, vec![read(Space::State)]),
+        (
+            "zones of connections",
+            "NF_CONNTRACK_ZONES",
+            Hook::Untracked,
+            vec![read(Space::From), zone],
+        ),
         ("types of addresses", "NFT_FIB_IPV4", Hook::Received, vec![read(Space::AddressType)]),
         ("refused packets", "NFT_REJECT_IPV4", Hook::Received, vec![refuse]),
     ]

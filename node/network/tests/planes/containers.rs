@@ -89,7 +89,7 @@ fn containers_of_two_hosts_reach_each_other_by_name() {
     // Another data plane takes over, with new keys, and corrects settings.
     a.client.ask(&Ask::End, PATIENCE).unwrap();
     a.plane.wait().unwrap();
-    let inside = format!("swarm-{}", &a.node.to_string()[..8]);
+    let inside = a.inside();
     let in_network = |script: &str| {
         let output = on(&inside, Path::new(BUSYBOX)).args(["sh", "-c", script]).output().unwrap();
         String::from_utf8_lossy(&output.stdout).into_owned()

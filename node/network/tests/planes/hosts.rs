@@ -14,6 +14,8 @@ use swarm_model::port::Protocol;
 use swarm_network::control::{Ask, Client, Status, Told};
 use swarm_network::topology::{Endpoint, LocalTask, Network, PublishedPort, Service, Topology};
 
+use crate::sockets::ip;
+
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) const BUSYBOX: &str = "/bin/busybox";
 
@@ -94,6 +96,19 @@ impl Host {
         status
     }
 
+    /// The name of its containers' network, and of the interface to it.
+    pub(crate) fn inside(&self) -> String {
+        swarm_network::interface(&self.node.to_string())
+    }
+
+    /// Replaces the topology.
+    pub(crate) fn set(&self, topology: Topology) {
+        match self.client.ask(&Ask::Set(Box::new(topology)), PATIENCE).unwrap() {
+            Told::Done(problems) => assert_eq!(problems, Vec::<String>::new()),
+            other => panic!("{other:?}"),
+        }
+    }
+
     /// Runs a program as a container with this address.
     pub(crate) fn container(&self, task: TaskId, address: Ipv4Addr, program: &[&str]) -> Command {
         let mut command = on(&self.name, Path::new("unshare"));
@@ -144,9 +159,27 @@ pub(crate) fn network() -> ObjectId {
     ObjectId::from_raw(77)
 }
 
-/// Two connected hosts that have exchanged keys.
+/// The number of hosts so far.
+static HOSTS: AtomicU8 = AtomicU8::new(0);
+
+/// Another host like the first one, with a wire of its own to the second one.
+pub(crate) fn third_host(second: &Host, home: &Path) -> Host {
+    let number = HOSTS.fetch_add(1, Ordering::Relaxed);
+    let name = format!("swt{}-{number}", std::process::id());
+    run("ip", &["netns", "add", &name]);
+    ip(&name, &format!("link add wire type veth peer name third netns {}", second.name));
+    for (name, wire, address) in
+        [(&name, "wire", "10.97.0.1"), (&second.name, "third", "10.97.0.2")]
+    {
+        ip(name, &format!("address add {address}/24 dev {wire}"));
+        ip(name, &format!("link set {wire} up"));
+    }
+    ip(&name, "route add default via 10.97.0.2");
+    Host::new(name, number, Ipv4Addr::new(10, 97, 0, 1), home)
+}
+
+/// Two connected hosts.
 pub(crate) fn two_hosts(home: &Path) -> [Host; 2] {
-    static HOSTS: AtomicU8 = AtomicU8::new(0);
     let (id, first) = (std::process::id(), HOSTS.fetch_add(2, Ordering::Relaxed));
     let numbers = [first, first + 1];
     let names = numbers.map(|number| format!("swt{id}-{number}"));
@@ -258,11 +291,7 @@ impl Plan {
 
     pub(crate) fn set(&self, [a, b]: [&Host; 2], serving: &[usize]) {
         for (host, other) in [(a, b), (b, a)] {
-            let topology = Box::new(self.topology(host, other, serving));
-            match host.client.ask(&Ask::Set(topology), PATIENCE).unwrap() {
-                Told::Done(problems) => assert_eq!(problems, Vec::<String>::new()),
-                other => panic!("{other:?}"),
-            }
+            host.set(self.topology(host, other, serving));
         }
     }
 }

@@ -8,7 +8,11 @@
 )]
 
 mod containers;
+mod guards;
 mod hosts;
+mod members;
 mod outsider;
 mod paths;
 mod ports;
+mod sockets;
+mod wire;

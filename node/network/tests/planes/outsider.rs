@@ -1,9 +1,11 @@
 //! A machine that only reaches one of the hosts.
 
 use std::io::Write as _;
+use std::net::UdpSocket;
 use std::process::{Child, Command, Stdio};
 
 use crate::hosts::{Host, eventually, on, program, run};
+use crate::sockets::Place;
 
 /// See the module. The host is its router.
 pub(crate) struct Outsider(String);
@@ -22,6 +24,11 @@ impl Outsider {
         }
         run("ip", &["-n", &name, "route", "add", "default", "via", "10.98.0.1"]);
         Self(name)
+    }
+
+    /// A socket for datagrams.
+    pub(crate) fn socket(&self, port: u16) -> UdpSocket {
+        Place::named(&self.0).socket(&format!("{}:{port}", Self::ADDRESS))
     }
 
     /// Starts a client. Each line on its input is a question for `ask-udp`.

@@ -145,7 +145,7 @@ fn a_data_plane_ends_when_its_interface_is_removed() {
     let home = tempfile::tempdir().unwrap();
     let [mut a, _b] = two_hosts(home.path());
     let watch = a.client.watch(PATIENCE).unwrap();
-    let inside = format!("swarm-{}", &a.node.to_string()[..8]);
+    let inside = a.inside();
     run("ip", &["-n", &inside, "link", "del", "overlay"]);
     (&watch).read_to_end(&mut Vec::new()).expect("the connection ends with the process");
     assert!(!a.plane.wait().unwrap().success());

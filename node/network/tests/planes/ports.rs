@@ -131,7 +131,7 @@ fn rules_come_back_and_ports_of_other_programs_are_left_alone() {
             let output = on(&a.name, Path::new("nft")).args(words.split(' ')).output().unwrap();
             if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
         };
-        let table = format!("swarm-{}", &a.node.to_string()[..8]);
+        let table = a.inside();
         for what in ["flush ruleset", &format!("flush table ip {table}")] {
             nft(what).unwrap();
             outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("one"));
@@ -149,7 +149,7 @@ fn two_hundred_services_leave_nothing_behind() {
     let home = tempfile::tempdir().unwrap();
     let [a, b] = two_hosts(home.path());
     let plan = Plan::new();
-    let inside = format!("swarm-{}", &a.node.to_string()[..8]);
+    let inside = a.inside();
     let state = || {
         let show = |network: &str, words: &str| {
             let words = words.split(' ').collect::<Vec<_>>();

@@ -12,7 +12,7 @@ pub(super) use self::sizes::LEAST;
 use self::sizes::Sizes;
 
 /// How often a path is checked while there is traffic.
-const LOOK: Duration = Duration::from_millis(100);
+pub(super) const LOOK: Duration = Duration::from_millis(100);
 /// The shortest and longest time for which an answer is awaited before a size is tried again.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
 /// The number of questions whose answers are awaited.

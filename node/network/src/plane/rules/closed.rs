@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 
-use super::outside::LOCAL;
 use super::{UDP, bytes, chain, only, read, rule};
 use crate::kernel::{Expression, Firewall, Hook, Map, Reply, Space, Value};
 use crate::topology::Closed;
@@ -30,7 +29,9 @@ pub(in crate::plane) fn close(host: &mut Firewall, closed: &Closed, device: u32)
         [&from_containers[..], to, &end].concat()
     };
     let in_set = |set: &str| Expression::In { set: set.to_owned(), at: 0 };
-    let here = rule(only(Space::AddressType, LOCAL), [read(Space::Port, 0), in_set(PORTS)]);
+    let here = [read(Space::Port, 0), in_set(PORTS)];
     let anywhere = [read(Space::Destination, 0), read(Space::Port, 1), in_set(PLACES)];
-    host.chains.push(chain("closed", Hook::Received, vec![refuse(&here), refuse(&anywhere)]));
+    host.chains.push(chain("closed", Hook::Received, vec![refuse(&anywhere)]));
+    // Broadcasts arrive there, too.
+    host.chains.push(chain("closed-here", Hook::Entering, vec![refuse(&here)]));
 }

@@ -4,14 +4,12 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use super::balance::balance;
-use super::{Interfaces, Maps, TCP, any, bytes, chain, except, only, port, read, rule};
+use super::{
+    INVALID, Interfaces, KNOWN, Maps, REDIRECTED, TCP, any, bytes, chain, except, only, port, read,
+    rule,
+};
 use crate::kernel::{Chain, Expression, Firewall, Hook, Reply, Space, Value};
 use crate::topology::{LocalTask, Topology};
-
-/// The connection states ESTABLISHED and RELATED.
-const KNOWN: u32 = 2 | 4;
-/// The connection status DST_NAT: its destination was changed.
-const REDIRECTED: u32 = 32;
 
 /// All rules for `topology`.
 pub(in crate::plane) fn inside(topology: &Topology, interfaces: Interfaces) -> Firewall {
@@ -94,6 +92,7 @@ fn passing(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Chai
             rule
         };
         dead.extend([missing(Some(TCP), Reply::Reset), missing(None, Reply::Unreachable)]);
+        dead.push(astray(interfaces, mask, &one));
         allowed.push(vec![
             read(Space::Source, 0),
             Expression::Mask { at: 0, mask },
@@ -119,10 +118,32 @@ fn passing(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Chai
             Expression::Accept,
         ],
     );
-    let first = dead.into_iter().chain([known]).chain(entered(interfaces));
+    let first =
+        dead.into_iter().chain(untranslated(interfaces)).chain([known]).chain(entered(interfaces));
     let rest = vec![Expression::Refuse(Reply::Prohibited)];
     let rules = first.chain(allowed).chain([inward, outward, rest]);
     chain("passing", Hook::Passing, rules.collect())
+}
+
+/// Without the route of its network, a packet to another node would leave through the host, and not be encrypted.
+fn astray(interfaces: Interfaces, mask: Ipv4Addr, subnets: &str) -> Vec<Expression> {
+    let to_network = [
+        read(Space::Destination, 0),
+        Expression::Mask { at: 0, mask },
+        Expression::In { set: subnets.to_owned(), at: 0 },
+        Expression::Refuse(Reply::Unreachable),
+    ];
+    rule(only(Space::To, interfaces.host), to_network)
+}
+
+/// Drops packets that would keep addresses which their receiver does not know: those that belong to no connection,
+/// and answers whose way back to another node is gone.
+fn untranslated(interfaces: Interfaces) -> [Vec<Expression>; 2] {
+    let [mark, has_mark] = except(Space::ConnectionMark, 0);
+    [
+        rule(any(Space::State, INVALID), [Expression::Drop]),
+        rule(only(Space::To, interfaces.host), [mark, has_mark, Expression::Drop]),
+    ]
 }
 
 /// What comes from the outside through another node may only reach published ports.
@@ -143,16 +164,22 @@ fn entered(interfaces: Interfaces) -> [Vec<Expression>; 2] {
 }
 
 /// Lets answers return through the node at which a connection entered.
-fn returning(interfaces: Interfaces) -> [Chain; 2] {
-    let remember = rule(
-        only(Space::From, interfaces.ingress),
-        [read(Space::Neighbour, 0), Expression::MarkConnection { at: 0 }],
-    );
+///
+/// The connections of each node are apart: a client may use the same port for two nodes, and a node must not take
+/// over the connections of another one. Nothing that enters there is an answer.
+fn returning(interfaces: Interfaces) -> [Chain; 3] {
+    let entered = || only(Space::From, interfaces.ingress);
+    let apart = rule(entered(), [read(Space::Neighbour, 0), Expression::Zone { at: 0 }]);
+    let is_answer = Expression::Is { at: 0, value: vec![1] };
+    let forged = rule(entered(), [read(Space::Direction, 0), is_answer, Expression::Drop]);
+    let remember =
+        rule(entered(), [read(Space::Neighbour, 0), Expression::MarkConnection { at: 0 }]);
     let [mark, has_mark] = except(Space::ConnectionMark, 0);
     let answer = [mark, has_mark, Expression::Mark { at: 0 }];
     let back = rule(except(Space::From, interfaces.ingress), answer.clone());
     [
-        chain("marking", Hook::Marking, vec![remember, back]),
+        chain("zones", Hook::Untracked, vec![apart]),
+        chain("marking", Hook::Marking, vec![forged, remember, back]),
         chain("own-marking", Hook::OwnMarking, vec![answer.to_vec()]),
     ]
 }

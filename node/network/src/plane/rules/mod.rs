@@ -21,6 +21,12 @@ pub(super) use outside::outside;
 
 const TCP: u8 = 6;
 const UDP: u8 = 17;
+/// The connection states INVALID, ESTABLISHED and RELATED, and NEW.
+const INVALID: u32 = 1;
+const KNOWN: u32 = 2 | 4;
+const NEW: u32 = 8;
+/// The connection status DST_NAT: its destination was changed.
+const REDIRECTED: u32 = 32;
 
 /// The numbers of the interfaces in the containers' network.
 #[derive(Debug, Clone, Copy, Default)]

@@ -1,0 +1,45 @@
+//! The keys of a ticket. Each one protects a limited number of frames, however long the ticket is in use. Pure.
+
+use ring::aead::{Algorithm, LessSafeKey, UnboundKey};
+use ring::hkdf::{HKDF_SHA256, Prk, Salt};
+
+/// Separates these keys from all others.
+const CONTEXT: &[u8] = b"swarm frames of containers, version 1";
+/// The number of counters with the same key. TLS 1.3 allows 2^24.5 larger records with AES-GCM (RFC 8446, 5.5).
+pub(super) const EPOCH: u64 = 1 << 24;
+
+/// Derives the keys, and remembers the newest one.
+#[derive(Debug)]
+pub(super) struct Keys {
+    secret: Prk,
+    algorithm: &'static Algorithm,
+    newest: Option<(u64, LessSafeKey)>,
+}
+
+impl Keys {
+    pub(super) fn new(secret: &[u8], salt: &[u8], algorithm: &'static Algorithm) -> Self {
+        Self { secret: Salt::new(HKDF_SHA256, salt).extract(secret), algorithm, newest: None }
+    }
+
+    /// Calls `work` with the key for a counter. Only a success begins a new epoch, so forged frames change nothing.
+    pub(super) fn with<T>(
+        &mut self,
+        counter: u64,
+        work: impl FnOnce(&LessSafeKey) -> Option<T>,
+    ) -> Option<T> {
+        let epoch = counter / EPOCH;
+        if let Some((newest, key)) = &self.newest
+            && *newest == epoch
+        {
+            return work(key);
+        }
+        let context = [CONTEXT, &epoch.to_be_bytes()];
+        let material = self.secret.expand(&context, self.algorithm).ok()?;
+        let key = LessSafeKey::new(UnboundKey::from(material));
+        let result = work(&key)?;
+        if self.newest.as_ref().is_none_or(|(newest, _)| *newest < epoch) {
+            self.newest = Some((epoch, key));
+        }
+        Some(result)
+    }
+}

@@ -1,0 +1,119 @@
+//! What keeps containers and neighbours away from the host.
+
+use std::io::Write as _;
+use std::path::Path;
+use std::process::Stdio;
+
+use swarm_network::control::{Ask, Told};
+
+use crate::hosts::{PATIENCE, Plan, eventually, exchange_keys, is_able, on, run, two_hosts};
+use crate::outsider::Outsider;
+use crate::sockets::{Place, ip, receives};
+
+#[test]
+fn containers_reach_no_loopback_address_of_their_host_and_no_closed_port_by_broadcast() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = two_hosts(home.path());
+    let plan = Plan::new();
+    let mut topology = plan.topology(&a, &b, &[]);
+    topology.closed.own.insert(2377);
+    a.set(topology);
+    let host = Place::named(&a.name);
+    let (mesh, program) = (host.socket("0.0.0.0:2377"), host.socket("0.0.0.0:99"));
+    let client = Place::container(&mut a, plan.tasks[0]).socket("0.0.0.0:0");
+    client.send_to(b"to all", "10.99.0.255:2377").unwrap();
+    // Containers cannot add this route. So the host has a second line of defence.
+    ip(&a.inside(), "route add 127.0.0.5 via 169.254.1.2 dev host onlink table local");
+    let router = Place::named(&a.inside()).socket("0.0.0.0:0");
+    router.send_to(b"to loopback", "127.0.0.5:99").unwrap();
+    client.send_to(b"to the host", "10.99.0.1:99").unwrap();
+    receives(&program, "to the host");
+    host.socket("0.0.0.0:0").send_to(b"from a node", "10.99.0.1:2377").unwrap();
+    receives(&mesh, "from a node");
+}
+
+#[test]
+fn neighbours_reach_containers_only_through_ports_of_the_host_from_the_moment_they_exist() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = two_hosts(home.path());
+    let plan = Plan::new();
+    let outsider = Outsider::new(&a);
+    let client = outsider.socket(5000);
+    let mut closed = plan.topology(&a, &b, &[0]);
+    closed.ports.clear();
+    a.set(closed.clone());
+    let server = Place::container(&mut a, plan.tasks[0]).socket("0.0.0.0:80");
+    // The host remembers where the datagrams of this client go.
+    let to_program = |text: &str| {
+        let program = Place::named(&a.name).socket("0.0.0.0:81");
+        client.send_to(text.as_bytes(), "10.98.0.1:81").unwrap();
+        receives(&program, text);
+    };
+    to_program("before");
+    a.set(plan.topology(&a, &b, &[0]));
+    let route = run("ip", &["-n", &a.name, "-4", "route", "show", "dev", &a.inside()]).stdout;
+    let behind = String::from_utf8(route).unwrap().split(' ').next().unwrap().to_owned();
+    for direct in [format!("{behind}:81"), "10.77.0.1:80".to_owned()] {
+        client.send_to(direct.as_bytes(), &direct).unwrap();
+    }
+    client.send_to(b"published", "10.98.0.1:81").unwrap();
+    receives(&server, "published");
+    a.set(closed);
+    to_program("afterwards");
+}
+
+#[test]
+fn the_port_for_frames_is_never_published() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, mut b] = two_hosts(home.path());
+    let plan = Plan::new();
+    a.set(plan.topology(&a, &b, &[2]));
+    let mut of_b = plan.topology(&b, &a, &[2]);
+    of_b.ports[1].published = 2378;
+    b.set(of_b);
+    exchange_keys([&a, &b]);
+    let server = Place::container(&mut b, plan.tasks[2]).socket("0.0.0.0:80");
+    let client = Place::container(&mut a, plan.tasks[0]).socket("0.0.0.0:0");
+    client.send_to(b"no frame", "10.77.0.3:80").unwrap();
+    receives(&server, "no frame");
+    assert_eq!(b.status().taken_ports.iter().map(|it| it.port).collect::<Vec<_>>(), [2378]);
+}
+
+#[test]
+fn no_container_starts_without_the_rules_that_isolate_it() {
+    if !is_able() || !Path::new("/usr/sbin/nft").exists() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [a, b] = two_hosts(home.path());
+    let plan = Plan::new();
+    // The kernel refuses changes of this table while its owner runs.
+    let nft = || on(&a.inside(), "nft".as_ref());
+    let mut owner = nft().arg("-i").stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+    let mut commands = owner.stdin.take().unwrap();
+    commands.write_all(b"add table ip swarm { flags owner; }\n").unwrap();
+    eventually("the table", || {
+        let tables = nft().args(["list", "tables"]).output().unwrap().stdout;
+        if tables.is_empty() { Err("there is none".to_owned()) } else { Ok(()) }
+    });
+    let set = Ask::Set(Box::new(plan.topology(&a, &b, &[])));
+    let told = a.client.ask(&set, PATIENCE).unwrap();
+    assert!(matches!(&told, Told::Done(problems) if !problems.is_empty()), "{told:?}");
+    let start = || a.asks(plan.tasks[0], &["echo", "started"]);
+    assert!(start().contains("cannot isolate containers: set the rules of containers"));
+    drop(commands);
+    owner.wait().unwrap();
+    eventually("the rules", || match start() {
+        said if said == "started\n" => Ok(()),
+        said => Err(said),
+    });
+}
