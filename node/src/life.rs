@@ -223,7 +223,7 @@ async fn hand_over(core: &crate::core::Core) {
     if !status.is_leader() || status.voters.len() < 2 || core.dismissed.is_cancelled() {
         return;
     }
-    match timeout(HAND_OVER, core.consensus.transfer_leadership(None)).await {
+    match timeout(HAND_OVER, core.consensus.transfer_leadership(|_| true)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::info!(%error, "stopping without a successor"),
         Err(_elapsed) => tracing::info!("stopping without a successor: none took over in time"),

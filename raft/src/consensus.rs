@@ -342,7 +342,7 @@ impl Consensus {
         let status = self.status_now();
         if status.is_leader()
             && status.voters.len() > 1
-            && let Err(error) = self.transfer_leadership(None).await
+            && let Err(error) = self.transfer_leadership(|_| true).await
         {
             tracing::info!(%error, "stopping without a successor");
         }

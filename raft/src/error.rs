@@ -59,6 +59,9 @@ pub enum Error {
         /// The node.
         node: NodeId,
     },
+    /// No suitable voter answers. This node continues to lead: retry later.
+    #[error("no voter that could lead answers")]
+    NoSuccessor,
     /// The leader cannot replicate to more learners. Nothing changed.
     #[error("the leader already sends records to the maximum of {limit} learners")]
     TooManyLearners {

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use openraft::ChangeMembers;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError};
+use openraft::{ChangeMembers, Instant as _};
 use swarm_model::id::NodeId;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -87,8 +88,7 @@ impl Consensus {
             return Ok(());
         }
         if status.is_leader() && !voters.contains(&self.node_id()) {
-            let successor = voters.intersection(&status.voters).copied().next();
-            return Err(self.step_aside(successor).await);
+            return Err(self.step_aside(|node| voters.contains(&node)).await);
         }
         let voters = voters.into_iter().map(Id).collect();
         self.change(ChangeMembers::ReplaceAllVoters(voters)).await.map(drop)
@@ -103,7 +103,7 @@ impl Consensus {
         let mut status = self.status_now();
         if status.voters.remove(&node) {
             if status.is_leader() && node == self.node_id() {
-                return Err(self.step_aside(None).await);
+                return Err(self.step_aside(|_| true).await);
             }
             self.set_voters(status.voters).await?;
         } else if !status.learners.contains(&node) {
@@ -112,24 +112,35 @@ impl Consensus {
         self.change(ChangeMembers::RemoveNodes(BTreeSet::from([Id(node)]))).await.map(drop)
     }
 
-    /// Transfers the leadership to `to`, or to the voter with the newest log, and waits until this node no longer
-    /// leads.
+    /// On the leader: this node, and the members that have answered it lately and in this term.
+    ///
+    /// Only these can be relied on. The recorded reachability of a node is seconds behind, and cannot change while
+    /// the group waits for that node.
+    pub fn answering(&self) -> BTreeSet<NodeId> {
+        let lately = 2 * self.inner.timing.election_max;
+        let metrics = self.inner.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let answers = metrics.heartbeat.iter().flatten();
+        let recent = answers.filter(|(_, at)| at.as_ref().is_some_and(|at| at.elapsed() <= lately));
+        recent.map(|(id, _)| id.0).chain([self.node_id()]).collect()
+    }
+
+    /// Transfers the leadership to the voter with the newest log that is `fit` and [answers](Self::answering), and
+    /// waits until this node no longer leads.
     ///
     /// # Errors
-    /// [`Error::NotLeader`]; [`Error::NotMember`] if there is no such voter; [`Error::Deadline`] if no node took
-    /// over in time: the next election then decides.
-    pub async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<(), Error> {
+    /// [`Error::NotLeader`]; [`Error::NoSuccessor`]: this node continues to lead. [`Error::Deadline`] if no node
+    /// took over in time: the next election then decides.
+    pub async fn transfer_leadership(&self, fit: impl Fn(NodeId) -> bool) -> Result<(), Error> {
         let status = self.status_now();
         if !status.is_leader() {
             return Err(Error::NotLeader { leader: status.leader });
         }
-        let me = self.node_id();
-        let successor = match to {
-            Some(to) if to != me && status.voters.contains(&to) => Some(to),
-            Some(_) => None,
-            None => best_successor(&status, me),
-        };
-        let successor = successor.ok_or(Error::NotMember { node: to.unwrap_or(me) })?;
+        // A leader that has named a successor accepts no more writes, even if the successor is dead.
+        let mut able = self.answering();
+        able.retain(|node| *node != self.node_id() && status.voters.contains(node) && fit(*node));
+        let lag = |node: &NodeId| status.lag.get(node).copied().unwrap_or(u64::MAX);
+        let successor = able.into_iter().min_by_key(lag).ok_or(Error::NoSuccessor)?;
         let asked = self.inner.raft.trigger().transfer_leader(Id(successor)).await;
         asked.map_err(|fatal| stopped(&fatal))?;
         let wait = 2 * self.inner.timing.election_max;
@@ -162,8 +173,8 @@ impl Consensus {
     }
 
     /// Hands over the leadership and returns the next leader.
-    async fn step_aside(&self, successor: Option<NodeId>) -> Error {
-        match self.transfer_leadership(successor).await {
+    async fn step_aside(&self, fit: impl Fn(NodeId) -> bool) -> Error {
+        match self.transfer_leadership(fit).await {
             Ok(()) => Error::NotLeader { leader: self.status_now().leader },
             Err(error) => error,
         }
@@ -192,12 +203,6 @@ impl Consensus {
             }
         }
     }
-}
-
-/// The other voter with the smallest lag.
-fn best_successor(status: &Status, me: NodeId) -> Option<NodeId> {
-    let others = status.voters.iter().copied().filter(|node| *node != me);
-    others.min_by_key(|node| (status.lag.get(node).copied().unwrap_or(u64::MAX), *node))
 }
 
 fn change_error(error: ClientWriteError<Types>) -> Error {

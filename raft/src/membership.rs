@@ -45,6 +45,7 @@ impl Candidate {
 
 /// The nodes that should vote: an odd number of managers, at most `max` (and [`MAX_VOTERS`]).
 ///
+/// A manager that leads keeps its seat.
 /// Voters keep their seats until they have been unreachable for [`REPLACE_AFTER`] and a reachable manager can take
 /// over. An unreachable manager never becomes a voter. Free seats go to the zone with the fewest voters. When all
 /// voters are reachable, one seat at a time moves for a better spread ([`exchange`]). Unreachable voters do not
@@ -120,7 +121,7 @@ impl<'a> Seats<'a> {
         Self { free, taken: BTreeSet::new(), zones: BTreeMap::new() }
     }
 
-    /// Gives the free seats to nodes of `group`, emptiest zone first, then by id.
+    /// Gives the free seats to nodes of `group`, emptiest zone first, then the leader, then by id.
     fn fill(&mut self, group: Vec<&'a Candidate>) {
         let mut group: BTreeMap<NodeId, &Candidate> =
             group.into_iter().map(|candidate| (candidate.node, candidate)).collect();
@@ -128,7 +129,9 @@ impl<'a> Seats<'a> {
             let voters_of = |zone: &Option<String>| {
                 self.zones.get(&zone.as_deref()).copied().unwrap_or_default()
             };
-            let next = group.values().min_by_key(|next| (voters_of(&next.zone), next.node));
+            let next = group
+                .values()
+                .min_by_key(|next| (voters_of(&next.zone), !next.is_leader, next.node));
             let Some(next) = next.map(|next| next.node).and_then(|node| group.remove(&node)) else {
                 return;
             };
@@ -189,6 +192,13 @@ mod tests {
         assert_eq!(choose_voters(&many, DEFAULT_VOTERS).len(), 5);
         assert_eq!(choose_voters(&many, 100).len(), MAX_VOTERS);
         assert_eq!(choose_voters(&many, 0).len(), 1);
+    }
+
+    #[test]
+    fn leader_keeps_its_vote_when_the_voters_get_fewer() {
+        let leader = Candidate { is_leader: true, ..voter(9) };
+        check(&[voter(1), leader.clone()], 5, &[9]);
+        check(&[voter(1), voter(2), voter(3), leader], 5, &[1, 2, 9]);
     }
 
     #[test]

@@ -233,7 +233,7 @@ impl Faults {
         let core = node.core().clone();
         node.core().tasks.spawn("sim hand-over", async move {
             // The observer notices whether this works.
-            drop(core.consensus.transfer_leadership(None).await);
+            drop(core.consensus.transfer_leadership(|_| true).await);
         });
     }
 

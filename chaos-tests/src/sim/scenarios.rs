@@ -69,7 +69,7 @@ const COMPACTING_FIVE: Shape = shape(5, 0, 100);
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
-pub const ALL: [Scenario; 61] = [
+pub const ALL: [Scenario; 63] = [
     Scenario {
         name: "leader-killed-placing-200-tasks",
         shape: THREE_AND_TWO,
@@ -129,6 +129,8 @@ pub const ALL: [Scenario; 61] = [
         shape: ONE_AND_TWO,
         body: members::promoted_and_alone,
     },
+    Scenario { name: "leaving-after-a-death", shape: THREE, body: members::leaves_after_deaths },
+    Scenario { name: "leaving-after-two-deaths", shape: FIVE, body: members::leaves_after_deaths },
     Scenario { name: "standbys-take-votes", shape: THREE, body: standbys::take_votes },
     Scenario { name: "one-way-links", shape: FIVE, body: one_way_links },
     Scenario { name: "slow-links", shape: FIVE, body: links::slow },
@@ -473,7 +475,7 @@ fn leaders_change_during_update(run: &mut Run) -> BoxFuture<'_, anyhow::Result<(
             if run.chance.percent(50) {
                 let node = run.cluster.node(old)?;
                 // The end of the scenario checks the leader.
-                drop(node.core().consensus.transfer_leadership(None).await);
+                drop(node.core().consensus.transfer_leadership(|_| true).await);
             } else {
                 run.cluster.kill(old, Kill::Process).await?;
                 sleep(run.chance.millis(200, 1500)).await;

@@ -84,10 +84,10 @@ fn has_room(core: &Core, node: NodeId) -> bool {
 }
 
 async fn hand_over(core: &Core) {
-    let Some(successor) = leader::successor(core, |node| has_room(core, node)) else { return };
-    tracing::warn!(peer = %successor, "handing over the leadership to a node with free disk space");
-    if let Err(error) = core.consensus.transfer_leadership(Some(successor)).await {
-        tracing::warn!(peer = %successor, %error, "no node took over the leadership");
+    match leader::hand_over(core, |node| has_room(core, node)).await {
+        Ok(()) => tracing::warn!("handed over the leadership to a node with free disk space"),
+        Err(swarm_raft::Error::NoSuccessor | swarm_raft::Error::NotLeader { .. }) => {}
+        Err(error) => tracing::warn!(%error, "no node took over the leadership"),
     }
 }
 

@@ -24,7 +24,7 @@ use crate::leader::leadership::Leadership;
 use crate::membership::departures::Departures;
 use crate::membership::{authority, sealing};
 
-pub(crate) use voters::successor;
+pub(crate) use voters::hand_over;
 
 /// Maximum number of report batches that wait to be recorded.
 const REPORTS_WAITING: usize = 256;

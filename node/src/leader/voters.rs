@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use swarm_model::id::NodeId;
 use swarm_model::node::{Node, Reachability, Role};
+use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 use swarm_raft::Status;
 use swarm_raft::membership::{Candidate, REPLACE_AFTER, choose_voters};
@@ -37,6 +38,21 @@ enum Step {
     HandOver,
     /// Remove a node from the group, because it was removed from the cluster or has to make room for a manager.
     Drop(NodeId),
+    /// Check again shortly, because the next voters have no majority that answers.
+    Wait,
+}
+
+/// What the leader knows besides the replicated state and the group.
+#[derive(Debug)]
+struct Leader {
+    id: NodeId,
+    /// The number of learners that the group has room for.
+    places: usize,
+    /// The members that answer, including the leader.
+    answering: BTreeSet<NodeId>,
+    /// The nodes that could not be added as learners a moment ago.
+    left_alone: BTreeSet<NodeId>,
+    now: Timestamp,
 }
 
 /// Adjusts the group until the term ends.
@@ -54,10 +70,14 @@ pub(super) async fn run(core: &Core, mut requests: mpsc::Receiver<ReadmissionReq
         let mut group = status.borrow_and_update().clone();
         group.lag = core.consensus.status_now().lag;
         refused.retain(|_, until| *until > Instant::now());
-        let left_alone = refused.keys().copied().collect();
-        let places = core.consensus.max_learners();
-        let step = next_step(core.id, places, &view, &group, &left_alone, core.clock.now());
-        if let Some(step) = step {
+        let leader = Leader {
+            id: core.id,
+            places: core.consensus.max_learners(),
+            answering: core.consensus.answering(),
+            left_alone: refused.keys().copied().collect(),
+            now: core.clock.now(),
+        };
+        if let Some(step) = next_step(&leader, &view, &group) {
             let again = tried.as_ref() == Some(&step);
             if !again {
                 tracing::info!(?step, "changing the consensus group");
@@ -69,7 +89,7 @@ pub(super) async fn run(core: &Core, mut requests: mpsc::Receiver<ReadmissionReq
                     tracing::info!(node_id = %node, %error, "cannot add a learner yet");
                     refused.insert(*node, Instant::now() + FOLLOW_AGAIN);
                 }
-                (Err(error), Step::Vote(_) | Step::HandOver | Step::Drop(_)) => {
+                (Err(error), Step::Vote(_) | Step::HandOver | Step::Drop(_) | Step::Wait) => {
                     if !again {
                         tracing::info!(?step, %error, "cannot change the consensus group yet");
                     }
@@ -85,7 +105,7 @@ pub(super) async fn run(core: &Core, mut requests: mpsc::Receiver<ReadmissionReq
                 if next.is_none() { return }
                 request = next;
             }
-            () = tokio::time::sleep(LOOK), if someone_catches_up(&view, &group) => {}
+            () = tokio::time::sleep(LOOK), if someone_catches_up(&leader, &view, &group) => {}
             () = tokio::time::sleep(FOLLOW_AGAIN), if !refused.is_empty() => {}
             changed = views.wait_for(|new| concerns_voters(new, &view)) => {
                 if changed.is_err() { return }
@@ -110,11 +130,18 @@ fn is_caught_up(group: &Status, node: NodeId) -> bool {
     group.lag.get(&node).is_some_and(|lag| *lag <= CAUGHT_UP)
 }
 
-/// Whether a manager is a learner that may become a voter when it has caught up.
-fn someone_catches_up(view: &View, group: &Status) -> bool {
+/// Whether a manager is a learner that may become a voter when it answers and has caught up.
+fn someone_catches_up(leader: &Leader, view: &View, group: &Status) -> bool {
     let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
     let mut following = managers.filter(|node| group.learners.contains(&node.id));
-    following.any(|node| !is_caught_up(group, node.id))
+    following.any(|node| {
+        let is_expected = is_ready(node) && !leader.answering.contains(&node.id);
+        is_expected || !is_caught_up(group, node.id)
+    })
+}
+
+fn is_ready(node: &Node) -> bool {
+    node.status.reachability == Reachability::Ready
 }
 
 fn someone_is_gone(view: &View) -> bool {
@@ -137,36 +164,22 @@ fn max_voters(view: &View) -> usize {
     usize::try_from(most).unwrap_or(1)
 }
 
-/// The next step, if any. The group has room for `places` learners besides the voters. Pure.
-fn next_step(
-    me: NodeId,
-    places: usize,
-    view: &View,
-    group: &Status,
-    left_alone: &BTreeSet<NodeId>,
-    now: swarm_model::units::Timestamp,
-) -> Option<Step> {
+/// The next step, if any. Pure.
+fn next_step(leader: &Leader, view: &View, group: &Status) -> Option<Step> {
+    let me = leader.id;
     if group.joint {
         return None;
     }
     let known: BTreeSet<NodeId> = group.voters.union(&group.learners).copied().collect();
     let gone = known.iter().find(|id| **id != me && view.removed_nodes.contains(*id));
-    if let Some(step) = next_follower(places, view, group, &known, left_alone) {
+    if let Some(step) = next_follower(leader, view, group, &known) {
         return Some(step);
     }
     let candidates: Vec<_> = view
         .nodes
         .values()
         .filter(|node| group.voters.contains(&node.id) || is_caught_up(group, node.id))
-        .map(|node| Candidate {
-            node: node.id,
-            role: node.spec.role,
-            reachable: node.id == me || node.status.reachability == Reachability::Ready,
-            zone: node.spec.labels.get(ZONE).cloned(),
-            is_voter: group.voters.contains(&node.id),
-            is_leader: node.id == me,
-            steady_for: now.since(node.status.since),
-        })
+        .map(|node| candidate(leader, group, node))
         .collect();
     let most = max_voters(view);
     let voters = without_shrinking(view, group, most, choose_voters(&candidates, most));
@@ -174,25 +187,46 @@ fn next_step(
         return gone.map(|id| Step::Drop(*id));
     }
     if voters.contains(&me) {
-        return Some(Step::Vote(voters));
+        return Some(vote(leader, voters));
     }
     // Only a voter can take over the leadership. If none of the new voters has a vote yet, they are added first,
     // and this node keeps its vote until then.
     if voters.is_disjoint(&group.voters) {
-        return Some(Step::Vote(voters.into_iter().chain([me]).collect()));
+        return Some(vote(leader, voters.into_iter().chain([me]).collect()));
     }
     Some(Step::HandOver)
+}
+
+fn candidate(leader: &Leader, group: &Status, node: &Node) -> Candidate {
+    // A node stays recorded as ready for seconds after it has died.
+    let just_silent = is_ready(node) && !leader.answering.contains(&node.id);
+    Candidate {
+        node: node.id,
+        role: node.spec.role,
+        reachable: node.id == leader.id || is_ready(node) && !just_silent,
+        zone: node.spec.labels.get(ZONE).cloned(),
+        is_voter: group.voters.contains(&node.id),
+        is_leader: node.id == leader.id,
+        steady_for: if just_silent { Duration::ZERO } else { leader.now.since(node.status.since) },
+    }
+}
+
+/// The change to `voters`, if a majority of them answers. Without one, the change would stop the cluster, and could
+/// be neither completed nor undone.
+fn vote(leader: &Leader, voters: BTreeSet<NodeId>) -> Step {
+    let answering = voters.intersection(&leader.answering).count();
+    if 2 * answering > voters.len() { Step::Vote(voters) } else { Step::Wait }
 }
 
 /// The next learner: managers first, because they may become voters. If the group is full, a worker makes room for
 /// a manager. Nodes outside the group read the log from another replica.
 fn next_follower(
-    places: usize,
+    leader: &Leader,
     view: &View,
     group: &Status,
     known: &BTreeSet<NodeId>,
-    left_alone: &BTreeSet<NodeId>,
 ) -> Option<Step> {
+    let (places, left_alone) = (leader.places, &leader.left_alone);
     let is_worker = |node: &Node| node.spec.role == Role::Worker;
     let follows = |id: &NodeId| view.nodes.get(id).is_some_and(|node| is_worker(node));
     let worker = group.learners.iter().copied().find(follows).map(Step::Drop);
@@ -236,220 +270,27 @@ async fn take(core: &Core, view: &View, step: &Step) -> Result<(), swarm_raft::E
             core.consensus.add_learner(*node, addr).await
         }
         Step::Vote(voters) => core.consensus.set_voters(voters.clone()).await,
-        Step::HandOver => {
-            let to = successor(core, |_| true);
-            core.consensus.transfer_leadership(to).await
-        }
+        Step::HandOver => hand_over(core, |_| true).await,
         Step::Drop(node) => core.consensus.remove(*node).await,
+        Step::Wait => {
+            tokio::time::sleep(LOOK).await;
+            Ok(())
+        }
     }
 }
 
-/// A manager that could lead instead of this node: a reachable voter that is `fit`, with the smallest lag.
-pub(crate) fn successor(core: &Core, fit: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-    let Status { voters, lag, .. } = core.consensus.status_now();
+/// Hands over the leadership to a reachable manager that is `fit`.
+pub(crate) async fn hand_over(
+    core: &Core,
+    fit: impl Fn(NodeId) -> bool,
+) -> Result<(), swarm_raft::Error> {
     let view = core.consensus.view();
-    view.nodes
-        .values()
-        .filter(|node| node.id != core.id && voters.contains(&node.id))
-        .filter(|node| node.spec.role == Role::Manager)
-        .filter(|node| node.status.reachability == Reachability::Ready && fit(node.id))
-        .min_by_key(|node| lag.get(&node.id).copied().unwrap_or(u64::MAX))
-        .map(|node| node.id)
+    let may_lead = |node: &Node| node.spec.role == Role::Manager && is_ready(node) && fit(node.id);
+    core.consensus
+        .transfer_leadership(|id| view.nodes.get(&id).is_some_and(|it| may_lead(it)))
+        .await
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::sync::Arc;
-    use swarm_model::fuzz::sample;
-    use swarm_model::id::Incarnation;
-    use swarm_model::meta::{Revision, Term};
-    use swarm_model::units::Timestamp;
-    use swarm_raft::Part;
-
-    const PLACES: usize = 32;
-    const NOW: Timestamp = Timestamp::from_millis(100_000);
-
-    fn ids(raw: &[u128]) -> BTreeSet<NodeId> {
-        raw.iter().copied().map(NodeId::from_raw).collect()
-    }
-
-    /// Nodes in short form: `1m` is a manager, `2w` a worker, `3m-40` a manager that has been down for 40 s.
-    fn view(nodes: &str, removed: &[u128]) -> View {
-        let mut view = View::default();
-        for word in nodes.split_whitespace() {
-            let (name, down) = word.split_once('-').unwrap_or((word, ""));
-            let (id, role) = name.split_at(name.len() - 1);
-            let id = NodeId::from_raw(id.parse().expect("a number"));
-            let down: Option<u64> = down.parse().ok();
-            let role = if role == "m" { Role::Manager } else { Role::Worker };
-            let mut node = sample::node(id, role);
-            node.status.reachability = down.map_or(Reachability::Ready, |_| Reachability::Down);
-            node.status.since = Timestamp::from_millis(100_000 - 1000 * down.unwrap_or(0));
-            node.status.incarnation = Incarnation::from_raw(1);
-            view.nodes.insert(id, Arc::new(node));
-        }
-        view.removed_nodes = ids(removed).into_iter().collect();
-        view.cluster = Some(Arc::new(sample::cluster()));
-        view
-    }
-
-    fn group(voters: &[u128], learners: &[u128], joint: bool) -> Status {
-        Status {
-            part: Part::Leader,
-            term: Term(1),
-            leader: Some(NodeId::from_raw(1)),
-            last_log: Revision(1),
-            applied: Revision(1),
-            snapshot: None,
-            voters: ids(voters),
-            learners: ids(learners),
-            joint,
-            lag: learners.iter().map(|id| (NodeId::from_raw(*id), 0)).collect(),
-            quorum_acked: None,
-            fault: None,
-        }
-    }
-
-    #[test]
-    fn the_group_follows_the_members_step_by_step() {
-        let check = |nodes, removed: &[u128], voters: &[u128], learners: &[u128], expect| {
-            let group = group(voters, learners, false);
-            let nobody = BTreeSet::new();
-            let view = view(nodes, removed);
-            let step = next_step(NodeId::from_raw(1), PLACES, &view, &group, &nobody, NOW);
-            assert_eq!(step, expect, "{nodes} {voters:?} {learners:?}");
-        };
-        let follow = |id| Some(Step::Follow(NodeId::from_raw(id)));
-        let vote = |raw: &[u128]| Some(Step::Vote(ids(raw)));
-        let drop = |id| Some(Step::Drop(NodeId::from_raw(id)));
-        check("1m", &[], &[1], &[], None);
-        check("1m 2w", &[], &[1], &[], follow(2));
-        check("1m 2w", &[], &[1], &[2], None);
-        // One more voter would not tolerate more failures.
-        check("1m 2m", &[], &[1], &[2], None);
-        check("1m 2m 3m", &[], &[1], &[2], follow(3));
-        check("1m 2m 3m", &[], &[1], &[2, 3], vote(&[1, 2, 3]));
-        // A lost voter is replaced after some time, if another manager can take over.
-        check("1m 2m 3m-40", &[], &[1, 2, 3], &[], None);
-        check("1m 2m 3m-20 4m", &[], &[1, 2, 3], &[4], None);
-        check("1m 2m 3m-40 4m", &[], &[1, 2, 3], &[4], vote(&[1, 2, 4]));
-        check("1m 2m", &[3], &[1, 2, 3], &[], vote(&[1]));
-        check("1m 2m", &[3], &[1], &[2, 3], drop(3));
-        // A demoted leader hands over to a voter; if there is none, one is added first.
-        check("1w 2m 3m 4m", &[], &[1, 2, 3], &[4], Some(Step::HandOver));
-        check("1w 2m", &[], &[1], &[2], vote(&[1, 2]));
-        check("1w 2m", &[], &[1, 2], &[], Some(Step::HandOver));
-    }
-
-    #[test]
-    fn a_zone_without_a_voter_gets_a_vote_from_a_zone_with_several() {
-        let (me, nobody) = (NodeId::from_raw(1), BTreeSet::new());
-        let mut view = view("1m 2m 3m 4m", &[]);
-        for (id, zone) in [(1, "a"), (2, "a"), (3, "a"), (4, "b")] {
-            let id = NodeId::from_raw(id);
-            let mut node = Node::clone(&view.nodes[&id]);
-            node.spec.labels.insert(ZONE.to_owned(), zone.to_owned());
-            view.nodes.insert(id, Arc::new(node));
-        }
-        let group = group(&[1, 2, 3], &[4], false);
-        let at = |seconds: u64| Timestamp::from_millis(100_000 + 1000 * seconds);
-        assert_eq!(next_step(me, PLACES, &view, &group, &nobody, at(29)), None);
-        assert!(someone_stands_by(&view, &group), "the standby manager is checked again");
-        let step = next_step(me, PLACES, &view, &group, &nobody, at(30));
-        assert_eq!(step, Some(Step::Vote(ids(&[1, 2, 4]))));
-    }
-
-    #[test]
-    fn no_step_begins_during_another_change() {
-        let view = view("1m 2w", &[]);
-        let (group, nobody) = (group(&[1], &[], true), BTreeSet::new());
-        assert_eq!(next_step(NodeId::from_raw(1), PLACES, &view, &group, &nobody, NOW), None);
-    }
-
-    #[test]
-    fn a_node_that_cannot_become_a_learner_does_not_delay_others() {
-        let me = NodeId::from_raw(1);
-        let step = |group: &Status, removed: &[u128]| {
-            next_step(me, PLACES, &view("1m 2m 3m 4m", removed), group, &ids(&[4]), NOW)
-        };
-        assert_eq!(step(&group(&[1], &[2, 3], false), &[]), Some(Step::Vote(ids(&[1, 2, 3]))));
-        let full = group(&[1, 2, 3], &[9], false);
-        assert_eq!(step(&full, &[9]), Some(Step::Drop(NodeId::from_raw(9))));
-    }
-
-    #[test]
-    fn a_learner_becomes_a_voter_only_after_it_has_caught_up() {
-        let (me, nobody) = (NodeId::from_raw(1), BTreeSet::new());
-        let mut group = group(&[1], &[2, 3], false);
-        let view = view("1m 2m 3m", &[]);
-        let behind = NodeId::from_raw(3);
-        for lag in [None, Some(CAUGHT_UP + 1)] {
-            group.lag.remove(&behind);
-            group.lag.extend(lag.map(|lag| (behind, lag)));
-            assert_eq!(next_step(me, PLACES, &view, &group, &nobody, NOW), None, "{lag:?}");
-            assert!(someone_catches_up(&view, &group));
-        }
-        group.lag.insert(behind, CAUGHT_UP);
-        let step = next_step(me, PLACES, &view, &group, &nobody, NOW);
-        assert_eq!(step, Some(Step::Vote(ids(&[1, 2, 3]))));
-    }
-
-    #[test]
-    fn no_voter_loses_its_vote_while_a_manager_comes_back() {
-        let (me, nobody) = (NodeId::from_raw(1), BTreeSet::new());
-        let check = |nodes, voters: &[u128], caught_up: bool, expect| {
-            let mut group = group(voters, &[3], false);
-            if !caught_up {
-                group.lag.clear();
-            }
-            assert_eq!(
-                next_step(me, PLACES, &view(nodes, &[]), &group, &nobody, NOW),
-                expect,
-                "{nodes}"
-            );
-        };
-        check("1m 2m 3m", &[1, 2], false, None);
-        check("1m 2m 3m-40", &[1, 2], true, None);
-        check("1m 2m 3m", &[1, 2], true, Some(Step::Vote(ids(&[1, 2, 3]))));
-        // There is no need to wait for a worker.
-        check("1m 2m 3w", &[1, 2], true, Some(Step::Vote(ids(&[1]))));
-    }
-
-    #[test]
-    fn too_many_learners_do_not_delay_changes_of_voters() {
-        let nodes: String = (1..=40).map(|id| format!("{id}m ")).collect();
-        let learners: Vec<u128> = (2..=33).collect();
-        let (group, nobody) = (group(&[1], &learners, false), BTreeSet::new());
-        let step = next_step(NodeId::from_raw(1), PLACES, &view(&nodes, &[]), &group, &nobody, NOW);
-        assert_eq!(step, Some(Step::Vote(ids(&[1, 2, 3, 4, 5]))));
-    }
-
-    #[test]
-    fn a_returning_manager_becomes_a_learner_before_workers_and_replaces_one() {
-        let workers: String = (2..=39).map(|id| format!("{id}w ")).collect();
-        let (view, nobody) = (view(&format!("1m 40m {workers}"), &[]), BTreeSet::new());
-        let step = |learners: &[u128]| {
-            next_step(
-                NodeId::from_raw(1),
-                PLACES,
-                &view,
-                &group(&[1], learners, false),
-                &nobody,
-                NOW,
-            )
-        };
-        let (full, manager) = ((2..=33).collect::<Vec<u128>>(), NodeId::from_raw(40));
-        assert_eq!(step(&[]), Some(Step::Follow(manager)));
-        assert_eq!(step(&full), Some(Step::Drop(NodeId::from_raw(2))));
-        assert_eq!(step(&full[1..]), Some(Step::Follow(manager)));
-        let more: Vec<u128> = (2..=34).collect();
-        assert_eq!(
-            step(&more),
-            Some(Step::Drop(NodeId::from_raw(2))),
-            "more than there are places"
-        );
-        // Workers do not make room for workers.
-        assert_eq!(step(&[&full[1..], &[40]].concat()), None);
-    }
-}
+#[path = "voters_tests.rs"]
+mod tests;

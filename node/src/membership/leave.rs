@@ -180,13 +180,10 @@ fn others_leave(core: &Core) -> bool {
     core.leadership.borrow().as_ref().is_some_and(|it| it.departures.any())
 }
 
-/// A leader cannot remove itself, so another voter must become the leader first. If there is no other voter, this
+/// A leader cannot remove itself, so another voter must become the leader first. If no other voter answers, this
 /// node gives up its vote, so that another manager gets one.
 async fn step_down(core: &Core) -> Result<(), Failed> {
-    let status = core.consensus.status_now();
-    if status.voters.iter().any(|voter| *voter != core.id)
-        && core.consensus.transfer_leadership(None).await.is_ok()
-    {
+    if core.consensus.transfer_leadership(|_| true).await.is_ok() {
         return Ok(());
     }
     let Some(before) = departure::spec_of(core, core.id) else { return Ok(()) };

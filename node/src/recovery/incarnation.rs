@@ -358,7 +358,7 @@ async fn hand_over(core: &Core) {
     tracing::warn!(
         "another process of this node started later and needs a new replica: another node has to lead"
     );
-    if let Err(error) = core.consensus.transfer_leadership(None).await {
+    if let Err(error) = core.consensus.transfer_leadership(|_| true).await {
         tracing::debug!(%error, "no other node leads yet");
     }
 }

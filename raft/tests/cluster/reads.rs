@@ -66,7 +66,7 @@ async fn waiting_for_a_future_revision_ends_at_the_deadline() {
 #[tokio::test(start_paused = true)]
 async fn deposed_leader_refuses_and_names_its_successor() {
     let cluster = Cluster::of(3, 35).await;
-    cluster.node(1).transfer_leadership(Some(id(3))).await.expect("node 3 is up to date");
+    cluster.node(1).transfer_leadership(|node| node == id(3)).await.expect("node 3 is up to date");
     assert_eq!(cluster.leader_among(&[1, 2, 3]).await, 3);
     let refused = cluster.node(1).propose(&command(1)).await;
     assert!(matches!(refused, Err(Error::NotLeader { leader: Some(leader) }) if leader == id(3)));

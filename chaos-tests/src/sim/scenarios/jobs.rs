@@ -61,7 +61,7 @@ pub(super) fn twenty_runs_ten_leaders(run: &mut Run) -> BoxFuture<'_, anyhow::Re
             let Some(old) = leader(&run.cluster) else { continue };
             if run.chance.percent(60) {
                 let node = run.cluster.node(old)?;
-                drop(node.core().consensus.transfer_leadership(None).await);
+                drop(node.core().consensus.transfer_leadership(|_| true).await);
             } else {
                 run.cluster.kill(old, Kill::Process).await?;
                 sleep(run.chance.millis(200, 1200)).await;

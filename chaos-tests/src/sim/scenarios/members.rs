@@ -1,4 +1,4 @@
-//! Scenario 45 of the catalogue: a cluster grows from one voter to seven, the maximum, and shrinks to one again.
+//! Scenarios in which managers come and go, among them scenario 45 of the catalogue.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use swarm_model::cluster::ClusterSpec;
 use swarm_model::command::Op;
 use swarm_model::node::{Availability, NodeSpec, Role};
 use swarm_node::api::backend::Backend;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{agree, goes_on, leader_of, new_leader, others, until_settled};
 use crate::sim::cluster::Kill;
@@ -80,6 +80,32 @@ pub(super) fn promoted_and_alone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
         })
         .await?;
         goes_on(run, 5, 20, "with three managers").await?;
+        run.settle().await
+    }
+    .boxed()
+}
+
+/// The leader dies with as many other voters as the cluster survives, and a manager leaves while the dead are still
+/// recorded as ready. Neither the leadership nor the majority may go to them.
+pub(super) fn leaves_after_deaths(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
+    async move {
+        run.start_clients(3);
+        let leading = leader_of(run)?;
+        // Among equal voters, the lowest ids keep their votes.
+        let mut rest = others(run, &[leading]);
+        rest.sort_by_key(|number| run.cluster.id(*number).ok());
+        let living = rest.split_off(rest.len() / 2 - 1);
+        let dead: Vec<u32> = rest.into_iter().chain([leading]).collect();
+        let dying: Vec<_> = dead.iter().map(|number| (*number, Kill::Power)).collect();
+        run.cluster.kill_together(&dying).await?;
+        run.cluster.world.count_many("fault: power cut", dead.len());
+        let left = timeout(Duration::from_secs(15), leave(run, living[0])).await;
+        left.context("the manager has not left")??;
+        goes_on(run, 5, 5, "after the manager has left").await?;
+        for number in dead {
+            run.cluster.boot(number).await?;
+        }
+        until_settled(run, 30).await?;
         run.settle().await
     }
     .boxed()

@@ -55,7 +55,7 @@ pub(super) async fn change_leaders(run: &mut Run) -> anyhow::Result<()> {
         if run.chance.percent(50) {
             let node = run.cluster.node(old)?;
             // The end of the scenario checks the leader.
-            drop(node.core().consensus.transfer_leadership(None).await);
+            drop(node.core().consensus.transfer_leadership(|_| true).await);
         } else {
             let kind = if run.chance.percent(50) { Kill::Process } else { Kill::Power };
             run.cluster.kill(old, kind).await?;
