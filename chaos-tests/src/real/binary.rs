@@ -9,8 +9,16 @@ use std::time::SystemTime;
 use anyhow::{Context as _, Result, anyhow, bail};
 
 /// Source directories of the binary.
-const SOURCES: [&str; 7] =
-    ["cli/manifest", "cli/src", "net/src", "node", "raft/src", "state", "Cargo.lock"];
+const SOURCES: [&str; 8] = [
+    "cli/manifest",
+    "cli/options",
+    "cli/src",
+    "net/src",
+    "node",
+    "raft/src",
+    "state",
+    "Cargo.lock",
+];
 
 /// The path of the binary: `SWARM_BIN`, or the binary in the target directory of this program.
 ///

@@ -86,7 +86,7 @@ async fn connections_go_to_each_task_in_turn_and_can_be_half_closed() -> Result<
     let (mut open, _slot) = connect(&at).await?;
     let pid = i32::try_from(command.id().context("the command has ended")?)?;
     kill_process(Pid::from_raw(pid).context("a process")?, Signal::INT)?;
-    command.wait().await?;
+    tokio::time::timeout(SOON, command.wait()).await.context("Ctrl-C has no effect")??;
     ensure!(matches!(open.read(&mut [0; 9]).await, Ok(0) | Err(_)), "the connection is still open");
     ensure!(TcpStream::connect(&at).await.is_err(), "somebody listens on {at}");
     Ok(())
