@@ -1,14 +1,15 @@
-//! Parses `--mount type=bind,source=/srv,target=/data,readonly` and `--tmpfs /run:size=64m` in Docker's syntax.
+//! Parses `--mount type=bind,source=/srv,target=/data,readonly` in Docker's syntax.
 //!
 //! Features of Docker that do not exist here are refused with the reason. Only options without any effect on Linux
 //! are accepted and ignored.
 
 use std::collections::BTreeMap;
 
+use swarm_manifest::docker::mounts::{file_mode, volume_name};
+pub use swarm_manifest::docker::mounts::{tmpfs, volume};
 use swarm_manifest::docker::parse_propagation;
 use swarm_manifest::quantity;
 use swarm_model::mount::{BindSource, Mount, MountSource, Propagation, TmpfsSource, VolumeSource};
-use swarm_model::name::Name;
 use swarm_model::units::Bytes;
 
 /// The syntax, for error messages.
@@ -68,7 +69,7 @@ pub fn mount(text: &str) -> Result<Mount, String> {
             "readonly" | "ro" => parts.read_only = flag(&key, value)?,
             "bind-propagation" => parts.propagation = Some(parse_propagation(value)?),
             "tmpfs-size" => parts.size = Some(quantity::bytes(value)?),
-            "tmpfs-mode" => parts.mode = Some(octal(value)?),
+            "tmpfs-mode" => parts.mode = Some(file_mode(value)?),
             "volume-nocopy" => parts.no_copy = flag(&key, value)?,
             "volume-subpath" => parts.subpath = Some(value.to_owned()),
             "volume-label" => {
@@ -129,19 +130,24 @@ impl Parts {
                     "readonly does not work with type=tmpfs, which would stay empty".to_owned()
                 );
             }
-            "tmpfs" => MountSource::Tmpfs(TmpfsSource { size: self.size, mode: self.mode }),
+            "tmpfs" => MountSource::Tmpfs(TmpfsSource {
+                size: self.size,
+                mode: self.mode,
+                ..TmpfsSource::default()
+            }),
             "volume" if self.no_copy && !has_name => {
                 return Err("volume-nocopy needs source=NAME: a volume without a name always gets the files of \
                             the image"
                     .to_owned());
             }
             "volume" => MountSource::Volume(VolumeSource {
-                name: named(self.source.unwrap_or_default())?,
+                name: volume_name(self.source.unwrap_or_default())?,
                 read_only: self.read_only,
                 no_copy: self.no_copy,
                 subpath: self.subpath,
                 labels: self.labels,
                 volume: None,
+                ..VolumeSource::default()
             }),
             "image" => return Err(IMAGE.to_owned()),
             "cluster" => {
@@ -175,90 +181,12 @@ fn recursive(key: &str, value: &str) -> Result<(), String> {
     }
 }
 
-/// Checks the name of a volume. Without a name, each task gets a new volume.
-fn named(name: String) -> Result<String, String> {
-    if name.starts_with(['/', '.', '~']) {
-        return Err(format!(
-            "\"{name}\" is a path, not the name of a volume: add type=bind to mount a directory of \
-             the nodes"
-        ));
-    }
-    match name.parse::<Name>() {
-        Err(error) if !name.is_empty() => Err(error.to_string()),
-        Ok(_) | Err(_) => Ok(name),
-    }
-}
-
-/// Reads `--tmpfs PATH[:size=SIZE,mode=MODE]`.
-///
-/// # Errors
-/// The message says which part is invalid.
-pub fn tmpfs(text: &str) -> Result<Mount, String> {
-    let (target, options) = text.split_once(':').unwrap_or((text, ""));
-    let mut source = TmpfsSource::default();
-    for option in options.split(',').filter(|option| !option.is_empty()) {
-        match option.split_once('=') {
-            Some(("size", size)) => source.size = Some(quantity::bytes(size)?),
-            Some(("mode", mode)) => source.mode = Some(octal(mode)?),
-            _ => return Err(format!("\"{option}\" is none of size=SIZE, mode=MODE")),
-        }
-    }
-    Ok(Mount { target: target.to_owned(), source: MountSource::Tmpfs(source) })
-}
-
-/// Parses `--volume SOURCE:TARGET[:ro]`.
-///
-/// # Errors
-/// The message says which part is invalid.
-pub fn volume(text: &str) -> Result<Mount, String> {
-    let mut parts = text.split(':');
-    let (source, target) = match (parts.next(), parts.next()) {
-        (Some(source), Some(target)) => (source, target),
-        (Some(target), None) if target.starts_with('/') => ("", target),
-        _ => return Err("write it like data:/data, /srv/data:/data or data:/data:ro".to_owned()),
-    };
-    let (mut read_only, mut no_copy, mut shared) = (false, false, None);
-    for option in parts.flat_map(|options| options.split(',')) {
-        match option {
-            "ro" => read_only = true,
-            "nocopy" => no_copy = true,
-            // SELinux labels are not used, and consistency only concerns macOS.
-            "rw" | "z" | "Z" | "" | "consistent" | "cached" | "delegated" => {}
-            other => shared = Some(parse_propagation(other)?),
-        }
-    }
-    if no_copy && (source.is_empty() || source.starts_with('/')) {
-        return Err("nocopy needs a volume with a name".to_owned());
-    }
-    let source = if source.starts_with('/') {
-        let path = source.to_owned();
-        MountSource::Bind(BindSource { path, read_only, propagation: shared, create: false })
-    } else if shared.is_some() {
-        return Err(
-            "propagation is only for directories of the node, not for volumes: leave out the \
-            last option"
-                .to_owned(),
-        );
-    } else if source.starts_with(['.', '~']) {
-        return Err(format!("\"{source}\" is neither an absolute path nor the name of a volume"));
-    } else {
-        let name = named(source.to_owned())?;
-        MountSource::Volume(VolumeSource { name, read_only, no_copy, ..VolumeSource::default() })
-    };
-    Ok(Mount { target: target.to_owned(), source })
-}
-
 fn flag(key: &str, value: &str) -> Result<bool, String> {
     match value {
         "" | "true" | "1" => Ok(true),
         "false" | "0" => Ok(false),
         _ => Err(format!("{key}={value}: it is true or false")),
     }
-}
-
-fn octal(text: &str) -> Result<u32, String> {
-    u32::from_str_radix(text, 8)
-        .map_err(|_not_octal| format!("\"{text}\" is not a file mode: write it like 1777"))
 }
 
 #[cfg(test)]
@@ -285,7 +213,11 @@ mod tests {
         assert!(matches!(made.source, MountSource::Bind(BindSource { create: true, .. })));
         assert_eq!(volume("/srv:/data"), Ok(bind("/srv", "/data", false)));
         assert_eq!(volume("/srv:/data:ro"), Ok(bind("/srv", "/data", true)));
-        let memory = TmpfsSource { size: Some(Bytes(64 << 20)), mode: Some(0o700) };
+        let memory = TmpfsSource {
+            size: Some(Bytes(64 << 20)),
+            mode: Some(0o700),
+            ..TmpfsSource::default()
+        };
         let memory = Mount { target: "/run".to_owned(), source: MountSource::Tmpfs(memory) };
         assert_eq!(
             mount("type=tmpfs,target=/run,tmpfs-size=64m,tmpfs-mode=700"),
@@ -346,6 +278,6 @@ mod tests {
         assert!(volume("./data:/data").is_err_and(|why| why.contains("neither an absolute path")));
         assert!(volume("data").is_err() && volume("data:/data:rshared").is_err());
         assert!(volume("/srv:/data:nocopy").is_err() && volume("data:/data:cached,z").is_ok());
-        assert!(tmpfs("/run:exec").is_err());
+        assert!(tmpfs("/run:suid").is_err());
     }
 }

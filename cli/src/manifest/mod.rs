@@ -4,6 +4,7 @@
 //! The parsers of all formats return the same tree, which `typed` converts to the API's types. No node is needed
 //! for that: `POST /v1/apply` resolves names and compares the file with the cluster.
 
+pub(crate) mod kube;
 #[cfg(test)]
 mod tests;
 
@@ -74,10 +75,17 @@ struct SecretEntry {
 /// # Errors
 /// The message names the file, the line and the invalid field.
 pub(crate) fn read(path: &Path) -> Result<ApplyRequest, Failure> {
-    let text = text_file::read(path)?;
+    of_text(path, &text_file::read(path)?)
+}
+
+/// The same for a file that has been read.
+///
+/// # Errors
+/// The same as for [`read`].
+pub(crate) fn of_text(path: &Path, text: &str) -> Result<ApplyRequest, Failure> {
     let folder = path.parent().unwrap_or(Path::new(""));
     let extension = path.extension().and_then(|it| it.to_str());
-    parse(&text, extension, folder).map_err(|fault| of(&path.display().to_string(), fault))
+    parse(text, extension, folder).map_err(|fault| of(&path.display().to_string(), fault))
 }
 
 /// Reads the built-in example, which is JSON.

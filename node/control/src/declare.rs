@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use swarm_model::balancer::BalancerSpec;
 use swarm_model::edit::Edit;
 use swarm_model::id::{IdSource, ObjectId, ServiceId};
 use swarm_model::ingress::{INGRESS, INGRESS_ID};
@@ -15,7 +16,7 @@ use swarm_model::labels::STACK_LABEL;
 use swarm_model::meta::Version;
 use swarm_model::mount::MountSource;
 use swarm_model::name::Name;
-use swarm_model::object::{NEWEST, Object, ObjectSpec, Use};
+use swarm_model::object::{Declaration as _, NEWEST, Object, ObjectSpec, Use};
 use swarm_model::outcome::Rejection;
 use swarm_model::reference::Reference;
 use swarm_model::runtime::Program;
@@ -60,6 +61,8 @@ pub struct Declared {
     pub set: Option<Set>,
     /// Whether objects of the set that are not declared are removed. Volumes stay.
     pub prune: bool,
+    /// Objects that are removed if they exist, in whichever set. Volumes stay.
+    pub removed: BTreeSet<(Kind, Name)>,
 }
 
 /// The step for one object.
@@ -111,10 +114,8 @@ pub fn declare(
     for spec in in_order(view, &declared.services) {
         work.service(spec.clone())?;
     }
-    if declared.prune
-        && let Some(set) = &declared.set
-    {
-        work.prune(set, declared);
+    if declared.prune || !declared.removed.is_empty() {
+        work.prune(declared);
     }
     Ok(work.done)
 }
@@ -267,10 +268,14 @@ impl Work<'_> {
         used.is_some_and(|(_, spec)| is_same_content(spec, &object.spec))
     }
 
-    fn prune(&mut self, set: &Set, declared: &Declared) {
+    fn prune(&mut self, declared: &Declared) {
+        let goes = |kind: Kind, name: &Name, labels: &BTreeMap<String, String>| {
+            let is_in_set = declared.set.as_ref().is_some_and(|set| has(labels, set));
+            declared.prune && is_in_set || declared.removed.contains(&(kind, name.clone()))
+        };
         let is_left = |service: &&Arc<Service>| {
             !service.removing
-                && has(&service.spec.labels, set)
+                && goes(Kind::Service, &service.spec.name, &service.spec.labels)
                 && declared.services.iter().all(|spec| spec.name != service.spec.name)
         };
         let ended: Vec<_> = self.view.services.values().filter(is_left).cloned().collect();
@@ -279,16 +284,22 @@ impl Work<'_> {
             let edit = Some(Edit::RemoveService { id, version });
             self.step(Kind::Service, &service.spec.name, id.to_string(), edit);
         }
-        for object in self.view.objects.values().cloned().collect::<Vec<_>>() {
+        let mut objects: Vec<_> = self.view.objects.values().cloned().collect();
+        // Balancers go before their networks.
+        objects.sort_by_key(|object| object.spec.kind() != Kind::Balancer);
+        for object in objects {
             let (kind, name) = (object.spec.kind(), object.spec.name().clone());
             let is_declared =
                 declared.objects.iter().any(|spec| spec.kind() == kind && *spec.name() == name);
-            if kind == Kind::Volume || is_declared || !has(object.spec.labels(), set) {
+            if kind == Kind::Volume || is_declared || !goes(kind, &name, object.spec.labels()) {
                 continue;
             }
             if let Some(user) = self.user(object.id, &ended) {
                 let note = format!("{kind} {name} stays: service {user} uses it");
                 self.done.notes.push(note);
+                continue;
+            }
+            if kind == Kind::Network && self.has_balancers(&name, declared) {
                 continue;
             }
             if kind == Kind::Network && self.is_joined(object.id) {
@@ -300,6 +311,17 @@ impl Work<'_> {
             let edit = Some(Edit::RemoveObject { kind, id, version });
             self.step(kind, &name, id.to_string(), edit);
         }
+    }
+
+    /// Whether balancers are in the network after the changes.
+    fn has_balancers(&self, network: &Name, declared: &Declared) -> bool {
+        let is_removed = |name: &Name| {
+            let mut steps = self.done.steps.iter().filter(|it| it.kind == Kind::Balancer);
+            steps.any(|it| it.name == *name && matches!(it.edit, Some(Edit::RemoveObject { .. })))
+        };
+        let old = self.view.balancers().map(|(_, it)| it).filter(|it| !is_removed(&it.name));
+        let new = declared.objects.iter().filter_map(BalancerSpec::of);
+        old.chain(new).any(|it| it.network == network.as_str())
     }
 
     /// Whether tasks that have not ended are in the network.

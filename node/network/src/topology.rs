@@ -24,6 +24,8 @@ pub struct Topology {
     pub peers: BTreeMap<NodeId, SocketAddr>,
     /// The published ports of this node. Each protocol has a port once.
     pub ports: Vec<PublishedPort>,
+    /// Ports of virtual addresses that lead to other ports. `published` is the port of the address.
+    pub forwards: Vec<(Ipv4Addr, PublishedPort)>,
     /// Ports that containers cannot reach.
     pub closed: Closed,
 }
@@ -39,6 +41,12 @@ pub struct Closed {
 }
 
 impl Topology {
+    /// The addresses of all containers, on this node and on others.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
+        let local = self.tasks.values().flat_map(|task| task.addresses.values());
+        local.chain(self.remote.keys()).copied()
+    }
+
     /// The same topology, in which the tasks on some nodes are not ready. Ports only lead to them if there are no
     /// others.
     pub(crate) fn avoiding(&self, nodes: &BTreeSet<NodeId>) -> Cow<'_, Self> {
@@ -52,7 +60,8 @@ impl Topology {
         for task in services.flat_map(|service| &mut service.tasks) {
             task.is_ready &= !is_there(&task.address);
         }
-        for port in &mut topology.ports {
+        let forwards = topology.forwards.iter_mut().map(|(_, port)| port);
+        for port in topology.ports.iter_mut().chain(forwards) {
             let answers = |target: &SocketAddrV4| !is_there(target.ip());
             if port.targets.iter().any(answers) {
                 port.targets.retain(answers);

@@ -57,6 +57,8 @@ pub struct Launch {
     pub secrets: Vec<ConfigFile>,
     /// Identifies the versions of the configs and secrets. The runtime only compares it.
     pub files_version: String,
+    /// Containers that run one after the other, before the pre hook. Each has to succeed.
+    pub inits: Vec<Sidecar>,
     /// Runs before the program.
     pub pre: Option<Hook>,
     /// Runs after the program.
@@ -84,7 +86,7 @@ pub enum Beside {
     Pre,
     /// The post hook.
     Post,
-    /// A sidecar.
+    /// A sidecar, or one of [`Launch::inits`].
     Sidecar(Name),
 }
 
@@ -115,9 +117,17 @@ pub struct Companion {
     pub user: Option<String>,
     /// Working directory.
     pub workdir: Option<String>,
+    /// Its own isolation, without layers and mounts. It then shares no files with the task's container, and has the
+    /// task's mounts below [`swarm_model::companion::directory`] instead.
+    pub own: Option<Box<Container>>,
 }
 
 impl Launch {
+    /// Whether anything runs before the program.
+    pub fn has_pre(&self) -> bool {
+        self.pre.is_some() || !self.inits.is_empty()
+    }
+
     /// A run of `command` with default settings.
     pub fn new(task: TaskId, command: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
@@ -137,6 +147,7 @@ impl Launch {
             configs: Vec::new(),
             secrets: Vec::new(),
             files_version: String::new(),
+            inits: Vec::new(),
             pre: None,
             post: None,
             sidecars: Vec::new(),

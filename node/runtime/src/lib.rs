@@ -38,8 +38,8 @@ use swarm_model::runtime::Signal;
 use tokio::net::TcpStream;
 
 pub use container::{
-    Access, Capabilities, Container, Content, Device, Dns, Mount, Network, Propagation, Seccomp,
-    Source, Ulimit, check_names, is_half_filled, remove as remove_tree,
+    Access, Capabilities, Container, Content, Device, Dns, Kept, Mount, Network, Propagation,
+    SHARED, Seccomp, Source, Ulimit, check_names, is_half_filled, remove as remove_tree,
 };
 pub use exec::{Errand, ExecInput, ExecOutput, ExecRequest, ExecSession};
 pub use failure::Failure;

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_model::assignment::Assignment;
+use swarm_model::companion::CompanionSpec;
 use swarm_model::config::Data;
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::lifecycle::{Hook, Sidecar};
+use swarm_model::mount::MountSource;
 use swarm_model::probe::{Check, Probe};
 use swarm_model::runtime::SecretReference;
 use swarm_model::template::{self, Context};
@@ -50,7 +52,10 @@ impl<'a> Here<'a> {
 /// The values for templates on this node.
 fn context(assignment: &Assignment, Here { node, hostname, dirs }: &Here<'_>) -> Context {
     let Assignment { service, service_name, task, slot, .. } = assignment;
+    let first = assignment.template.runtime.program().networks.first();
+    let address = first.and_then(|it| assignment.addresses.get(&it.network));
     Context {
+        task_address: address.map(ToString::to_string).unwrap_or_default(),
         service_labels: assignment.service_labels.clone(),
         node_id: node.to_string(),
         node_hostname: (*hostname).to_owned(),
@@ -107,7 +112,8 @@ fn environment(
     for port in ports.iter().rev() {
         env.insert(format!("SWARM_PORT_{}", port.target), port.published.to_string());
     }
-    if let Some(first) = ports.first() {
+    // Docker does not set it, and images for Docker may give it another meaning.
+    if let Some(first) = ports.first().filter(|_first| assignment.template.standalone().is_none()) {
         env.entry("PORT".to_owned()).or_insert_with(|| first.published.to_string());
     }
     Ok(env)
@@ -140,15 +146,8 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
         uid: reference.uid,
         gid: reference.gid,
     });
-    let container = assignment.template.runtime.container().map(|spec| {
-        let mut container = isolation(spec);
-        for mount in &mut container.mounts {
-            if let Source::Bind { path, .. } = &mut mount.source {
-                *path = template::expand(&path.to_string_lossy(), &context)?.into();
-            }
-        }
-        Ok(container)
-    });
+    let container = assignment.template.runtime.container();
+    let container = container.map(|spec| expanded(spec, assignment.service, &context));
     Ok(Launch {
         task: assignment.task,
         service_name: assignment.service_name.clone(),
@@ -171,6 +170,7 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
         configs: files.collect(),
         secrets: Vec::new(),
         files_version: files_version(assignment),
+        inits: Vec::new(),
         pre: hook(&process.pre)?,
         post: hook(&process.post)?,
         sidecars: process.sidecars.iter().map(sidecar).collect::<Result<_, _>>()?,
@@ -180,6 +180,30 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
         container: container.transpose()?,
         companions: BTreeMap::new(),
     })
+}
+
+/// The container of a task of `service` for the runtime, with expanded templates.
+///
+/// # Errors
+/// When a template cannot be expanded.
+pub(super) fn expanded(
+    spec: &ContainerSpec,
+    service: swarm_model::id::ServiceId,
+    context: &Context,
+) -> Result<swarm_runtime::Container, template::Error> {
+    let mut container = isolation(spec);
+    for mount in &mut container.mounts {
+        if let Source::Bind { path, .. } = &mut mount.source {
+            *path = template::expand(&path.to_string_lossy(), context)?.into();
+        }
+    }
+    container.kept = spec.standalone.as_ref().map(|standalone| swarm_runtime::Kept {
+        service,
+        input: standalone.input,
+        is_volatile: standalone.auto_remove,
+        ..swarm_runtime::Kept::default()
+    });
+    Ok(container)
 }
 
 /// Identifies the versions of the configs and secrets of an assignment.
@@ -198,7 +222,12 @@ pub(super) fn container(
 ) -> Result<Option<ContainerSpec>, template::Error> {
     let Some(mut spec) = assignment.template.runtime.container().cloned() else { return Ok(None) };
     let context = context(assignment, here);
-    for word in spec.entrypoint.iter_mut().flatten() {
+    let companions = spec.companions.iter_mut().flat_map(CompanionSpec::texts_mut);
+    let subpaths = spec.program.mounts.iter_mut().filter_map(|mount| match &mut mount.source {
+        MountSource::Volume(volume) => volume.subpath.as_mut(),
+        MountSource::Bind(_) | MountSource::Tmpfs(_) => None,
+    });
+    for word in spec.entrypoint.iter_mut().flatten().chain(companions).chain(subpaths) {
         *word = template::expand(word, &context)?;
     }
     Ok(Some(spec))
@@ -247,7 +276,11 @@ pub(super) fn probes(assignment: &Assignment, here: &Here<'_>) -> Result<Probes,
         Ok(probe)
     };
     let template = &assignment.template;
-    Ok(Probes { health: expand(&template.health)?, ready: expand(&template.ready)? })
+    Ok(Probes {
+        health: expand(&template.health)?,
+        ready: expand(&template.ready)?,
+        only_report: template.standalone().is_some(),
+    })
 }
 
 #[cfg(test)]

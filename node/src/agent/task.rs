@@ -138,7 +138,7 @@ impl TaskActor {
         };
         let (launch, probes) = (self.launch.clone(), self.probes.clone());
         let ready = tokio::select! {
-            ready = order.fill(&launch, &probes, progress) => ready?,
+            ready = Box::pin(order.fill(&launch, &probes, progress)) => ready?,
             () = self.wait_for(DesiredState::Shutdown) => return Ok(()),
         };
         self.take(ready);
@@ -231,7 +231,7 @@ impl TaskActor {
         if may_move && self.chosen_ports.iter().any(|port| !self.runtime.can_listen(*port)) {
             return End::PortTaken;
         }
-        let message = if self.launch.pre.is_some() { PRE_RUNS } else { "starting" };
+        let message = if self.launch.has_pre() { PRE_RUNS } else { "starting" };
         self.post(ObservedState::Starting, message);
         let start = self.clock.now();
         let end = self.starts(self.runtime.start(self.launch.clone())).await;
@@ -285,7 +285,7 @@ impl TaskActor {
         &mut self,
         mut start: BoxFuture<'static, Result<Started, Failure>>,
     ) -> TaskStatus {
-        let has_hook = self.launch.pre.is_some();
+        let has_hook = self.launch.has_pre();
         let started = tokio::select! {
             biased;
             started = &mut start => started,
@@ -411,8 +411,11 @@ impl TaskActor {
     /// Stops the task, repeating the attempt if necessary.
     async fn stop(&self) -> &'static str {
         let Launch { task, stop_signal, stop_grace, .. } = *self.launch;
+        let asked = self.board.stop_of(task);
+        let (signal, grace) =
+            (asked.signal.unwrap_or(stop_signal), asked.grace.unwrap_or(stop_grace));
         loop {
-            match self.runtime.stop(task, stop_signal, stop_grace).await {
+            match self.runtime.stop(task, signal, grace).await {
                 Ok(()) => return "stopped",
                 Err(failure) => {
                     tracing::warn!(task_id = %task, error = %failure, "cannot stop the task, retrying");

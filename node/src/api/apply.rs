@@ -219,7 +219,9 @@ async fn complete(
     let configs = request.configs.into_iter().map(ObjectSpec::from);
     let networks = request.networks.into_iter().map(ObjectSpec::from);
     let volumes = request.volumes.into_iter().map(ObjectSpec::from);
-    let objects: Vec<_> = configs.chain(volumes).chain(networks).collect();
+    let balancers = request.balancers.into_iter().map(ObjectSpec::from);
+    let objects: Vec<_> = configs.chain(volumes).chain(networks).chain(balancers).collect();
+    let removed = request.removed.iter().map(|text| reference(text)).collect::<Result<_, _>>()?;
     let count = objects.len() + secrets.len() + request.services.len();
     if count > EDITS_MAX {
         let message =
@@ -249,7 +251,17 @@ async fn complete(
         };
         services.push(service(api, view, caller, spec, pull).await.map_err(about)?);
     }
-    Ok(Complete { declared: Declared { objects, services, ..Declared::default() }, secrets })
+    let declared = Declared { objects, services, removed, ..Declared::default() };
+    Ok(Complete { declared, secrets })
+}
+
+/// The kind and the name in a text like `config/web.conf`.
+fn reference(text: &str) -> Result<(Kind, Name), ApiError> {
+    let read = text.split_once('/').and_then(|(kind, name)| {
+        let mut kinds = Kind::NAMED.iter().chain(&[Kind::Service]);
+        Some((*kinds.find(|it| it.to_string() == kind)?, name.parse().ok()?))
+    });
+    read.ok_or_else(|| ApiError::invalid(format!("Removed: {text:?} is not like config/web.conf")))
 }
 
 /// Converts a declared service to its stored form, except for the ids of its configs and secrets.

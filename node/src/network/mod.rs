@@ -2,6 +2,7 @@
 //!
 //! The data plane is a process of its own ([`swarm_network`]), so packets and names do not depend on this daemon.
 
+mod balancers;
 mod closed;
 mod frames_port;
 mod hostname;
@@ -20,9 +21,9 @@ use std::time::Duration;
 use futures::future::join;
 use swarm_model::id::NodeId;
 use swarm_model::view::View;
-use swarm_network::FAILURE;
 use swarm_network::control::{Ask, Client, Error, PeerStatus, Status, Told};
 use swarm_network::topology::Topology;
+use swarm_network::{Change, FAILURE};
 use swarm_runtime::process::DATA_PLANE as DIR;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
@@ -124,7 +125,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
                 ..topology::of(&view, core.id, &core.heard())
             };
             if last.as_ref() != Some(&topology) {
-                if !set(core, &topology).await {
+                if !set(core, last.as_ref(), &topology).await {
                     break;
                 }
                 told.send_modify(|count| *count += 1);
@@ -151,9 +152,13 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
     }
 }
 
-/// Tells the data plane its new state. Returns whether it answers.
-async fn set(core: &Core, topology: &Topology) -> bool {
-    match ask(core, Ask::Set(Box::new(topology.clone()))).await {
+/// Tells the data plane its new state. It has `last` so far. Returns whether it answers.
+async fn set(core: &Core, last: Option<&Topology>, topology: &Topology) -> bool {
+    let request = match last.and_then(|last| Change::between(last, topology)) {
+        Some(change) => Ask::Change(Box::new(change)),
+        None => Ask::Set(Box::new(topology.clone())),
+    };
+    match ask(core, request).await {
         Ok(Told::Done(problems)) => {
             for problem in problems {
                 tracing::error!(problem, "a network of containers is incomplete");

@@ -13,7 +13,7 @@ use swarm_model::view::View;
 use swarm_network::topology::{self, Endpoint, LocalTask, Network, Topology};
 
 use super::frames_port::for_frames;
-use super::{hostname, ports};
+use super::{balancers, hostname, ports};
 
 /// The networks as node `own` needs them. `heard` are the other nodes that gossip can reach: tasks elsewhere do
 /// not get connections, even if there is no leader to notice that.
@@ -49,6 +49,7 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
     let place = |addr: &str| addr.parse::<SocketAddr>().ok().map(for_frames);
     topology.peers = others.filter_map(|it| Some((it.id, place(&it.status.addr)?))).collect();
     topology.ports = ports::of(view, own, heard);
+    balancers::add(&mut topology, view, &|task| takes_connections(task, own, heard));
     topology
 }
 

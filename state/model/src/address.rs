@@ -4,11 +4,13 @@ use core::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::balancer::BalancerSpec;
 use crate::id::{ObjectId, ServiceId, TaskId};
 use crate::kind::network::PREFIX;
 use crate::network::NetworkSpec;
 use crate::object::{Declaration as _, ObjectSpec};
 use crate::subnet::Subnet;
+use crate::task_template::TaskTemplate;
 use crate::view::View;
 
 /// The owner of an address.
@@ -21,6 +23,17 @@ pub enum Holder {
     Service(ServiceId),
     /// A task, until it has ended.
     Task(TaskId),
+    /// A balancer: its virtual address.
+    Balancer(ObjectId),
+}
+
+impl BalancerSpec {
+    /// Whether it leads to the tasks of `template`, if they are in its network.
+    pub fn selects(&self, template: &TaskTemplate) -> bool {
+        template.runtime.container().is_some_and(|container| {
+            self.selector.iter().all(|(key, value)| container.labels.get(key) == Some(value))
+        })
+    }
 }
 
 impl View {
@@ -34,6 +47,11 @@ impl View {
     /// All networks with their ids.
     pub fn networks(&self) -> impl Iterator<Item = (ObjectId, &NetworkSpec)> {
         self.objects.values().filter_map(|it| Some((it.id, NetworkSpec::of(&it.spec)?)))
+    }
+
+    /// All balancers with their ids.
+    pub fn balancers(&self) -> impl Iterator<Item = (ObjectId, &BalancerSpec)> {
+        self.objects.values().filter_map(|it| Some((it.id, BalancerSpec::of(&it.spec)?)))
     }
 
     /// The addresses of `holder`, by network.

@@ -7,12 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::companion::{self, CompanionSpec};
 use crate::image_name::validate_image;
 use crate::labels::{validate_labels, weight};
 use crate::lifecycle::validate_command;
 use crate::mount::validate_mounts;
 use crate::runtime::Program;
+pub use crate::seccomp::Seccomp;
 use crate::spec_error::SpecError;
+use crate::standalone::StandaloneSpec;
 use crate::units::Bytes;
 
 /// The address of its own node, for a container in networks of the cluster. It is the same on all nodes.
@@ -68,16 +71,10 @@ pub struct ContainerSpec {
     pub no_healthcheck: bool,
     /// Labels of the containers, for other programs. Those of the service are separate.
     pub labels: BTreeMap<String, String>,
-}
-
-/// The system call filter.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub enum Seccomp {
-    /// No filter.
-    Unconfined {},
-    /// A profile in Docker's JSON form.
-    Profile(String),
+    /// Further containers with settings of their own.
+    pub companions: Vec<CompanionSpec>,
+    /// Set if it is a standalone container.
+    pub standalone: Option<StandaloneSpec>,
 }
 
 /// A resource limit of processes. An unset number means unlimited.
@@ -173,6 +170,8 @@ impl ContainerSpec {
             + profile
             + self.ulimits.len() * 32
             + weight(&self.labels)
+            + self.standalone.as_ref().map_or(0, |it| weight(&it.annotations))
+            + self.companions.iter().map(CompanionSpec::weight).sum::<usize>()
             + counted.chain(dns.map(String::len)).sum::<usize>()
     }
 
@@ -194,6 +193,7 @@ impl ContainerSpec {
             validate_command("TaskTemplate.Runtime.Container.Entrypoint", entrypoint)?;
         }
         validate_labels("TaskTemplate.Runtime.Container.Labels", &self.labels)?;
+        companion::validate(&self.companions, &self.program.sidecars)?;
         if self.network.is_some() && !self.program.networks.is_empty() {
             let reason =
                 "a container has the node's network, none, or networks of the cluster: choose one";

@@ -4,6 +4,7 @@
 //! Not part of [`ServiceSpec::validate`]: replicas of all versions run that function, and must get the same
 //! result.
 
+use crate::companion::CompanionSpec;
 use crate::id::ObjectId;
 use crate::mount::MountSource;
 use crate::probe::Check;
@@ -64,9 +65,11 @@ fn complete(reference: Reference<'_>) {
 
 /// The texts of a task template in which fields such as `{{.Service.Name}}` are expanded.
 pub(crate) fn texts(template: &mut TaskTemplate) -> impl Iterator<Item = &mut String> {
-    let (program, entrypoint) = match &mut template.runtime {
-        RuntimeSpec::Process(program) => (program, None),
-        RuntimeSpec::Container(spec) => (&mut spec.program, spec.entrypoint.as_mut()),
+    let (program, entrypoint, companions) = match &mut template.runtime {
+        RuntimeSpec::Process(program) => (program, None, &mut [][..]),
+        RuntimeSpec::Container(spec) => {
+            (&mut spec.program, spec.entrypoint.as_mut(), &mut spec.companions[..])
+        }
     };
     let hooks = program.pre.iter_mut().chain(&mut program.post).map(|hook| &mut hook.command);
     let sidecars = program.sidecars.iter_mut().map(|sidecar| &mut sidecar.command);
@@ -77,10 +80,12 @@ pub(crate) fn texts(template: &mut TaskTemplate) -> impl Iterator<Item = &mut St
     });
     let mounts = program.mounts.iter_mut().filter_map(|mount| match &mut mount.source {
         MountSource::Bind(bind) => Some(&mut bind.path),
-        MountSource::Tmpfs(_) | MountSource::Volume(_) => None,
+        MountSource::Volume(volume) => volume.subpath.as_mut(),
+        MountSource::Tmpfs(_) => None,
     });
     let commands = [&mut program.command].into_iter().chain(entrypoint).chain(hooks);
     let texts = commands.chain(sidecars).chain(probes).flatten().chain(mounts);
+    let texts = texts.chain(companions.iter_mut().flat_map(CompanionSpec::texts_mut));
     texts.chain(program.env.values_mut()).chain(&mut program.hostname)
 }
 

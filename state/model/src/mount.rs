@@ -74,6 +74,12 @@ pub struct TmpfsSource {
     pub size: Option<Bytes>,
     /// Permission bits of the directory; 1777 (octal) when unset.
     pub mode: Option<u32>,
+    /// Whether programs in it cannot be executed.
+    pub no_exec: bool,
+    /// Numeric owner of the directory.
+    pub uid: u32,
+    /// Numeric group of the directory.
+    pub gid: u32,
 }
 
 /// A volume: a directory that outlives the task.
@@ -90,10 +96,15 @@ pub struct VolumeSource {
     pub read_only: bool,
     /// Whether a new volume stays empty. Otherwise it gets the files that the image has at the target.
     pub no_copy: bool,
-    /// The directory or file of the volume that is mounted; the whole volume when unset.
+    /// The directory or file of the volume that is mounted; the whole volume when unset. Templates are expanded.
     pub subpath: Option<String>,
     /// Labels of the volume, if it is declared by this mount.
     pub labels: BTreeMap<String, String>,
+    /// Whether all users may write to the volume if it is empty. A missing subpath is then created.
+    pub writable_by_all: bool,
+    /// For a volume without a name: mounts of a task with the same key share one directory. It starts empty, and all
+    /// users may write to it.
+    pub key: Option<Name>,
 }
 
 impl Mount {
@@ -127,7 +138,10 @@ fn is_settled(path: &str) -> bool {
 /// Checks the rules of a volume that its types do not express.
 fn check_volume(field: &str, target: &str, volume: &VolumeSource) -> Result<(), SpecError> {
     let refuse = |reason: String| Err(SpecError::new(field, format!("{target}: {reason}")));
-    if volume.name.is_empty() {
+    if volume.key.is_some() && (volume.volume.is_some() || !volume.name.is_empty()) {
+        return refuse("only volumes without a name have a key".to_owned());
+    }
+    if volume.name.is_empty() && volume.key.is_none() {
         let is_plain = volume.volume.is_none() && volume.subpath.is_none() && !volume.read_only;
         return match is_plain && volume.labels.is_empty() {
             true => Ok(()),
@@ -136,7 +150,7 @@ fn check_volume(field: &str, target: &str, volume: &VolumeSource) -> Result<(), 
             ),
         };
     }
-    if let Err(error) = volume.name.parse::<Name>() {
+    if let (Err(error), None) = (volume.name.parse::<Name>(), &volume.key) {
         return refuse(error.to_string());
     }
     if let Some(path) = &volume.subpath

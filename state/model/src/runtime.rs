@@ -60,19 +60,22 @@ impl RuntimeSpec {
         let program = self.program();
         let hooks = program.pre.iter().chain(&program.post).filter_map(|hook| hook.image.as_ref());
         let sidecars = program.sidecars.iter().filter_map(|sidecar| sidecar.image.as_ref());
-        self.container().map(|container| &container.image).into_iter().chain(hooks).chain(sidecars)
+        let companions = self.container().into_iter().flat_map(|it| &it.companions);
+        let own = self.container().map(|container| &container.image).into_iter();
+        own.chain(hooks).chain(sidecars).chain(companions.map(|it| &it.image))
     }
 
     /// The same as [`Self::images`], but mutable.
     pub fn images_mut(&mut self) -> Vec<&mut String> {
-        let (own, program) = match self {
-            Self::Process(program) => (None, program),
-            Self::Container(container) => (Some(&mut container.image), &mut container.program),
+        let (own, program, companions) = match self {
+            Self::Process(program) => (None, program, &mut [][..]),
+            Self::Container(it) => (Some(&mut it.image), &mut it.program, &mut it.companions[..]),
         };
         let hooks = program.pre.iter_mut().chain(&mut program.post);
         let hooks = hooks.filter_map(|hook| hook.image.as_mut());
         let sidecars = program.sidecars.iter_mut().filter_map(|sidecar| sidecar.image.as_mut());
-        own.into_iter().chain(hooks).chain(sidecars).collect()
+        let companions = companions.iter_mut().map(|it| &mut it.image);
+        own.into_iter().chain(hooks).chain(sidecars).chain(companions).collect()
     }
 
     /// Whether the task has its own network, in which its node cannot reach it.

@@ -16,6 +16,7 @@ use crate::resources::{ResourceRequirements, Resources};
 use crate::restart::RestartPolicy;
 use crate::runtime::{NetworkReference, Program, RuntimeSpec, Signal};
 use crate::spec_error::SpecError;
+use crate::standalone::StandaloneSpec;
 use crate::word::UnknownWord;
 
 /// Default time between the stop signal and SIGKILL.
@@ -122,6 +123,11 @@ fn default_stop_grace() -> u64 {
 }
 
 impl TaskTemplate {
+    /// The settings of a standalone container; `None` for all other services.
+    pub fn standalone(&self) -> Option<&StandaloneSpec> {
+        self.runtime.container()?.standalone.as_ref()
+    }
+
     /// Size of its texts in bytes, including separators.
     pub(crate) fn weight(&self) -> usize {
         let process = self.runtime.program();
@@ -171,11 +177,26 @@ impl TaskTemplate {
             return Err(SpecError::new("TaskTemplate.DrainDelayMs", "must be at most 24h"));
         }
         for (field, probe) in [("HealthCheck", &self.health), ("ReadyCheck", &self.ready)] {
-            if let Some(probe) = probe {
-                probe.validate(&format!("TaskTemplate.{field}"))?;
+            let field = format!("TaskTemplate.{field}");
+            match probe {
+                // As in Docker, its probes may take longer than their interval.
+                Some(probe) if self.standalone().is_some() => {
+                    let (interval, timeout) = (probe.interval_ms, probe.timeout_ms);
+                    Probe { interval_ms: interval.max(timeout), ..probe.clone() }
+                        .validate(&field)?;
+                    Probe { timeout_ms: interval.min(timeout), ..probe.clone() }
+                        .validate(&field)?;
+                }
+                Some(probe) => probe.validate(&field)?,
+                None => {}
             }
         }
         self.validate_ports()?;
+        let has_companions = self.runtime.container().is_some_and(|it| !it.companions.is_empty());
+        if has_companions && self.on_change == OnChange::Signal {
+            let reason = "running companions do not get new files: use restart";
+            return Err(SpecError::new("TaskTemplate.OnChange", reason));
+        }
         let is_alone = self.runtime.has_own_network();
         for (field, probe) in [("HealthCheck", &self.health), ("ReadyCheck", &self.ready)] {
             if is_alone && probe.as_ref().is_some_and(Probe::asks_the_network) {

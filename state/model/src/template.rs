@@ -13,7 +13,14 @@ const BRACES: &str = r#"{{"{{"}}"#;
 /// The stored form of that syntax. Version 0.1.0 takes it for a label, but no label key contains a space.
 const BRACES_FIELD: &str = r#".Service.Labels. "{{""#;
 /// Fields that version 0.1.0 does not know, with their stored forms, which are made in the same way.
-const NEWER_FIELDS: [(&str, &str); 2] = [(".Configs", CONFIGS_FIELD), (".Secrets", SECRETS_FIELD)];
+const NEWER_FIELDS: [(&str, &str); 4] = [
+    (".Configs", CONFIGS_FIELD),
+    (".Secrets", SECRETS_FIELD),
+    (".Task.Index", INDEX_FIELD),
+    (".Task.Address", ADDRESS_FIELD),
+];
+const INDEX_FIELD: &str = ".Service.Labels. Index";
+const ADDRESS_FIELD: &str = ".Service.Labels. Address";
 const CONFIGS_FIELD: &str = ".Service.Labels. Configs";
 const SECRETS_FIELD: &str = ".Service.Labels. Secrets";
 
@@ -30,8 +37,10 @@ pub struct Context {
     pub task_id: String,
     /// `.Task.Name`: service, slot and id with dots.
     pub task_name: String,
-    /// `.Task.Slot`
+    /// `.Task.Slot`; `.Task.Index` is one less.
     pub task_slot: String,
+    /// `.Task.Address`: that in its first network.
+    pub task_address: String,
     /// `.Node.ID`
     pub node_id: String,
     /// `.Node.Hostname`
@@ -53,8 +62,8 @@ pub enum Error {
     /// The field is unknown.
     #[error(
         "template field \"{0}\" is unknown: use .Service.ID .Service.Name .Service.Labels.KEY \
-         .Task.ID .Task.Name .Task.Slot .Node.ID .Node.Hostname .Node.Labels.KEY .Configs .Secrets; \
-         for the braces themselves write {braces}",
+         .Task.ID .Task.Name .Task.Slot .Task.Index .Task.Address .Node.ID .Node.Hostname \
+         .Node.Labels.KEY .Configs .Secrets; for the braces themselves write {braces}",
         braces = BRACES
     )]
     UnknownField(String),
@@ -90,6 +99,11 @@ impl Context {
             ".Node.ID" => Some(self.node_id.clone()),
             ".Node.Hostname" => Some(self.node_hostname.clone()),
             BRACES_FIELD => Some("{{".to_owned()),
+            INDEX_FIELD => {
+                let slot = self.task_slot.parse::<u32>().unwrap_or_default();
+                Some(slot.saturating_sub(1).to_string())
+            }
+            ADDRESS_FIELD => Some(self.task_address.clone()),
             CONFIGS_FIELD => Some(self.configs.clone()),
             SECRETS_FIELD => Some(self.secrets.clone()),
             _ => {

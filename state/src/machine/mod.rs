@@ -6,6 +6,7 @@
 
 mod authority;
 mod autoscale;
+mod balancer;
 mod capacity;
 mod change;
 mod cluster;
@@ -22,6 +23,7 @@ mod run;
 mod run_limit;
 mod service;
 mod snapshot;
+mod standalone;
 mod task;
 mod update;
 mod volume;

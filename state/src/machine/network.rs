@@ -2,7 +2,7 @@
 //!
 //! Which address is given follows from the state alone, so all replicas choose the same one.
 
-use core::net::Ipv4Addr;
+use core::net::{Ipv4Addr, SocketAddrV4};
 
 use swarm_model::address::Holder;
 use swarm_model::id::{ObjectId, ServiceId};
@@ -18,6 +18,9 @@ use swarm_model::task_template::TaskTemplate;
 
 use super::Change;
 
+/// Subnets that the cluster chooses stay out of the one with this prefix around each node.
+const SITE_PREFIX: u8 = 16;
+
 fn invalid(reason: String) -> Rejection {
     Rejection::Invalid { kind: Kind::Network, error: SpecError::new("Subnet", reason) }
 }
@@ -30,17 +33,32 @@ impl Change<'_> {
         let known: Vec<(Subnet, String)> =
             known.map(|(subnet, it)| (subnet, it.name.to_string())).collect();
         let taken = |wanted: Subnet| known.iter().find(|(subnet, _)| subnet.overlaps(wanted));
+        let nodes = || {
+            let all = self.view.nodes.values();
+            all.filter_map(|it| Some((*it.status.addr.parse::<SocketAddrV4>().ok()?.ip(), it)))
+        };
         let subnet = match spec.subnet {
-            Some(wanted) => match taken(wanted) {
-                Some((subnet, name)) => {
+            Some(wanted) => {
+                if let Some((subnet, name)) = taken(wanted) {
                     return Err(invalid(format!(
                         "{wanted} overlaps with {subnet} of network {name}"
                     )));
                 }
-                None => wanted,
-            },
+                if let Some((address, node)) = nodes().find(|(it, _)| wanted.contains(*it)) {
+                    let node = &node.description.hostname;
+                    return Err(invalid(format!(
+                        "{wanted} contains {address}, the address of node {node}"
+                    )));
+                }
+                wanted
+            }
             None => {
-                let free = POOL.parts(PREFIX).find(|part| taken(*part).is_none());
+                let sites: Vec<_> =
+                    nodes().map(|(it, _)| Subnet::around(it, SITE_PREFIX)).collect();
+                let is_free = |part: &Subnet| {
+                    taken(*part).is_none() && !sites.iter().any(|site| site.overlaps(*part))
+                };
+                let free = POOL.parts(PREFIX).find(is_free);
                 let full = || {
                     invalid(format!(
                         "no subnet in {POOL} is free: choose another one with --subnet"
@@ -93,9 +111,14 @@ impl Change<'_> {
 
     /// Takes the virtual addresses of a deleted service back.
     pub(super) fn forget_service_addresses(&mut self, id: ServiceId) {
+        self.forget_addresses(Holder::Service(id));
+    }
+
+    /// Takes the addresses of `holder` back, in all networks.
+    pub(super) fn forget_addresses(&mut self, holder: Holder) {
         let networks: Vec<ObjectId> = self.view.networks().map(|(id, _)| id).collect();
         for network in networks {
-            self.view.set_address(network, Holder::Service(id), None);
+            self.view.set_address(network, holder, None);
         }
     }
 
@@ -120,7 +143,7 @@ impl Change<'_> {
 
     /// Gives `holder` the next free address of a network. If none is free, a task stays without one, and its node
     /// reports that.
-    fn give(&mut self, network: ObjectId, holder: Holder) {
+    pub(super) fn give(&mut self, network: ObjectId, holder: Holder) {
         let Some(subnet) = self.view.subnet(network) else { return };
         if self.view.addresses.contains_key(&(network, holder)) {
             return;

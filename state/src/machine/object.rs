@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarm_model::address::Holder;
 use swarm_model::event::{Action, Subject};
 use swarm_model::id::ObjectId;
 use swarm_model::ingress::INGRESS_ID;
@@ -24,6 +25,7 @@ impl Change<'_> {
             return Err(Rejection::NameTaken { kind, name: spec.name().to_string() });
         }
         self.lay_out(id, spec)?;
+        self.place_balancer(id, spec)?;
         let object = Object { id, meta: self.new_meta(), spec: spec.clone() };
         Ok(self.put_object(object, Action::Create))
     }
@@ -79,6 +81,7 @@ impl Change<'_> {
         if object.spec == *spec {
             return Ok(Done::Object(id, have));
         }
+        self.place_balancer(id, spec)?;
         let former = std::mem::replace(&mut object.spec, spec.clone());
         self.view.former_objects.insert((id, have), Arc::new(former));
         object.meta.touch(self.at, self.now);
@@ -120,6 +123,7 @@ impl Change<'_> {
             .filter(|service| service.template.runtime.program().uses().any(|it| it.id == id))
             .map(|service| format!("service {}", service.spec.name))
             .collect();
+        users.extend(self.balancers_in(&object.spec));
         if matches!(kind, Kind::Volume | Kind::Network) && users.is_empty() {
             users = self.tasks_using(id);
         }
@@ -127,6 +131,7 @@ impl Change<'_> {
             return Err(Rejection::InUse { kind, name, users });
         }
         self.clear_network(id);
+        self.forget_addresses(Holder::Balancer(id));
         self.view.remove_object(id);
         if kind == Kind::Volume {
             self.delete_data(object.clone());

@@ -32,10 +32,20 @@ impl Change<'_> {
 
     /// Refuses ports that another service needs on the same nodes.
     fn check_ports(&self, id: ServiceId, ports: &[Port]) -> Result<(), Rejection> {
+        self.check_ports_of_services(Some(id), ports)?;
+        self.check_ports_of_balancers(None, Kind::Service, ports)
+    }
+
+    /// Refuses ports that a service other than `own` needs on the same nodes.
+    pub(super) fn check_ports_of_services(
+        &self,
+        own: Option<ServiceId>,
+        ports: &[Port],
+    ) -> Result<(), Rejection> {
         if ports.is_empty() {
             return Ok(());
         }
-        let others = self.view.services.values().filter(|it| it.id != id && !it.removing);
+        let others = self.view.services.values().filter(|it| Some(it.id) != own && !it.removing);
         for other in others {
             let taken = &other.spec.task_template.ports;
             if let Some(port) = ports.iter().find(|port| taken.iter().any(|it| port.excludes(it))) {
@@ -77,7 +87,8 @@ impl Change<'_> {
             created_by: Some(self.actor.clone()),
         };
         let done = self.put_service(service.clone(), Action::Create);
-        if service.spec.mode.is_job() && service.schedule.is_none() {
+        let waits = service.schedule.is_some() || service.template.standalone().is_some();
+        if service.spec.mode.is_job() && !waits {
             self.start_run(&service, None);
         }
         Ok(done)
@@ -128,6 +139,7 @@ impl Change<'_> {
         {
             attributes.push(("reason", scaling.reason.clone()));
         }
+        attributes.extend(super::standalone::marks(&service.template));
         self.address_service(service.id, &service.template);
         self.emit(Subject::Service(service.id), action, &name, &attributes);
         let done = Done::Service(service.id, service.meta.version);
@@ -143,9 +155,7 @@ impl Change<'_> {
         steered: bool,
     ) -> Outcome {
         let mut service = self.service_at(id, given)?;
-        if service.spec.name != spec.name {
-            return Err(invalid(SpecError::new("Name", "the name of a service cannot change")));
-        }
+        self.check_identity(&service, spec)?;
         if !same_kind(service.spec.mode, spec.mode) {
             return Err(invalid(SpecError::new("Mode", "the mode of a service cannot change")));
         }

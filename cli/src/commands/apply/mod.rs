@@ -5,19 +5,23 @@
 
 mod change;
 mod show;
-
-use std::path::PathBuf;
+mod sources;
 
 use clap::Args;
+use swarm_kube::{Request, State};
+use swarm_model::config::Data;
 use swarm_model::name::Name;
+use swarm_node::api::types::ApplyRequest;
 
+use self::sources::{Content, Sources};
 use super::guard::Guard;
 use super::plan;
 use super::service::WaitOptions;
 use crate::args::Global;
 use crate::exit::Failure;
-use crate::manifest;
+use crate::manifest::kube;
 use crate::output::format::Format;
+use crate::output::inspect;
 
 pub(crate) use change::Change;
 
@@ -30,12 +34,17 @@ pub(crate) use change::Change;
 /// in Spec. The content of a config is in File (a path relative to FILE), Content or Data (base64), that of a
 /// secret in File.
 ///
+/// It also takes manifests of Kubernetes. Fields that are not supported are refused with their lines, and fields
+/// without effect get a warning.
+///
 /// JSON fields: Revision Objects Warnings Plan.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm apply shop.yaml\n  \
     swarm apply --dry-run shop.yaml\n  \
-    swarm apply --set shop --prune shop.yaml\n\n\
+    swarm apply --set shop --prune shop.yaml\n  \
+    swarm apply -f guestbook.yaml\n  \
+    swarm apply -f k8s/ --dry-run\n\n\
     A FILE:\n  \
     Configs:\n  \
     - {Name: web.conf, File: web.conf}\n  \
@@ -45,14 +54,20 @@ pub(crate) use change::Change;
       TaskTemplate:\n      \
         Runtime: {Process: {Command: [/usr/bin/web], Configs: [web.conf]}}")]
 pub(crate) struct Apply {
-    /// The file; - is stdin
-    file: PathBuf,
+    #[command(flatten)]
+    sources: Sources,
     /// Name of the set that new objects belong to
     #[arg(long, value_name = "NAME")]
     set: Option<Name>,
     /// Remove the objects of the set that FILE no longer declares, except volumes
     #[arg(long, requires = "set")]
     prune: bool,
+    /// Remove the objects of Kubernetes that the files have, except volumes
+    #[arg(long, conflicts_with_all = ["prune", "set", "pull"])]
+    delete: bool,
+    /// Print what the files declare as JSON, without secrets; needs no node, and changes nothing
+    #[arg(long, conflicts_with_all = ["delete", "dry_run"])]
+    print: bool,
     /// Look up the tags of images again
     #[arg(long)]
     pull: bool,
@@ -74,8 +89,18 @@ impl Apply {
     /// # Errors
     /// When the file is invalid (with the line), the node refuses, or the timeout expires.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let content = self.sources.read()?;
+        if self.print {
+            let mut request = self.request(content, &State::default())?;
+            request.secrets.iter_mut().for_each(|secret| secret.data = Data::default());
+            return inspect::one(&serde_json::json!(request), &Format::Json);
+        }
         let client = global.client()?;
-        let request = manifest::read(&self.file)?;
+        let state = match content {
+            Content::Native(_) => State::default(),
+            Content::Kubernetes(_) => Box::pin(kube::state(&client)).await?,
+        };
+        let request = self.request(content, &state)?;
         let switches = [("prune", self.prune), ("pull", self.pull), ("dry-run", self.dry_run)];
         let switches = switches.into_iter().filter(|(_, is_set)| *is_set);
         let set = self.set.iter().map(|set| ("set", set.as_str()));
@@ -89,6 +114,19 @@ impl Apply {
             again: plan::without_dry_run,
         };
         change.make(&client, global).await
+    }
+
+    fn request(&self, content: Content, state: &State) -> Result<ApplyRequest, Failure> {
+        match content {
+            Content::Native(_) if self.delete => Err(Failure::usage(
+                "--delete takes objects of Kubernetes: remove others with --set and --prune",
+            )),
+            Content::Native(request) => Ok(*request),
+            Content::Kubernetes(objects) => {
+                let (delete, set, prune) = (self.delete, self.set.clone(), self.prune);
+                kube::translate(&Request { objects, delete, set, prune, may_wait: false }, state)
+            }
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use swarm_manifest::compose::{self, Host, Request, Warning};
+use swarm_manifest::compose::{self, Build, Host, Request, Warning};
 use swarm_model::name::Name;
 use swarm_node::api::types::ApplyRequest;
 
@@ -54,20 +54,22 @@ impl Host for Machine {
 }
 
 impl Sources {
-    /// The objects that the files declare. Prints warnings about keys without effect.
+    /// The objects that the files declare, and their builds. Prints warnings about keys without effect.
     ///
     /// # Errors
     /// All mistakes in the files, with their lines.
-    pub(super) fn objects(&self, stack: &Name) -> Result<ApplyRequest, Failure> {
+    pub(super) fn objects(&self, stack: &Name) -> Result<(ApplyRequest, Vec<Build>), Failure> {
         let translated = self.read(stack, |request| compose::translate(request, &Machine))?;
         warn(&translated.warnings);
-        Ok(ApplyRequest {
+        let request = ApplyRequest {
             configs: translated.configs,
             secrets: translated.secrets,
             volumes: translated.volumes,
             networks: translated.networks,
             services: translated.services,
-        })
+            ..ApplyRequest::default()
+        };
+        Ok((request, translated.builds))
     }
 
     /// The files as a single one. Without `replaces`, variables stay as they are.

@@ -1,40 +1,19 @@
 //! Which names a container can look up, and their records. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use swarm_model::id::ObjectId;
-use swarm_model::port::Protocol;
 use swarm_model::subnet::Subnet;
 
 use super::answer::{Answer, Record};
 use super::message::{Question, Wanted};
-use crate::topology::{Network, Topology, hostname as hostname_of};
-
-/// The domain of all names, which may be left out.
-const DOMAIN: &str = "swarm.internal";
-/// The first part of the names for the addresses of all tasks.
-const TASKS: &str = "tasks.";
-
-/// The names of one network.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Names {
-    addresses: BTreeMap<String, BTreeSet<Ipv4Addr>>,
-    /// The addresses by the host names of tasks. A service with the same name takes precedence.
-    hostnames: BTreeMap<String, BTreeSet<Ipv4Addr>>,
-    hosts: BTreeMap<Ipv4Addr, Host>,
-}
-
-/// What an address belongs to: a service or a task.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Host {
-    /// Its full name.
-    name: String,
-    ports: Vec<(Protocol, u16)>,
-}
+use super::records::{DOMAIN, Names};
+use crate::Change;
+use crate::topology::{Network, Topology};
 
 /// All names that a node knows.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Zone {
     /// Each with the name of its network in lower case, which several networks may have.
     networks: BTreeMap<ObjectId, (String, Names)>,
@@ -64,21 +43,23 @@ pub(super) enum Source {
 
 impl Zone {
     pub(crate) fn new(topology: &Topology) -> Self {
-        let names = |it: &Network| (it.name.to_ascii_lowercase(), Names::new(it));
-        let mut members = BTreeMap::new();
-        for task in topology.tasks.values() {
-            let networks = || task.addresses.keys().filter_map(|id| topology.networks.get(id));
-            let member = Member {
-                networks: task.addresses.keys().copied().collect(),
-                is_outward: networks().any(|it| !it.is_internal),
-            };
-            members.extend(task.addresses.values().map(|address| (*address, member.clone())));
-        }
+        let names = |it: &Network| (it.name.to_ascii_lowercase(), Names::new(it, 0..));
         Self {
             subnets: topology.networks.values().map(|it| it.subnet).collect(),
             networks: topology.networks.iter().map(|(id, it)| (*id, names(it))).collect(),
-            members,
+            members: members(topology),
         }
+    }
+
+    /// Follows a change, with the parts of the topology before and after it.
+    pub(crate) fn change(&mut self, change: &Change, [before, after]: [&Topology; 2]) {
+        let both = before.networks.values().zip(after.networks.values());
+        for ((id, (_, names)), (before, after)) in self.networks.iter_mut().zip(both) {
+            let [before, after] = [before, after].map(|it| Names::new(it, change.positions(*id)));
+            names.replace(&before, after);
+        }
+        members(before).keys().for_each(|address| drop(self.members.remove(address)));
+        self.members.extend(members(after));
     }
 
     /// Whether a local container has this address.
@@ -139,7 +120,7 @@ impl Zone {
 
     /// The answer about the name of an address; `None` if it does not belong to the cluster.
     fn reverse(&self, member: &Member, address: Ipv4Addr, wanted: Wanted) -> Option<Answer> {
-        let host = self.networks_of(member).find_map(|(_, names)| names.hosts.get(&address));
+        let host = self.networks_of(member).find_map(|(_, names)| names.host(address));
         if let Some(host) = host {
             let name = (wanted == Wanted::Pointer).then(|| Record::Name(host.name.clone()));
             return Some(Answer::Found(name.into_iter().collect()));
@@ -151,73 +132,18 @@ impl Zone {
     }
 }
 
-impl Names {
-    fn new(network: &Network) -> Self {
-        let mut names = Self::default();
-        let full = |name: &str| format!("{name}.{}.{DOMAIN}", network.name.to_ascii_lowercase());
-        for service in &network.services {
-            let name = service.name.to_ascii_lowercase();
-            let ready: BTreeSet<Ipv4Addr> = service.ready().collect();
-            let by_name = service.address.map_or_else(|| ready.clone(), |it| BTreeSet::from([it]));
-            let mut add = |name: String, addresses: &BTreeSet<Ipv4Addr>| {
-                // Several services may have the same alias.
-                names.addresses.entry(name).or_default().extend(addresses);
-            };
-            let aliases = service.aliases.iter().map(|it| it.to_ascii_lowercase());
-            let all: BTreeSet<String> = aliases.chain([name.clone()]).collect();
-            for alias in &all {
-                add(format!("{TASKS}{alias}"), &ready);
-                add(alias.clone(), &by_name);
-            }
-            let host = |name: &str| Host { name: full(name), ports: service.ports.clone() };
-            names.hosts.extend(service.address.map(|address| (address, host(&name))));
-            let ready: BTreeSet<&str> =
-                service.tasks.iter().filter(|task| task.is_ready).map(|task| &*task.slot).collect();
-            for task in &service.tasks {
-                let slot = task.slot.to_ascii_lowercase();
-                names.hosts.insert(task.address, host(&format!("{name}.{slot}")));
-                // While a task is replaced, its slot has two tasks.
-                if task.is_ready || !ready.contains(&*task.slot) {
-                    let hostname = task.hostname.as_ref().map(|it| it.to_ascii_lowercase());
-                    let hostname = hostname.unwrap_or_else(|| hostname_of(&name, &task.slot));
-                    names.hostnames.entry(hostname).or_default().insert(task.address);
-                    for alias in &all {
-                        let own = names.addresses.entry(format!("{alias}.{slot}")).or_default();
-                        own.insert(task.address);
-                    }
-                }
-            }
-        }
-        names
-    }
-
-    /// The records of a name; `None` if it does not exist.
-    fn records(&self, name: &str, wanted: Wanted) -> Option<Vec<Record>> {
-        let (port, name) = match service(name) {
-            Some((port, name)) => (Some(port), name),
-            None => (None, name),
+/// The local containers, by their addresses.
+fn members(topology: &Topology) -> BTreeMap<Ipv4Addr, Member> {
+    let mut members = BTreeMap::new();
+    for task in topology.tasks.values() {
+        let mut networks = task.addresses.keys().filter_map(|id| topology.networks.get(id));
+        let member = Member {
+            networks: task.addresses.keys().copied().collect(),
+            is_outward: networks.any(|it| !it.is_internal),
         };
-        let addresses = self.addresses.get(name).or_else(|| self.hostnames.get(name))?;
-        let hosts = || addresses.iter().filter_map(|address| self.hosts.get(address));
-        let services = hosts().flat_map(|host| {
-            let ports = host.ports.iter().filter(|it| port.is_none_or(|port| port == **it));
-            ports.map(|(_, number)| Record::Service(*number, host.name.clone()))
-        });
-        Some(match wanted {
-            Wanted::Services => services.collect(),
-            Wanted::Addresses if port.is_none() => {
-                addresses.iter().copied().map(Record::Address).collect()
-            }
-            Wanted::Addresses | Wanted::Pointer | Wanted::Other => Vec::new(),
-        })
+        members.extend(task.addresses.values().map(|address| (*address, member.clone())));
     }
-}
-
-/// The port and the rest of a name like `_80._tcp.web`.
-fn service(name: &str) -> Option<((Protocol, u16), &str)> {
-    let (port, rest) = name.strip_prefix('_')?.split_once("._")?;
-    let (protocol, name) = rest.split_once('.')?;
-    Some(((protocol.parse().ok()?, port.parse().ok()?), name))
+    members
 }
 
 /// The address in a name like `4.3.2.1.in-addr.arpa`.
@@ -229,7 +155,8 @@ fn reversed(name: &str) -> Option<Ipv4Addr> {
 #[cfg(test)]
 mod tests {
     use swarm_model::endpoint::Balance;
-    use swarm_model::id::{ObjectId, TaskId};
+    use swarm_model::id::TaskId;
+    use swarm_model::port::Protocol;
 
     use super::super::message::{TYPE_A, TYPE_POINTER, TYPE_SERVICE, Transport, question};
     use super::*;

@@ -6,7 +6,7 @@ use std::path::{Component, Path};
 use rustix::process::geteuid;
 
 use super::spec::{Container, Device, Mount, Source};
-use super::{capabilities, limits, seccomp};
+use super::{capabilities, companions, limits, seccomp};
 
 /// The limit of overlayfs.
 pub(super) const LAYERS_MAX: usize = 500;
@@ -79,6 +79,7 @@ fn mount(mount: &Mount) -> Result<(), String> {
         return Err(format!("nothing can be mounted at {target}: /proc is the container's own"));
     }
     match source {
+        Source::Bind { path, .. } if companions::is_shared(path) => Ok(()),
         Source::Bind { path, .. } | Source::Volume { path, .. }
             if !path.is_absolute() || !path.exists() =>
         {
@@ -126,7 +127,7 @@ mod tests {
         };
         let tmpfs = |target: &str| Mount {
             target: target.to_owned(),
-            source: Source::Tmpfs { size: None, mode: 0o755, noexec: false },
+            source: Source::Tmpfs { size: None, mode: 0o755, noexec: false, owner: (0, 0) },
         };
         assert_eq!(whole(&Container::new(["/usr"])), Ok(()));
         check(&|it| it.layers.clear(), "no layers");

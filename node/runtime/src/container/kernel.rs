@@ -31,6 +31,11 @@ impl MountChange {
         Self { set: attributes.bits().into(), ..Self::default() }
     }
 
+    /// Also removes these attributes.
+    pub(super) fn without(self, attributes: MountAttrFlags) -> Self {
+        Self { clear: attributes.bits().into(), ..self }
+    }
+
     /// Adds these attributes, and sets the propagation.
     pub(super) fn and(self, attributes: MountAttrFlags, propagation: u64) -> Self {
         Self { set: self.set | u64::from(attributes.bits()), propagation, ..self }

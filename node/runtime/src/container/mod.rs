@@ -7,6 +7,7 @@
 mod binary;
 mod capabilities;
 mod check;
+mod companions;
 mod contents;
 mod dev;
 mod devices;
@@ -44,6 +45,8 @@ use crate::cgroup::Group;
 pub(crate) use binary::Binary;
 pub(crate) use check::check;
 pub use check::check_names;
+pub use companions::SHARED;
+pub(crate) use companions::{mounts_below, with_variables};
 pub(crate) use contents::{is_needed as need_contents, pack, unpack};
 pub(crate) use dev::terminal_path;
 pub(crate) use devices::{need_rules as devices_need_rules, rule as rule_devices};
@@ -54,12 +57,12 @@ pub(crate) use mount_points::make as make_mount_points;
 pub(crate) use mounted::{Replacement, namespace_of, shared};
 pub(crate) use privileges::{Who, drop_all_privileges, drop_privileges, hide};
 pub use remove::remove;
-pub(crate) use root::{prepare, prepare_anew};
+pub(crate) use root::{UPPER, prepare, prepare_anew, prepare_kept};
 pub(crate) use seccomp::compile_usual as compile_usual_filter;
 pub(crate) use setup_error::{Of, Part, Result, SetupError};
 pub use spec::{
-    Access, Capabilities, Container, Content, Device, Dns, Mount, Network, Propagation, Seccomp,
-    Source, Ulimit,
+    Access, Capabilities, Container, Content, Device, Dns, Kept, Mount, Network, Propagation,
+    Seccomp, Source, Ulimit,
 };
 
 /// The base directory for relative config targets, as in Docker: `nginx.conf` is `/nginx.conf`.
@@ -92,7 +95,7 @@ pub(crate) struct Site<'a> {
 /// `shared` has the mounts that this container shares with the task's container, at their positions in
 /// `spec.mounts`.
 pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedFd>>) -> Result {
-    let mut opened = volumes::open(site.dir, &spec.mounts)?;
+    let mut opened = volumes::open(root::writable(site.dir, spec), &spec.mounts)?;
     for (own, shared) in opened.iter_mut().zip(shared) {
         *own = own.take().or(shared);
     }

@@ -166,6 +166,7 @@ pub(crate) fn shared(program: &OwnedFd, mounts: &[Mount]) -> Result<Vec<Option<O
         Ok(again(found, "")?)
     };
     let one = |(index, mount): (usize, &Mount)| match mount.source {
+        _ if super::companions::is_foreign(mount) => Ok(None),
         Source::File { .. } => {
             home.away(program, || find(index)).of(Part::Mount(at(index))).map(Some)
         }

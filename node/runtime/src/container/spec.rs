@@ -6,6 +6,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use swarm_model::id::ServiceId;
+use swarm_model::standalone::Input;
 use swarm_model::units::Bytes;
 
 use crate::path_text;
@@ -56,6 +58,26 @@ pub struct Container {
     pub shm_size: Option<Bytes>,
     /// Its network; [`Network::None`] for a task with an [`Interface`](crate::Interface).
     pub network: Network,
+    /// Set if its files outlive the task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept: Option<Kept>,
+}
+
+/// The part of a standalone container that all its tasks share: the writable layer, the directories for the
+/// image's volumes, and the socket for attached clients. Only one task at a time uses it.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Kept {
+    /// The container.
+    pub service: ServiceId,
+    /// Its directory. The runtime sets it.
+    #[serde(with = "path_text")]
+    pub dir: PathBuf,
+    /// The standard input of the program.
+    pub input: Input,
+    /// Whether the files need not survive a power cut, so that they are never synced.
+    pub is_volatile: bool,
+    /// Whether no program is executed: the task only sleeps, so that files can be copied.
+    pub is_idle: bool,
 }
 
 impl Container {
@@ -91,7 +113,7 @@ pub struct Mount {
 pub enum Source {
     /// A file or a directory of the host, including all mounts below it.
     Bind {
-        /// Absolute.
+        /// Absolute, or a name that starts with [`SHARED`](crate::SHARED).
         #[serde(with = "path_text")]
         path: PathBuf,
         /// The part of it that is mounted; it never leads outside of `path`.
@@ -125,6 +147,9 @@ pub enum Source {
         mode: u32,
         /// Whether programs in it cannot be executed.
         noexec: bool,
+        /// Numeric owner and group of the directory.
+        #[serde(default)]
+        owner: (u32, u32),
     },
     /// A read-only file in memory: a secret or a config.
     File {

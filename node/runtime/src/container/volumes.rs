@@ -3,14 +3,17 @@
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use rustix::fs::{CWD, Gid, Mode, OFlags, ResolveFlags, Uid, fchmod, fchown, mkdirat, openat};
+use rustix::fs::{
+    CWD, Gid, Mode, OFlags, ResolveFlags, Uid, fchmod, fchown, fstat, mkdirat, openat,
+};
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, MountPropagationFlags, OpenTreeFlags, open_tree};
 use swarm_file::{DiskReserve, RESERVE_BYTES};
 use swarm_model::units::Bytes;
 
+use super::companions::{is_foreign, is_shared};
 use super::fill::fill;
 use super::kernel::{self, MountChange};
 use super::mounted;
@@ -22,16 +25,27 @@ use super::spec::{Container, Content, Mount, Propagation, Source};
 /// Volumes with less data than this are filled even on a nearly full disk, so that services can be started
 /// again.
 const SMALL: u64 = 16 << 20;
+/// The mode of a directory to which all users may write.
+const OPEN: u32 = 0o777;
 
 /// Opens the sources on the host, each at the position of its mount in `mounts`. New directories for the task are
 /// created in `dir`. Call this while the process still shares mounts with the host: mounts cannot propagate to it
 /// later.
 pub(super) fn open(dir: &Path, mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>> {
     let open = |(index, mount): (usize, &Mount)| match &mount.source {
+        _ if is_foreign(mount) => Ok(None),
+        Source::Bind { path, subpath, .. } if is_shared(path) => {
+            directory(&dir.join(path), OPEN, subpath.as_deref())
+                .of(Part::Mount(at(index)))
+                .map(Some)
+        }
         Source::Bind { path, subpath, .. } | Source::Volume { path, subpath, .. } => {
             bind(path, subpath.as_deref()).of(Part::Mount(at(index))).map(Some)
         }
-        Source::Own {} => own(dir, index).of(Part::Mount(at(index))).map(Some),
+        Source::Own {} => {
+            let path = dir.join(format!("volume-{index}"));
+            directory(&path, 0o755, None).of(Part::Mount(at(index))).map(Some)
+        }
         Source::Tmpfs { .. } | Source::File { .. } => Ok(None),
     };
     mounts.iter().enumerate().map(open).collect()
@@ -39,14 +53,27 @@ pub(super) fn open(dir: &Path, mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>>
 
 /// Creates and opens a new directory for the task. On the host, only root can access its parent directory, since
 /// programs in it may be set-user-ID.
-fn own(dir: &Path, index: usize) -> rustix::io::Result<OwnedFd> {
-    let path = dir.join(format!("volume-{index}"));
-    match mkdirat(CWD, &path, Mode::from_raw_mode(0o755)) {
-        // The task's pre hook has already created it.
+fn directory(path: &Path, mode: u32, subpath: Option<&Path>) -> rustix::io::Result<OwnedFd> {
+    match mkdirat(CWD, path, Mode::from_raw_mode(mode)) {
+        // Another container of the task has already created it.
         Err(Errno::EXIST) => {}
         made => made?,
     }
-    bind(&path, None)
+    bind(path, subpath)
+}
+
+/// Creates the missing directories of `part` below `root`, as long as all users may write to the parent.
+fn make_subpath(root: &OwnedFd, part: &Path, how: ResolveFlags) -> rustix::io::Result<()> {
+    let mut above = PathBuf::from(".");
+    for name in part {
+        let dir = place::open(root, &above, OFlags::PATH, how)?;
+        if fstat(&dir)?.st_mode & 0o1777 == OPEN {
+            // If it is still missing, opening it says so.
+            mkdirat(&dir, name, Mode::from_raw_mode(OPEN)).ok();
+        }
+        above.push(name);
+    }
+    Ok(())
 }
 
 fn bind(path: &Path, subpath: Option<&Path>) -> rustix::io::Result<OwnedFd> {
@@ -55,6 +82,7 @@ fn bind(path: &Path, subpath: Option<&Path>) -> rustix::io::Result<OwnedFd> {
     if let Some(part) = subpath {
         // A process that writes to a volume must not be able to choose what is mounted.
         let how = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
+        make_subpath(&from, part, how)?;
         from = place::open(from, part, flags, how)?;
     }
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
@@ -75,7 +103,7 @@ pub(super) fn attach_all(
 ) -> Result {
     let mounts = &spec.mounts;
     let depth = |mount: &Mount| Path::new(&mount.target).components().count();
-    let mut order: Vec<usize> = (0..mounts.len()).collect();
+    let mut order: Vec<usize> = (0..mounts.len()).filter(|it| !is_foreign(&mounts[*it])).collect();
     order.sort_by_key(|index| depth(&mounts[*index]));
     for index in order {
         let (part, Mount { target, source }) = (Part::Mount(at(index)), &mounts[index]);
@@ -83,7 +111,9 @@ pub(super) fn attach_all(
             Source::Bind { .. } | Source::Volume { .. } | Source::Own {} => {
                 opened[index].take().ok_or(io::ErrorKind::NotFound).of(part)?
             }
-            Source::Tmpfs { size, mode, noexec } => tmpfs(*size, *mode, *noexec).of(part)?,
+            Source::Tmpfs { size, mode, noexec, owner } => {
+                tmpfs(*size, *mode, *noexec, *owner).of(part)?
+            }
             Source::File { content: Content(content), uid, gid, mode } => {
                 match opened[index].take() {
                     Some(shared) => shared,
@@ -111,7 +141,11 @@ pub(super) fn attach_all(
                 }
                 change(read_only, Propagation::Private, has_devices)
             }
-            Source::File { .. } => MountChange::set(MountAttrFlags::MOUNT_ATTR_RDONLY),
+            Source::File { mode, .. } => {
+                let change = MountChange::set(MountAttrFlags::MOUNT_ATTR_RDONLY);
+                let is_program = mode & 0o111 != 0;
+                if is_program { change.without(MountAttrFlags::MOUNT_ATTR_NOEXEC) } else { change }
+            }
             Source::Tmpfs { .. } => MountChange::default(),
         };
         kernel::change_mount(&mount, change, true).of(part)?;
@@ -129,8 +163,14 @@ fn room(source: &Source, in_memory: bool) -> DiskReserve {
     }
 }
 
-fn tmpfs(size: Option<Bytes>, mode: u32, noexec: bool) -> rustix::io::Result<OwnedFd> {
-    let mut options = vec![("mode", format!("{mode:o}"))];
+fn tmpfs(
+    size: Option<Bytes>,
+    mode: u32,
+    noexec: bool,
+    (uid, gid): (u32, u32),
+) -> rustix::io::Result<OwnedFd> {
+    let mut options =
+        vec![("mode", format!("{mode:o}")), ("uid", uid.to_string()), ("gid", gid.to_string())];
     options.extend(size.map(|size| ("size", size.0.to_string())));
     let options: Vec<_> = options.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let mut flags = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;

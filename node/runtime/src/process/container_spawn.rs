@@ -172,7 +172,8 @@ fn begin(
     // No descriptor of the host may be open when names in the image are looked up.
     descriptors::keep_stdio_and(line, stdin, stdout, stderr).map_err(at(Step::Fork))?;
     let Found { account, identity } = whom(inside)?;
-    let mut env = launch.env.clone();
+    let (arguments, mut env) =
+        container::with_variables(&inside.spec.mounts, &launch.arguments, &launch.env);
     if !env.iter().any(|(name, _)| name == "HOME") {
         let home = identity.variables().find(|(name, _)| *name == "HOME");
         env.extend(home.map(|(name, value)| (name.to_owned(), value)));
@@ -201,16 +202,23 @@ fn begin(
     }
     // A change of user and a fork clear this setting, so it is made again.
     tie(line)?;
-    if let Some(transfer) = copy {
+    if copy.is_some() || launch.kept().is_some_and(|kept| kept.is_idle) {
         last.load()?;
         *report = None;
-        leave(copy::run(&transfer))
+        leave(copy.map_or_else(|| idle(), |transfer| copy::run(&transfer)))
     }
     let program = program(launch, &env)?;
     let mut command = Command::new(program);
-    command.arg0(&launch.arguments[0]).args(&launch.arguments[1..]).env_clear().envs(env);
+    command.arg0(&arguments[0]).args(&arguments[1..]).env_clear().envs(env);
     last.load()?;
     Err(Step::Execute.failed(&command.exec()))
+}
+
+/// Sleeps until this process is killed.
+fn idle() -> ! {
+    loop {
+        poll(&mut [], None).ok();
+    }
 }
 
 /// Makes this process end with its supervisor. Fails if the supervisor has ended already.
@@ -255,6 +263,10 @@ fn settle(
     let (shared, _unchanged) = match beside {
         None => {
             found(launch, inside)?;
+            (Vec::new(), None)
+        }
+        Some(program) if inside.has_own_files => {
+            join_beside(program).of(Part::Namespaces)?;
             (Vec::new(), None)
         }
         Some(program) => {

@@ -6,7 +6,8 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use swarm_model::lifecycle::{Hook, Sidecar};
+use swarm_model::companion::{self, COMPANIONS};
+use swarm_model::lifecycle::{HOOK_TIME_MAX_MS, Hook, Sidecar};
 
 use super::launch_record::{Apart, HookRecord, Inside, LaunchRecord, SidecarRecord, StopRecord};
 use super::record::RunDir;
@@ -24,24 +25,13 @@ pub(super) const TERMINAL_KIND: &str = "xterm";
 /// is left.
 pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Result<(), Failure> {
     let dir = inner.run_dir(launch.task);
-    let spec = Container { mounts: mounts(launch, spec)?, ..spec.clone() };
-    container::check(&spec).map_err(|why| Failure::Container { why })?;
+    let mut spec = Container { mounts: mounts(launch, spec)?, ..spec.clone() };
+    super::kept::place(&inner.config.root, &mut spec)?;
+    let mut own = launch.companions.values().filter_map(|it| it.own.as_deref());
+    let checked = container::check(&spec).and_then(|()| own.try_for_each(container::check_names));
+    checked.map_err(|why| Failure::Container { why })?;
     let env = environment(launch.env.clone(), launch, &spec);
-    let apart = |which: &Beside| apart(launch, &spec, which);
-    let hook = |hook: &Hook, which| {
-        let (program, arguments) = program(&hook.command, &env)?;
-        let apart = apart(&which);
-        Ok(HookRecord { program, arguments, timeout_ms: hook.timeout_ms, apart })
-    };
-    let sidecar = |sidecar: &Sidecar| {
-        let (program, arguments) = program(&sidecar.command, &env)?;
-        let apart = apart(&Beside::Sidecar(sidecar.name.clone()));
-        Ok(SidecarRecord { name: sidecar.name.to_string(), program, arguments, apart })
-    };
-    let pre = launch.pre.as_ref().map(|it| hook(it, Beside::Pre));
-    let post = launch.post.as_ref().map(|it| hook(it, Beside::Post));
-    let (pre, post) = (pre.transpose()?, post.transpose()?);
-    let sidecars = launch.sidecars.iter().map(sidecar).collect::<Result<_, Failure>>()?;
+    let Others { inits, pre, post, sidecars } = others(launch, &spec, &env)?;
     let (program, arguments) = program(&launch.command, &env)?;
     let group = inner.cgroups().create(launch.task, &launch.limits)?;
     let has_device_rules = container::rule_devices(&spec, group.unified.as_deref());
@@ -66,6 +56,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
         refuge: inner.cgroups().refuge().to_vec(),
         log_dir: inner.config.logs.ring(launch.task),
         log: launch.log,
+        inits,
         pre,
         post,
         sidecars,
@@ -78,6 +69,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
             mount_points: container::make_mount_points(&inner.config.mount_points),
             has_device_rules,
             is_beside: false,
+            has_own_files: false,
         }),
         secrets: None,
         interface: inner.interface(launch),
@@ -90,13 +82,48 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
     })
 }
 
+/// The programs of a task besides its own.
+struct Others {
+    inits: Vec<HookRecord>,
+    pre: Option<HookRecord>,
+    post: Option<HookRecord>,
+    sidecars: Vec<SidecarRecord>,
+}
+
+fn others(launch: &Launch, spec: &Container, env: &[(String, String)]) -> Result<Others, Failure> {
+    let apart = |which: &Beside| apart(launch, spec, which);
+    let hook = |hook: &Hook, which| {
+        let (program, arguments) = program(&hook.command, env)?;
+        let apart = apart(&which);
+        Ok(HookRecord { program, arguments, timeout_ms: hook.timeout_ms, apart })
+    };
+    let sidecar = |sidecar: &Sidecar| {
+        let (program, arguments) = program(&sidecar.command, env)?;
+        let apart = apart(&Beside::Sidecar(sidecar.name.clone()));
+        Ok(SidecarRecord { name: sidecar.name.to_string(), program, arguments, apart })
+    };
+    let init = |it: &Sidecar| {
+        hook(&Hook::new(it.command.clone(), HOOK_TIME_MAX_MS), Beside::Sidecar(it.name.clone()))
+    };
+    let inits = launch.inits.iter().map(init).collect::<Result<_, Failure>>()?;
+    let pre = launch.pre.as_ref().map(|it| hook(it, Beside::Pre));
+    let post = launch.post.as_ref().map(|it| hook(it, Beside::Post));
+    let (pre, post) = (pre.transpose()?, post.transpose()?);
+    let sidecars = launch.sidecars.iter().map(sidecar).collect::<Result<_, Failure>>()?;
+    Ok(Others { inits, pre, post, sidecars })
+}
+
 /// The container of a hook or sidecar, if it has its own.
 fn apart(launch: &Launch, spec: &Container, which: &Beside) -> Option<Apart> {
     let companion = launch.companions.get(which)?.clone();
-    let Companion { image, layers, root, env, user, workdir } = companion;
+    let Companion { image, layers, root, env, user, workdir, own } = companion;
+    let own = match which {
+        Beside::Sidecar(name) => own.map(|own| (own, companion::directory(name.as_str()))),
+        Beside::Pre | Beside::Post => None,
+    };
     let env = environment(env, launch, spec);
     let workdir = workdir.as_deref().unwrap_or("/").into();
-    Some(Apart { image, layers, root, env, user, workdir, dir: which.to_string() })
+    Some(Apart { image, layers, root, env, user, workdir, dir: which.to_string(), own })
 }
 
 fn write(root: &Path, dir: &RunDir, record: &LaunchRecord) -> io::Result<()> {
@@ -108,7 +135,7 @@ fn write(root: &Path, dir: &RunDir, record: &LaunchRecord) -> io::Result<()> {
     if let Some(inside) = &record.inside {
         container::prepare(dir.path(), &inside.spec)?;
     }
-    if record.pre.is_some() {
+    if record.has_pre() {
         dir.want()?;
     }
     dir.write_launch(record)
@@ -245,7 +272,7 @@ impl Inside {
             }
             Part::Program => format!(
                 "program {program} cannot be executed: it has no execute permission or is not a \
-                 file; configs never have this permission: run them with `sh {program}`"
+                 file; give a config a mode like 0555, or run it with `sh {program}`"
             ),
             Part::User => format!("its image has no user {user}: give a number"),
             Part::Group => {
@@ -260,9 +287,9 @@ impl Inside {
         Failure::Container { why }
     }
 
-    /// Drops contents that must not stay in memory.
+    /// Drops contents that must not stay in memory. Those of companions are needed for each of their starts.
     pub(super) fn forget(&mut self) {
-        for mount in &mut self.spec.mounts {
+        for mount in self.spec.mounts.iter_mut().filter(|it| !it.target.starts_with(COMPANIONS)) {
             if let Source::File { content, .. } = &mut mount.source {
                 *content = Content::default();
             }

@@ -14,7 +14,9 @@ use swarm_model::runtime::{Namespace, Signal};
 use crate::cgroup::Group;
 use crate::launch::STOP_GRACE;
 use crate::logs::LogLimits;
-use crate::{Access, Container, Interface, Launch, Mount, Propagation, Source, path_text};
+use crate::{
+    Access, Container, Interface, Launch, Mount, Propagation, Source, container, path_text,
+};
 
 /// Grace period of sidecars after the program has ended.
 pub(super) const SIDECAR_GRACE: Duration = Duration::from_secs(5);
@@ -53,6 +55,9 @@ pub(super) struct LaunchRecord {
     /// The pre hook. This and the following fields are missing in records of older daemons.
     #[serde(default)]
     pub(super) pre: Option<HookRecord>,
+    /// The containers that run before the pre hook.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) inits: Vec<HookRecord>,
     #[serde(default)]
     pub(super) post: Option<HookRecord>,
     #[serde(default)]
@@ -81,7 +86,17 @@ impl LaunchRecord {
     /// Whether it has hooks or sidecars, so that its life has several stages.
     pub(super) fn is_staged(&self) -> bool {
         let has_init = self.inside.as_ref().is_some_and(|inside| inside.spec.init);
-        self.pre.is_some() || self.has_cleanup() || has_init
+        self.has_pre() || self.has_cleanup() || has_init
+    }
+
+    /// Whether anything runs before the program.
+    pub(super) fn has_pre(&self) -> bool {
+        self.pre.is_some() || !self.inits.is_empty()
+    }
+
+    /// What the task shares with the other tasks of its standalone container.
+    pub(super) fn kept(&self) -> Option<&crate::Kept> {
+        self.inside.as_ref()?.spec.kept.as_ref()
     }
 
     /// Whether anything runs after the program's end.
@@ -91,7 +106,8 @@ impl LaunchRecord {
 
     /// All containers of the task: its own, and those of hooks and sidecars that have their own images.
     pub(super) fn containers(&self) -> impl Iterator<Item = Container> {
-        let hooks = self.pre.iter().chain(&self.post).filter_map(|hook| hook.apart.as_ref());
+        let hooks = self.inits.iter().chain(&self.pre).chain(&self.post);
+        let hooks = hooks.filter_map(|hook| hook.apart.as_ref());
         let sidecars = self.sidecars.iter().filter_map(|sidecar| sidecar.apart.as_ref());
         let beside = hooks.chain(sidecars).filter_map(|apart| apart.of(self).inside);
         self.inside.iter().cloned().chain(beside).map(|inside| inside.spec)
@@ -234,6 +250,9 @@ pub(super) struct Inside {
     /// name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_beside: bool,
+    /// Whether it has configs and secrets of its own, instead of those of the task's container.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_own_files: bool,
 }
 
 /// The container of a hook or sidecar that has its own image. It is part of the launch record.
@@ -250,6 +269,9 @@ pub(super) struct Apart {
     pub(super) workdir: PathBuf,
     /// Its directory, relative to the task's run directory.
     pub(super) dir: String,
+    /// Its own isolation, and the start of the targets of its mounts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) own: Option<(Box<Container>, String)>,
 }
 
 impl Apart {
@@ -259,6 +281,7 @@ impl Apart {
             // Memory file systems and private directories belong to one container and are not shared. Volumes are
             // shared as plain directories, because only the task's own image may fill them.
             let shared = |mount: &Mount| match mount.source.clone() {
+                Source::Bind { path, .. } if path.is_relative() => None,
                 Source::Volume { path, subpath, read_only } => {
                     let propagation = Propagation::Private;
                     let source = Source::Bind { path, subpath, read_only, propagation };
@@ -269,22 +292,34 @@ impl Apart {
                 Source::Bind { .. } | Source::File { .. } => Some(mount.clone()),
                 Source::Own {} | Source::Tmpfs { .. } => None,
             };
-            let mounts = inside.spec.mounts.iter().filter_map(shared);
+            let (base, groups, mounts) = match &self.own {
+                None => (
+                    &inside.spec,
+                    Vec::new(),
+                    inside.spec.mounts.iter().filter_map(shared).collect(),
+                ),
+                Some((own, start)) => (
+                    &**own,
+                    inside.groups.clone(),
+                    container::mounts_below(&inside.spec.mounts, start),
+                ),
+            };
             let spec = Container {
                 image: self.image.clone(),
                 layers: self.layers.clone(),
                 root: self.root,
-                mounts: mounts.collect(),
+                mounts,
                 init: false,
                 tty: false,
-                ..inside.spec.clone()
+                ..base.clone()
             };
             Inside {
                 spec,
                 user: self.user.clone(),
-                groups: Vec::new(),
+                groups,
                 dir: inside.dir.join(&self.dir),
                 is_beside: true,
+                has_own_files: self.own.is_some(),
                 ..inside
             }
         });

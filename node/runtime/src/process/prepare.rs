@@ -65,6 +65,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
         refuge: inner.cgroups().refuge().to_vec(),
         log_dir: inner.config.logs.ring(launch.task),
         log: launch.log,
+        inits: Vec::new(),
         pre,
         post,
         sidecars,

@@ -37,6 +37,10 @@ pub(super) enum NotStarted {
     PreHook(StartError),
     /// The pre hook failed.
     PreFailed(HookEnd),
+    /// The container at this place before the pre hook could not be started.
+    Init(usize, StartError),
+    /// That container has failed.
+    InitFailed(usize, HookEnd),
     /// The task was stopped before its program started.
     Stopped,
 }
@@ -96,11 +100,13 @@ pub(super) enum Step {
     Secrets,
     /// Connecting the task to networks of the cluster.
     Network,
+    /// Taking the files and the console of a standalone container.
+    Kept,
 }
 
 impl Step {
     /// All steps. A step is transmitted as its position in this list.
-    pub(super) const ALL: [Self; 18] = [
+    pub(super) const ALL: [Self; 19] = [
         Self::Launch,
         Self::Refuge,
         Self::Log,
@@ -119,6 +125,7 @@ impl Step {
         Self::Container,
         Self::Secrets,
         Self::Network,
+        Self::Kept,
     ];
 
     /// An error at this step.
@@ -128,9 +135,21 @@ impl Step {
 }
 
 impl NotStarted {
+    /// The same reason, if the hook was the one at this place of [`LaunchRecord::inits`].
+    pub(super) fn of_init(self, place: usize) -> Self {
+        match self {
+            Self::PreHook(error) => Self::Init(place, error),
+            Self::PreFailed(end) => Self::InitFailed(place, end),
+            other => other,
+        }
+    }
+
     /// The error message for the user.
     pub(super) fn into_failure(self, launch: &LaunchRecord) -> Failure {
-        let hook = launch.pre.as_ref();
+        let hook = match &self {
+            Self::Init(place, _) | Self::InitFailed(place, _) => launch.inits.get(*place),
+            _ => launch.pre.as_ref(),
+        };
         match self {
             Self::Program(error) => error.into_failure(launch),
             Self::Missing => {
@@ -140,13 +159,13 @@ impl NotStarted {
                 let hint = " when its pre hook had ended".to_owned();
                 found.err().unwrap_or(Failure::NotFound { program, hint })
             }
-            Self::PreHook(error) => {
+            Self::PreHook(error) | Self::Init(_, error) => {
                 let as_hook = |hook: &HookRecord| {
                     launch.with(&hook.program, &hook.arguments, hook.apart.as_ref(), &[])
                 };
                 error.into_failure(&hook.map_or_else(|| launch.clone(), as_hook))
             }
-            Self::PreFailed(end) => {
+            Self::PreFailed(end) | Self::InitFailed(_, end) => {
                 let words = hook.map_or(&[][..], |hook| &hook.arguments[..]);
                 Failure::PreHook { command: in_short(words), end }
             }
@@ -221,6 +240,9 @@ impl StartError {
             Step::Group => "join the task's cgroup".to_owned(),
             Step::Refuge => "join the supervisors' cgroup".to_owned(),
             Step::Log => format!("open log {}", launch.log_dir.display()),
+            Step::Kept => {
+                "take the files of the container, which one task at a time can use".to_owned()
+            }
             Step::Launch => "read the launch record".to_owned(),
             Step::Record => "write the start record".to_owned(),
             Step::Terminal => "take control of the terminal".to_owned(),

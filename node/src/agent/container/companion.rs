@@ -2,10 +2,14 @@
 
 use std::any::Any;
 
-use swarm_runtime::{Beside, Companion, Launch};
+use swarm_model::companion::CompanionSpec;
+use swarm_model::container::ContainerSpec;
+use swarm_model::lifecycle::Sidecar;
+use swarm_runtime::{Beside, Companion, Container, Launch};
 
 use super::Image;
 use super::complete::{command, environment};
+use super::isolation::isolation;
 
 /// The hooks and sidecars of a task that have their own images, with the names of these images.
 pub(super) fn companions(launch: &Launch) -> Vec<(Beside, String)> {
@@ -53,8 +57,48 @@ pub(super) fn add_companion(
         env: environment(&config, asked.env.clone()),
         user: given(&config.user),
         workdir: given(&config.working_dir),
+        own: None,
     };
     made.companions.insert(which, companion);
+    Ok(lease)
+}
+
+/// Adds a container with settings of its own to the launch of `task`. Returns the lease of its image.
+///
+/// # Errors
+/// When neither the service nor the image names a program.
+pub(super) fn add_own(
+    made: &mut Launch,
+    task: &ContainerSpec,
+    spec: &CompanionSpec,
+    image: Image,
+) -> Result<Box<dyn Any + Send + Sync>, String> {
+    let Image { digest, layers, root, config, lease } = image;
+    let words = command(spec.entrypoint.as_ref(), &spec.command, &config).ok_or_else(|| {
+        format!("image {} names no program: add a command to container {}", spec.image, spec.name)
+    })?;
+    let list = if spec.runs_first { &mut made.inits } else { &mut made.sidecars };
+    list.push(Sidecar::new(spec.name.clone(), words));
+    let own = isolation(&ContainerSpec {
+        read_only: spec.read_only,
+        privileged: spec.privileged,
+        capability_add: spec.capability_add.clone(),
+        capability_drop: spec.capability_drop.clone(),
+        new_privileges: spec.new_privileges,
+        seccomp: spec.seccomp.clone(),
+        ..task.clone()
+    });
+    let given = |text: &String| (!text.is_empty()).then(|| text.clone());
+    let companion = Companion {
+        image: Some(digest.to_string()),
+        layers,
+        root: Some(root),
+        env: environment(&config, spec.env.clone().into_iter().collect()),
+        user: spec.user.clone().or_else(|| given(&config.user)),
+        workdir: spec.workdir.clone().or_else(|| given(&config.working_dir)),
+        own: Some(Box::new(Container { mounts: Vec::new(), ..own })),
+    };
+    made.companions.insert(Beside::Sidecar(spec.name.clone()), companion);
     Ok(lease)
 }
 

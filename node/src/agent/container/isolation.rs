@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use swarm_model::container::{ContainerSpec, Network, Seccomp};
-use swarm_model::mount::{Mount, MountSource, Propagation};
+use swarm_model::mount::{Mount, MountSource, Propagation, VolumeSource};
 use swarm_runtime as runtime;
 
 /// Permission bits of an empty directory in memory.
@@ -22,6 +22,7 @@ pub(in crate::agent) fn isolation(spec: &ContainerSpec) -> runtime::Container {
         layers: Vec::new(),
         root: None,
         memory: None,
+        kept: None,
         mounts: spec.program.mounts.iter().map(mount).collect(),
         read_only: spec.read_only,
         init: spec.init,
@@ -71,6 +72,14 @@ fn mount(mount: &Mount) -> runtime::Mount {
                 Some(Propagation::Rshared) => runtime::Propagation::Shared,
             },
         },
+        MountSource::Volume(VolumeSource { key: Some(key), subpath, read_only, .. }) => {
+            runtime::Source::Bind {
+                path: format!("{}{key}", runtime::SHARED).into(),
+                subpath: subpath.as_ref().map(PathBuf::from),
+                read_only: *read_only,
+                propagation: runtime::Propagation::Private,
+            }
+        }
         MountSource::Volume(volume) if volume.name.is_empty() => runtime::Source::Own {},
         // The volume's directory is set later, when the image is on this node.
         MountSource::Volume(volume) => runtime::Source::Volume {
@@ -81,7 +90,8 @@ fn mount(mount: &Mount) -> runtime::Mount {
         MountSource::Tmpfs(tmpfs) => runtime::Source::Tmpfs {
             size: tmpfs.size,
             mode: tmpfs.mode.unwrap_or(TMPFS_MODE),
-            noexec: false,
+            noexec: tmpfs.no_exec,
+            owner: (tmpfs.uid, tmpfs.gid),
         },
     };
     runtime::Mount { target: mount.target.clone(), source }

@@ -16,7 +16,7 @@ use swarm_model::container::ContainerSpec;
 use super::probe::Probes;
 use swarm_runtime::Launch;
 
-use self::companion::{add_companion, companions};
+use self::companion::{add_companion, add_own, companions};
 pub(super) use self::complete::{Ready, complete};
 pub(super) use self::isolation::isolation;
 pub use self::supply::{Image, ImageSupply, NoImages, Progress};
@@ -70,6 +70,10 @@ impl Order {
         for (which, name) in companions(launch) {
             let image = get(name.clone()).await?;
             leases.push(add_companion(&mut made, launch, which, &name, image)?);
+        }
+        for spec in &self.spec.companions {
+            let image = get(spec.image.clone()).await?;
+            leases.push(add_own(&mut made, &self.spec, spec, image)?);
         }
         Ok(Ready { launch: made, probes, lease: Box::new(leases), fresh })
     }

@@ -1,5 +1,6 @@
 //! Provides the directories for a task's volumes on this node.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -63,6 +64,11 @@ impl VolumeDisk {
             let (volumes, name) = (self.volumes.clone(), volume.name.clone());
             let provided = self.work.run(move || volumes.provide(id, &name)).await;
             let there = provided.map_err(|error| format!("volume {}: {error}", volume.name))?;
+            if volume.writable_by_all {
+                let path = there.path.clone();
+                let opened = self.work.run(move || open_if_empty(&path)).await;
+                opened.map_err(|error| format!("volume {}: {error}", volume.name))?;
+            }
             let subpath = volume.subpath.as_ref().map(PathBuf::from);
             let (path, read_only) = (there.path, volume.read_only);
             // A volume is filled only once, even if it is emptied later.
@@ -74,6 +80,14 @@ impl VolumeDisk {
             };
         }
         Ok(FreshVolumes { disk: self.clone(), fresh })
+    }
+}
+
+/// Lets all users write to a directory, if it is empty.
+fn open_if_empty(path: &Path) -> std::io::Result<()> {
+    match std::fs::read_dir(path)?.next() {
+        None => std::fs::set_permissions(path, PermissionsExt::from_mode(0o777)),
+        Some(_entry) => Ok(()),
     }
 }
 

@@ -3,9 +3,12 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use swarm_model::balancer::BalancerSpec;
 use swarm_model::config::ConfigSpec;
 use swarm_model::forecast::Forecast;
+use swarm_model::kind::{Kind, ObjectSpec};
 use swarm_model::meta::{Revision, Version};
+use swarm_model::name::Name;
 use swarm_model::network::NetworkSpec;
 use swarm_model::secret::SecretSpec;
 use swarm_model::service::ServiceSpec;
@@ -27,6 +30,34 @@ pub struct ApplyRequest {
     pub networks: Vec<NetworkSpec>,
     /// Services.
     pub services: Vec<ServiceSpec>,
+    /// Balancers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub balancers: Vec<BalancerSpec>,
+    /// Objects that are removed if they exist, like `config/web.conf`. Volumes stay.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub removed: Vec<String>,
+}
+
+impl ApplyRequest {
+    /// A request with objects of any kinds.
+    pub fn new(
+        objects: Vec<ObjectSpec>,
+        services: Vec<ServiceSpec>,
+        removed: &[(Kind, Name)],
+    ) -> Self {
+        let removed = removed.iter().map(|(kind, name)| format!("{kind}/{name}")).collect();
+        let mut request = Self { services, removed, ..Self::default() };
+        for spec in objects {
+            match spec {
+                ObjectSpec::Config(spec) => request.configs.push(spec),
+                ObjectSpec::Secret(spec) => request.secrets.push(spec),
+                ObjectSpec::Volume(spec) => request.volumes.push(spec),
+                ObjectSpec::Network(spec) => request.networks.push(spec),
+                ObjectSpec::Balancer(spec) => request.balancers.push(spec),
+            }
+        }
+        request
+    }
 }
 
 /// The changes that were made, or that a dry run would make.

@@ -1,9 +1,10 @@
 //! The kinds of objects.
 //!
-//! Configs, secrets, volumes and networks are *named objects*: their ids, versions, events, snapshots,
+//! Configs, secrets, volumes, networks and balancers are *named objects*: their ids, versions, events, snapshots,
 //! permissions, API routes and command lines follow from the table below. A new kind needs a file here with its
 //! spec, which implements [`Named`], and a row at the end of the table.
 
+pub mod balancer;
 pub mod config;
 mod declaration;
 mod named;
@@ -16,6 +17,7 @@ pub mod volume;
 pub use declaration::{Declaration, SpecVisitor};
 pub use named::Named;
 
+use balancer::BalancerSpec;
 use config::ConfigSpec;
 use network::NetworkSpec;
 use secret::SecretSpec;
@@ -42,4 +44,6 @@ kinds! {
     Volume("volume", "swarm volume ls") = VolumeSpec,
     /// Connects the containers of services.
     Network("network", "swarm network ls") = NetworkSpec,
+    /// Leads to the containers with certain labels.
+    Balancer("balancer", "swarm balancer ls") = BalancerSpec,
 }

@@ -13,11 +13,12 @@ use crate::topology::Topology;
 /// The tasks of [`Balance::Client`] share this number of places.
 const PLACES: u32 = 1024;
 
-/// What leads to tasks: virtual addresses, or published ports.
+/// What leads to tasks: virtual addresses, published ports, or ports of virtual addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Origin {
     Address,
     Port,
+    Forward,
 }
 
 /// How a chain chooses a number.
@@ -33,6 +34,7 @@ impl Origin {
         match self {
             Self::Address => ["services", "endpoints"],
             Self::Port => ["ports", "targets"],
+            Self::Forward => ["forwards", "backends"],
         }
     }
 
@@ -41,6 +43,9 @@ impl Origin {
         match self {
             Self::Address => vec![read(Space::Destination, 0)],
             Self::Port => vec![read(Space::Protocol, 0), read(Space::Port, 1)],
+            Self::Forward => {
+                vec![read(Space::Destination, 0), read(Space::Protocol, 1), read(Space::Port, 2)]
+            }
         }
     }
 
@@ -66,7 +71,7 @@ impl Origin {
         }
         rule.extend([
             Expression::Find { map: self.maps()[1].to_owned(), at: 0 },
-            Expression::Redirect { at: 0, has_port: self == Self::Port },
+            Expression::Redirect { at: 0, has_port: self != Self::Address },
         ]);
         Chain { name: self.chain(choice), hook: None, rules: vec![rule] }
     }
@@ -76,7 +81,7 @@ impl Origin {
         let [high, low] = task.port().to_be_bytes();
         match self {
             Self::Address => bytes(*task.ip()),
-            Self::Port => [bytes(*task.ip()), vec![high, low, 0, 0]].concat(),
+            Self::Port | Self::Forward => [bytes(*task.ip()), vec![high, low, 0, 0]].concat(),
         }
     }
 }
@@ -87,6 +92,8 @@ pub(super) fn balance(topology: &Topology, interfaces: Interfaces, maps: &mut Ma
     maps.add("endpoints", 8, Some(4));
     maps.add("ports", 8, Some(0));
     maps.add("targets", 12, Some(8));
+    maps.add("forwards", 12, Some(0));
+    maps.add("backends", 16, Some(8));
     let mut choices = BTreeSet::new();
     let mut lead = |origin: Origin, key: Vec<u8>, how: Balance, tasks: Vec<SocketAddrV4>| {
         let is_remote = |task: &SocketAddrV4| topology.remote.contains_key(task.ip());
@@ -112,6 +119,10 @@ pub(super) fn balance(topology: &Topology, interfaces: Interfaces, maps: &mut Ma
         let key = port(it.protocol, it.published);
         lead(Origin::Port, key, it.balance, it.targets.clone());
     }
+    for (address, it) in &topology.forwards {
+        let key = [bytes(*address), port(it.protocol, it.published)].concat();
+        lead(Origin::Forward, key, it.balance, it.targets.clone());
+    }
     let go = |origin: Origin, start: [Expression; 2]| {
         let map = origin.maps()[0].to_owned();
         let go = Expression::Go { map, at: 0 };
@@ -120,6 +131,7 @@ pub(super) fn balance(topology: &Topology, interfaces: Interfaces, maps: &mut Ma
     let rules = vec![
         go(Origin::Port, only(Space::From, interfaces.host)),
         go(Origin::Address, except(Space::From, interfaces.host)),
+        go(Origin::Forward, except(Space::From, interfaces.host)),
     ];
     let chains = choices.into_iter().map(|(origin, choice)| origin.choose(choice));
     chains.chain([super::chain("arriving", Hook::Arriving, rules)]).collect()

@@ -56,7 +56,8 @@ pub(super) fn run(
     let SupervisedTask { mut launch, log, exit_file } = task;
     let names = launch.sidecars.iter().map(|sidecar| sidecar.name.as_str());
     let on_terminal = launch.inside.as_ref().is_some_and(|inside| inside.spec.tty);
-    let output = Output::open(log, on_terminal, names).map_err(|error| Step::Log.failed(&error))?;
+    let output =
+        Output::open(&launch, log, on_terminal, names).map_err(|error| Step::Log.failed(&error))?;
     let terminal = on_terminal.then(|| terminal_path(&output.own().stdout).ok()).flatten();
     let shared = SharedNamespaces::make(&launch, terminal.as_deref())?;
     // Later containers get configs and secrets from this one.
@@ -71,6 +72,9 @@ pub(super) fn run(
 
 impl Staged<'_> {
     fn live(&mut self) -> Result<Exit, NotStarted> {
+        for (place, init) in self.launch.inits.clone().iter().enumerate() {
+            self.before(init).map_err(|why| why.of_init(place))?;
+        }
         if let Some(pre) = self.launch.pre.clone() {
             self.before(&pre)?;
         }
@@ -135,7 +139,7 @@ impl Staged<'_> {
     fn start(&mut self) -> Result<Pid, NotStarted> {
         let program = self.spawn(&self.launch, self.output.own()).map_err(NotStarted::Program)?;
         let at = self.record(program, Stage::Program)?;
-        if self.launch.pre.is_some() {
+        if self.launch.has_pre() {
             self.check_wanted()?;
         }
         self.tell(&Report::Started { pid: program.as_raw_pid().unsigned_abs(), at });
@@ -322,7 +326,8 @@ impl Staged<'_> {
         }
         // Sidecars have pipes in any case.
         let terminal = isatty(&stdout);
-        let stdin = if terminal { Some(stdout.try_clone().map_err(failed)?) } else { None };
+        let stdin = if terminal { Some(&stdout) } else { ends.stdin.as_ref() };
+        let stdin = stdin.map(|stdin| stdin.try_clone()).transpose().map_err(failed)?;
         let options = SpawnOptions { stdin, stdout, stderr, terminal, copy: None, beside, first };
         spawn::spawn(launch, options)
     }

@@ -1,0 +1,58 @@
+//! The files of `swarm apply`: one with the objects of swarm, or any number with those of Kubernetes.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use swarm_kube::{Object, is_manifest};
+use swarm_node::api::types::ApplyRequest;
+
+use crate::commands::text_file;
+use crate::exit::Failure;
+use crate::manifest::{self, kube};
+
+// Where the objects come from.
+#[derive(Debug, Args)]
+pub(super) struct Sources {
+    /// The file; - is stdin
+    #[arg(required_unless_present = "filenames")]
+    file: Option<PathBuf>,
+    /// A file or directory with objects of Kubernetes; may be repeated
+    #[arg(short, long = "filename", value_name = "PATH")]
+    filenames: Vec<PathBuf>,
+    /// Also read the directories in a directory
+    #[arg(short = 'R', long)]
+    recursive: bool,
+    /// Namespace of the objects of Kubernetes that name none [default: default]
+    #[arg(short, long, value_name = "NAME")]
+    namespace: Option<String>,
+}
+
+/// The content of the files.
+#[derive(Debug)]
+pub(super) enum Content {
+    Native(Box<ApplyRequest>),
+    Kubernetes(Vec<Object>),
+}
+
+impl Sources {
+    /// Reads the files.
+    ///
+    /// # Errors
+    /// When a file cannot be read or parsed; the message has the line.
+    pub(super) fn read(&self) -> Result<Content, Failure> {
+        let mut texts = Vec::new();
+        for path in self.filenames.iter().chain(&self.file) {
+            for file in kube::files(path, self.recursive)? {
+                let text = text_file::read(&file)?;
+                texts.push((file, text));
+            }
+        }
+        match &texts[..] {
+            [(path, text)] if !is_manifest(text) && self.namespace.is_none() => {
+                Ok(Content::Native(Box::new(manifest::of_text(path, text)?)))
+            }
+            _ => kube::objects(&texts, self.namespace.as_deref().unwrap_or("default"))
+                .map(Content::Kubernetes),
+        }
+    }
+}

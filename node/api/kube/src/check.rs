@@ -1,0 +1,133 @@
+//! Checks an object against the table of fields.
+
+use swarm_manifest::tree::Value;
+use swarm_model::similar::meant;
+
+use crate::kinds;
+use crate::names::is_dns;
+use crate::quantity;
+use crate::table::{Effect, Field, TYPES};
+use crate::value::At;
+
+/// Reports each field that is unknown, missing, of the wrong type, without effect or refused. Returns whether the
+/// kind is supported.
+pub(crate) fn object(root: &At<'_>) -> bool {
+    let kind = match kinds::find(&root.key().kind, root.get("apiVersion").str()) {
+        Ok(kind) => kind,
+        Err((field, reason)) => {
+            root.get(field).refuse(reason);
+            return false;
+        }
+    };
+    match kind.effect {
+        Effect::Refused(reason) => {
+            root.get("kind").refuse(format!("not supported: {reason}"));
+            return false;
+        }
+        Effect::Kept(reason) => root.warn(format!("has no effect: {reason}")),
+        Effect::Same | Effect::Differs(_) => value(root, kind.name),
+    }
+    names(root, matches!(kind.effect, Effect::Kept(_)));
+    true
+}
+
+/// `is_free`: whether the name may have any characters, like those of roles.
+fn names(root: &At<'_>, is_free: bool) {
+    const RULE: &str = "lower-case letters, digits and '-'";
+    let (key, name) = (root.key(), root.get("metadata.name"));
+    let is_label = |text: &str| is_dns(text, 63) && !text.contains('.');
+    let needs_label = matches!(key.kind.as_str(), "Service" | "Namespace");
+    if key.name.is_empty() {
+        name.refuse("is required");
+    } else if needs_label && !is_label(&key.name) {
+        name.refuse(format!("has at most 63 {RULE}"));
+    } else if !is_free && !is_dns(&key.name, 253) {
+        name.refuse(format!("has at most 253 {RULE}, in parts between dots"));
+    }
+    if !key.namespace.is_empty() && !is_label(&key.namespace) {
+        root.get("metadata.namespace").refuse(format!("has at most 63 {RULE}"));
+    }
+}
+
+/// Checks a value of this form. A value is only shown if it cannot be that of a Secret.
+fn value(at: &At<'_>, form: &str) {
+    let Some(node) = at.node else { return };
+    let is_object = matches!(node.value, Value::Fields(_));
+    let (is_valid, expected) = if let Some(form) = form.strip_prefix("[]") {
+        at.items().iter().for_each(|item| value(item, form));
+        (matches!(node.value, Value::List(_)), "a list".to_owned())
+    } else if let Some(form) = form.strip_prefix("{}") {
+        at.fields().iter().for_each(|(_, item)| value(item, form));
+        (is_object, "an object with fields".to_owned())
+    } else if let Some(known) = TYPES.get(form) {
+        if is_object {
+            fields(at, known);
+        }
+        (is_object, "an object with fields".to_owned())
+    } else {
+        scalar(at, form)
+    };
+    if !is_valid {
+        at.refuse(match at.text().filter(|it| at.key().kind != "Secret" && it.len() < 64) {
+            Some(text) => format!("must be {expected}, not {text:?}"),
+            None => format!("must be {expected}"),
+        });
+    }
+}
+
+/// Whether a value has this form, and the form in words.
+fn scalar(at: &At<'_>, form: &str) -> (bool, String) {
+    let text = at.str();
+    let is_name = || is_dns(text, 63) && text.contains(|c: char| c.is_ascii_lowercase());
+    let (is_valid, expected) = match form {
+        "any" => (true, ""),
+        "text" => (at.text().is_some(), "a text"),
+        "label" => {
+            (text.is_empty() || is_dns(text, 63), "a name of lower-case letters, digits and '-'")
+        }
+        "int" => (at.count().is_some(), "a whole number that is not negative"),
+        "bool" => (at.flag().is_some(), "true or false"),
+        "port" => (at.port().is_some(), "a port from 1 to 65535"),
+        "port-or-name" => (at.port().is_some() || is_name(), "a port from 1 to 65535, or its name"),
+        "share" => {
+            (text.parse::<swarm_model::share::Share>().is_ok(), "a number, or a share like 25%")
+        }
+        "quantity" => (quantity::units(text).is_some(), "a quantity like 500m, 2 or 128Mi"),
+        words => {
+            let is_known = at
+                .text()
+                .is_some_and(|it| it.is_empty() || words.split('|').any(|word| word == it));
+            return (is_known, words.replace('|', " or "));
+        }
+    };
+    (is_valid, expected.to_owned())
+}
+
+fn fields(at: &At<'_>, known: &[Field]) {
+    for (name, given) in at.fields() {
+        let Some(field) = known.iter().find(|field| field.name == name) else {
+            let names: Vec<&str> = known.iter().map(|field| field.name).collect();
+            given.refuse(match meant(name, &names) {
+                Some(meant) => format!("unknown field: did you mean {meant}?"),
+                None => "unknown field: check its name and its indentation".to_owned(),
+            });
+            continue;
+        };
+        match field.effect {
+            Effect::Kept(reason) if !given.is_empty() => {
+                given.warn(format!("has no effect: {reason}"))
+            }
+            Effect::Refused(reason) if !given.is_empty() => {
+                given.refuse(format!("not supported: {reason}"))
+            }
+            Effect::Same | Effect::Differs(_) | Effect::Kept(_) | Effect::Refused(_) => {}
+        }
+        value(&given, field.form);
+    }
+    for field in known.iter().filter(|field| field.is_required) {
+        let given = at.get(field.name);
+        if given.node.is_none() || given.text() == Some("") {
+            given.refuse("is required");
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! The keys of ConfigMaps and Secrets.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use swarm_model::name::Name;
+use swarm_model::secret::SecretSpec;
+
+use crate::native::{Native, labels};
+use crate::record::HIDDEN;
+use crate::value::At;
+
+/// The value of a key, as far as a pod may know it.
+#[derive(Debug, Clone)]
+pub(crate) enum Content {
+    Plain(Vec<u8>),
+    /// It is in this secret.
+    Secret(Name),
+}
+
+/// The values of a ConfigMap or Secret, by key.
+pub(crate) fn bytes<'a>(root: &At<'a>) -> BTreeMap<&'a str, Vec<u8>> {
+    let is_secret = root.key().kind == "Secret";
+    let (encoded, plain) = if is_secret { ("data", "stringData") } else { ("binaryData", "data") };
+    let mut values = BTreeMap::new();
+    for (field, is_encoded) in [(encoded, true), (plain, false)] {
+        for (key, value) in root.get(field).fields() {
+            let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+            if !key.chars().all(is_plain) || matches!(key, "" | ".") || key.starts_with("..") {
+                value.refuse("a key consists of letters, digits, '-', '_' and '.'");
+            }
+            let decode = || STANDARD.decode(value.str().replace(['\n', '\r'], ""));
+            let bytes = if is_encoded { decode() } else { Ok(value.str().into()) };
+            let bytes = bytes.unwrap_or_else(|_invalid| {
+                value.refuse(format!("is not base64: encode it, or move it to {plain}"));
+                b"?".to_vec()
+            });
+            values.insert(key, bytes);
+        }
+    }
+    values
+}
+
+/// The contents of a ConfigMap or Secret, by key. A secret cannot be empty, so an empty value is plain.
+pub(crate) fn contents<'a>(root: &At<'a>) -> BTreeMap<&'a str, Content> {
+    let content =
+        |(key, bytes): (&'a str, Vec<u8>)| match root.key().kind == "Secret" && !bytes.is_empty() {
+            true => (key, Content::Secret(root.key().part(key))),
+            false => (key, Content::Plain(bytes)),
+        };
+    bytes(root).into_iter().map(content).collect()
+}
+
+/// The secrets of a Secret.
+pub(crate) fn secrets(root: &At<'_>) -> Vec<Native> {
+    if root.get("type").str() == "kubernetes.io/service-account-token" {
+        root.get("type").warn("has no effect: no token is added");
+    }
+    for (key, value) in root.get("data").fields() {
+        let is_replaced = root.get("stringData").map().contains_key(key);
+        if value.str() == HIDDEN && !is_replaced && !root.is_recorded() {
+            value.refuse("is a placeholder, since values of Secrets cannot be read: give the values of all keys");
+        }
+    }
+    let secret = |(key, bytes): (&str, Vec<u8>)| {
+        let spec =
+            SecretSpec { name: root.key().part(key), labels: labels(root), data: bytes.into() };
+        if let Err(error) = spec.validate_content() {
+            root.refuse(format!("key {key}: {}", error.reason));
+        }
+        Native::Object(spec.into())
+    };
+    bytes(root).into_iter().filter(|(_, bytes)| !bytes.is_empty()).map(secret).collect()
+}

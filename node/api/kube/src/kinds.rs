@@ -1,0 +1,114 @@
+//! The kinds of objects: their API versions, and what they become.
+
+use swarm_model::similar::meant;
+
+use crate::table::Effect::{self, Differs, Kept, Refused};
+
+/// A kind of objects.
+#[derive(Debug)]
+pub(crate) struct Kind {
+    pub(crate) name: &'static str,
+    /// The API versions; the preferred one first.
+    pub(crate) versions: &'static str,
+    pub(crate) effect: Effect,
+}
+
+const RBAC: &str = "rbac.authorization.k8s.io/v1";
+const ADMISSION: &str = "admissionregistration.k8s.io/v1";
+const NETWORKING: &str = "networking.k8s.io/v1";
+const NO_API: Effect = Kept("pods cannot use the API of Kubernetes");
+const NO_ROUTER: Effect =
+    Kept("no HTTP router runs: publish the Service with type NodePort or LoadBalancer");
+const NO_EXTENSIONS: Effect = Refused("there is no API of Kubernetes that it could extend");
+const BY_SELECTOR: Effect = Refused("a Service leads only to the pods that it selects");
+const REPLICATED: Effect = Differs("a replicated service");
+
+const fn kind(name: &'static str, versions: &'static str, effect: Effect) -> Kind {
+    Kind { name, versions, effect }
+}
+
+/// All kinds. The fields of those that are honoured are in the table, under the name of the kind.
+pub(crate) const KINDS: &[Kind] = &[
+    kind("Deployment", "apps/v1", REPLICATED),
+    kind("ReplicaSet", "apps/v1", REPLICATED),
+    kind("ReplicationController", "v1", REPLICATED),
+    kind("StatefulSet", "apps/v1", Differs("a replicated service; pod `NAME-0` is slot 1")),
+    kind("DaemonSet", "apps/v1", Differs("a global service")),
+    kind("Pod", "v1", Differs("a service with one task; a job unless it always restarts")),
+    kind("Job", "batch/v1", Differs("a job")),
+    kind("CronJob", "batch/v1", Differs("a job with a schedule")),
+    kind("Service", "v1", Differs("a balancer")),
+    kind("ConfigMap", "v1", Differs("variables and configs of the services that use it")),
+    kind("Secret", "v1", Differs("a secret for each key")),
+    kind("PersistentVolumeClaim", "v1", Differs("a volume")),
+    kind("PersistentVolume", "v1", Differs("a directory of the node for its claim")),
+    kind("Namespace", "v1", Differs("a part of names; it need not be declared")),
+    kind("HorizontalPodAutoscaler", "autoscaling/v2 autoscaling/v1", Differs("autoscaling")),
+    kind("PodDisruptionBudget", "policy/v1", Differs("`--min-available`")),
+    kind("ServiceAccount", "v1", NO_API),
+    kind("Role", RBAC, NO_API),
+    kind("RoleBinding", RBAC, NO_API),
+    kind("ClusterRole", RBAC, NO_API),
+    kind("ClusterRoleBinding", RBAC, NO_API),
+    kind("Ingress", NETWORKING, NO_ROUTER),
+    kind("IngressClass", NETWORKING, NO_ROUTER),
+    kind("StorageClass", "storage.k8s.io/v1", Kept("each volume is a directory of a node")),
+    kind("PriorityClass", "scheduling.k8s.io/v1", Kept("only the two system classes count")),
+    kind("ResourceQuota", "v1", Kept("namespaces have no quotas")),
+    kind("LimitRange", "v1", Kept("only the resources in each pod count")),
+    kind("NetworkPolicy", NETWORKING, Refused("all pods reach each other")),
+    kind("Endpoints", "v1", BY_SELECTOR),
+    kind("EndpointSlice", "discovery.k8s.io/v1", BY_SELECTOR),
+    kind("Node", "v1", Refused("nodes join with `swarm join`")),
+    kind("Event", "v1 events.k8s.io/v1", Refused("only the cluster creates events")),
+    kind("RuntimeClass", "node.k8s.io/v1", Refused("there is one container runtime")),
+    kind("CSIDriver", "storage.k8s.io/v1", Refused("there are no CSI plugins")),
+    kind("CustomResourceDefinition", "apiextensions.k8s.io/v1", NO_EXTENSIONS),
+    kind("APIService", "apiregistration.k8s.io/v1", NO_EXTENSIONS),
+    kind("MutatingWebhookConfiguration", ADMISSION, NO_EXTENSIONS),
+    kind("ValidatingWebhookConfiguration", ADMISSION, NO_EXTENSIONS),
+];
+
+/// The kinds that can be applied, each with one of its API versions; the preferred version comes first.
+pub fn recorded_kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let kinds = KINDS.iter().filter(|kind| !matches!(kind.effect, Refused(_)));
+    kinds.flat_map(|kind| kind.versions.split(' ').map(|version| (kind.name, version)))
+}
+
+/// Whether objects of this kind are in namespaces.
+pub fn has_namespace(kind: &str) -> bool {
+    let is_global = matches!(kind, "Namespace" | "PersistentVolume" | "Node");
+    !is_global && !kind.starts_with("Cluster") && !kind.ends_with("Class")
+}
+
+/// The kind with this name in this API version.
+///
+/// # Errors
+/// The field that is wrong, and the reason.
+pub(crate) fn find(name: &str, version: &str) -> Result<&'static Kind, (&'static str, String)> {
+    let group = |version: &str| version.split_once('/').map(|(group, _)| group.to_owned());
+    let known = KINDS.iter().find(|kind| kind.name == name);
+    let right = known.and_then(|kind| kind.versions.split(' ').next());
+    let is_custom = version.contains('.') && right.is_none_or(|it| group(it) != group(version));
+    let reason = match (known, right) {
+        (Some(kind), _) if kind.versions.split(' ').any(|it| it == version) => return Ok(kind),
+        _ if name == "Kustomization" => {
+            "kustomize is not built in: use `kubectl kustomize DIR | swarm apply -f -`".to_owned()
+        }
+        _ if is_custom => format!("{version} has custom resources, and no operators run here"),
+        (_, Some(right)) if version.contains("beta") || version.contains("alpha") => {
+            return Err((
+                "apiVersion",
+                format!("{version} was removed from Kubernetes: use {right}"),
+            ));
+        }
+        (_, Some(right)) => {
+            return Err(("apiVersion", format!("a {name} has {right}, not {version}")));
+        }
+        (_, None) => match meant(name, &KINDS.iter().map(|kind| kind.name).collect::<Vec<_>>()) {
+            Some(meant) => format!("this kind is unknown: did you mean {meant}?"),
+            None => "this kind is not supported".to_owned(),
+        },
+    };
+    Err(("kind", reason))
+}

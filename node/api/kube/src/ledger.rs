@@ -1,0 +1,112 @@
+//! The objects that a cluster has, and from which object of Kubernetes each was made.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarm_model::kind::Kind;
+use swarm_model::name::Name;
+use swarm_model::network::NetworkSpec;
+
+use crate::names::{Key, NETWORK, OWNER_LABEL, WAITING_LABEL, fit};
+use crate::native::Native;
+use crate::state::{Changes, Request, State};
+use crate::value::At;
+use crate::world::WORKLOADS;
+
+/// The label of the objects that `swarm apply --set` has created.
+const SET_LABEL: &str = "swarm.set";
+
+type Id = (Kind, Name);
+
+/// See the module.
+pub(crate) struct Ledger<'a> {
+    request: &'a Request,
+    /// The labels of what exists.
+    existing: BTreeMap<Id, &'a BTreeMap<String, String>>,
+    /// The owners of what is declared.
+    declared: BTreeMap<Id, String>,
+}
+
+impl<'a> Ledger<'a> {
+    pub(crate) fn new(request: &'a Request, state: &'a State) -> Self {
+        let objects = state.objects.iter().map(|it| ((it.kind(), it.name().clone()), it.labels()));
+        let services =
+            state.services.iter().map(|it| ((Kind::Service, it.name.clone()), &it.labels));
+        Self { request, existing: objects.chain(services).collect(), declared: BTreeMap::new() }
+    }
+
+    fn label(&self, kind: Kind, name: Name, label: &str) -> Option<&str> {
+        self.existing.get(&(kind, name))?.get(label).map(String::as_str)
+    }
+
+    /// Whether the request removes an object unless it declares it.
+    fn is_pruned(&self, kind: Kind, name: Name) -> bool {
+        let set = self.request.set.as_ref().filter(|_| self.request.prune);
+        set.is_some_and(|set| self.label(kind, name, SET_LABEL) == Some(set.as_str()))
+    }
+
+    /// Whether a recorded object is deleted, pruned, or has lost its service or balancer.
+    pub(crate) fn is_gone(&self, key: &Key) -> bool {
+        if self.request.objects.iter().any(|it| it.key == *key) {
+            return self.request.delete;
+        }
+        let is_lost = |kind| self.label(kind, key.native(), OWNER_LABEL) != Some(&key.owner());
+        let waits = self.label(Kind::Config, key.record(), WAITING_LABEL).is_some();
+        self.is_pruned(Kind::Config, key.record())
+            || WORKLOADS.contains(&key.kind.as_str()) && is_lost(Kind::Service) && !waits
+            || key.kind == "Service" && is_lost(Kind::Balancer)
+    }
+
+    /// Notes that `native` is declared. Refuses the object at `root` if the name belongs to something else.
+    pub(crate) fn declare(&mut self, root: &At<'_>, native: &Native) {
+        let (id, own) = (native.id(), root.key().owner());
+        let there = self.existing.get(&id).map(|labels| labels.get(OWNER_LABEL).cloned());
+        let (kind, name) = &id;
+        let reason = match self.declared.insert(id.clone(), own.clone()).map(Some).or(there) {
+            Some(Some(owner)) if owner != own => format!("belongs to {owner}:"),
+            Some(None) => "exists, and was not made from a manifest: remove it, or".to_owned(),
+            Some(Some(_)) | None => return,
+        };
+        root.get("metadata.name").refuse(format!("{kind} {name} {reason} choose another name"));
+    }
+
+    /// What exists and is no longer needed. `staying` are the objects after the request. `changed` are those
+    /// that go, and those whose parts are all declared. Volumes are never removed.
+    pub(crate) fn unneeded(&self, state: &State, staying: &[&Key], changed: &[&Key]) -> Vec<Id> {
+        let records: BTreeSet<Name> = staying.iter().map(|key| key.record()).collect();
+        let owners = |keys: &[&Key]| keys.iter().map(|key| key.owner()).collect::<BTreeSet<_>>();
+        let (staying, changed) = (owners(staying), owners(changed));
+        // The secrets of a Secret that was deleted while it was in use go with their users.
+        let users = state
+            .services
+            .iter()
+            .filter(|it| it.labels.get(OWNER_LABEL).is_some_and(|it| changed.contains(it)));
+        let used = users.flat_map(|it| &it.task_template.runtime.program().secrets);
+        let used: BTreeSet<&str> = used.map(|it| it.name.as_str()).collect();
+        let goes = |id: &Id, owner: &String| match id {
+            _ if self.declared.contains_key(id) => false,
+            (Kind::Volume, _) => false,
+            (Kind::Config, name) if records.contains(name) => false,
+            (Kind::Secret, name) if used.contains(name.as_str()) && !staying.contains(owner) => {
+                true
+            }
+            _ => changed.contains(owner),
+        };
+        let made =
+            self.existing.iter().filter_map(|(id, labels)| Some((id, labels.get(OWNER_LABEL)?)));
+        made.filter(|(id, owner)| goes(id, owner)).map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Declares the network of pods if it is needed. All sets share it, so it stays in its first one.
+    pub(crate) fn add_network(&self, changes: &mut Changes) {
+        let mut programs = changes.services.iter().map(|it| it.task_template.runtime.program());
+        let is_needed = changes.objects.iter().any(|it| it.kind() == Kind::Balancer)
+            || programs.any(|it| !it.networks.is_empty());
+        let name = fit(NETWORK);
+        let exists = self.existing.contains_key(&(Kind::Network, name.clone()));
+        if is_needed && (!exists || self.is_pruned(Kind::Network, name.clone())) {
+            let (labels, driver) = Default::default();
+            let network = NetworkSpec { name, labels, driver, subnet: None, internal: false };
+            changes.objects.insert(0, network.into());
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Objects of Kubernetes, translated into services, balancers, configs, secrets and volumes.
+//!
+//! [`read`] finds the objects in a file. [`translate`] checks them against the table of fields, and returns the
+//! changes for the state of a cluster. Both are pure. The cluster keeps a record of each object, so that a later
+//! Service, ConfigMap or autoscaler finds the workloads that it belongs to.
+
+mod check;
+mod claim;
+mod data;
+mod finding;
+mod kinds;
+mod ledger;
+mod names;
+mod native;
+mod object;
+mod pod;
+mod quantity;
+mod record;
+mod scaling;
+mod selector;
+mod service;
+mod state;
+mod strategy;
+mod table;
+#[cfg(test)]
+mod tests;
+mod translate;
+mod value;
+mod workload;
+mod world;
+
+pub use finding::Finding;
+pub use kinds::{has_namespace, recorded_kinds};
+pub use names::{OWNER_LABEL, RECORD_LABEL, pod_name};
+pub use object::{Object, is_manifest, read};
+pub use record::{HIDDEN, Recorded};
+pub use state::{Changes, Request, State};
+pub use table::matrix;
+pub use translate::translate;

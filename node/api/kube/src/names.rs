@@ -1,0 +1,94 @@
+//! The names and labels of the objects that are made from those of Kubernetes.
+
+use swarm_model::name::{NAME_MAX, Name};
+
+/// The label that says from which object something was made, like `Deployment/default/web`.
+pub const OWNER_LABEL: &str = "kubernetes.io/object";
+/// The label of the config that is the record of an object. Its value is like `Deployment/web`.
+pub const RECORD_LABEL: &str = "kubernetes.io/record";
+/// The label of the record of a workload that had to wait for other objects, and may have no service.
+pub(crate) const WAITING_LABEL: &str = "kubernetes.io/waiting";
+/// The label of a container with the namespace of its pod.
+pub(crate) const NAMESPACE_LABEL: &str = "io.kubernetes.pod.namespace";
+/// The network of all pods. Its name is the domain of the names in it.
+pub(crate) const NETWORK: &str = "cluster.local";
+/// The namespace that is left out of names.
+pub(crate) const DEFAULT: &str = "default";
+
+/// What identifies an object.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key {
+    pub(crate) kind: String,
+    /// Empty for kinds without namespaces.
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+}
+
+impl Key {
+    /// The value of [`OWNER_LABEL`].
+    pub(crate) fn owner(&self) -> String {
+        format!("{}/{}/{}", self.kind, self.namespace, self.name)
+    }
+
+    /// Its name for people, like `Deployment/web` or `Deployment/web.shop`.
+    pub(crate) fn title(&self) -> String {
+        format!("{}/{}", self.kind, self.full_name())
+    }
+
+    fn full_name(&self) -> String {
+        match self.namespace.as_str() {
+            "" | DEFAULT => self.name.clone(),
+            namespace => format!("{}.{namespace}", self.name),
+        }
+    }
+
+    /// The name of the service, balancer or volume that is made from it.
+    pub(crate) fn native(&self) -> Name {
+        fit(&self.full_name())
+    }
+
+    /// The name of a config or secret for one of its parts.
+    pub(crate) fn part(&self, part: &str) -> Name {
+        fit(&format!("{}.{part}", self.full_name()))
+    }
+
+    /// The name of its record.
+    pub(crate) fn record(&self) -> Name {
+        fit(&format!("kube.{}.{}", self.kind.to_lowercase(), self.full_name()))
+    }
+}
+
+/// The name of each pod of a workload, as a template.
+pub fn pod_name(kind: &str, name: &str) -> String {
+    let start = |most: usize| name.chars().take(most).collect::<String>();
+    match kind {
+        "Pod" => start(63),
+        "StatefulSet" => start(57) + "-{{.Task.Index}}",
+        _ => start(37) + "-{{.Task.ID}}",
+    }
+}
+
+/// A number that follows from a text, and is the same in all versions (FNV-1a).
+pub(crate) fn hash(text: &str) -> u64 {
+    let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, mix)
+}
+
+/// The text as a name. If it is too long or has other characters, it is shortened and gets a hash.
+pub(crate) fn fit(text: &str) -> Name {
+    text.parse().unwrap_or_else(|_invalid| {
+        let plain = |c: char| if c.is_ascii_alphanumeric() || c == '.' { c } else { '-' };
+        let start: String = text.chars().take(NAME_MAX - 14).map(plain).collect();
+        let name = format!("{start}-{:012x}", hash(text) >> 16);
+        name.trim_start_matches(['.', '-']).parse().expect("has only valid characters")
+    })
+}
+
+/// Whether a text is a DNS name in lower case with at most `longest` characters.
+pub(crate) fn is_dns(text: &str, longest: usize) -> bool {
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let is_label = |it: &str| {
+        !it.is_empty() && it.chars().all(is_plain) && !it.starts_with('-') && !it.ends_with('-')
+    };
+    text.len() <= longest && text.split('.').all(is_label)
+}

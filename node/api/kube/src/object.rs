@@ -1,0 +1,96 @@
+//! Finds the objects in a file: YAML documents, JSON, and the items of lists.
+
+use swarm_manifest::tree::{Fault, Node, Value};
+use swarm_manifest::{json, yaml};
+
+use crate::finding::Finding;
+use crate::kinds::has_namespace;
+use crate::names::Key;
+
+/// An object of Kubernetes whose fields are not checked yet.
+#[derive(Clone)]
+pub struct Object {
+    pub(crate) key: Key,
+    /// Its file; empty if it comes from a record.
+    pub(crate) file: String,
+    pub(crate) tree: Node,
+}
+
+impl std::fmt::Debug for Object {
+    // The fields of a Secret must not be shown.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.key.title())
+    }
+}
+
+/// The field `name`. Unlike in other files, upper and lower case differ.
+pub(crate) fn field<'a>(node: &'a Node, name: &str) -> Option<&'a swarm_manifest::tree::Field> {
+    let Value::Fields(fields) = &node.value else { return None };
+    fields.iter().find(|field| field.name == name && field.node.value != Value::Nothing)
+}
+
+fn text<'a>(node: &'a Node, name: &str) -> Option<&'a str> {
+    field(node, name)?.node.text().filter(|text| !text.is_empty())
+}
+
+fn documents(text: &str) -> Result<Vec<Node>, Fault> {
+    match text.trim_start().starts_with('{').then(|| json::parse(text)) {
+        Some(Ok(tree)) => Ok(vec![tree]),
+        Some(Err(fault)) => yaml::documents(text).or(Err(fault)),
+        None => yaml::documents(text),
+    }
+}
+
+/// Whether a text is meant to have objects of Kubernetes, even if it has mistakes.
+pub fn is_manifest(text: &str) -> bool {
+    let has_kind =
+        |tree: &Node| field(tree, "apiVersion").or_else(|| field(tree, "kind")).is_some();
+    match documents(text) {
+        Ok(trees) => trees.iter().any(has_kind),
+        Err(_) => text.lines().any(|line| line.starts_with("apiVersion:")),
+    }
+}
+
+/// The objects in the text of a file. Those without a namespace get `namespace`.
+///
+/// # Errors
+/// The first line that is neither YAML nor JSON, or a document that is not an object of Kubernetes.
+pub fn read(file: &str, text: &str, namespace: &str) -> Result<Vec<Object>, Finding> {
+    let mistake = |fault: Fault| {
+        let line = text.lines().nth(fault.line.saturating_sub(1)).unwrap_or_default();
+        let hint = if line.contains("{{") {
+            ": render templates first, as with `helm template`"
+        } else {
+            ""
+        };
+        Finding::in_file(file, fault.line, fault.reason + hint)
+    };
+    let mut objects = Vec::new();
+    let mut trees = documents(text).map_err(mistake)?;
+    trees.reverse();
+    while let Some(tree) = trees.pop() {
+        let is_list = self::text(&tree, "kind").is_some_and(|kind| kind.ends_with("List"));
+        match field(&tree, "items").map(|items| &items.node.value) {
+            _ if tree.value == Value::Nothing => {}
+            Some(Value::List(items)) if is_list => trees.extend(items.iter().rev().cloned()),
+            None if is_list && field(&tree, "spec").is_none() => {}
+            _ => {
+                let key = key(&tree, namespace).map_err(mistake)?;
+                objects.push(Object { key, file: file.to_owned(), tree });
+            }
+        }
+    }
+    Ok(objects)
+}
+
+fn key(tree: &Node, namespace: &str) -> Result<Key, Fault> {
+    let missing = |name: &str| {
+        Fault::new(tree.line, format!("this is not an object of Kubernetes: it has no {name}"))
+    };
+    text(tree, "apiVersion").ok_or_else(|| missing("apiVersion"))?;
+    let kind = text(tree, "kind").ok_or_else(|| missing("kind"))?;
+    let meta = |name| text(&field(tree, "metadata")?.node, name);
+    let namespace = if has_namespace(kind) { meta("namespace").unwrap_or(namespace) } else { "" };
+    let name = meta("name").unwrap_or_default().to_owned();
+    Ok(Key { kind: kind.to_owned(), namespace: namespace.to_owned(), name })
+}

@@ -1,0 +1,90 @@
+//! A pod while it is translated.
+
+use swarm_model::config::ConfigSpec;
+use swarm_model::id::ObjectId;
+use swarm_model::runtime::{ConfigReference, Program, SecretReference};
+use swarm_model::service::ServiceMode;
+
+use crate::data::Content;
+use crate::names::{OWNER_LABEL, pod_name};
+use crate::native::Native;
+use crate::value::At;
+use crate::world::{World, template};
+
+/// See the module.
+pub(crate) struct Pod<'a> {
+    pub(super) world: &'a World<'a>,
+    /// Its workload.
+    pub(super) root: At<'a>,
+    pub(super) spec: At<'a>,
+    pub(super) mode: ServiceMode,
+    /// The mounts, configs, secrets and groups of all its containers.
+    pub(super) program: Program,
+    /// The configs that it needs. Each workload has its own.
+    pub(super) configs: Vec<Native>,
+    /// The node selectors of its PersistentVolumes.
+    pub(super) homes: Vec<At<'a>>,
+}
+
+/// A text in which no templates are expanded.
+pub(super) fn literal(text: &str) -> String {
+    text.replace("{{", r#"{{"{{"}}"#)
+}
+
+impl<'a> Pod<'a> {
+    pub(super) fn new(world: &'a World<'a>, root: &At<'a>, mode: ServiceMode) -> Self {
+        let (root, spec) = (root.clone(), template(root).get("spec"));
+        let (program, configs, homes) = Default::default();
+        Self { world, root, spec, mode, program, configs, homes }
+    }
+
+    /// The name of each pod, as a template.
+    pub(super) fn name(&self) -> String {
+        pod_name(&self.root.key().kind, &self.root.key().name)
+    }
+
+    /// Its init containers and containers.
+    pub(super) fn containers(&self) -> Vec<At<'a>> {
+        [self.spec.get("initContainers").items(), self.spec.get("containers").items()].concat()
+    }
+
+    /// Adds a file. `source` names its content among the files of the pod.
+    pub(super) fn add_file(&mut self, target: String, source: &str, content: Content, mode: u32) {
+        let (id, uid, version) = (ObjectId::default(), None, None);
+        let gid = self.spec.get("securityContext.fsGroup").count();
+        let mode = if gid.is_some() { mode | 0o440 } else { mode };
+        match content {
+            Content::Secret(name) => {
+                let name = name.to_string();
+                self.program.secrets.push(SecretReference {
+                    secret: id,
+                    name,
+                    target,
+                    uid,
+                    gid,
+                    mode,
+                    version,
+                });
+            }
+            Content::Plain(bytes) => {
+                let key = self.root.key();
+                let labels = [(OWNER_LABEL.to_owned(), key.owner())].into();
+                let config = ConfigSpec { name: key.part(source), labels, data: bytes.into() };
+                let name = config.name.to_string();
+                let config = Native::Object(config.into());
+                if !self.configs.contains(&config) {
+                    self.configs.push(config);
+                }
+                self.program.configs.push(ConfigReference {
+                    config: id,
+                    name,
+                    target,
+                    uid,
+                    gid,
+                    mode,
+                    version,
+                });
+            }
+        }
+    }
+}

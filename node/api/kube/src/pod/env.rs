@@ -1,0 +1,135 @@
+//! The environment of a container, and `$(NAME)` in its texts.
+//!
+//! Values of ConfigMaps become part of the service. Those of Secrets never do: the node adds them at the start.
+
+use std::collections::BTreeMap;
+
+use swarm_model::companion::VARIABLES;
+use swarm_model::name::Name;
+
+use super::draft::{Pod, literal};
+use crate::data::{Content, contents};
+use crate::value::At;
+
+/// The variables of a container.
+#[derive(Default)]
+pub(super) struct Env {
+    /// The values, as templates.
+    pub(super) plain: BTreeMap<String, String>,
+    /// The secrets that have the other values.
+    pub(super) secret: BTreeMap<String, Name>,
+}
+
+impl Env {
+    fn set(&mut self, name: &str, value: String) {
+        self.secret.remove(name);
+        self.plain.insert(name.to_owned(), value);
+    }
+
+    fn take(&mut self, name: &str, content: Content, at: &At<'_>) {
+        match content {
+            Content::Plain(bytes) => match String::from_utf8(bytes) {
+                Ok(text) => self.set(name, literal(&text)),
+                Err(_binary) => at.refuse(format!("the value of {name} is not a text")),
+            },
+            Content::Secret(_) if name.contains(['/', '=']) => {
+                at.refuse("the name of a variable has no '/' or '='")
+            }
+            Content::Secret(secret) => {
+                self.plain.remove(name);
+                self.secret.insert(name.to_owned(), secret);
+            }
+        }
+    }
+
+    /// The text at `at` as a template, with the values of known variables in place of `$(NAME)`. `$$` is `$`.
+    pub(super) fn expand(&self, at: &At<'_>) -> String {
+        let (mut out, mut rest) = (String::new(), at.str());
+        let variable = |text: &str| Some(text.strip_prefix('(')?.split_once(')')?.0.to_owned());
+        while let Some((before, after)) = rest.split_once('$') {
+            out += &literal(before);
+            rest = after;
+            match variable(after).and_then(|name| self.plain.get_key_value(&name)) {
+                Some((name, value)) => {
+                    out += value;
+                    rest = &after[name.len() + 2..];
+                }
+                None => {
+                    out.push('$');
+                    if let Some(escaped) = after.strip_prefix('$') {
+                        rest = escaped;
+                        if let Some(name) = variable(rest).filter(|it| self.secret.contains_key(it))
+                        {
+                            at.refuse(format!(
+                                "not supported: $$({name}) would still get the value of the Secret"
+                            ));
+                        }
+                    }
+                }
+            }
+            // Variables that repeat each other would grow without a limit.
+            if out.len() > swarm_model::service::SPEC_BYTES_MAX {
+                at.refuse("is too long with the values of its variables");
+                return String::new();
+            }
+        }
+        out + &literal(rest)
+    }
+}
+
+impl<'a> Pod<'a> {
+    /// The variables of a container whose targets have this start.
+    pub(super) fn env(&mut self, container: &At<'a>, start: &str) -> Env {
+        let mut env = Env::default();
+        if self.root.get("spec.completionMode").str() == "Indexed"
+            || self.root.get("spec.jobTemplate.spec.completionMode").str() == "Indexed"
+        {
+            env.set("JOB_COMPLETION_INDEX", "{{.Task.Index}}".to_owned());
+        }
+        for from in container.get("envFrom").items() {
+            for (kind, field) in [("ConfigMap", "configMapRef"), ("Secret", "secretRef")] {
+                let reference = from.get(field);
+                let found = self.world.find(
+                    kind,
+                    &reference.get("name"),
+                    reference.get("optional").is_true(),
+                );
+                for (key, content) in found.iter().flat_map(contents) {
+                    env.take(&format!("{}{key}", from.get("prefix").str()), content, &reference);
+                }
+            }
+        }
+        for variable in container.get("env").items() {
+            self.variable(container, &variable, &mut env);
+        }
+        for (name, secret) in env.secret.clone() {
+            self.add_file(format!("{start}{VARIABLES}{name}"), "", Content::Secret(secret), 0o400);
+        }
+        env
+    }
+
+    fn variable(&self, container: &At<'a>, variable: &At<'a>, env: &mut Env) {
+        let (name, from) = (variable.get("name").str(), variable.get("valueFrom"));
+        if from.is_empty() {
+            return env.set(name, env.expand(&variable.get("value")));
+        }
+        if variable.get("value").filled().is_some() || from.fields().len() > 1 {
+            variable.refuse("has either a value or one source");
+        }
+        if let Some(value) = self.downward(container, &from, false) {
+            env.set(name, value);
+        }
+        for (kind, field) in [("ConfigMap", "configMapKeyRef"), ("Secret", "secretKeyRef")] {
+            let reference = from.get(field);
+            let (key, is_optional) = (reference.get("key"), reference.get("optional").is_true());
+            let Some(found) = self.world.find(kind, &reference.get("name"), is_optional) else {
+                continue;
+            };
+            match contents(&found).remove(key.str()) {
+                Some(content) => env.take(name, content, variable),
+                None if is_optional => {}
+                None => key.refuse(format!("{} has no key {}", found.key().title(), key.str())),
+            }
+        }
+    }
+}

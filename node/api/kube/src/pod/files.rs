@@ -1,0 +1,107 @@
+//! Volumes with the files of ConfigMaps, Secrets and the downward API.
+
+use swarm_model::mount::{MountSource, TmpfsSource};
+use swarm_model::units::Bytes;
+
+use super::draft::Pod;
+use super::volumes::joined;
+use crate::data::{Content, contents};
+use crate::value::At;
+
+/// A file in a volume.
+struct File {
+    path: String,
+    /// Names its content among the files of the pod.
+    source: String,
+    content: Content,
+    mode: Option<u32>,
+}
+
+impl<'a> Pod<'a> {
+    /// Adds the files of a volume of this kind. Returns the empty directory that hides the image's files at
+    /// `target`, unless a single file is mounted there.
+    pub(super) fn files(
+        &mut self,
+        kind: &str,
+        at: &At<'a>,
+        target: &str,
+        subpath: &str,
+    ) -> Option<MountSource> {
+        let sources = match kind {
+            "projected" => at.get("sources").items().iter().flat_map(At::fields).collect(),
+            _ => vec![(kind, at.clone())],
+        };
+        let usual = at.get("defaultMode").count().unwrap_or(0o644);
+        let mut is_directory = true;
+        for file in sources.iter().flat_map(|(kind, at)| self.list(kind, at)).collect::<Vec<_>>() {
+            let rest = match file.path.strip_prefix(subpath) {
+                Some(rest) if subpath.is_empty() => format!("/{rest}"),
+                Some(rest) if rest.is_empty() || rest.starts_with('/') => rest.to_owned(),
+                Some(_) | None => continue,
+            };
+            is_directory &= !rest.is_empty();
+            let mode = file.mode.unwrap_or(usual);
+            if mode > 0o777 {
+                at.refuse(format!(
+                    "mode {mode} is above 0777: write an octal number with a leading 0"
+                ));
+            }
+            self.add_file(format!("{target}{rest}"), &file.source, file.content, mode);
+        }
+        let empty =
+            TmpfsSource { size: Some(Bytes(1 << 20)), mode: Some(0o755), ..TmpfsSource::default() };
+        is_directory.then_some(MountSource::Tmpfs(empty))
+    }
+
+    fn list(&self, kind: &str, at: &At<'a>) -> Vec<File> {
+        let items = at.get("items").items();
+        let file = |item: &At<'_>, source: String, content| File {
+            path: joined(&[item.get("path").str()]),
+            source,
+            content,
+            mode: item.get("mode").count(),
+        };
+        let kind = match kind {
+            "configMap" => "ConfigMap",
+            "secret" => "Secret",
+            "downwardAPI" => {
+                let of = |item: &At<'a>| {
+                    let text = self.downward(item, item, true)?;
+                    let source = format!("pod.{:08x}", crate::names::hash(&text) >> 32);
+                    Some(file(item, source, Content::Plain(text.into_bytes())))
+                };
+                return items.iter().filter_map(of).collect();
+            }
+            // The table refuses all others.
+            _ => return Vec::new(),
+        };
+        let name = at.get("secretName").given().unwrap_or_else(|| at.get("name"));
+        if name.filled().is_none() {
+            at.refuse(format!("needs the name of a {kind}"));
+        }
+        let is_optional = at.get("optional").is_true();
+        let Some(found) = self.world.find(kind, &name, is_optional) else { return Vec::new() };
+        let source = |key: &str| {
+            if kind == "Secret" { "empty".to_owned() } else { format!("{}.{key}", name.str()) }
+        };
+        let contents = contents(&found);
+        if items.is_empty() {
+            let whole = |(key, content): (&str, _)| File {
+                path: key.to_owned(),
+                source: source(key),
+                content,
+                mode: None,
+            };
+            return contents.into_iter().map(whole).collect();
+        }
+        let chosen = |item: &At<'_>| {
+            let key = item.get("key");
+            let content = contents.get(key.str()).cloned();
+            if content.is_none() && !is_optional {
+                key.refuse(format!("{} has no key {}", found.key().title(), key.str()));
+            }
+            Some(file(item, source(key.str()), content?))
+        };
+        items.iter().filter_map(chosen).collect()
+    }
+}

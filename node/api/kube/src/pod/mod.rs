@@ -1,0 +1,124 @@
+//! The template of a pod: a task with a container and its companions.
+
+mod container;
+mod downward;
+mod draft;
+mod env;
+mod files;
+mod network;
+mod placement;
+mod probes;
+mod resources;
+mod volumes;
+
+pub(crate) use draft::Pod;
+pub(crate) use network::{named_port, protocol};
+
+use swarm_model::companion::CompanionSpec;
+use swarm_model::container::ContainerSpec;
+use swarm_model::runtime::{Program, RuntimeSpec};
+use swarm_model::service::ServiceMode;
+use swarm_model::task_template::TaskTemplate;
+
+use crate::names::{NAMESPACE_LABEL, hash};
+use crate::native::Native;
+use crate::value::At;
+use crate::world::{World, pod_labels, template};
+
+/// The label of a container that changes with the annotations of its pod.
+const ANNOTATIONS_LABEL: &str = "io.kubernetes.pod.annotations";
+
+impl<'a> Pod<'a> {
+    /// The task of the workload at `root`, and the configs that it needs; `None` if it has no containers.
+    pub(crate) fn translate(
+        world: &'a World<'a>,
+        root: &At<'a>,
+        mode: ServiceMode,
+    ) -> Option<(TaskTemplate, Vec<Native>)> {
+        let mut pod = Self::new(world, root, mode);
+        let spec = pod.spec.clone();
+        let containers = spec.get("containers").items();
+        let Some((first, others)) = containers.split_first() else {
+            spec.get("containers").given().inspect(|it| it.refuse("needs at least one container"));
+            return None;
+        };
+        if let (true, Some(second)) = (mode.is_job(), others.first()) {
+            second.refuse(
+                "not supported: a job has one container; the others can be init containers",
+            );
+        }
+        let own = pod.container(first, true);
+        let mut companions = pod.init_containers();
+        companions.extend(others.iter().map(|it| pod.container(it, false)));
+        let mut task = TaskTemplate {
+            resources: resources::of_pod(&spec),
+            placement: pod.placement(),
+            stop_grace_ms: spec.get("terminationGracePeriodSeconds").millis().unwrap_or(30_000),
+            ..TaskTemplate::default()
+        };
+        pod.probes(first, &mut task);
+        let mut container = pod.first(own);
+        container.companions = companions;
+        container.tty = first.get("tty").is_true();
+        pod.network(&mut container, &mut task);
+        task.runtime = RuntimeSpec::Container(Box::new(container));
+        Some((task, pod.configs))
+    }
+
+    fn init_containers(&mut self) -> Vec<CompanionSpec> {
+        let mut companions: Vec<CompanionSpec> = Vec::new();
+        for init in self.spec.get("initContainers").items() {
+            let runs_first = init.get("restartPolicy").str() != "Always";
+            if runs_first && companions.iter().any(|it| !it.runs_first) {
+                init.refuse("not supported: sidecars start after all other init containers");
+            }
+            companions.push(CompanionSpec { runs_first, ..self.container(&init, false) });
+        }
+        companions
+    }
+
+    /// The task's container: the first one of the pod, with the mounts and files of all.
+    fn first(&mut self, own: CompanionSpec) -> ContainerSpec {
+        let security = self.spec.get("securityContext");
+        let mut labels = pod_labels(&self.root);
+        labels.insert(NAMESPACE_LABEL.to_owned(), self.root.key().namespace.clone());
+        let annotations = template(&self.root).get("metadata.annotations").map();
+        if !annotations.is_empty() {
+            let text: String =
+                annotations.iter().flat_map(|(key, value)| [key, "=", value, "\n"]).collect();
+            labels.insert(ANNOTATIONS_LABEL.to_owned(), format!("{:016x}", hash(&text)));
+        }
+        let mut program = std::mem::take(&mut self.program);
+        let groups =
+            security.get("supplementalGroups").items().into_iter().chain([security.get("fsGroup")]);
+        program.groups.extend(groups.filter_map(|it| Some(it.count()?.to_string())));
+        let sysctl =
+            |it: &At<'_>| (it.get("name").str().to_owned(), it.get("value").str().to_owned());
+        let users = self.spec.get("hostUsers");
+        if users.flag() == Some(false) {
+            users.refuse("not supported: containers have no user namespaces");
+        }
+        ContainerSpec {
+            image: own.image,
+            program: Program {
+                command: own.command,
+                env: own.env,
+                user: own.user,
+                workdir: own.workdir,
+                ..program
+            },
+            entrypoint: own.entrypoint,
+            read_only: own.read_only,
+            privileged: own.privileged,
+            capability_add: own.capability_add,
+            capability_drop: own.capability_drop,
+            new_privileges: own.new_privileges,
+            seccomp: own.seccomp,
+            sysctls: security.get("sysctls").items().iter().map(sysctl).collect(),
+            // Kubernetes ignores the health checks of images.
+            no_healthcheck: true,
+            labels,
+            ..ContainerSpec::default()
+        }
+    }
+}

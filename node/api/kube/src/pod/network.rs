@@ -1,0 +1,100 @@
+//! The network of a pod: its host name, ports and name resolution.
+
+use swarm_model::container::{ContainerSpec, Dns, HostEntry, Network};
+use swarm_model::id::ObjectId;
+use swarm_model::port::{Port, Protocol, PublishMode};
+use swarm_model::runtime::NetworkReference;
+use swarm_model::task_template::TaskTemplate;
+
+use super::draft::{Pod, literal};
+use crate::names::NETWORK;
+use crate::value::At;
+
+/// The protocol of a port of a container or a Service.
+pub(crate) fn protocol(port: &At<'_>) -> Protocol {
+    if port.get("protocol").str() == "UDP" { Protocol::Udp } else { Protocol::Tcp }
+}
+
+/// The number of a container's port with this name.
+pub(crate) fn named_port(container: &At<'_>, name: &str) -> Option<u16> {
+    let ports = container.get("ports").items();
+    ports.iter().find(|it| it.get("name").str() == name)?.get("containerPort").port()
+}
+
+impl Pod<'_> {
+    pub(super) fn network(&self, container: &mut ContainerSpec, task: &mut TaskTemplate) {
+        let is_on_host = self.spec.get("hostNetwork").is_true();
+        if is_on_host {
+            container.network = Some(Network::Host);
+        } else {
+            let (network, name, aliases) = (ObjectId::default(), NETWORK.to_owned(), Vec::new());
+            container.program.networks.push(NetworkReference { network, name, aliases });
+            let given = self
+                .spec
+                .get("hostname")
+                .filled()
+                .filter(|_| self.root.key().kind != "StatefulSet");
+            container.program.hostname = Some(given.map_or_else(|| self.name(), literal));
+        }
+        container.dns = Some(self.dns(is_on_host)).filter(|dns| *dns != Dns::default());
+        for alias in self.spec.get("hostAliases").items() {
+            for name in alias.get("hostnames").texts() {
+                match HostEntry::new(name, alias.get("ip").str()) {
+                    Ok(entry) => container.hosts.push(entry),
+                    Err(_invalid) => alias.get("ip").refuse("is not an IP address"),
+                }
+            }
+        }
+        for port in self.containers().iter().flat_map(|it| it.get("ports").items()) {
+            let (published, address) = (port.get("hostPort"), port.get("hostIP"));
+            let Some(target) = port.get("containerPort").port() else { continue };
+            if !matches!(address.str(), "" | "0.0.0.0") {
+                address.refuse("not supported: a port is published at all addresses of its node");
+            }
+            if published.port().is_none() && !published.is_empty() {
+                published.refuse("must be a port from 1 to 65535");
+            }
+            // On the node's network, two pods cannot listen on the same port.
+            if let Some(published) = published.port().or(is_on_host.then_some(target)) {
+                task.ports.push(Port {
+                    protocol: protocol(&port),
+                    target,
+                    published,
+                    mode: PublishMode::Host,
+                });
+            }
+        }
+    }
+
+    fn dns(&self, is_on_host: bool) -> Dns {
+        let (policy, config) = (self.spec.get("dnsPolicy"), self.spec.get("dnsConfig"));
+        let mut dns = Dns::default();
+        match policy.str() {
+            "ClusterFirstWithHostNet" if is_on_host => {
+                policy.warn("has no effect: pods with hostNetwork cannot look up Services");
+            }
+            "Default" | "None" => {}
+            _ if is_on_host => {}
+            _ => {
+                let own = format!("{}.svc.{NETWORK}", self.root.key().namespace);
+                dns.search = vec![own, format!("svc.{NETWORK}"), NETWORK.to_owned()];
+                dns.options.push("ndots:5".to_owned());
+            }
+        }
+        for server in config.get("nameservers").items() {
+            match server.str().parse() {
+                Ok(address) => dns.servers.push(address),
+                Err(_invalid) => server.refuse("is not an IP address"),
+            }
+        }
+        dns.search.extend(config.get("searches").texts().into_iter().map(str::to_owned));
+        for option in config.get("options").items() {
+            let name = option.get("name").str();
+            dns.options.retain(|it| it.split(':').next() != Some(name));
+            dns.options.push(
+                option.get("value").filled().map_or(name.to_owned(), |it| format!("{name}:{it}")),
+            );
+        }
+        dns
+    }
+}

@@ -1,0 +1,97 @@
+//! The probes and lifecycle hooks of a pod's first container.
+
+use swarm_model::probe::{Check, PROBE_RETRIES_MAX, PROBE_TIME_MAX_MS, Probe};
+use swarm_model::task_template::TaskTemplate;
+
+use super::draft::{Pod, literal};
+use super::network::named_port;
+use crate::value::At;
+
+impl Pod<'_> {
+    pub(super) fn probes(&self, container: &At<'_>, task: &mut TaskTemplate) {
+        let [live, ready, start] = ["livenessProbe", "readinessProbe", "startupProbe"]
+            .map(|it| probe(container, &container.get(it)));
+        // An update waits for the health check only. Pods of a StatefulSet may need their names to become ready.
+        let gate =
+            start.as_ref().or(ready.as_ref().filter(|_| self.root.key().kind != "StatefulSet"));
+        let gate = gate.map(|it| Probe { retries: PROBE_RETRIES_MAX, ..it.clone() });
+        task.health = live.or(gate.filter(|_| !self.mode.is_job()));
+        if let (Some(health), Some(start)) = (&mut task.health, start) {
+            let time = start.start_period_ms + start.interval_ms * u64::from(start.retries);
+            health.start_period_ms = (health.start_period_ms + time).min(PROBE_TIME_MAX_MS);
+        }
+        task.ready = ready;
+        let hook = container.get("lifecycle.preStop");
+        let command = hook.get("exec.command").texts().join(" ");
+        let sleep = command.split_once(" -c ").map_or(&*command, |(_, script)| script);
+        let sleep = sleep
+            .rsplit_once("sleep ")
+            .filter(|(path, _)| matches!(*path, "" | "/bin/" | "/usr/bin/"));
+        let seconds = sleep.and_then(|(_, seconds)| seconds.trim().parse::<u32>().ok());
+        match hook.get("sleep.seconds").count().or(seconds) {
+            Some(seconds) => task.drain_delay_ms = u64::from(seconds) * 1000,
+            None if hook.is_empty() => {}
+            None => hook.warn("has no effect: the container only gets its stop signal"),
+        }
+        if let Some(signal) = container.get("lifecycle.stopSignal").given() {
+            match signal.str().parse() {
+                Ok(signal) => task.stop_signal = signal,
+                Err(error) => signal.refuse(format!("{error}")),
+            }
+        }
+    }
+}
+
+fn probe(container: &At<'_>, at: &At<'_>) -> Option<Probe> {
+    at.node?;
+    let millis = |field, usual| at.get(field).millis().filter(|it| *it > 0).unwrap_or(usual);
+    let timeout_ms = millis("timeoutSeconds", 1000);
+    if at.get("successThreshold").count() > Some(1) {
+        at.get("successThreshold").warn("has no effect: one success is enough");
+    }
+    Some(Probe {
+        // A probe ends before the next one begins.
+        interval_ms: millis("periodSeconds", 10_000).max(timeout_ms),
+        timeout_ms,
+        retries: at
+            .get("failureThreshold")
+            .count()
+            .filter(|it| *it > 0)
+            .unwrap_or(3)
+            .min(PROBE_RETRIES_MAX),
+        start_period_ms: millis("initialDelaySeconds", 0),
+        ..Probe::new(check(container, at)?)
+    })
+}
+
+fn check(container: &At<'_>, probe: &At<'_>) -> Option<Check> {
+    let given = ["exec", "httpGet", "tcpSocket", "grpc"].into_iter();
+    let given: Vec<_> = given.filter_map(|kind| Some((kind, probe.get(kind).given()?))).collect();
+    let [(kind, at)] = &given[..] else {
+        probe.refuse("needs one of exec, httpGet, tcpSocket and grpc");
+        return None;
+    };
+    if *kind == "exec" {
+        return Some(Check::Command(at.get("command").texts().into_iter().map(literal).collect()));
+    }
+    let (host, name) = (at.get("host"), at.get("port").given()?);
+    if !matches!(host.str(), "" | "localhost" | "127.0.0.1") {
+        host.refuse("not supported: a probe asks its own pod");
+    }
+    let Some(port) = name.port().or_else(|| named_port(container, name.str())) else {
+        name.refuse(format!("the container has no port called {}", name.str()));
+        return None;
+    };
+    let is_plain = at.get("scheme").str() != "HTTPS" && at.get("httpHeaders").is_empty();
+    if *kind == "httpGet" && is_plain {
+        let path = at.get("path").str();
+        return Some(Check::Http {
+            path: format!("/{}", path.strip_prefix('/').unwrap_or(path)),
+            port,
+        });
+    }
+    if *kind != "tcpSocket" {
+        at.warn("only connects to the port: probes know no TLS, headers or gRPC");
+    }
+    Some(Check::Tcp { port })
+}

@@ -1,0 +1,67 @@
+//! The requests and limits of a pod's containers, as those of one task.
+
+use std::collections::BTreeSet;
+
+use swarm_model::resources::{DEVICE_PREFIX, ResourceRequirements};
+use swarm_model::units::{Bytes, MilliCpu};
+
+use crate::quantity::thousandths;
+use crate::value::At;
+
+/// A container's request or limit in thousandths. The request is the limit unless it is given.
+pub(super) fn amount(container: &At<'_>, list: &str, name: &str) -> Option<u128> {
+    let given = |list| {
+        let amounts = container.get("resources").get(list).fields();
+        thousandths(amounts.iter().find(|(it, _)| *it == name)?.1.str())
+    };
+    given(list).or_else(|| given("limits").filter(|_| list == "requests"))
+}
+
+/// The sums of the containers that run together, or the amounts of an init container if they are higher.
+pub(super) fn of_pod(spec: &At<'_>) -> ResourceRequirements {
+    let is_sidecar = |it: &At<'_>| it.get("restartPolicy").str() == "Always";
+    let (mut together, inits): (Vec<_>, Vec<_>) =
+        spec.get("initContainers").items().into_iter().partition(is_sidecar);
+    together.extend(spec.get("containers").items());
+    let total = |list: &str, name: &str, unit: u128| {
+        let sum =
+            together.iter().filter_map(|it| amount(it, list, name)).fold(0, u128::saturating_add);
+        let most = inits.iter().filter_map(|it| amount(it, list, name)).fold(sum, u128::max);
+        u64::try_from(most.div_ceil(unit)).unwrap_or(u64::MAX)
+    };
+    let limit = |name: &str, unit: u128| {
+        let has_limit = |it: &&At<'_>| amount(it, "limits", name).is_some_and(|limit| limit > 0);
+        let limited = together.iter().find(has_limit)?;
+        if !together.iter().all(|it| has_limit(&it)) {
+            let reason = "has no effect: a pod only has a limit if all its containers have one";
+            limited.get("resources.limits").get(name).warn(reason);
+            return None;
+        }
+        Some(total("limits", name, unit))
+    };
+    let mut resources = ResourceRequirements::default();
+    resources.reservations.cpu = MilliCpu(total("requests", "cpu", 1));
+    resources.reservations.memory = Bytes(total("requests", "memory", 1000));
+    resources.limits.cpu = limit("cpu", 1).map(MilliCpu);
+    resources.limits.memory = limit("memory", 1000).map(Bytes);
+    let mut devices = BTreeSet::new();
+    for container in together.iter().chain(&inits) {
+        for (name, at) in ["resources.requests", "resources.limits"]
+            .iter()
+            .flat_map(|it| container.get(it).fields())
+        {
+            match (name, name.split_once('/')) {
+                ("cpu" | "memory", _) => {}
+                ("ephemeral-storage", _) => at.warn("has no effect: the disk of a node is shared"),
+                (_, Some((_, class))) => drop(devices.insert((name, class))),
+                (_, None) => at.refuse(
+                    "not supported: resources are cpu, memory and devices like nvidia.com/gpu",
+                ),
+            }
+        }
+    }
+    let device = |(name, class)| (format!("{DEVICE_PREFIX}{class}"), total("requests", name, 1000));
+    resources.reservations.generic =
+        devices.into_iter().map(device).filter(|(_, count)| *count > 0).collect();
+    resources
+}

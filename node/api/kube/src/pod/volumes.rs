@@ -1,0 +1,178 @@
+//! The mounts of a container: empty directories, directories of the node, and claims.
+
+use swarm_model::mount::{BindSource, Mount, MountSource, Propagation, TmpfsSource, VolumeSource};
+use swarm_model::service::ServiceMode;
+use swarm_model::units::Bytes;
+
+use super::draft::{Pod, literal};
+use super::env::Env;
+use crate::names::{OWNER_LABEL, fit};
+use crate::value::At;
+use crate::{claim, quantity, scaling};
+
+/// The parts of a path, with one slash between them.
+pub(super) fn joined(parts: &[&str]) -> String {
+    let names = parts.iter().flat_map(|part| part.split('/'));
+    names.filter(|name| !matches!(*name, "" | ".")).collect::<Vec<_>>().join("/")
+}
+
+/// How a volume is mounted.
+struct Use<'a> {
+    at: At<'a>,
+    /// The part of the volume, as a template; empty for the whole volume.
+    subpath: String,
+    read_only: bool,
+}
+
+impl<'a> Pod<'a> {
+    /// Adds the mounts of a container whose targets have this start.
+    pub(super) fn mounts(&mut self, container: &At<'a>, start: &str, env: &Env) {
+        for at in container.get("volumeMounts").items() {
+            let (name, target) =
+                (at.get("name"), format!("{start}/{}", joined(&[at.get("mountPath").str()])));
+            let subpath = match at.get("subPathExpr").given() {
+                Some(expression) => env.expand(&expression),
+                None => literal(at.get("subPath").str()),
+            };
+            let how =
+                Use { subpath: joined(&[&subpath]), read_only: at.get("readOnly").is_true(), at };
+            let templates = self.root.get("spec.volumeClaimTemplates").items();
+            let volumes = self.spec.get("volumes").items();
+            let source = if templates.iter().any(|it| it.get("metadata.name").str() == name.str()) {
+                Some(self.own_claim(name.str(), how))
+            } else if let Some(volume) =
+                volumes.iter().find(|it| it.get("name").str() == name.str())
+            {
+                self.source(volume, &target, how)
+            } else {
+                name.refuse(format!("the pod has no volume called {}", name.str()));
+                None
+            };
+            self.program.mounts.extend(source.map(|source| Mount { target, source }));
+        }
+    }
+
+    fn source(&mut self, volume: &At<'a>, target: &str, mut how: Use<'a>) -> Option<MountSource> {
+        let mut kinds = volume.fields();
+        kinds.retain(|(name, at)| *name != "name" && at.node.is_some());
+        if kinds.len() > 1 {
+            volume.refuse("has only one source");
+        }
+        match kinds.first() {
+            Some(("hostPath", at)) => Some(bind(at, &how)),
+            Some(("persistentVolumeClaim", at)) => {
+                how.read_only |= at.get("readOnly").is_true();
+                self.claim(&at.get("claimName"), how)
+            }
+            Some(("emptyDir", _)) | None => Some(self.empty_dir(volume, how)),
+            Some((kind, at)) => self.files(kind, at, target, &how.subpath),
+        }
+    }
+
+    fn empty_dir(&self, volume: &At<'a>, how: Use<'a>) -> MountSource {
+        let (name, options) = (volume.get("name").str(), volume.get("emptyDir"));
+        let uses = |containers: Vec<At<'a>>| {
+            let mounts = containers.into_iter().flat_map(|it| it.get("volumeMounts").items());
+            mounts.filter(|it| it.get("name").str() == name).collect::<Vec<_>>()
+        };
+        let (medium, limit) = (options.get("medium"), options.get("sizeLimit"));
+        if medium.filled().is_some() {
+            if uses(self.containers()).len() == 1 && !how.read_only {
+                let size = quantity::units(limit.str()).filter(|it| *it > 0).map(Bytes);
+                return MountSource::Tmpfs(TmpfsSource { size, ..TmpfsSource::default() });
+            }
+            medium.warn("has no effect: a directory that is shared is on the disk");
+        }
+        if !limit.is_empty() {
+            limit.warn("has no effect: only directories in memory have a size");
+        }
+        let inits = uses(self.spec.get("initContainers").items());
+        let may_write = |it: &At<'_>| it.get("subPath").is_empty() && !it.get("readOnly").is_true();
+        if !how.subpath.is_empty() && inits.iter().any(may_write) {
+            let reason =
+                "not supported: it is mounted before init containers run; mount the whole volume";
+            how.at.get("subPath").refuse(reason);
+        }
+        let subpath = Some(how.subpath).filter(|it| !it.is_empty());
+        let key = Some(fit(name));
+        MountSource::Volume(VolumeSource {
+            key,
+            subpath,
+            read_only: how.read_only,
+            ..VolumeSource::default()
+        })
+    }
+
+    /// The volume of a StatefulSet's claim template, in which each pod has a directory.
+    fn own_claim(&self, name: &str, how: Use<'a>) -> MountSource {
+        let key = self.root.key();
+        let subpath = joined(&["{{.Task.Index}}", &how.subpath]);
+        let labels = [(OWNER_LABEL.to_owned(), key.owner())].into();
+        MountSource::Volume(VolumeSource {
+            labels,
+            ..volume(key.part(name).as_str(), Use { subpath, ..how })
+        })
+    }
+
+    fn claim(&mut self, name: &At<'a>, how: Use<'a>) -> Option<MountSource> {
+        let claim = self.world.find("PersistentVolumeClaim", name, false)?;
+        if let Some(bound) = claim::bound(self.world, &claim) {
+            self.homes.push(bound.get("spec.nodeAffinity.required"));
+            let path =
+                bound.get("spec.hostPath").given().or_else(|| bound.get("spec.local").given());
+            return Some(bind(&path?, &how));
+        }
+        if self.has_several_pods() && !self.is_on_one_node() {
+            let reason =
+                "pods on different nodes would have different data: run one pod, or set nodeName";
+            if self.world.state.nodes > 1 { name.refuse(reason) } else { name.warn(reason) }
+        }
+        Some(MountSource::Volume(volume(claim.key().native().as_str(), how)))
+    }
+
+    fn has_several_pods(&self) -> bool {
+        match self.mode {
+            ServiceMode::Replicated { replicas } => {
+                replicas > 1 || scaling::is_scaled(self.world, &self.root)
+            }
+            ServiceMode::ReplicatedJob { completions, .. } => completions > 1,
+            ServiceMode::Global {} | ServiceMode::GlobalJob {} => true,
+        }
+    }
+
+    fn is_on_one_node(&self) -> bool {
+        let selector = self.spec.get("nodeSelector").map();
+        !self.spec.get("nodeName").is_empty() || selector.contains_key("kubernetes.io/hostname")
+    }
+}
+
+/// As in Kubernetes, a new volume is empty and all users may write to it.
+fn volume(name: &str, how: Use<'_>) -> VolumeSource {
+    VolumeSource {
+        name: name.to_owned(),
+        read_only: how.read_only,
+        no_copy: true,
+        writable_by_all: true,
+        subpath: Some(how.subpath).filter(|it| !it.is_empty()),
+        ..VolumeSource::default()
+    }
+}
+
+fn bind(source: &At<'_>, how: &Use<'_>) -> MountSource {
+    let (kind, propagation) = (source.get("type"), how.at.get("mountPropagation"));
+    if propagation.str() == "Bidirectional" {
+        propagation.refuse("not supported: mounts of a pod stay in it");
+    }
+    if kind.str() == "FileOrCreate" {
+        kind.warn("the file is not created: the pod does not start on a node without it");
+    }
+    if source.get("path").filled().is_some_and(|path| !path.starts_with('/')) {
+        source.get("path").refuse("must be an absolute path");
+    }
+    MountSource::Bind(BindSource {
+        path: format!("/{}", joined(&[&literal(source.get("path").str()), &how.subpath])),
+        read_only: how.read_only,
+        propagation: (propagation.str() == "HostToContainer").then_some(Propagation::Rslave),
+        create: matches!(kind.str(), "" | "DirectoryOrCreate"),
+    })
+}

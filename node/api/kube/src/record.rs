@@ -1,0 +1,106 @@
+//! Records: configs that keep the applied objects as JSON, with the types that Kubernetes gives their fields. The
+//! record of a Secret has its keys, but no values.
+
+use serde_json::{Map, Value as Json};
+use swarm_manifest::tree::Value;
+use swarm_model::config::ConfigSpec;
+use swarm_model::name::Name;
+
+use crate::names::{DEFAULT, OWNER_LABEL, RECORD_LABEL, WAITING_LABEL};
+use crate::object::{self, Object};
+use crate::table::TYPES;
+use crate::value::At;
+
+/// Stands for each value of a Secret that is not empty: `(hidden)` in base64.
+pub const HIDDEN: &str = "KGhpZGRlbik=";
+/// An annotation in which kubectl keeps a copy of the whole object.
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
+/// An object as the cluster keeps it.
+#[derive(Debug, Clone)]
+pub struct Recorded {
+    /// The object.
+    pub json: Json,
+    /// The name of the service, balancer or volume that is made from it.
+    pub native: Name,
+    /// Whether it had to wait for other objects when it was applied.
+    pub waits: bool,
+}
+
+impl Recorded {
+    /// The object in a config; `None` if it is not a record.
+    pub fn of(config: &ConfigSpec) -> Option<Self> {
+        let native = read(config)?.key.native();
+        let waits = config.labels.contains_key(WAITING_LABEL);
+        Some(Self { json: serde_json::from_slice(config.data.as_slice()).ok()?, native, waits })
+    }
+}
+
+/// The record of an object.
+pub(crate) fn of(object: &Object) -> ConfigSpec {
+    let (key, findings) = (&object.key, Default::default());
+    let root = At::root(object, &findings);
+    let mut json = json(&root, &key.kind);
+    json["metadata"] = self::json(&root.get("metadata"), "Metadata");
+    if let Some(Json::Object(meta)) = json.get_mut("metadata") {
+        meta.retain(|name, _| ["name", "labels", "annotations"].contains(&name.as_str()));
+        if !key.namespace.is_empty() {
+            meta.insert("namespace".to_owned(), key.namespace.clone().into());
+        }
+    }
+    if let Json::Object(fields) = &mut json {
+        fields.remove("status");
+    }
+    if key.kind == "Secret" {
+        hide(&mut json);
+    }
+    let labels = [(OWNER_LABEL, key.owner()), (RECORD_LABEL, key.title())];
+    let labels = labels.map(|(name, value)| (name.to_owned(), value)).into();
+    ConfigSpec { name: key.record(), labels, data: json.to_string().into_bytes().into() }
+}
+
+/// Replaces the values of a Secret, and reduces kubectl's copy of it to its keys. All keys end up in `data`.
+fn hide(secret: &mut Json) {
+    let Some(fields) = secret.as_object_mut() else { return };
+    let parts = ["data", "stringData"].into_iter().filter_map(|name| fields.remove(name));
+    let values = parts.filter_map(|part| part.as_object().cloned()).flatten();
+    let hidden = |value: Json| if value.as_str().is_some_and(str::is_empty) { "" } else { HIDDEN };
+    let keys: Map<_, _> = values.map(|(key, value)| (key, hidden(value).into())).collect();
+    fields.insert("data".to_owned(), keys.clone().into());
+    let annotations = secret.pointer_mut("/metadata/annotations");
+    if let Some(copy) = annotations.and_then(|it| it.get_mut(LAST_APPLIED)) {
+        *copy = serde_json::json!({ "data": keys }).to_string().into();
+    }
+}
+
+/// The object in a config; `None` if it is not a record.
+pub(crate) fn read(config: &ConfigSpec) -> Option<Object> {
+    config.labels.get(RECORD_LABEL)?;
+    let text = str::from_utf8(config.data.as_slice()).ok()?;
+    object::read("", text, DEFAULT).ok()?.pop().filter(|it| it.key.record() == config.name)
+}
+
+/// A value of this form in the table. Without a form, a word is what it looks like.
+fn json(at: &At<'_>, form: &str) -> Json {
+    let Some(node) = at.node else { return if form == "text" { "".into() } else { Json::Null } };
+    let inner = form.get(2..).filter(|_| form.starts_with(['[', '{']));
+    let typed = match (&node.value, form) {
+        (Value::List(_), _) => {
+            return at.items().iter().map(|it| json(it, inner.unwrap_or("any"))).collect();
+        }
+        (Value::Fields(_), _) => {
+            let known = |name| TYPES.get(form)?.iter().find(|it| it.name == name).map(|it| it.form);
+            let fields =
+                at.fields().into_iter().filter(|(_, it)| it.node.is_some() || inner.is_some());
+            let fields = fields.map(|(name, it)| {
+                (name.to_owned(), json(&it, inner.or(known(name)).unwrap_or("any")))
+            });
+            return fields.collect::<Map<_, _>>().into();
+        }
+        (_, "int" | "port" | "port-or-name" | "share") => at.int().map(Json::from),
+        (_, "bool") => at.flag().map(Json::from),
+        (Value::Word(_), "any") => at.int().map(Json::from).or(at.flag().map(Json::from)),
+        _ => None,
+    };
+    typed.unwrap_or_else(|| at.str().into())
+}

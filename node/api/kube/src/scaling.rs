@@ -1,0 +1,123 @@
+//! HorizontalPodAutoscalers and PodDisruptionBudgets: settings of the services that they refer to.
+
+use swarm_model::autoscale::{Autoscale, DEFAULT_WINDOW_MS};
+use swarm_model::service::{ServiceMode, ServiceSpec};
+use swarm_model::share::Share;
+use swarm_model::update::Order;
+
+use crate::selector::selects;
+use crate::value::At;
+use crate::world::{WORKLOADS, World, pod_labels};
+
+pub(crate) const AUTOSCALER: &str = "HorizontalPodAutoscaler";
+pub(crate) const BUDGET: &str = "PodDisruptionBudget";
+
+/// Whether an autoscaler or a budget is meant for a workload.
+fn is_for(rule: &At<'_>, workload: &At<'_>) -> bool {
+    let (target, key) = (rule.get("spec.scaleTargetRef"), workload.key());
+    match rule.key().kind.as_str() {
+        BUDGET => selects(&rule.get("spec.selector"), &pod_labels(workload)),
+        _ => target.get("kind").str() == key.kind && target.get("name").str() == key.name,
+    }
+}
+
+/// The spec of the only autoscaler or budget of a workload.
+fn only<'a>(world: &'a World<'_>, kind: &str, workload: &At<'_>) -> Option<At<'a>> {
+    let mut rules = world.all(&[kind], &workload.key().namespace);
+    rules.retain(|rule| is_for(rule, workload));
+    if let [first, second, ..] = &rules[..] {
+        second.refuse(format!("{} has {} already", workload.key().title(), first.key().title()));
+    }
+    rules.first().map(|rule| rule.get("spec"))
+}
+
+/// Checks an autoscaler or a budget, even if its workload does not exist yet.
+pub(crate) fn check(world: &World<'_>, root: &At<'_>) {
+    let mut workloads = world.all(&WORKLOADS, &root.key().namespace);
+    workloads.retain(|workload| is_for(root, workload));
+    let spec = root.get("spec");
+    if root.key().kind == AUTOSCALER {
+        target(&spec);
+        let kind = spec.get("scaleTargetRef.kind");
+        if !matches!(
+            kind.str(),
+            "Deployment" | "StatefulSet" | "ReplicaSet" | "ReplicationController"
+        ) {
+            kind.refuse("must be a kind that has replicas");
+        }
+    } else if spec.get("minAvailable").node.is_some() && spec.get("maxUnavailable").node.is_some() {
+        spec.refuse("has either minAvailable or maxUnavailable");
+    }
+    match workloads.len() {
+        0 => root.warn("has no effect yet: it has no workload"),
+        1 => {}
+        _ => root.warn("holds for each of the selected workloads, not for their sum"),
+    }
+}
+
+/// The utilization of CPUs in percent that an autoscaler keeps.
+fn target(spec: &At<'_>) -> u32 {
+    let percent = |it: &At<'_>| {
+        let is_cpu = it.get("type").str() == "Resource" && it.get("resource.name").str() == "cpu";
+        it.get("resource.target.averageUtilization").count().filter(|_| is_cpu)
+    };
+    let metrics = spec.get("metrics").items();
+    let found = metrics.iter().find_map(percent);
+    for other in metrics.iter().filter(|it| percent(it).is_none()) {
+        match found {
+            Some(_) => other.warn("has no effect: only the utilization of CPUs counts"),
+            None => other.refuse("not supported: only the utilization of CPUs counts"),
+        }
+    }
+    found.or(spec.get("targetCPUUtilizationPercentage").count()).unwrap_or(80)
+}
+
+/// Adds the autoscaler of a workload to its service.
+pub(crate) fn autoscale(world: &World<'_>, root: &At<'_>, service: &mut ServiceSpec) {
+    let Some(spec) = only(world, AUTOSCALER, root) else { return };
+    // As in Kubernetes, a workload without replicas is not scaled.
+    let ServiceMode::Replicated { replicas: replicas @ 1.. } = &mut service.mode else { return };
+    let window = spec.get("behavior.scaleDown.stabilizationWindowSeconds").millis();
+    let autoscale = Autoscale {
+        min: spec.get("minReplicas").count().unwrap_or(1),
+        max: spec.get("maxReplicas").count().unwrap_or(1),
+        cpu_percent: target(&spec),
+        window_ms: window.unwrap_or(DEFAULT_WINDOW_MS),
+    };
+    *replicas = autoscale.nearest(*replicas);
+    service.autoscale = Some(autoscale);
+}
+
+/// Adds the disruption budget of a workload to its service.
+pub(crate) fn budget(world: &World<'_>, root: &At<'_>, service: &mut ServiceSpec) {
+    let Some(spec) = only(world, BUDGET, root) else { return };
+    let replicas = match (service.autoscale, service.mode) {
+        (Some(autoscale), _) => autoscale.min,
+        (None, ServiceMode::Replicated { replicas }) => replicas,
+        (None, _) => return spec.warn(format!("has no effect on {}", root.key().title())),
+    };
+    let share = |field| spec.get(field).str().parse::<Share>().ok();
+    let mut least = match (share("minAvailable"), share("maxUnavailable")) {
+        (Some(share), _) => share,
+        (None, Some(Share::Count(count))) => Share::Count(replicas.saturating_sub(count)),
+        (None, Some(Share::Percent(percent))) => Share::Percent(100 - percent),
+        (None, None) => return,
+    };
+    let task = &service.task_template;
+    let writes = task.runtime.program().volumes().any(|volume| !volume.read_only);
+    let stops_first =
+        service.update.order == Some(Order::StopFirst) || writes || !task.ports.is_empty();
+    if stops_first && least.of(replicas as usize) >= replicas as usize {
+        least = Share::Count(replicas.saturating_sub(1));
+        spec.warn(format!(
+            "only keeps {least} pods of {}: its updates stop a pod first",
+            root.key().title()
+        ));
+    }
+    service.min_available = Some(least);
+}
+
+/// Whether a workload has an autoscaler.
+pub(crate) fn is_scaled(world: &World<'_>, root: &At<'_>) -> bool {
+    only(world, AUTOSCALER, root).is_some()
+}

@@ -1,0 +1,168 @@
+//! Services: balancers over the pods with certain labels.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use swarm_model::balancer::{BalancerPort, BalancerSpec};
+use swarm_model::endpoint::{Balance, EndpointMode};
+use swarm_model::kind::Declaration as _;
+use swarm_model::port::Protocol;
+
+use crate::names::{NAMESPACE_LABEL, NETWORK, hash};
+use crate::native::{Native, labels};
+use crate::pod::{named_port, protocol};
+use crate::selector::has_all;
+use crate::value::At;
+use crate::world::{WORKLOADS, World, pod_labels, template};
+
+/// The node ports that are chosen for Services.
+const NODE_PORTS: Range<u16> = 30000..32768;
+
+/// The balancer of a Service. `chosen` has the node ports that were chosen for other Services.
+pub(crate) fn balancer(
+    world: &World<'_>,
+    root: &At<'_>,
+    chosen: &mut BTreeSet<u16>,
+) -> Vec<Native> {
+    let (spec, key) = (root.get("spec"), root.key());
+    let selector = spec.get("selector");
+    if spec.get("type").str() == "ExternalName" {
+        spec.get("type").refuse("not supported: a Service leads only to the pods that it selects");
+        return Vec::new();
+    }
+    if selector.is_empty() {
+        selector.refuse("is required: a Service leads only to the pods that it selects");
+        return Vec::new();
+    }
+    let pods = selected(world, &selector);
+    let is_headless = is_headless(&spec);
+    if !is_headless && spec.get("ports").is_empty() {
+        spec.get("ports").refuse("is required");
+    }
+    let mut ports = Vec::new();
+    for port in spec.get("ports").items() {
+        let (Some(number), protocol) = (port.get("port").port(), protocol(&port)) else { continue };
+        let Some(target_port) = target(&port.get("targetPort"), number, &pods) else { continue };
+        let given = port.get("nodePort").given().filter(|it| !it.is_empty());
+        if let Some(given) = given.as_ref().filter(|it| it.port().is_none()) {
+            given.refuse("must be a port from 1 to 65535");
+        }
+        let published = match (spec.get("type").str(), given) {
+            ("NodePort", None) => vec![node_port(world, root, (protocol, number), chosen)],
+            ("NodePort", Some(given)) => vec![given.port()],
+            ("LoadBalancer", Some(given)) if given.port() != Some(number) => {
+                vec![Some(number), given.port()]
+            }
+            ("LoadBalancer", _) => vec![Some(number)],
+            (_, given) => {
+                given.inspect(|it| it.refuse("needs the type NodePort or LoadBalancer"));
+                vec![None]
+            }
+        };
+        let port =
+            |published_port| BalancerPort { protocol, port: number, target_port, published_port };
+        ports.extend(published.into_iter().map(port));
+    }
+    let mut selector = selector.map();
+    selector.insert(NAMESPACE_LABEL.to_owned(), key.namespace.clone());
+    let balancer = BalancerSpec {
+        name: key.native(),
+        labels: labels(root),
+        network: NETWORK.to_owned(),
+        hostname: Some(format!("{}.{}.svc", key.name, key.namespace)),
+        selector,
+        ports,
+        mode: if is_headless { EndpointMode::Dnsrr } else { EndpointMode::Vip },
+        balance: balance(&spec),
+        include_unready: spec.get("publishNotReadyAddresses").is_true(),
+    };
+    vec![Native::Object(balancer.into())]
+}
+
+/// The specs of the pods that a Service selects.
+fn selected<'a>(world: &'a World<'_>, selector: &At<'_>) -> Vec<At<'a>> {
+    let is_per_pod = |name: &str| name.ends_with("io/pod-name") || name.ends_with("io/pod-index");
+    for (_, label) in selector.fields().iter().filter(|(name, _)| is_per_pod(name)) {
+        label.refuse("not supported: use the pod's name below a headless Service");
+    }
+    let mut workloads = world.all(&WORKLOADS, &selector.key().namespace);
+    workloads.retain(|it| has_all(selector, &pod_labels(it)));
+    for alone in workloads.iter().filter(|it| template(it).get("spec.hostNetwork").is_true()) {
+        selector
+            .refuse(format!("not supported: the pods of {} have hostNetwork", alone.key().title()));
+    }
+    if workloads.is_empty() {
+        selector.warn("no pods have these labels yet");
+    }
+    workloads.iter().map(|it| template(it).get("spec")).collect()
+}
+
+fn is_headless(spec: &At<'_>) -> bool {
+    let mut addresses = spec.get("clusterIPs").items();
+    addresses.insert(0, spec.get("clusterIP"));
+    let Some(address) = addresses.iter().find(|it| it.filled().is_some()) else { return false };
+    if address.str() != "None" {
+        address.warn("has no effect: the cluster chooses the address");
+    }
+    address.str() == "None"
+}
+
+/// The port on which the pods listen; `None` for a name that no pod has yet.
+fn target(target: &At<'_>, port: u16, pods: &[At<'_>]) -> Option<u16> {
+    let Some(name) = target.filled().filter(|_| target.port().is_none()) else {
+        return target.port().or(Some(port));
+    };
+    let number =
+        |pod: &At<'_>| pod.get("containers").items().iter().find_map(|it| named_port(it, name));
+    let numbers: BTreeSet<Option<u16>> = pods.iter().map(number).collect();
+    if numbers.len() > 1 {
+        target.refuse(format!("not supported: the selected pods differ in their port {name}"));
+    } else if numbers.contains(&None) {
+        target.warn(format!("has no effect: the selected pods have no port called {name}"));
+    }
+    numbers.last().copied().flatten()
+}
+
+fn balance(spec: &At<'_>) -> Balance {
+    let is_local = |field| spec.get(field).str() == "Local";
+    let is_near = is_local("internalTrafficPolicy") || is_local("externalTrafficPolicy");
+    match spec.get("sessionAffinity").str() {
+        "ClientIP" => Balance::Client,
+        _ if is_near || !spec.get("trafficDistribution").is_empty() => Balance::Near,
+        _ => Balance::Random,
+    }
+}
+
+/// The node port that this port has already, or else a free one that follows from the name of the Service.
+fn node_port(
+    world: &World<'_>,
+    root: &At<'_>,
+    port: (Protocol, u16),
+    chosen: &mut BTreeSet<u16>,
+) -> Option<u16> {
+    let balancers = || world.state.objects.iter().filter_map(BalancerSpec::of);
+    let own = balancers().filter(|it| it.name == root.key().native()).flat_map(|it| &it.ports);
+    let mut own =
+        own.filter(|it| (it.protocol, it.port) == port).filter_map(|it| it.published_port);
+    if let Some(kept) = own.find(|it| NODE_PORTS.contains(it)) {
+        return Some(kept);
+    }
+    let mut taken = chosen.clone();
+    taken.extend(balancers().flat_map(BalancerSpec::published).map(|it| it.published));
+    taken.extend(
+        world.state.services.iter().flat_map(|it| &it.task_template.ports).map(|it| it.published),
+    );
+    for other in world.objects.values().filter(|it| it.key.kind == "Service") {
+        let ports = At::root(other, &world.findings).get("spec.ports").items();
+        taken.extend(ports.iter().filter_map(|it| it.get("nodePort").port()));
+    }
+    let start = hash(&format!("{}:{}", root.key().owner(), port.1)) % NODE_PORTS.len() as u64;
+    let all = NODE_PORTS.cycle().skip(usize::try_from(start).unwrap_or_default());
+    let free = all.take(NODE_PORTS.len()).find(|it| !taken.contains(it));
+    match free {
+        Some(free) => root.warn(format!("port {} has no nodePort: it gets {free}", port.1)),
+        None => root.refuse("no node port is free"),
+    }
+    chosen.extend(free);
+    free
+}

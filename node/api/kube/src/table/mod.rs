@@ -1,0 +1,66 @@
+//! The table of fields: their types, and whether they are honoured, kept with a warning, or refused.
+//!
+//! `fields.txt` has the rows. Validation and the support matrix of docs/kubernetes.md follow from it.
+
+mod matrix;
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+pub use matrix::matrix;
+
+/// The effect of a field or a kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// That of Kubernetes.
+    Same,
+    /// That of Kubernetes, with this remark.
+    Differs(&'static str),
+    /// None, for this reason. The object is applied with a warning.
+    Kept(&'static str),
+    /// The object is refused, because it would do something else without the field.
+    Refused(&'static str),
+}
+
+/// A field of a type.
+#[derive(Debug)]
+pub(crate) struct Field {
+    pub(crate) name: &'static str,
+    /// Its type, as `fields.txt` describes them.
+    pub(crate) form: &'static str,
+    pub(crate) is_required: bool,
+    pub(crate) effect: Effect,
+}
+
+/// The fields by the name of their type.
+pub(crate) static TYPES: LazyLock<BTreeMap<&str, Vec<Field>>> = LazyLock::new(|| {
+    let mut types: BTreeMap<&str, Vec<Field>> = BTreeMap::new();
+    let mut owners = "";
+    for line in
+        include_str!("fields.txt").lines().filter(|it| !it.is_empty() && !it.starts_with('#'))
+    {
+        match line.strip_prefix("== ") {
+            Some(names) => owners = names,
+            None => owners.split(' ').for_each(|it| types.entry(it).or_default().extend(row(line))),
+        }
+    }
+    types
+});
+
+/// The fields of one row.
+fn row(line: &'static str) -> impl Iterator<Item = Field> {
+    let mut parts = line.splitn(4, ' ');
+    let [names, form, sign, remark] = [(); 4].map(|()| parts.next().unwrap_or_default());
+    let effect = match sign {
+        "~" => Effect::Differs(remark),
+        "?" => Effect::Kept(remark),
+        "x" => Effect::Refused(remark),
+        _ => Effect::Same,
+    };
+    names.split(',').map(move |name| Field {
+        name: name.trim_end_matches('!'),
+        form,
+        is_required: name.ends_with('!'),
+        effect,
+    })
+}

@@ -1,0 +1,101 @@
+//! Bad input is refused with file, line and field.
+
+use super::{apply, change, object, request, service, web};
+use crate::State;
+
+fn refusal(text: &str) -> String {
+    request(text).and_then(|it| change(&mut State::default(), &it)).expect_err("is refused")
+}
+
+#[test]
+fn mistakes_have_their_place_and_their_cure() {
+    let at = "a.yaml, line 10: Deployment/web: spec.template.spec.containers[0].";
+    for (text, want) in [
+        (web("comand: [x]", ""), format!("{at}comand: unknown field: did you mean command?")),
+        (web("args: x", ""), format!("{at}args: must be a list, not \"x\"")),
+        (web("ports: [{name: a}]", ""), format!("{at}ports[0].containerPort: is required")),
+        (
+            web("resources: {limits: {memory: 1GB}}", ""),
+            format!("{at}resources.limits.memory: must be a quantity like 500m, 2 or 128Mi, not \"1GB\""),
+        ),
+        (
+            web("envFrom: [{secretRef: {name: db}}]", ""),
+            format!("{at}envFrom[0].secretRef.name: needs Secret/db: apply it first, or in the same command"),
+        ),
+        (
+            web("", "").replace("apps/v1", "extensions/v1beta1"),
+            "a.yaml, line 1: Deployment/web: apiVersion: extensions/v1beta1 was removed from Kubernetes: use apps/v1".into(),
+        ),
+        (
+            object("Secret", "db", "data: {pass: swordfish}"),
+            "a.yaml, line 1: Secret/db: data.pass: is not base64: encode it, or move it to stringData".into(),
+        ),
+    ] {
+        assert_eq!(refusal(&text), want);
+    }
+}
+
+#[test]
+fn what_would_change_the_meaning_is_refused_by_name() {
+    let twice = web("", "") + &web("tty: true", "");
+    let same_name = web("", "") + &web("", "").replace("Deployment", "StatefulSet");
+    for (text, want) in [
+        (web("", "hostPID: true"), "spec.hostPID: not supported"),
+        (web("", "volumes: [{name: a, nfs: {server: b}}]"), "volumes[0].nfs: not supported"),
+        (web("lifecycle: {postStart: {exec: {command: [x]}}}", ""), "postStart: not supported"),
+        (web("", "restartPolicy: Never"), "must be Always in a Deployment"),
+        (
+            web("", "").replace("Labels: {app: web}", "Labels: {app: other}"),
+            "does not select the labels",
+        ),
+        (object("Service", "a", "spec: {ports: [{port: 1}]}"), "spec.selector: is required"),
+        (
+            object("Service", "a", "spec: {}").replace("v1", "serving.knative.dev/v1"),
+            "custom resources",
+        ),
+        (object("Servce", "a", "spec: {}"), "did you mean Service?"),
+        (object("ConfigMap", "A_b", "data: {}"), "metadata.name: has at most 253 lower-case"),
+        ("services: {web: {}}".to_owned(), "it has no apiVersion"),
+        ("apiVersion: v1\nkind: Pod\nspec: {{ .Values.spec }}".to_owned(), "`helm template`"),
+        (object("Secret", "a", &format!("data: {{a: {}}}", crate::HIDDEN)), "is a placeholder"),
+        (twice, "line 13: Deployment/web: is declared twice, first in a.yaml, line 1"),
+        (same_name, "service web belongs to Deployment/default/web"),
+    ] {
+        let refusal = refusal(&text);
+        assert!(refusal.contains(want), "{refusal}");
+    }
+}
+
+#[test]
+fn fields_without_effect_get_a_warning_unless_they_are_empty() {
+    let text = web("", "serviceAccountName: a\n      hostPID: false\n      imagePullSecrets: []");
+    let warnings = apply(&mut State::default(), &text).warnings;
+    let paths: Vec<_> = warnings.iter().map(|it| (it.line, it.path.as_str())).collect();
+    assert_eq!(paths, [(11, "spec.template.spec.serviceAccountName")]);
+}
+
+#[test]
+fn a_service_that_is_not_from_a_manifest_is_not_taken_over() {
+    let mut own = service(&web("", ""));
+    own.labels.clear();
+    let mut state = State { services: vec![own], ..State::default() };
+    let refused =
+        change(&mut state, &request(&web("", "")).expect("is read")).expect_err("is taken");
+    assert!(refused.contains("service web exists, and was not made from a manifest"), "{refused}");
+}
+
+#[test]
+fn huge_input_is_refused() {
+    let many: String = (0..10_000).map(|it| object("Namespace", &format!("n{it}"), "")).collect();
+    assert!(refusal(&many).starts_with("a.yaml, line 1001: 10000 objects are more than the 500"));
+    let aliases = (1..10)
+        .map(|it| format!("a{it}: &a{it} [{}]\n", vec![format!("*a{}", it - 1); 9].join(",")));
+    let aliases = format!("apiVersion: v1\na0: &a0 x\n{}", aliases.collect::<String>());
+    assert!(refusal(&aliases).contains("values, with aliases"));
+    let doubled: String =
+        (1..64).map(|it| format!("{{name: V{it}, value: '$(V{0})$(V{0})'}},", it - 1)).collect();
+    assert!(
+        refusal(&web(&format!("env: [{{name: V0, value: x}}, {doubled}]"), ""))
+            .contains("is too long")
+    );
+}

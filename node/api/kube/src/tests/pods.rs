@@ -1,0 +1,104 @@
+//! The fields of pods and workloads.
+
+use swarm_model::mount::MountSource;
+use swarm_model::probe::Check;
+use swarm_model::schedule::Overlap;
+use swarm_model::service::ServiceMode;
+use swarm_model::template::{Context, expand, stored};
+
+use super::{apply, change, container, object, request, service, web};
+use crate::State;
+
+#[test]
+fn variables_are_expanded_once_and_braces_stay() {
+    let fields = "env: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}, {name: A, value: '{{x}} $(POD)'}], \
+                  command: [run], args: ['$(A) $$(A) $(B) $1']";
+    let service = service(&web(fields, "").replace("Deployment", "StatefulSet"));
+    let context = Context { task_slot: "1".to_owned(), ..Context::default() };
+    let argument = expand(&stored(&container(&service).program.command[0]), &context);
+    assert_eq!(argument.as_deref(), Ok("{{x}} web-0 $(A) $(B) $1"));
+    assert_eq!(container(&service).entrypoint, Some(vec!["run".to_owned()]));
+}
+
+#[test]
+fn files_hide_their_directory_unless_one_is_mounted_alone() {
+    let mounts = "volumeMounts: [{name: v, mountPath: /etc/app/}, {name: v, mountPath: /run.sh, subPath: a}]";
+    let text = web(mounts, "volumes: [{name: v, configMap: {name: c, defaultMode: 0755}}]");
+    let service = service(&(text + &object("ConfigMap", "c", "data: {a: x, b: y}")));
+    let program = &container(&service).program;
+    let files: Vec<_> =
+        program.configs.iter().map(|it| (&*it.name, &*it.target, it.mode)).collect();
+    assert_eq!(
+        files,
+        [
+            ("web.c.a", "/etc/app/a", 0o755),
+            ("web.c.b", "/etc/app/b", 0o755),
+            ("web.c.a", "/run.sh", 0o755)
+        ]
+    );
+    assert!(
+        matches!(&program.mounts[..], [it] if it.target == "/etc/app" && matches!(it.source, MountSource::Tmpfs(_)))
+    );
+}
+
+#[test]
+fn resources_are_those_of_the_whole_pod() {
+    let own =
+        "resources: {requests: {cpu: 100m}, limits: {cpu: 1, memory: 64Mi, nvidia.com/gpu: 1}}";
+    let init = "initContainers: [{name: i, image: a, resources: {limits: {memory: 1Gi}}}]";
+    let resources = service(&web(own, init)).task_template.resources;
+    assert_eq!((resources.reservations.cpu.0, resources.reservations.memory.0), (100, 1 << 30));
+    assert_eq!(resources.limits.cpu.map(|it| it.0), Some(1000));
+    assert_eq!(resources.reservations.generic["device/gpu"], 1);
+}
+
+#[test]
+fn updates_wait_for_readiness_and_the_startup_probe_gives_time() {
+    let ready =
+        "ports: [{name: p, containerPort: 81}], readinessProbe: {httpGet: {port: p, path: ok}}";
+    let task = service(&web(ready, "")).task_template;
+    let want = Check::Http { path: "/ok".to_owned(), port: 81 };
+    assert_eq!(task.health.map(|it| (it.check, it.retries)), Some((want, 10_000)));
+    let slow = "livenessProbe: {tcpSocket: {port: 1}}, startupProbe: {tcpSocket: {port: 1}, failureThreshold: 30}";
+    let health = service(&web(slow, "")).task_template.health.expect("has one");
+    assert_eq!((health.retries, health.start_period_ms), (3, 300_000));
+}
+
+#[test]
+fn labels_of_nodes_become_constraints() {
+    let selector =
+        "nodeSelector: {kubernetes.io/arch: arm64, disk: ssd, node-role.kubernetes.io/master: ''}";
+    let rules = service(&web("", selector)).task_template.placement.constraints;
+    let rules: Vec<String> = rules.iter().map(ToString::to_string).collect();
+    assert_eq!(
+        rules,
+        ["node.platform.arch in arm64,aarch64", "node.labels.disk==ssd", "node.role==manager"]
+    );
+}
+
+#[test]
+fn pods_on_several_nodes_cannot_share_a_claim() {
+    let text = web(
+        "volumeMounts: [{name: v, mountPath: /d}]",
+        "volumes: [{name: v, persistentVolumeClaim: {claimName: c}}]",
+    ) + &object("PersistentVolumeClaim", "c", "spec: {}");
+    let mut state = State { nodes: 2, ..State::default() };
+    let refused = change(&mut state, &request(&text).expect("is read")).expect_err("has two pods");
+    assert!(
+        refused.contains("claimName: pods on different nodes would have different data"),
+        "{refused}"
+    );
+    assert!(apply(&mut state, &text.replace("replicas: 2", "replicas: 1")).warnings.is_empty());
+}
+
+#[test]
+fn a_cron_job_in_a_list_has_the_defaults_of_kubernetes() {
+    let job = service(
+        r#"{"apiVersion": "v1", "kind": "List", "items": [{"apiVersion": "batch/v1", "kind": "CronJob",
+        "metadata": {"name": "a"}, "spec": {"schedule": "0 3 * * ?", "jobTemplate": {"spec": {"template":
+        {"spec": {"restartPolicy": "Never", "containers": [{"name": "a", "image": "a"}]}}}}}}]}"#,
+    );
+    assert_eq!(job.mode, ServiceMode::ReplicatedJob { completions: 1, max_concurrent: 1 });
+    assert_eq!(job.task_template.restart_policy.max_attempts, Some(6));
+    assert_eq!(job.schedule.map(|it| it.overlap), Some(Overlap::Allow));
+}

@@ -1,0 +1,157 @@
+//! The changes for some objects and the state of a cluster.
+//!
+//! All objects are translated twice, before and after the request. Those that the request does not have are only
+//! declared if the results differ, so that changes by `swarm service update` stay as long as possible.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarm_model::config::ConfigSpec;
+use swarm_model::edit::EDITS_MAX;
+use swarm_model::kind::Declaration as _;
+use swarm_model::service::ServiceSpec;
+
+use crate::finding::{Finding, MISSING};
+use crate::ledger::Ledger;
+use crate::names::{Key, WAITING_LABEL};
+use crate::native::Native;
+use crate::object::Object;
+use crate::state::{Changes, Request, State};
+use crate::value::At;
+use crate::world::{WORKLOADS, World};
+use crate::{check, claim, data, record, scaling, service, workload};
+
+/// The most objects of one request: most have a record and one more object of the cluster.
+const OBJECTS_MAX: usize = EDITS_MAX / 2;
+
+type Made<'a> = BTreeMap<&'a Key, Vec<Native>>;
+
+/// Translates a request.
+///
+/// # Errors
+/// All mistakes, in the order of files and lines.
+pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Finding>> {
+    if let Some(first) = request.objects.get(OBJECTS_MAX) {
+        let count = request.objects.len();
+        let reason = format!(
+            "{count} objects are more than the {OBJECTS_MAX} of one change: apply them in parts"
+        );
+        return Err(vec![Finding::in_file(&first.file, first.tree.line, reason)]);
+    }
+    let mut ledger = Ledger::new(request, state);
+    let records = state.objects.iter().filter_map(ConfigSpec::of);
+    let stored: Vec<Object> = records.filter_map(record::read).collect();
+    let mut objects: Vec<&Object> = stored.iter().collect();
+    let before = World::new(&objects, state);
+    let (old, given) = (natives(&before), checked(request, &before));
+    objects.retain(|it| !ledger.is_gone(&it.key));
+    objects.extend(given.values());
+    let after = World::new(&objects, state);
+    let new = natives(&after);
+    let waiting = |it: &Finding| it.is_about_missing().then(|| it.object.clone());
+    let waiting: BTreeSet<String> = after.findings.borrow().iter().filter_map(waiting).collect();
+    let mut changed: Vec<&Key> = stored.iter().map(|it| &it.key).collect();
+    changed.retain(|key| !after.objects.contains_key(key));
+    let mut changes = Changes::default();
+    for (key, mut natives) in new {
+        let (root, live) = (At::root(after.objects[key], &after.findings), after.live(key));
+        let mut record = given.get(key).map(|object| record::of(object));
+        if waiting.contains(&key.title()) {
+            natives.iter().for_each(|native| native.check(&root));
+            natives.clear();
+            record
+                .iter_mut()
+                .for_each(|it| drop(it.labels.insert(WAITING_LABEL.to_owned(), String::new())));
+        } else if record.is_none() && old.get(key) == Some(&natives) {
+            changes.services.extend(live.filter(|_| uses_new_secret(&natives, &given)).cloned());
+            continue;
+        } else {
+            changed.push(key);
+        }
+        // A workload that only follows another object keeps the number of pods that it has.
+        let scale = live.map(|it| it.mode).filter(|_| record.is_none());
+        for native in record.map(|it| Native::Object(it.into())).into_iter().chain(natives) {
+            native.check(&root);
+            ledger.declare(&root, &native);
+            match native {
+                Native::Object(spec) => changes.objects.push(spec),
+                Native::Service(spec) => {
+                    let mode = scale.filter(|_| spec.autoscale.is_none()).unwrap_or(spec.mode);
+                    changes.services.push(ServiceSpec { mode, ..*spec });
+                }
+            }
+        }
+    }
+    let staying: Vec<&Key> = after.objects.keys().copied().collect();
+    changes.removed = ledger.unneeded(state, &staying, &changed);
+    ledger.add_network(&mut changes);
+    let mut found = news(before.findings.take(), after.findings.take());
+    for finding in found.iter_mut().filter(|it| request.may_wait && it.is_about_missing()) {
+        finding.reason =
+            finding.reason.replace(MISSING, "nothing is started or changed until it exists");
+        finding.is_refusal = false;
+    }
+    let (refusals, warnings): (Vec<_>, _) = found.into_iter().partition(|it| it.is_refusal);
+    if refusals.is_empty() { Ok(Changes { warnings, ..changes }) } else { Err(refusals) }
+}
+
+/// The objects to apply whose kinds are supported. The mistakes of all are reported to `world`.
+fn checked<'a>(request: &'a Request, world: &World<'_>) -> BTreeMap<&'a Key, &'a Object> {
+    let mut given: BTreeMap<&Key, &Object> = BTreeMap::new();
+    for object in &request.objects {
+        let root = At::root(object, &world.findings);
+        if request.delete {
+            if !world.objects.contains_key(&object.key) {
+                root.warn("does not exist");
+            }
+        } else if check::object(&root)
+            && let Some(first) = given.insert(&object.key, object)
+            // Many projects repeat their Namespace in each file.
+            && (object.key.kind == "Secret" || record::of(first) != record::of(object))
+        {
+            root.refuse(format!(
+                "is declared twice, first in {}, line {}",
+                first.file, first.tree.line
+            ));
+        }
+    }
+    given
+}
+
+/// What each object becomes.
+fn natives<'a>(world: &World<'a>) -> Made<'a> {
+    let mut node_ports = BTreeSet::new();
+    let mut made = Made::new();
+    for (key, object) in &world.objects {
+        let root = At::root(object, &world.findings);
+        let mut natives = Vec::new();
+        match key.kind.as_str() {
+            "Service" => natives = service::balancer(world, &root, &mut node_ports),
+            "Secret" => natives = data::secrets(&root),
+            "PersistentVolumeClaim" => natives = claim::volume(world, &root),
+            "ConfigMap" => drop(data::bytes(&root)),
+            scaling::AUTOSCALER | scaling::BUDGET => scaling::check(world, &root),
+            kind if WORKLOADS.contains(&kind) => natives = workload::service(world, &root),
+            _ => {}
+        }
+        made.insert(*key, natives);
+    }
+    made
+}
+
+/// Whether a service uses a Secret of the request. Declaring the service gives it the new values.
+fn uses_new_secret(natives: &[Native], given: &BTreeMap<&Key, &Object>) -> bool {
+    let Some(Native::Service(service)) = natives.last() else { return false };
+    let used = &service.task_template.runtime.program().secrets;
+    let findings = Default::default();
+    let secrets = given.values().filter(|it| it.key.kind == "Secret");
+    let mut secrets = secrets.flat_map(|it| data::secrets(&At::root(it, &findings)));
+    secrets.any(|secret| used.iter().any(|it| it.name == secret.id().1.as_str()))
+}
+
+/// The refusals and warnings about the files, and those about recorded objects that the request has caused.
+fn news(before: Vec<Finding>, after: Vec<Finding>) -> Vec<Finding> {
+    let (known, mut found): (BTreeSet<_>, BTreeSet<_>) =
+        before.into_iter().partition(|it| it.file.is_empty());
+    found.extend(after.into_iter().filter(|it| !known.contains(it)));
+    found.into_iter().collect()
+}

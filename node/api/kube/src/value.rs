@@ -1,0 +1,172 @@
+//! A place in an object. Reads its value, and reports mistakes with file, line and path.
+//!
+//! Types are checked against the table first, so a value of another type counts as missing here.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use swarm_manifest::tree::{Node, Value};
+
+use crate::finding::Finding;
+use crate::names::Key;
+use crate::object::{Object, field};
+
+/// A field, which may be missing.
+#[derive(Clone)]
+pub(crate) struct At<'a> {
+    object: &'a Object,
+    findings: &'a RefCell<Vec<Finding>>,
+    pub(crate) node: Option<&'a Node>,
+    line: usize,
+    path: String,
+}
+
+impl<'a> At<'a> {
+    /// The whole object.
+    pub(crate) fn root(object: &'a Object, findings: &'a RefCell<Vec<Finding>>) -> Self {
+        Self {
+            object,
+            findings,
+            node: Some(&object.tree),
+            line: object.tree.line,
+            path: String::new(),
+        }
+    }
+
+    /// The key of its object.
+    pub(crate) fn key(&self) -> &'a Key {
+        &self.object.key
+    }
+
+    /// Whether its object comes from a record.
+    pub(crate) fn is_recorded(&self) -> bool {
+        self.object.file.is_empty()
+    }
+
+    fn below(&self, name: &str, line: usize, node: Option<&'a Node>) -> Self {
+        let dot = if self.path.is_empty() || name.starts_with('[') { "" } else { "." };
+        let node = node.filter(|node| node.value != Value::Nothing);
+        Self { node, line, path: format!("{}{dot}{name}", self.path), ..*self }
+    }
+
+    /// The field at a path like `spec.template`.
+    pub(crate) fn get(&self, path: &str) -> Self {
+        path.split('.').fold(self.clone(), |at, name| {
+            let found = at.node.and_then(|node| field(node, name));
+            at.below(name, found.map_or(at.line, |it| it.line), found.map(|it| &it.node))
+        })
+    }
+
+    /// Itself, unless it is missing.
+    pub(crate) fn given(self) -> Option<Self> {
+        self.node.is_some().then_some(self)
+    }
+
+    /// Whether it is missing, empty, false or 0.
+    pub(crate) fn is_empty(&self) -> bool {
+        match self.node.map(|node| &node.value) {
+            Some(Value::List(items)) => items.is_empty(),
+            Some(Value::Fields(fields)) => fields.is_empty(),
+            Some(_) => {
+                self.text() == Some("") || self.flag() == Some(false) || self.int() == Some(0)
+            }
+            None => true,
+        }
+    }
+
+    /// The items of a list.
+    pub(crate) fn items(&self) -> Vec<Self> {
+        let Some(Value::List(items)) = self.node.map(|node| &node.value) else { return Vec::new() };
+        let item =
+            |(at, node): (usize, &'a Node)| self.below(&format!("[{at}]"), node.line, Some(node));
+        items.iter().enumerate().map(item).collect()
+    }
+
+    /// The fields of an object, with their names.
+    pub(crate) fn fields(&self) -> Vec<(&'a str, Self)> {
+        let Some(Value::Fields(fields)) = self.node.map(|node| &node.value) else {
+            return Vec::new();
+        };
+        fields
+            .iter()
+            .map(|it| (it.name.as_str(), self.below(&it.name, it.line, Some(&it.node))))
+            .collect()
+    }
+
+    pub(crate) fn text(&self) -> Option<&'a str> {
+        self.node?.text()
+    }
+
+    /// Its text; empty if it is missing.
+    pub(crate) fn str(&self) -> &'a str {
+        self.text().unwrap_or_default()
+    }
+
+    /// Its text, unless that is empty.
+    pub(crate) fn filled(&self) -> Option<&'a str> {
+        self.text().filter(|text| !text.is_empty())
+    }
+
+    /// The texts of a list.
+    pub(crate) fn texts(&self) -> Vec<&'a str> {
+        self.items().iter().map(Self::str).collect()
+    }
+
+    /// The texts of an object, by name.
+    pub(crate) fn map(&self) -> BTreeMap<String, String> {
+        self.fields().into_iter().map(|(name, at)| (name.to_owned(), at.str().to_owned())).collect()
+    }
+
+    /// A whole number. As in YAML 1.1, which Kubernetes reads, 0644 is octal.
+    pub(crate) fn int(&self) -> Option<i64> {
+        let text = self.text()?;
+        match text.strip_prefix("0o").or_else(|| text.strip_prefix('0').filter(|it| !it.is_empty()))
+        {
+            Some(octal) => i64::from_str_radix(octal, 8).ok(),
+            None => text.parse().ok(),
+        }
+    }
+
+    /// A number that is not negative.
+    pub(crate) fn count(&self) -> Option<u32> {
+        u32::try_from(self.int()?).ok()
+    }
+
+    /// A number of seconds, in milliseconds.
+    pub(crate) fn millis(&self) -> Option<u64> {
+        self.count().map(|seconds| u64::from(seconds) * 1000)
+    }
+
+    /// The number of a port.
+    pub(crate) fn port(&self) -> Option<u16> {
+        u16::try_from(self.int()?).ok().filter(|port| *port > 0)
+    }
+
+    pub(crate) fn flag(&self) -> Option<bool> {
+        match self.text()?.to_ascii_lowercase().as_str() {
+            "true" | "yes" | "on" => Some(true),
+            "false" | "no" | "off" => Some(false),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_true(&self) -> bool {
+        self.flag() == Some(true)
+    }
+
+    /// Refuses the object because of this field.
+    pub(crate) fn refuse(&self, reason: impl Into<String>) {
+        self.report(reason.into(), true);
+    }
+
+    /// Warns that this field has no effect, or another one than in Kubernetes.
+    pub(crate) fn warn(&self, reason: impl Into<String>) {
+        self.report(reason.into(), false);
+    }
+
+    fn report(&self, reason: String, is_refusal: bool) {
+        let (file, object) = (self.object.file.clone(), self.key().title());
+        let (line, path) = (self.line, self.path.clone());
+        self.findings.borrow_mut().push(Finding { file, line, object, path, reason, is_refusal });
+    }
+}

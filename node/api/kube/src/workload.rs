@@ -1,0 +1,139 @@
+//! Deployments, StatefulSets, DaemonSets, Pods and jobs: services.
+
+use swarm_model::restart::RestartCondition;
+use swarm_model::schedule::{CatchUp, Overlap, ScheduleSpec};
+use swarm_model::service::{Priority, ServiceMode, ServiceSpec};
+
+use crate::native::{Native, labels};
+use crate::pod::Pod;
+use crate::selector::{has_all, selects};
+use crate::value::At;
+use crate::world::{World, pod_labels, template};
+use crate::{scaling, strategy};
+
+/// The service of a workload, after the configs that it needs.
+pub(crate) fn service(world: &World<'_>, root: &At<'_>) -> Vec<Native> {
+    let (spec, pods) = (root.get("spec"), template(root).get("spec"));
+    let kind = root.key().kind.as_str();
+    let restart = pods.get("restartPolicy");
+    let ends = matches!(restart.str(), "OnFailure" | "Never");
+    let job = match kind {
+        "CronJob" => Some(spec.get("jobTemplate.spec")),
+        "Job" => Some(spec.clone()),
+        _ => None,
+    };
+    match (&job, ends) {
+        (Some(_), false) => restart.refuse("must be OnFailure or Never in a job"),
+        (None, true) if kind != "Pod" => restart.refuse(format!("must be Always in a {kind}")),
+        _ => {}
+    }
+    let mode = match (&job, kind) {
+        (Some(job), _) => job_mode(job),
+        (None, "DaemonSet") => ServiceMode::Global {},
+        (None, "Pod") if ends => ServiceMode::ReplicatedJob { completions: 1, max_concurrent: 0 },
+        (None, _) => ServiceMode::Replicated { replicas: replicas(world, root) },
+    };
+    let Some((task, mut natives)) = Pod::translate(world, root, mode) else { return Vec::new() };
+    let mut service = ServiceSpec::new(root.key().native(), mode, task);
+    service.labels = labels(root);
+    service.priority = priority(&pods.get("priorityClassName"));
+    let deadline = pods.get("activeDeadlineSeconds");
+    if mode.is_job() {
+        let policy = &mut service.task_template.restart_policy;
+        let is_once = job.is_none() && restart.str() == "Never";
+        policy.condition =
+            if is_once { RestartCondition::None } else { RestartCondition::OnFailure };
+        service.job.deadline_ms = deadline.millis();
+        job.iter().for_each(|job| limits(job, &mut service));
+    } else {
+        deadline.given().inspect(|it| it.refuse("not supported: only jobs have a deadline"));
+        check_selector(root);
+        service.update = strategy::policy(root, mode);
+        scaling::autoscale(world, root, &mut service);
+        scaling::budget(world, root, &mut service);
+    }
+    if kind == "CronJob" {
+        schedule(&spec, &mut service);
+    }
+    natives.push(Native::Service(Box::new(service)));
+    natives
+}
+
+/// Without a number in the object, a service keeps its own.
+fn replicas(world: &World<'_>, root: &At<'_>) -> u32 {
+    let live = match world.live(root.key()).map(|service| service.mode) {
+        Some(ServiceMode::Replicated { replicas }) => replicas,
+        _ => 1,
+    };
+    root.get("spec.replicas").count().unwrap_or(live)
+}
+
+fn check_selector(root: &At<'_>) {
+    let (selector, labels) = (root.get("spec.selector"), pod_labels(root));
+    let matches = match root.key().kind.as_str() {
+        "ReplicationController" => has_all(&selector, &labels),
+        _ => selector.node.is_none() || selects(&selector, &labels),
+    };
+    if !matches {
+        selector.refuse("does not select the labels of spec.template");
+    }
+}
+
+fn priority(class: &At<'_>) -> Priority {
+    match class.str() {
+        "system-node-critical" => return Priority(100),
+        "system-cluster-critical" => return Priority(90),
+        "" => {}
+        _ => class.warn("has no effect: only the two system classes count"),
+    }
+    Priority::default()
+}
+
+fn job_mode(job: &At<'_>) -> ServiceMode {
+    let parallelism = job.get("parallelism");
+    let max_concurrent = parallelism.count().unwrap_or(1);
+    if max_concurrent == 0 {
+        parallelism.refuse("not supported: jobs cannot be suspended");
+    }
+    let completions = job.get("completions").count().unwrap_or(max_concurrent.max(1));
+    ServiceMode::ReplicatedJob { completions, max_concurrent }
+}
+
+fn limits(job: &At<'_>, service: &mut ServiceSpec) {
+    let attempts = job.get("backoffLimitPerIndex").count().or(job.get("backoffLimit").count());
+    let policy = &mut service.task_template.restart_policy;
+    match attempts.unwrap_or(6) {
+        0 => policy.condition = RestartCondition::None,
+        // Kubernetes waits this long before the first new attempt.
+        attempts => (policy.max_attempts, policy.delay_ms) = (Some(attempts), Some(10_000)),
+    }
+    let deadlines = [job.get("activeDeadlineSeconds").millis(), service.job.deadline_ms];
+    service.job.deadline_ms = deadlines.into_iter().flatten().min();
+}
+
+fn schedule(spec: &At<'_>, service: &mut ServiceSpec) {
+    let kept = |field, usual| spec.get(field).count().unwrap_or(usual).min(50);
+    service.job.keep_runs =
+        (kept("successfulJobsHistoryLimit", 3) + kept("failedJobsHistoryLimit", 1)).max(1);
+    let text = spec.get("schedule");
+    if text.str().split_whitespace().count() > 5 {
+        return text.refuse("has five fields: minute, hour, day, month and weekday");
+    }
+    let cron = match text.str().replace('?', "*").parse() {
+        Ok(cron) => cron,
+        Err(error) => return text.refuse(format!("{error}")),
+    };
+    service.schedule = Some(ScheduleSpec {
+        cron,
+        time_zone: spec.get("timeZone").filled().unwrap_or("UTC").to_owned(),
+        overlap: match spec.get("concurrencyPolicy").str() {
+            "Forbid" => Overlap::Skip,
+            "Replace" => Overlap::Replace,
+            _ => Overlap::Allow,
+        },
+        catch_up: match spec.get("startingDeadlineSeconds").count() {
+            Some(..=60) => CatchUp::None,
+            Some(_) | None => CatchUp::Last,
+        },
+    });
+}

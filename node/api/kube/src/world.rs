@@ -1,0 +1,82 @@
+//! All objects at one moment, for a translation that needs other objects than its own.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use swarm_model::service::ServiceSpec;
+
+use crate::finding::{Finding, MISSING};
+use crate::names::Key;
+use crate::object::Object;
+use crate::state::State;
+use crate::value::At;
+
+/// The kinds that have pods.
+pub(crate) const WORKLOADS: [&str; 8] = [
+    "CronJob",
+    "DaemonSet",
+    "Deployment",
+    "Job",
+    "Pod",
+    "ReplicaSet",
+    "ReplicationController",
+    "StatefulSet",
+];
+
+/// See the module.
+pub(crate) struct World<'a> {
+    pub(crate) objects: BTreeMap<&'a Key, &'a Object>,
+    pub(crate) state: &'a State,
+    pub(crate) findings: RefCell<Vec<Finding>>,
+}
+
+impl<'a> World<'a> {
+    /// Of objects with the same key, the last one counts.
+    pub(crate) fn new(objects: &[&'a Object], state: &'a State) -> Self {
+        let objects = objects.iter().map(|object| (&object.key, *object)).collect();
+        Self { objects, state, findings: RefCell::default() }
+    }
+
+    /// The objects of these kinds in a namespace.
+    pub(crate) fn all(&self, kinds: &[&str], namespace: &str) -> Vec<At<'_>> {
+        let is_meant = |key: &Key| kinds.contains(&key.kind.as_str()) && key.namespace == namespace;
+        let objects = self.objects.values().filter(|object| is_meant(&object.key));
+        objects.map(|object| At::root(object, &self.findings)).collect()
+    }
+
+    /// The object of this kind that the field `name` refers to. If it is missing and not optional, the field is
+    /// refused.
+    pub(crate) fn find(&self, kind: &str, name: &At<'_>, is_optional: bool) -> Option<At<'_>> {
+        let namespace = name.key().namespace.clone();
+        let key = Key { kind: kind.to_owned(), namespace, name: name.filled()?.to_owned() };
+        let found = self.objects.get(&key).map(|object| At::root(object, &self.findings));
+        if found.is_none() && !is_optional {
+            name.refuse(format!("needs {}: {MISSING}", key.title()));
+        }
+        found
+    }
+
+    /// The service of a workload as it is in the cluster.
+    pub(crate) fn live(&self, key: &Key) -> Option<&'a ServiceSpec> {
+        let name = key.native();
+        self.state.services.iter().find(|service| service.name == name)
+    }
+}
+
+/// The metadata and the spec of a workload's pods.
+pub(crate) fn template<'a>(root: &At<'a>) -> At<'a> {
+    match root.key().kind.as_str() {
+        "Pod" => root.clone(),
+        "CronJob" => root.get("spec.jobTemplate.spec.template"),
+        _ => root.get("spec.template"),
+    }
+}
+
+/// The labels of a workload's pods.
+pub(crate) fn pod_labels(root: &At<'_>) -> BTreeMap<String, String> {
+    let mut labels = template(root).get("metadata.labels").map();
+    if root.key().kind == "Job" {
+        labels.insert("job-name".to_owned(), root.key().name.clone());
+    }
+    labels
+}

@@ -1,0 +1,92 @@
+//! Mounts with a special meaning: those of companions, directories that they share, and environment variables.
+
+use std::path::Path;
+
+use swarm_model::companion::{COMPANIONS, VARIABLES};
+
+use super::contents;
+use super::spec::{Mount, Source};
+
+/// A relative source of a bind mount that starts with this is an empty directory that all containers of the task
+/// share. It is removed with the task.
+pub const SHARED: &str = "shared-";
+
+/// Whether the source of a bind mount is a directory of [`SHARED`], relative to that of the container.
+pub(super) fn is_shared(path: &Path) -> bool {
+    let name = path.strip_prefix("..").unwrap_or(path).to_str();
+    name.is_some_and(|name| name.starts_with(SHARED) && !name.contains('/'))
+}
+
+/// Whether a mount is only listed here for a companion.
+pub(super) fn is_foreign(mount: &Mount) -> bool {
+    mount.target.starts_with(COMPANIONS)
+}
+
+/// The mounts of the companion whose targets have this start, as it sees them.
+pub(crate) fn mounts_below(mounts: &[Mount], start: &str) -> Vec<Mount> {
+    let own = |mount: &Mount| {
+        let target = mount.target.strip_prefix(start).filter(|rest| rest.starts_with('/'))?;
+        let mut source = mount.source.clone();
+        if let Source::Bind { path, .. } = &mut source
+            && is_shared(path)
+        {
+            // The directory of a companion is in that of its task.
+            *path = Path::new("..").join(&path);
+        }
+        Some(Mount { target: target.to_owned(), source })
+    };
+    mounts.iter().filter_map(own).collect()
+}
+
+/// Arguments and environment with the variables that are files. This process must be in the container.
+pub(crate) fn with_variables(
+    mounts: &[Mount],
+    arguments: &[String],
+    env: &[(String, String)],
+) -> (Vec<String>, Vec<(String, String)>) {
+    let files = mounts.iter().filter(|mount| matches!(mount.source, Source::File { .. }));
+    let read = |mount: &Mount| {
+        let name = mount.target.strip_prefix(VARIABLES)?.to_owned();
+        let value = contents::read(&mount.target).unwrap_or_default();
+        Some((name, String::from_utf8_lossy(&value).into_owned()))
+    };
+    let variables: Vec<(String, String)> = files.filter_map(read).collect();
+    let others = env.iter().filter(|(name, _)| variables.iter().all(|(own, _)| own != name));
+    let mut env: Vec<_> =
+        others.map(|(name, text)| (name.clone(), replaced(text, &variables))).collect();
+    let arguments = arguments.iter().map(|text| replaced(text, &variables)).collect();
+    env.extend(variables);
+    (arguments, env)
+}
+
+/// The text with the value of each variable in place of `$(NAME)`. Values are not searched again.
+fn replaced(text: &str, variables: &[(String, String)]) -> String {
+    let mut parts = text.split("$(");
+    let mut out = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let found = variables
+            .iter()
+            .find_map(|(name, value)| Some([value, part.strip_prefix(name)?.strip_prefix(')')?]));
+        out.extend(found.unwrap_or(["$(", part]));
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_variables_are_replaced_and_only_once() {
+        let variables =
+            [("A", "$(B)"), ("B", "b")].map(|(name, value)| (name.into(), value.into()));
+        assert_eq!(replaced("$(A) $(B)$(AB) $(date) $(", &variables), "$(B) b$(AB) $(date) $(");
+    }
+
+    #[test]
+    fn a_companion_gets_only_its_own_mounts() {
+        let mount = |target: &str| Mount { target: target.to_owned(), source: Source::Own {} };
+        let all = ["/data", "/.swarm/containers/a/data", "/.swarm/containers/ab/logs"].map(mount);
+        assert_eq!(mounts_below(&all, "/.swarm/containers/a"), [mount("/data")]);
+    }
+}

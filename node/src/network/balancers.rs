@@ -1,0 +1,105 @@
+//! The names, virtual addresses and published ports of balancers, computed from the replica. Pure.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddrV4;
+
+use swarm_model::address::Holder;
+use swarm_model::balancer::BalancerSpec;
+use swarm_model::endpoint::EndpointMode;
+use swarm_model::id::{ObjectId, TaskId};
+use swarm_model::task::Task;
+use swarm_model::view::View;
+use swarm_network::topology::{Endpoint, PublishedPort, Service, Topology};
+
+use super::hostname;
+
+/// Adds the balancers to a topology that has the networks and tasks. `is_ready` says whether a task can serve.
+pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task) -> bool) {
+    let mut names: BTreeMap<ObjectId, Vec<Service>> = BTreeMap::new();
+    for (id, spec) in view.balancers() {
+        let network = view.networks().find(|(_, it)| it.name.as_str() == spec.network);
+        let Some((network, _)) = network else { continue };
+        let members = members(view, network, spec, is_ready);
+        // If no task is ready, all of them count: one may still answer.
+        let has_ready = members.iter().any(|(_, task)| task.is_ready);
+        let lead = |protocol, published, target| {
+            let tasks = members.iter().filter(|(_, task)| task.is_ready || !has_ready);
+            let targets = tasks.map(|(_, task)| SocketAddrV4::new(task.address, target)).collect();
+            PublishedPort { protocol, published, is_reserved: true, balance: spec.balance, targets }
+        };
+        let address = view.addresses.get(&(network, Holder::Balancer(id))).copied();
+        let address = address.filter(|_address| spec.mode == EndpointMode::Vip);
+        for port in &spec.ports {
+            let forward = lead(port.protocol, port.port, port.target_port);
+            topology.forwards.extend(address.map(|address| (address, forward)));
+        }
+        for port in spec.published() {
+            // Tasks that end may still have a port that their service has given up.
+            topology
+                .ports
+                .retain(|it| (it.protocol, it.published) != (port.protocol, port.published));
+            topology.ports.push(lead(port.protocol, port.published, port.target));
+            for (task, _) in &members {
+                let local = topology.tasks.get_mut(task);
+                local.into_iter().for_each(|it| it.ports.push((port.protocol, port.target)));
+            }
+        }
+        let tasks = members.into_iter().map(|(_, task)| task).collect();
+        names.entry(network).or_default().extend(names_of(spec, address, tasks));
+    }
+    for (id, network) in &mut topology.networks {
+        // The name of a task's address is that from the last entry, which is its service.
+        network.services.splice(..0, names.remove(id).unwrap_or_default());
+    }
+}
+
+/// The running tasks that a balancer selects.
+fn members(
+    view: &View,
+    network: ObjectId,
+    spec: &BalancerSpec,
+    is_ready: &dyn Fn(&Task) -> bool,
+) -> Vec<(TaskId, Endpoint)> {
+    let tasks =
+        view.tasks.values().filter(|task| task.status.runs() && spec.selects(&task.template));
+    let member = |task: &Task| {
+        let endpoint = Endpoint {
+            slot: task.slot.to_string(),
+            address: *view.addresses.get(&(network, Holder::Task(task.id)))?,
+            is_ready: spec.include_unready || is_ready(task),
+            hostname: hostname::of(view, task).filter(|_name| spec.mode == EndpointMode::Dnsrr),
+        };
+        Some((task.id, endpoint))
+    };
+    tasks.filter_map(|task| member(task)).collect()
+}
+
+/// The name of a balancer. Without a virtual address, each task that has a host name gets one below it.
+fn names_of(
+    spec: &BalancerSpec,
+    address: Option<std::net::Ipv4Addr>,
+    tasks: Vec<Endpoint>,
+) -> Vec<Service> {
+    let host = spec.hostname.as_deref().unwrap_or(spec.name.as_str());
+    let port = |it: &swarm_model::balancer::BalancerPort| {
+        (it.protocol, if address.is_some() { it.port } else { it.target_port })
+    };
+    let entry = |name: String, tasks: Vec<Endpoint>| Service {
+        name,
+        address,
+        aliases: Vec::new(),
+        balance: spec.balance,
+        tasks,
+        ports: spec.ports.iter().map(port).collect(),
+    };
+    if address.is_some() {
+        // Only its ports lead to tasks.
+        return vec![entry(host.to_owned(), Vec::new())];
+    }
+    let own = |task: &Endpoint| {
+        Some(entry(format!("{}.{host}", task.hostname.as_ref()?), vec![task.clone()]))
+    };
+    let mut names: Vec<Service> = tasks.iter().filter_map(own).collect();
+    names.push(entry(host.to_owned(), tasks));
+    names
+}

@@ -1,0 +1,121 @@
+//! Balancers: names and virtual addresses that lead to the containers with certain labels, in any services.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::endpoint::{Balance, EndpointMode};
+use crate::kind::Named;
+use crate::labels::validate_labels;
+use crate::name::Name;
+use crate::port::{PORTS_MAX, Port, Protocol, PublishMode};
+use crate::spec_error::SpecError;
+
+/// The longest host name: it leaves room for the names of a task and of the network.
+const HOSTNAME_MAX: usize = 160;
+
+/// The spec of a balancer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct BalancerSpec {
+    /// Unique among balancers.
+    pub name: Name,
+    /// For people and filters.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// The name of its network.
+    pub network: String,
+    /// Its name in the network; its own name when unset.
+    #[serde(default)]
+    pub hostname: Option<String>,
+    /// The labels that a container must have, like {"app": "web"}.
+    pub selector: BTreeMap<String, String>,
+    /// Its ports, like [{"Port": 80, "TargetPort": 8080, "PublishedPort": 30080}].
+    #[serde(default)]
+    pub ports: Vec<BalancerPort>,
+    /// Whether its name has one virtual address (vip) or the addresses of the tasks (dnsrr).
+    #[serde(default)]
+    pub mode: EndpointMode,
+    /// How a connection gets a task: random, client or near.
+    #[serde(default)]
+    pub balance: Balance,
+    /// Whether tasks that are not ready get connections, too.
+    #[serde(default)]
+    pub include_unready: bool,
+}
+
+/// A port of a balancer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct BalancerPort {
+    /// Its protocol.
+    #[serde(default)]
+    pub protocol: Protocol,
+    /// The port of the virtual address.
+    pub port: u16,
+    /// The port on which the containers listen.
+    pub target_port: u16,
+    /// A port on which all nodes answer as well.
+    #[serde(default)]
+    pub published_port: Option<u16>,
+}
+
+impl BalancerSpec {
+    /// The ports on which all nodes answer.
+    pub fn published(&self) -> impl Iterator<Item = Port> {
+        self.ports.iter().filter_map(|it| {
+            let (protocol, target) = (it.protocol, it.target_port);
+            Some(Port {
+                protocol,
+                target,
+                published: it.published_port?,
+                mode: PublishMode::Ingress,
+            })
+        })
+    }
+}
+
+impl Named for BalancerSpec {
+    const ABOUT: &'static str = "names and ports that lead to the containers with certain labels\n\n\
+        `swarm apply` creates a balancer for each Service of Kubernetes.";
+
+    fn name(&self) -> &Name {
+        &self.name
+    }
+
+    fn labels(&self) -> &BTreeMap<String, String> {
+        &self.labels
+    }
+
+    fn validate(&self) -> Result<(), SpecError> {
+        if self.selector.is_empty() {
+            return Err(SpecError::new("Selector", "needs at least one label"));
+        }
+        validate_labels("Selector", &self.selector)?;
+        let is_host = |name: &String| {
+            name.len() <= HOSTNAME_MAX && name.split('.').all(|part| part.parse::<Name>().is_ok())
+        };
+        if !self.hostname.iter().all(is_host) {
+            return Err(SpecError::new("Hostname", "is not a host name like db.shop"));
+        }
+        let refuse = |reason: String| Err(SpecError::new("Ports", reason));
+        if self.ports.len() > PORTS_MAX {
+            return refuse(format!("a balancer has at most {PORTS_MAX} ports"));
+        }
+        let (mut targets, mut published) = (BTreeMap::new(), BTreeSet::new());
+        for &BalancerPort { protocol, port, target_port, published_port } in &self.ports {
+            if port == 0 || target_port == 0 || published_port == Some(0) {
+                return refuse("a port is a number from 1 to 65535".to_owned());
+            }
+            if *targets.entry((protocol, port)).or_insert(target_port) != target_port {
+                return refuse(format!("port {port}/{protocol} has two targets"));
+            }
+            if let Some(twice) = published_port.filter(|it| !published.insert((protocol, *it))) {
+                return refuse(format!("port {twice}/{protocol} is published twice"));
+            }
+        }
+        validate_labels("Labels", &self.labels)
+    }
+}

@@ -1,0 +1,64 @@
+//! Balancers: their networks, virtual addresses and published ports.
+
+use swarm_model::address::Holder;
+use swarm_model::balancer::BalancerSpec;
+use swarm_model::id::ObjectId;
+use swarm_model::kind::Kind;
+use swarm_model::object::{Declaration as _, ObjectSpec};
+use swarm_model::outcome::Rejection;
+use swarm_model::port::Port;
+use swarm_model::spec_error::SpecError;
+
+use super::Change;
+
+impl Change<'_> {
+    /// Checks a new or changed balancer, and gives it an address. Other objects need nothing.
+    pub(super) fn place_balancer(
+        &mut self,
+        id: ObjectId,
+        spec: &ObjectSpec,
+    ) -> Result<(), Rejection> {
+        let Some(spec) = BalancerSpec::of(spec) else { return Ok(()) };
+        let network = self.view.networks().find(|(_, it)| it.name.as_str() == spec.network);
+        let missing =
+            || Rejection::NotFound { kind: Kind::Network, reference: spec.network.clone() };
+        let (network, _) = network.ok_or_else(missing)?;
+        let ports: Vec<Port> = spec.published().collect();
+        self.check_ports_of_services(None, &ports)?;
+        self.check_ports_of_balancers(Some(id), Kind::Balancer, &ports)?;
+        if !self.view.addresses.contains_key(&(network, Holder::Balancer(id))) {
+            self.forget_addresses(Holder::Balancer(id));
+            self.give(network, Holder::Balancer(id));
+        }
+        Ok(())
+    }
+
+    /// Refuses ports of an object of this kind that a balancer other than `own` has published.
+    pub(super) fn check_ports_of_balancers(
+        &self,
+        own: Option<ObjectId>,
+        kind: Kind,
+        ports: &[Port],
+    ) -> Result<(), Rejection> {
+        for port in ports {
+            let mut others = self.view.balancers().filter(|(id, _)| Some(*id) != own);
+            if let Some((_, other)) =
+                others.find(|(_, it)| it.published().any(|it| port.excludes(&it)))
+            {
+                let (port, name) = (port.host(), &other.name);
+                let reason =
+                    format!("port {port} is in use by balancer {name}: choose another one");
+                return Err(Rejection::Invalid { kind, error: SpecError::new("Ports", reason) });
+            }
+        }
+        Ok(())
+    }
+
+    /// The balancers in an object, if it is a network, for messages.
+    pub(super) fn balancers_in(&self, spec: &ObjectSpec) -> Vec<String> {
+        let is_in =
+            |it: &BalancerSpec| spec.kind() == Kind::Network && it.network == spec.name().as_str();
+        let inside = self.view.balancers().filter(|(_, it)| is_in(it));
+        inside.map(|(_, it)| format!("balancer {}", it.name)).collect()
+    }
+}
