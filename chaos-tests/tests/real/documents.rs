@@ -252,6 +252,23 @@ async fn the_page_on_images_shows_what_happens() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_page_on_builds_shows_what_happens() -> Result<()> {
+    if !can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let expected = [
+        "HELLO FROM THE BUILD 1\n",
+        "stdin:2: RUN cat /missing: exit code 1",
+        "exit 1: a step has failed",
+        "[3] cached",
+        "| the token has 10 bytes",
+        "HELLO FROM THE BUILD 3\n",
+        "service shop_web unchanged",
+    ];
+    page_says("build", &expected).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_page_on_containers_shows_what_happens() -> Result<()> {
     if !can_run() {
         return skip("containers need root, and their image /bin/busybox");

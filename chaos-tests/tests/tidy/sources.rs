@@ -53,8 +53,14 @@ const OWNED: [(&[&str], &[&str]); 11] = [
 const FREE_IN_TESTS: [&str; 3] = ["println!", "std::process::Command", "tokio::spawn"];
 
 /// Directories without async, clocks, randomness, I/O and maps with random order.
-const PURE: [&str; 3] = ["state/model/src/", "node/control/src/", "state/src/machine/"];
-const IMPURE: [&str; 14] = [
+const PURE: [&str; 5] = [
+    "state/model/src/",
+    "node/control/src/",
+    "node/build/src/dockerfile/",
+    "node/build/src/plan/",
+    "state/src/machine/",
+];
+const IMPURE: [&str; 16] = [
     "async",
     "await",
     "tokio::",

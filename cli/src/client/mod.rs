@@ -2,14 +2,17 @@
 //!
 //! Writes carry an idempotency key. After a lost connection a write is sent again and still applied only once.
 
+mod build;
 mod connection;
 mod endpoint;
 mod feed;
 mod refusal;
+mod relay;
 mod session;
 mod stream;
 mod transfer;
 
+pub(crate) use build::Producer;
 pub(crate) use endpoint::{Endpoint, encode};
 pub(crate) use session::{Session, lost};
 pub(crate) use stream::Lines;
@@ -26,6 +29,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarm_model::id::RequestId;
 use swarm_net::task::TaskGroup;
+use swarm_node::api::json;
 use swarm_node::api::types::Written;
 use tokio::time::{Instant, sleep};
 
@@ -281,7 +285,7 @@ fn target(path: &str, query: Query<'_>) -> String {
 
 fn decode<T: DeserializeOwned>(body: &Bytes) -> Result<T, Failure> {
     let text: &[u8] = if body.is_empty() { b"null" } else { body };
-    serde_json::from_slice(text).map_err(|error| {
+    json::from_slice(text).map_err(|error| {
         let hint = "the node may run another version of swarm (compare with `swarm version`)";
         Failure::failed(format!("the node's answer is not understood: {error}; {hint}"))
     })

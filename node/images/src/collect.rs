@@ -3,7 +3,7 @@
 //! An image is needed if it has a tag, if a service may start it or return to it ([`Images::pin`]), if a task
 //! runs on it ([`Tasks`](crate::Tasks)), or if it is being started or pulled (leases). Needed images stay even
 //! if disk space is low. Unneeded ones are then removed earlier, and so are blobs that a registry can send
-//! again.
+//! again. The cached steps of builds stay for a week, or until space is low.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,6 +14,7 @@ use rustix::fs::{StatVfs, statvfs};
 use serde::{Deserialize, Serialize};
 use swarm_file::FILES_SHARE;
 
+use crate::build::CACHE_AGE;
 use crate::contents::stacked;
 use crate::error::Lack;
 use crate::manifest::Descriptor;
@@ -226,7 +227,12 @@ impl Images {
     fn sweep(&self, reach: Reach<'_>) -> Result<Freed, Error> {
         // No lease can be taken in the meantime.
         let leased = self.leases().held();
-        let needed = self.needed(leased.keys().copied())?;
+        let mut needed = self.needed(leased.keys().copied())?;
+        needed.parts.extend(match reach {
+            Reach::Older(than) => self.forget_steps(Some(than + AGE_MIN - CACHE_AGE)),
+            Reach::All => self.forget_steps(None),
+            Reach::Only(_) => Vec::new(),
+        });
         let (mut freed, mut gone) = (Freed::default(), Vec::new());
         for (digest, path) in self.blobs().files()? {
             if !needed.parts.contains(&digest) && reach.has(Some(digest), &path) {

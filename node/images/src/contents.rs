@@ -19,6 +19,14 @@ pub(crate) fn stacked(diff_ids: &[Digest]) -> impl Iterator<Item = (Digest, Dige
     })
 }
 
+/// Refuses more different layers than the kernel can stack.
+pub(crate) fn check_count(diff_ids: impl Iterator<Item = Digest>) -> Result<(), Error> {
+    match diff_ids.collect::<BTreeSet<_>>().len() {
+        count if count > LAYERS_MAX => Err(Error::TooManyLayers { count, most: LAYERS_MAX }),
+        _few => Ok(()),
+    }
+}
+
 fn read_config(digest: Digest, bytes: &[u8]) -> Result<ConfigFile, Error> {
     serde_json::from_slice(bytes).map_err(|error| {
         let why = format!("it is not for a container image: {error}");
@@ -83,10 +91,7 @@ impl Images {
             let digest = manifest.config.digest;
             return Err(Error::BadDocument { what: "configuration", digest, why });
         }
-        let count = diff_ids.iter().collect::<BTreeSet<_>>().len();
-        if count > LAYERS_MAX {
-            return Err(Error::TooManyLayers { count, most: LAYERS_MAX });
-        }
+        check_count(diff_ids.iter().copied())?;
         Ok(config)
     }
 

@@ -107,7 +107,7 @@ impl From<Digest> for String {
 }
 
 /// Computes the digest of data that arrives in parts.
-pub(crate) struct Hasher(Context);
+pub struct Hasher(Context);
 
 impl fmt::Debug for Hasher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -116,16 +116,36 @@ impl fmt::Debug for Hasher {
 }
 
 impl Hasher {
-    pub(crate) fn new() -> Self {
+    /// A hasher without data.
+    pub fn new() -> Self {
         Self(Context::new(&SHA256))
     }
 
-    pub(crate) fn update(&mut self, part: &[u8]) {
+    /// Adds the next part.
+    pub fn update(&mut self, part: &[u8]) {
         self.0.update(part);
     }
 
-    pub(crate) fn finish(self) -> Digest {
+    /// The digest of all parts.
+    pub fn finish(self) -> Digest {
         Digest::from_ring(self.0.finish())
+    }
+}
+
+impl Default for Hasher {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl io::Write for Hasher {
+    fn write(&mut self, part: &[u8]) -> io::Result<usize> {
+        self.update(part);
+        Ok(part.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

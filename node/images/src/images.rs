@@ -145,6 +145,14 @@ impl Images {
         self.registries().check(registry, login).await
     }
 
+    /// The content at an address with HTTP or HTTPS. No login is sent.
+    ///
+    /// # Errors
+    /// Why the server has not provided it.
+    pub async fn download(&self, url: &str) -> std::io::Result<crate::Chunks> {
+        self.registries().download(url).await
+    }
+
     pub(crate) fn arrivals(&self) -> &Arrivals {
         &self.0.arrivals
     }
@@ -230,8 +238,21 @@ impl Images {
         lease.add(digest);
         let (_digest, manifest) = self.own_manifest(digest)?;
         let config = self.config(digest, &manifest)?;
+        let (layers, root) =
+            self.stack(&manifest.layers, &config.rootfs.diff_ids, &mut lease, open)?;
+        Ok(Unpacked { digest, layers, root, config: config.config, lease })
+    }
+
+    /// Unpacks layers, the lowest one first. Returns their directories, the top one first.
+    pub(crate) fn stack<R: Read + Send>(
+        &self,
+        blobs: &[Descriptor],
+        diff_ids: &[Digest],
+        lease: &mut Lease,
+        open: impl Fn(&Descriptor) -> Result<R, Error>,
+    ) -> Result<(Vec<PathBuf>, Root), Error> {
         let (mut stack, mut root): (Vec<Layer>, _) = (Vec::new(), Root::default());
-        for (blob, (diff_id, on)) in manifest.layers.iter().zip(stacked(&config.rootfs.diff_ids)) {
+        for (blob, (diff_id, on)) in blobs.iter().zip(stacked(diff_ids)) {
             let layer = loop {
                 let unpacked = self.layers().unpack(diff_id, on, &stack, || open(blob));
                 let layer = unpacked.map_err(|error| self.examined(blob.digest, error))?;
@@ -253,7 +274,6 @@ impl Images {
             stack.retain(|other| other.number != layer.number);
             stack.push(layer);
         }
-        let layers = stack.into_iter().rev().map(|layer| layer.path).collect();
-        Ok(Unpacked { digest, layers, root, config: config.config, lease })
+        Ok((stack.into_iter().rev().map(|layer| layer.path).collect(), root))
     }
 }

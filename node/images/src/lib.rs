@@ -9,6 +9,7 @@
 //! the rest.
 
 mod archive;
+pub mod build;
 mod collect;
 mod config;
 mod contents;
@@ -23,6 +24,7 @@ mod manifest;
 mod platform;
 mod pull;
 mod push;
+mod receive;
 mod reference;
 mod registry;
 mod scrub;
@@ -53,5 +55,5 @@ pub use tasks::{InUse, Tasks};
 
 /// Files in tar archives with their metadata, for other crates.
 pub mod files {
-    pub use crate::layer::{Attributes, DEPTH_MAX, EXTENTS_MAX, Extents, unpack_files as unpack};
+    pub use crate::layer::{Attributes, DEPTH_MAX, EXTENTS_MAX, Extents, inflate, unpack_files as unpack};
 }

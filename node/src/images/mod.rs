@@ -4,6 +4,7 @@
 //! `swarm-images` has the store, the registries and all checks; this module makes other nodes available as
 //! sources.
 
+mod build;
 pub(crate) mod cluster;
 pub(crate) mod login;
 mod messages;
@@ -24,6 +25,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
+use swarm_build::Builder;
 use swarm_images::{
     Credentials, Digest, Error, Images, Login, Proxies, Pull, Reference, Settings, Source,
 };
@@ -40,11 +42,14 @@ pub(crate) use upkeep::needed;
 use self::messages::Named;
 use self::suspects::Suspects;
 use self::tasks::RunDirs;
+use crate::clock::SystemClock;
 
 /// How long to wait for a registry if a node has the image.
 const REGISTRY_PATIENCE: Duration = Duration::from_secs(5);
 /// The folder for images in a data directory.
 pub(crate) const DIR: &str = "images";
+/// The folder for running builds and their cache mounts.
+pub(crate) const BUILDS: &str = "builds";
 
 /// Access to the other nodes.
 pub(crate) trait Cluster: Send + Sync {
@@ -74,6 +79,7 @@ pub struct NodeImages(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     images: Images,
+    builder: Builder,
     cluster: Connection,
     suspects: Suspects,
 }
@@ -97,7 +103,7 @@ impl NodeImages {
     /// When the disk fails.
     pub fn open(data_dir: &Path) -> Result<Self, Box<Error>> {
         let cluster = Arc::default();
-        Self::of(Images::open(&data_dir.join(DIR), settings(data_dir, &cluster)), cluster)
+        Self::of(data_dir, Images::open(&data_dir.join(DIR), settings(data_dir, &cluster)), cluster)
     }
 
     /// Opens the images without writing to the disk. Containers can start from existing images. Other operations
@@ -108,12 +114,17 @@ impl NodeImages {
     pub fn open_read_only(data_dir: &Path, why: String) -> Result<Self, Box<Error>> {
         let cluster = Arc::default();
         let settings = settings(data_dir, &cluster);
-        Self::of(Images::open_read_only(&data_dir.join(DIR), settings, why), cluster)
+        Self::of(data_dir, Images::open_read_only(&data_dir.join(DIR), settings, why), cluster)
     }
 
-    fn of(opened: Result<Images, Error>, cluster: Connection) -> Result<Self, Box<Error>> {
+    fn of(
+        data_dir: &Path,
+        opened: Result<Images, Error>,
+        cluster: Connection,
+    ) -> Result<Self, Box<Error>> {
         let images = opened.map_err(Box::new)?;
-        Ok(Self(Arc::new(Inner { images, cluster, suspects: Suspects::default() })))
+        let builder = Builder::new(data_dir.join(BUILDS), images.clone(), Arc::new(SystemClock));
+        Ok(Self(Arc::new(Inner { images, builder, cluster, suspects: Suspects::default() })))
     }
 
     /// Connects this node's images with those of other nodes. Returns true for the first call; later ones have no
@@ -125,6 +136,11 @@ impl NodeImages {
     /// The images on this node.
     pub fn here(&self) -> &Images {
         &self.0.images
+    }
+
+    /// The builds on this node.
+    pub(crate) fn builder(&self) -> &Builder {
+        &self.0.builder
     }
 
     fn suspects(&self) -> &Suspects {

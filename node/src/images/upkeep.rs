@@ -19,6 +19,7 @@ const ROUNDS: u32 = 10;
 /// Runs until the daemon ends.
 pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
     let cancel = core.tasks.token();
+    images.builder().recover().await;
     for round in (0..ROUNDS).cycle() {
         if cancel.run_until_cancelled(sleep(PAUSE)).await.is_none() {
             return;
@@ -30,11 +31,12 @@ pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
             }
             continue;
         }
-        let (needed, store) = (needed(&core.consensus.view()), images.here().clone());
+        let (needed, images) = (needed(&core.consensus.view()), images.clone());
         let now = SystemTime::UNIX_EPOCH + Duration::from_millis(core.clock.now().as_millis());
         let collect = move || -> Result<_, Box<Error>> {
-            store.pin(&needed)?;
-            Ok(store.collect(now)?)
+            images.builder().collect(now);
+            images.here().pin(&needed)?;
+            Ok(images.here().collect(now)?)
         };
         match core.work.run(collect).await {
             Ok(freed) if freed.count > 0 => {

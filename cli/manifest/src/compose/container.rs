@@ -160,7 +160,7 @@ fn device(item: &Item) -> Result<DeviceMapping, Fault> {
 }
 
 /// The lines of `/etc/hosts`: `NAME:ADDRESS`, `NAME=ADDRESS`, or an object.
-fn hosts(item: &Item) -> Result<Vec<HostEntry>, Fault> {
+pub(super) fn hosts(item: &Item) -> Result<Vec<HostEntry>, Fault> {
     let mut pairs = Vec::new();
     if let Value::Fields(fields) = &item.value {
         for field in fields {

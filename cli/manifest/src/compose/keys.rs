@@ -20,6 +20,9 @@ pub(super) type Key = (&'static str, Effect);
 
 const LIMITS_ARE: &str = "the limits are `cpus`, `mem_limit` and `pids_limit`";
 const NOT_SHARED: &str = "it cannot be shared with other containers or the node";
+const OWN_CACHE: &str = "each node has its own cache of builds";
+const NO_PRIVILEGES: &str = "builds have no additional privileges";
+const NO_ATTESTATIONS: &str = "builds create no attestations";
 const HOOKS: &str = "use `swarm service update --pre` or `--post` after the deployment";
 
 /// At the top of a file.
@@ -43,8 +46,8 @@ pub(super) const SERVICE: &[Key] = &[
     (
         "build",
         Differs(
-            "images are not built here: `image` has to name one, or `STACK-SERVICE` has to exist, as \
-             `docker compose build` calls it",
+            "each deployment builds the image `STACK-SERVICE`. A service that also has `image` is built only \
+             with `--build` or `pull_policy: build`",
         ),
     ),
     ("cap_add", Same),
@@ -123,7 +126,7 @@ pub(super) const SERVICE: &[Key] = &[
     ("privileged", Same),
     ("profiles", Same),
     ("provider", Refused("nothing but containers is started")),
-    ("pull_policy", Differs("`--resolve-image` decides for all services")),
+    ("pull_policy", Differs("except for `build`, `--resolve-image` decides for all services")),
     ("pull_refresh_after", Without("`--resolve-image` decides for all services")),
     ("read_only", Same),
     ("restart", Differs("without it, containers are restarted, as in Docker Swarm")),
@@ -150,6 +153,37 @@ pub(super) const SERVICE: &[Key] = &[
     ("volumes", Same),
     ("volumes_from", Refused("name the same volumes in both services")),
     ("working_dir", Same),
+];
+
+/// In `services.NAME.build`.
+pub(super) const BUILD: &[Key] = &[
+    (
+        "additional_contexts",
+        Without("a build has one context, and `COPY --from` takes stages and images"),
+    ),
+    ("args", Same),
+    ("cache_from", Without(OWN_CACHE)),
+    ("cache_to", Without(OWN_CACHE)),
+    ("context", Differs("it has to be a directory")),
+    ("dockerfile", Same),
+    ("dockerfile_inline", Same),
+    ("entitlements", Without(NO_PRIVILEGES)),
+    ("extra_hosts", Same),
+    ("isolation", Without("only Windows has it")),
+    ("labels", Same),
+    ("network", Differs("it is `host` or `none`")),
+    ("no_cache", Same),
+    ("platforms", Differs("it has an effect only with one platform")),
+    ("privileged", Without(NO_PRIVILEGES)),
+    ("provenance", Without(NO_ATTESTATIONS)),
+    ("pull", Same),
+    ("sbom", Without(NO_ATTESTATIONS)),
+    ("secrets", Same),
+    ("shm_size", Without("use `RUN --mount=type=tmpfs,target=/dev/shm`")),
+    ("ssh", Without("builds get no SSH agent, so give them a key in `secrets`")),
+    ("tags", Same),
+    ("target", Same),
+    ("ulimits", Without("use `ulimit` in `RUN`")),
 ];
 
 /// In `services.NAME.deploy`.
@@ -317,9 +351,10 @@ mod tests {
     use super::*;
 
     /// The tables by the path of their keys.
-    const TABLES: [(&str, &[Key]); 20] = [
+    const TABLES: [(&str, &[Key]); 21] = [
         ("", FILE),
         ("services.*.", SERVICE),
+        ("services.*.build.", BUILD),
         ("services.*.configs.", FILE_USE),
         ("services.*.deploy.", DEPLOY),
         ("services.*.deploy.placement.", PLACEMENT),

@@ -4,6 +4,7 @@
 //! exists. Nothing in a file is dropped in silence: a key without effect gives a warning with its line. A key is
 //! refused if the file would mean something else without it. `keys` lists them all.
 
+mod build;
 mod command;
 mod container;
 mod dependencies;
@@ -51,6 +52,7 @@ use self::place::Notes;
 use self::section::Section;
 use self::variables::Variables;
 
+pub use self::build::Build;
 pub use self::host::Host;
 pub use self::place::{Fault, Place, Warning};
 
@@ -80,6 +82,8 @@ pub struct Stack {
     pub networks: Vec<NetworkSpec>,
     /// Its services.
     pub services: Vec<ServiceSpec>,
+    /// The images that its services build.
+    pub builds: Vec<Build>,
     /// What is different here, or has no effect.
     pub warnings: Vec<Warning>,
 }
@@ -107,7 +111,7 @@ pub fn translate(request: &Request<'_>, host: &dyn Host) -> Result<Stack, Error>
     let own = |name: &str| own(request.stack, host, name);
     let (file, variables) = load(request, host, &own, true, &mut notes);
     let scope = Scope { stack: request.stack, host, variables: &variables };
-    let stack = stack(&scope, &file, request.profiles, &mut notes);
+    let stack = stack(&scope, &file, request, &mut notes);
     match notes.faults.is_empty() {
         true => Ok(Stack { warnings: notes.warnings, ..stack }),
         false => Err(Error { faults: notes.faults }),
@@ -153,7 +157,8 @@ fn load<'a>(
 }
 
 /// The specs of the objects that `file` declares.
-fn stack(scope: &Scope<'_>, file: &Item, profiles: &BTreeSet<String>, notes: &mut Notes) -> Stack {
+fn stack(scope: &Scope<'_>, file: &Item, request: &Request<'_>, notes: &mut Notes) -> Stack {
+    let Request { profiles, folder, .. } = request;
     let top = Section::new(file, "", keys::FILE, notes);
     let services = top.read("services", notes, |item, _| item.fields()).unwrap_or_default();
     let services = services.iter().filter(|field| !field.name.starts_with("x-"));
@@ -176,7 +181,8 @@ fn stack(scope: &Scope<'_>, file: &Item, profiles: &BTreeSet<String>, notes: &mu
     let objects = scope.objects(&top, (&used("configs"), &used("secrets")), notes);
     let specs = active.iter().filter_map(|field| scope.service(field, &objects, &others, notes));
     let services = specs.collect();
-    created(objects, services)
+    let builds = active.iter().filter_map(|field| scope.build(field, file, folder, notes));
+    Stack { builds: builds.collect(), ..created(objects, services) }
 }
 
 /// The services, with the objects that they use and that do not exist outside of the stack.
@@ -204,6 +210,6 @@ fn created(objects: Objects, services: Vec<ServiceSpec>) -> Stack {
         networks: specs,
         volumes: stores,
         services,
-        warnings: Vec::new(),
+        ..Stack::default()
     }
 }

@@ -43,6 +43,9 @@ impl Folders {
             }
         }
         for service in objects(file, "services") {
+            if let Some(build) = field(&mut service.item, "build") {
+                each(build, |build| self.context(build));
+            }
             self.rewrite(&mut service.item, "env_file");
             self.rewrite(&mut service.item, "label_file");
             if let Some(options) = field(&mut service.item, "security_opt") {
@@ -68,6 +71,17 @@ impl Folders {
             field(item, "path").map(|path| &mut path.value)
         {
             *text = self.absolute(text);
+        }
+    }
+
+    /// Completes the context of a build, unless it is an address.
+    fn context(&self, build: &mut Item) {
+        if let Value::Word(text) | Value::Text(text) = &mut build.value {
+            if !text.contains("://") && !text.starts_with("git@") {
+                *text = self.absolute(text);
+            }
+        } else if let Some(context) = field(build, "context") {
+            self.context(context);
         }
     }
 

@@ -22,10 +22,6 @@ use super::ports::ports;
 use super::section::Section;
 use crate::duration;
 
-/// The warning about images with `build`.
-const NOT_BUILT: &str =
-    "images are not built here: these have to be in a registry, or loaded with `swarm image load`";
-
 /// The keys that fields of a spec come from, by a part of the field's name.
 const ORIGINS: [(&str, &str); 20] = [
     ("Mode", "deploy"),
@@ -91,22 +87,15 @@ impl Scope<'_> {
         Some(spec)
     }
 
-    /// The image of a service. An image that Docker Compose would build has the name that Docker Compose gives to
-    /// such images.
+    /// The image of a service. One that is only built has the name that Docker Compose gives to such images.
     fn image(&self, key: &str, service: &Section<'_>, notes: &mut Notes) -> Option<String> {
         let given = service.text("image", notes).filter(|image| !image.is_empty());
-        let build = service.item("build");
-        let (image, place) = match (given, build) {
-            (Some(image), None) => return Some(image),
-            (Some(image), Some(build)) => (image, build),
-            (None, Some(build)) => (format!("{}-{key}", self.stack).to_lowercase(), build),
-            (None, None) => {
-                notes.refuse(service.fault(service.place(), "it needs an image"));
-                return None;
-            }
-        };
-        notes.warn_about(&place.place, NOT_BUILT, &image);
-        Some(image)
+        let built = service.item("build").map(|_| format!("{}-{key}", self.stack).to_lowercase());
+        let image = given.or(built);
+        if image.is_none() {
+            notes.refuse(service.fault(service.place(), "it needs an image"));
+        }
+        image
     }
 
     fn template(

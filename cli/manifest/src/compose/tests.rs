@@ -116,9 +116,9 @@ const PROGRAM: &[(&str, &str, &str)] = &[
     ("volumes: ['data:/d:nocopy']", "@/Mounts/0/Source/Volume/Name", r#""shop_data""#),
     ("volumes: [/x:/d, 'data:/d/']", "@/Mounts/0/Source/Volume/Name", r#""shop_data""#),
     (
-        "tmpfs: /d:size=64m,mode=700",
+        "tmpfs: /d:size=64m,mode=700,noexec,uid=7",
         "@/Mounts/0/Source/Tmpfs",
-        r#"{"SizeBytes": 67108864, "Mode": 448}"#,
+        r#"{"SizeBytes": 67108864, "Mode": 448, "NoExec": true, "Uid": 7, "Gid": 0}"#,
     ),
     ("container_name: site", "@/Networks/0/Aliases", r#"["web", "site"]"#),
     ("attach: false\nexpose: [80]\nx-note: {a: b}", "@/Networks/0/Name", r#""shop_default""#),
@@ -247,7 +247,7 @@ fn what_is_different_is_said_with_its_line() {
         ("environment: {V: 1.10}", "1.10 is a number and becomes \"1.1\""),
         ("ports: ['127.0.0.1:80:80']", "not published"),
         ("network_mode: host\nports: [80]", "ports has no effect"),
-        ("build: .", "images are not built here"),
+        ("build: {cache_from: [a]}", "cache_from has no effect"),
         ("exclude_from_hc: true", "exclude_from_hc is unknown and has no effect"),
         ("command: a && b", "the command ends before &"),
         ("volumes: ['/var/run/docker.sock:/s.sock']", "only exists on nodes with a Docker engine"),
@@ -256,6 +256,24 @@ fn what_is_different_is_said_with_its_line() {
         let said: Vec<&str> = [said].into_iter().filter(|said| !said.is_empty()).collect();
         check(keys, "/Name", &any, &said);
     }
+}
+
+#[test]
+fn builds_have_complete_paths_and_their_secrets() {
+    let text = "services:\n  one: {build: ./one}\n  three: {image: a, build: {dockerfile: D}}\n  two:\n    \
+        build: {context: ../two, args: [OWN, NONE, A=b], secrets: [{source: key, target: id}, lost]}\n\
+        secrets: {key: {file: key.txt}}";
+    let stack = stack_of(&[("c.yaml", text), ("key.txt", "k")], &[]);
+    let [one, three, two] = &stack.builds[..] else { panic!("{stack:?}") };
+    assert_eq!((one.context.to_str(), one.is_needed), (Some("/shop/one"), true));
+    assert_eq!((three.file.as_deref(), three.is_needed), (Some(Path::new("/shop/D")), false));
+    assert_eq!(
+        (two.context.to_str(), json!(two.args)),
+        (Some("/two"), json!({"A": "b", "OWN": "own"}))
+    );
+    assert_eq!(two.secrets["id"].as_ref().unwrap().as_slice(), b"k");
+    assert!(two.secrets["lost"].as_ref().unwrap_err().contains("line 5: secret lost: declare it"));
+    assert!(stack.secrets.is_empty(), "the cluster does not get the secrets of builds");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! `swarm image`: manages the container images of a node.
 
+mod build;
 mod import;
 mod inspect;
 mod load;
@@ -15,6 +16,7 @@ mod transfer;
 
 use clap::Subcommand;
 
+pub(crate) use self::build::Request as BuildRequest;
 use crate::client::Client;
 use crate::exit::Failure;
 
@@ -27,6 +29,7 @@ use crate::exit::Failure;
     swarm image load -i app.tar\n  \
     swarm service create --name web --replicas 3 app:1")]
 pub(crate) enum Image {
+    Build(build::Build),
     Import(import::Import),
     Inspect(inspect::Inspect),
     Load(load::Load),
@@ -48,6 +51,7 @@ impl Image {
     /// When the node refuses or does not answer.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
+            Self::Build(command) => command.run(client).await,
             Self::Import(command) => command.run(client).await,
             Self::Inspect(command) => command.run(client).await,
             Self::Load(command) => command.run(client).await,

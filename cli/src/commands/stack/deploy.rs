@@ -4,6 +4,7 @@ use clap::{Args, ValueEnum};
 use swarm_model::meta::Revision;
 use swarm_model::name::Name;
 
+use super::builds::Builds;
 use super::sources::Sources;
 use crate::args::Global;
 use crate::client::Client;
@@ -18,7 +19,7 @@ use crate::output::format::Format;
 ///
 /// Creates missing services, networks, volumes, configs and secrets, changes those that differ, either all or
 /// none, and waits until the services run. If nothing differs, it changes nothing. Names begin with that of the
-/// stack, like shop_web.
+/// stack, like shop_web. Images of services with `build` and without `image` are built first.
 ///
 /// A mistake in a file is shown with its line, and changes nothing. So are keys without effect, as warnings.
 ///
@@ -49,6 +50,8 @@ pub(crate) struct Deploy {
 pub(crate) struct DeployOptions {
     #[command(flatten)]
     sources: Sources,
+    #[command(flatten)]
+    builds: Builds,
     /// Remove what the stack has and the files no longer declare, except volumes
     #[arg(long)]
     prune: bool,
@@ -113,7 +116,8 @@ impl DeployOptions {
         how: How<'_>,
         again: fn(Revision) -> String,
     ) -> Result<(), Failure> {
-        let request = self.sources.objects(&self.stack)?;
+        let (mut request, builds) = self.sources.objects(&self.stack)?;
+        self.builds.run(client, builds, &mut request.services, how.dry_run).await?;
         let pull = self.resolve_image == Resolve::Always;
         let switches = [("prune", self.prune), ("pull", pull), ("dry-run", how.dry_run)];
         let switches = switches.into_iter().filter(|(_, is_set)| *is_set);

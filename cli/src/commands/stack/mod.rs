@@ -2,6 +2,7 @@
 //!
 //! `swarm_manifest::compose` translates the files. The node compares and changes the result, as for `swarm apply`.
 
+mod builds;
 mod config;
 mod deploy;
 mod lookup;

@@ -22,7 +22,7 @@ pub use attributes::Attributes;
 pub(crate) use attributes::{set_sum, sum};
 pub(crate) use below::Below;
 pub use extents::{EXTENTS_MAX, Extents};
-pub(crate) use inflate::inflate;
+pub use inflate::inflate;
 pub use places::DEPTH_MAX;
 pub(crate) use tar::Members;
 pub(crate) use tree::Contents;

@@ -79,7 +79,7 @@ impl Job<'_> {
     }
 
     /// Downloads a document, or waits for another pull that does.
-    async fn document(&self, kind: Kind, digest: Digest) -> Result<(), Error> {
+    pub(super) async fn document(&self, kind: Kind, digest: Digest) -> Result<(), Error> {
         let arrival = self.images.arrivals().of(digest);
         let _turn = arrival.turn.lock().await;
         if self.images.blobs().size(digest).is_some() {

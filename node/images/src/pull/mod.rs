@@ -1,6 +1,7 @@
 //! Pulls an image: from other nodes, from mirrors, or from its registry.
 
 mod arrival;
+mod base;
 mod blob;
 mod documents;
 mod follow;

@@ -3,6 +3,7 @@
 mod address;
 mod challenge;
 mod credentials;
+mod download;
 mod exchange;
 mod fetch;
 mod helper;

@@ -247,7 +247,7 @@ impl BlobWriter<'_> {
         what: &'static str,
         expected: Option<Digest>,
     ) -> Result<(Digest, u64), Error> {
-        let found = std::mem::replace(&mut self.hasher, Hasher::new()).finish();
+        let found = std::mem::take(&mut self.hasher).finish();
         if let Some(expected) = expected.filter(|expected| *expected != found) {
             return Err(Error::Mismatch { what, expected, found });
         }

@@ -36,6 +36,11 @@ impl Lease {
             *self.leases.held().entry(digest).or_default() += 1;
         }
     }
+
+    /// Adds the digests of `other`.
+    pub(crate) fn extend(&mut self, other: &Self) {
+        other.digests.iter().for_each(|digest| self.add(*digest));
+    }
 }
 
 impl Drop for Lease {

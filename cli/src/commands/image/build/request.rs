@@ -1,0 +1,156 @@
+//! Reads the files of a build on this machine, sends them to the node, and shows the progress.
+
+use std::collections::VecDeque;
+use std::io::{self, Read as _, Write};
+use std::path::{Path, PathBuf};
+
+use swarm_build::{Dockerfile, Event, Ignore, Options, TEXT_MAX, decode, pack_context};
+
+use crate::client::{Client, Lines, Producer};
+use crate::commands::text_file;
+use crate::exit::{Exit, Failure};
+use crate::output::{self, escape};
+
+/// The files that are tried if none is given.
+const NAMES: [&str; 3] = ["Dockerfile", "dockerfile", "Containerfile"];
+/// Number of lines that a quiet build shows if it fails.
+const KEPT: usize = 50;
+
+/// A build.
+#[derive(Debug)]
+pub(crate) struct Request {
+    /// With a text, no Dockerfile is read.
+    pub(crate) options: Options,
+    /// A directory; `-` is stdin.
+    pub(crate) context: PathBuf,
+    pub(crate) file: Option<PathBuf>,
+}
+
+fn failure(error: swarm_build::Error) -> Failure {
+    match error {
+        swarm_build::Error::Invalid(why) => Failure::usage(why),
+        other => Failure::failed(other.to_string()),
+    }
+}
+
+fn is_stdin(path: &Path) -> bool {
+    path.as_os_str() == "-"
+}
+
+impl Request {
+    /// Builds the image and returns its id.
+    ///
+    /// # Errors
+    /// When the Dockerfile has a mistake, a file cannot be read, or a step fails.
+    pub(crate) async fn build(
+        mut self,
+        client: &Client,
+        is_quiet: bool,
+    ) -> Result<String, Failure> {
+        let context =
+            if is_stdin(&self.context) { self.read_stdin()? } else { self.read_directory()? };
+        if let Some(text) = &self.options.text {
+            // A mistake is then shown before the context is sent.
+            Dockerfile::parse(&self.options.file, text).map_err(failure)?;
+        }
+        let head = self.options.to_line();
+        let body = move |out: &mut dyn Write| {
+            out.write_all(&head)?;
+            context(out)
+        };
+        let (mut lines, mut kept) =
+            (client.send_body("/v1/images/build", Box::new(body)).await?, VecDeque::new());
+        let mut show = |text: String| match is_quiet {
+            true => {
+                kept.push_back(text);
+                kept.drain(..kept.len().saturating_sub(KEPT));
+            }
+            false => output::raw_error(format!("{text}\n").as_bytes()),
+        };
+        let built = follow(&mut lines, &mut show).await;
+        for text in kept.iter().filter(|_| built.is_err()) {
+            output::raw_error(format!("{text}\n").as_bytes());
+        }
+        built
+    }
+
+    /// Reads the Dockerfile and the rules for ignored files. Returns the writer of the context.
+    fn read_directory(&mut self) -> Result<Producer, Failure> {
+        let dir = self.context.clone();
+        if !dir.is_dir() {
+            let is_remote =
+                dir.to_str().is_some_and(|it| it.contains("://") || it.starts_with("git@"));
+            let hint = if is_remote { ": clone or download it first" } else { "" };
+            return Err(Failure::usage(format!(
+                "the context {} is no directory{hint}",
+                dir.display()
+            )));
+        }
+        let mut rules = vec![dir.join(".dockerignore"), dir.join(".containerignore")];
+        if self.options.text.is_none() {
+            let usual = || NAMES.iter().map(|name| dir.join(name)).find(|file| file.exists());
+            let file = self.file.clone().or_else(usual).ok_or_else(|| {
+                Failure::usage(format!("{} has no Dockerfile: name one with -f", dir.display()))
+            })?;
+            self.options.text = Some(decode(&text_file::bytes(&file)?));
+            self.options.file = match file.strip_prefix(".").unwrap_or(&file) {
+                stdin if is_stdin(stdin) => "stdin".to_owned(),
+                file => file.display().to_string(),
+            };
+            rules.insert(0, file.with_added_extension("dockerignore"));
+        }
+        let rules = rules.iter().find(|file| file.exists()).map(|file| text_file::bytes(file));
+        let ignore = Ignore::parse(&decode(&rules.transpose()?.unwrap_or_default()));
+        Ok(Box::new(move |out| pack_context(&dir, &ignore, out).map_err(failure)))
+    }
+
+    /// The same for stdin, which has an archive with the Dockerfile, or only a Dockerfile.
+    fn read_stdin(&mut self) -> Result<Producer, Failure> {
+        let mut start = Vec::new();
+        io::stdin().take(TEXT_MAX as u64 + 1).read_to_end(&mut start)?;
+        let is_packed =
+            start.starts_with(&[0x1f, 0x8b]) || start.starts_with(&[0x28, 0xb5, 0x2f, 0xfd]);
+        let is_archive = is_packed || start.get(257..262) == Some(b"ustar");
+        match (&self.file, is_archive) {
+            (Some(file), true) if !is_stdin(file) => self.options.file = file.display().to_string(),
+            (Some(_), _) => {
+                return Err(Failure::usage(
+                    "with the context -, -f names a file in the archive on stdin",
+                ));
+            }
+            (None, true) => {}
+            (None, false) => {
+                (self.options.file, self.options.text) = ("stdin".to_owned(), Some(decode(&start)));
+                let empty = tempfile::tempdir()?;
+                return Ok(Box::new(move |out| {
+                    pack_context(empty.path(), &Ignore::default(), out).map_err(failure)
+                }));
+            }
+        }
+        Ok(Box::new(move |out| Ok(io::copy(&mut start.chain(io::stdin()), out).map(drop)?)))
+    }
+}
+
+/// Passes the progress to `show` until the id of the image arrives.
+async fn follow(lines: &mut Lines, show: &mut dyn FnMut(String)) -> Result<String, Failure> {
+    while let Some(event) = lines.next().await? {
+        match event {
+            Event::Step { number, count, text } => {
+                show(format!("[{number}/{count}] {}", escape::one_line(&text)))
+            }
+            Event::Cached(number) => show(format!("[{number}] cached")),
+            Event::Output { number, text, .. } => {
+                // Progress bars go back to the start of their line.
+                let last = text.trim_end_matches('\r').rsplit('\r').next().unwrap_or_default();
+                show(format!("[{number}] | {}", escape::log_line(last)));
+            }
+            Event::Exited { .. } => {}
+            Event::Warning(text) => output::warning(&text),
+            Event::Done(id) => return Ok(id),
+        }
+    }
+    Err(Failure::new(
+        Exit::Unreachable,
+        "the daemon stopped before the image was complete: build it again",
+    ))
+}

@@ -1,0 +1,72 @@
+//! The values of the options of `swarm image build`.
+
+use std::net::IpAddr;
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::Path;
+
+use swarm_build::{SECRET_MAX, Secret};
+
+use crate::commands::text_file;
+use crate::exit::Failure;
+
+/// Where a secret comes from. With neither a file nor a variable, its id names a variable, or else a file.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct SecretSource {
+    id: String,
+    file: Option<String>,
+    variable: Option<String>,
+}
+
+/// Parses `id=ID,src=FILE` or `id=ID,env=NAME`.
+pub(super) fn secret(text: &str) -> Result<SecretSource, String> {
+    let (mut source, mut is_variable) = (SecretSource::default(), false);
+    for field in text.split(',') {
+        match field.split_once('=').unwrap_or((field, "")) {
+            ("id", id) => source.id = id.to_owned(),
+            ("src" | "source", file) => source.file = Some(file.to_owned()),
+            ("env", name) => source.variable = Some(name.to_owned()),
+            ("type", kind @ ("env" | "file")) => is_variable = kind == "env",
+            _ => return Err("write id=ID,src=FILE or id=ID,env=NAME".to_owned()),
+        }
+    }
+    if is_variable && source.variable.is_none() {
+        source.variable = source.file.take().or_else(|| Some(source.id.clone()));
+    }
+    if source.id.is_empty() { Err("it needs id=ID".to_owned()) } else { Ok(source) }
+}
+
+impl SecretSource {
+    /// Its id and its content.
+    pub(super) fn read(&self) -> Result<(String, Secret), Failure> {
+        let Self { id, file, variable } = self;
+        let value = std::env::var_os(variable.as_ref().unwrap_or(id));
+        let content = match (file, variable, value) {
+            (None, _, Some(value)) | (_, Some(_), Some(value)) => value.into_vec(),
+            (_, Some(name), None) => {
+                return Err(Failure::usage(format!("secret {id}: the variable {name} is not set")));
+            }
+            (file, None, _) => text_file::bytes(Path::new(file.as_ref().unwrap_or(id)))?,
+        };
+        if content.len() > SECRET_MAX {
+            return Err(Failure::usage(format!("secret {id} is larger than 500 KiB")));
+        }
+        Ok((id.clone(), Secret(content)))
+    }
+}
+
+/// The name and value of `--build-arg`; `None` for a name that the environment does not have.
+pub(super) fn argument(text: &str) -> Option<(String, String)> {
+    match text.split_once('=') {
+        Some((name, value)) => Some((name.to_owned(), value.to_owned())),
+        None => Some((text.to_owned(), std::env::var(text).ok()?)),
+    }
+}
+
+/// Parses `NAME:ADDRESS` or `NAME=ADDRESS`.
+pub(super) fn host(text: &str) -> Result<(String, IpAddr), String> {
+    let (name, address) = text.split_once(['=', ':']).unwrap_or_default();
+    let address = address.trim_matches(['[', ']']).parse().ok().filter(|_| !name.is_empty());
+    address
+        .map(|address| (name.to_owned(), address))
+        .ok_or_else(|| "write it like db:10.0.0.5".to_owned())
+}

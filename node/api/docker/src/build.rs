@@ -1,0 +1,199 @@
+//! `POST /build`: `docker build` without BuildKit.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use http::Method;
+use http_body_util::{BodyExt as _, BodyStream, StreamBody};
+use hyper::body::Frame;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use swarm_node::api::BodyError;
+use swarm_node::api::types::{BuildEvent, BuildOptions, ErrorBody, ImagesRemoved};
+
+use super::call::Call;
+use super::error::Error;
+use super::query::Query;
+use super::reply::{self, Reply};
+
+/// The parameters that have no effect. Clients send them with a zero or empty value if users do not set them.
+const IGNORED: [&str; 12] = [
+    "cachefrom",
+    "cgroupparent",
+    "cpuperiod",
+    "cpuquota",
+    "cpusetcpus",
+    "cpusetmems",
+    "cpushares",
+    "memory",
+    "memswap",
+    "shmsize",
+    "squash",
+    "ulimits",
+];
+
+/// Builds an image from the context in the body.
+///
+/// # Errors
+/// When the client wants BuildKit, a parameter or the Dockerfile is invalid, or the node refuses.
+pub(crate) async fn build(call: &mut Call) -> Result<Reply, Error> {
+    let options = options(&call.query)?;
+    let head = stream::iter([Ok::<_, BodyError>(Frame::data(Bytes::from(options.to_line())))]);
+    let body = StreamBody::new(head.chain(BodyStream::new(call.take_body()))).boxed_unsync();
+    let answer = call.node.stream(Method::POST, "/v1/images/build", &[], body).await?;
+    let is_set = |name: &&&str| {
+        !matches!(call.query.text(name), None | Some("0" | "null" | "[]" | "False" | "false"))
+    };
+    let ignored =
+        IGNORED.iter().filter(is_set).map(|name| format!("{name} has no effect on builds"));
+    let mut writer = Writer {
+        tags: options.tags,
+        is_quiet: call.query.flag("q"),
+        rest: Vec::new(),
+        exited: None,
+    };
+    let warnings: Vec<_> =
+        ignored.flat_map(|text| writer.event(BuildEvent::Warning(text))).map(line).collect();
+    let lines = answer.into_body().into_data_stream().flat_map(move |chunk| {
+        stream::iter(chunk.map_or_else(|error| vec![Err(error)], |chunk| writer.lines(&chunk)))
+    });
+    Ok(reply::stream("application/json", stream::iter(warnings).chain(lines)))
+}
+
+/// Removes the cache of builds. As with `swarm image prune`, images without a name are removed, too.
+///
+/// # Errors
+/// When the node refuses.
+pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
+    let removed: ImagesRemoved = call.node.post("/v1/images/prune", &[], &()).await?;
+    reply::ok(&json!({ "CachesDeleted": [], "SpaceReclaimed": removed.space_reclaimed }))
+}
+
+/// The refusal of BuildKit. buildx gets it when it looks for the container in which it would start one by itself.
+pub(crate) fn no_buildkit() -> Error {
+    Error::unsupported("BuildKit", ": set DOCKER_BUILDKIT=0, or use `swarm image build`")
+}
+
+fn options(query: &Query) -> Result<BuildOptions, Error> {
+    if query.text("version").is_some_and(|version| version != "1") {
+        return Err(no_buildkit());
+    }
+    if query.text("remote").is_some() {
+        return Err(Error::unsupported("a context at an address", ": clone or download it first"));
+    }
+    let no_network = match query.text("networkmode") {
+        None | Some("default" | "host" | "bridge") => false,
+        Some("none") => true,
+        Some(other) => {
+            return Err(Error::unsupported(
+                &format!("the network {other} for builds"),
+                ": use host or none",
+            ));
+        }
+    };
+    let host = |text: &str| {
+        let (name, address) = text.split_once([':', '=']).unwrap_or_default();
+        // Builds have the network of their node.
+        let address =
+            if address == "host-gateway" { "127.0.0.1" } else { address.trim_matches(['[', ']']) };
+        let address = address
+            .parse()
+            .map_err(|_no_address| Error::invalid(format!("{text} is not NAME:ADDRESS")))?;
+        Ok((name.to_owned(), address))
+    };
+    let args: BTreeMap<String, Option<String>> = document(query, "buildargs")?;
+    let text = |name| query.text(name).map(str::to_owned);
+    Ok(BuildOptions {
+        tags: query.texts("t").into_iter().map(str::to_owned).collect(),
+        // docker-py sends the content of a Dockerfile outside of the context as a second value.
+        file: query.texts("dockerfile").first().copied().unwrap_or_default().to_owned(),
+        target: text("target"),
+        args: args.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(),
+        labels: document(query, "labels")?,
+        platform: text("platform"),
+        no_cache: query.flag("nocache"),
+        pull: query.flag("pull"),
+        no_network,
+        hosts: query.texts("extrahosts").into_iter().map(host).collect::<Result<_, Error>>()?,
+        ..BuildOptions::default()
+    })
+}
+
+/// A parameter that is JSON.
+fn document<T: DeserializeOwned + Default>(query: &Query, name: &str) -> Result<T, Error> {
+    let parsed = serde_json::from_str::<Option<T>>(query.text(name).unwrap_or("null"));
+    parsed
+        .map(Option::unwrap_or_default)
+        .map_err(|why| Error::invalid(format!("the parameter {name}: {why}")))
+}
+
+fn line(message: Value) -> Result<Bytes, BodyError> {
+    Ok(format!("{message}\r\n").into())
+}
+
+/// Translates the lines of the native API. Clients look for the words of Docker's old builder.
+struct Writer {
+    tags: Vec<String>,
+    is_quiet: bool,
+    /// The start of a line whose end has not arrived.
+    rest: Vec<u8>,
+    /// The first command that has failed, and its exit code.
+    exited: Option<(String, i32)>,
+}
+
+impl Writer {
+    fn lines(&mut self, chunk: &[u8]) -> Vec<Result<Bytes, BodyError>> {
+        self.rest.extend(chunk);
+        let end = self.rest.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+        let whole: Vec<u8> = self.rest.drain(..end).collect();
+        let messages = |text: &[u8]| match serde_json::from_slice(text) {
+            Ok(event) => self.event(event),
+            Err(why) => {
+                let refusal = serde_json::from_slice::<ErrorBody>(text);
+                let message = refusal.map_or_else(|_unknown| why.to_string(), |it| it.message);
+                vec![self.failure(message)]
+            }
+        };
+        whole.split_inclusive(|byte| *byte == b'\n').flat_map(messages).map(line).collect()
+    }
+
+    fn failure(&self, message: String) -> Value {
+        let Some((command, code)) = &self.exited else {
+            return json!({ "error": message, "errorDetail": { "message": message } });
+        };
+        let start = message.strip_suffix(&format!(": exit code {code}")).unwrap_or(&message);
+        let message = format!("{start}: The command '{command}' returned a non-zero code: {code}");
+        json!({ "error": message, "errorDetail": { "code": code, "message": message } })
+    }
+
+    fn event(&mut self, event: BuildEvent) -> Vec<Value> {
+        let say = |text: String| json!({ "stream": text + "\n" });
+        match event {
+            BuildEvent::Done(id) if self.is_quiet => vec![say(id)],
+            BuildEvent::Exited { command, code } => {
+                self.exited.get_or_insert((command.join(" "), code));
+                Vec::new()
+            }
+            _ if self.is_quiet => Vec::new(),
+            BuildEvent::Step { number, count, text } => {
+                vec![say(format!("Step {number}/{count} : {text}"))]
+            }
+            BuildEvent::Cached(_number) => vec![say(" ---> Using cache".to_owned())],
+            BuildEvent::Output { text, is_stderr: true, .. } => {
+                vec![json!({ "stream": format!("\u{1b}[91m{text}\n\u{1b}[0m") })]
+            }
+            BuildEvent::Output { text, .. } => vec![say(text)],
+            BuildEvent::Warning(text) => vec![say(format!("[Warning] {text}"))],
+            BuildEvent::Done(id) => {
+                let short: String = id.trim_start_matches("sha256:").chars().take(12).collect();
+                let built =
+                    [json!({ "aux": { "ID": id } }), say(format!("Successfully built {short}"))];
+                built
+                    .into_iter()
+                    .chain(self.tags.iter().map(|tag| say(format!("Successfully tagged {tag}"))))
+                    .collect()
+            }
+        }
+    }
+}

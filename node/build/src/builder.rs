@@ -1,0 +1,166 @@
+//! The handle for the builds of a node: receives contexts, builds them, and removes what builds leave.
+
+use std::io::{BufRead as _, BufReader, Read};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use swarm_file::RESERVE_BYTES;
+use swarm_images::build::CACHE_AGE;
+use swarm_images::{Digest, Images, Reference};
+use swarm_model::clock::Clock;
+use swarm_runtime::logs::LogStore;
+use swarm_runtime::work::Work;
+use swarm_runtime::{ProcessConfig, ProcessRuntime, TaskRuntime as _, remove_tree};
+use tokio::sync::OnceCell;
+
+use crate::dockerfile::{Dockerfile, TEXT_MAX, decode};
+use crate::error::Error;
+use crate::execute::{self, CONTEXT, Caches, Caller, Scratch, Site, free_bytes};
+use crate::files::Node;
+use crate::ignore::Ignore;
+use crate::options::Options;
+
+/// Size limit of the line with the options.
+const OPTIONS_MAX: u64 = 16 << 20;
+/// The directories of running builds, and of their output.
+const WORK: &str = "work";
+const LOGS: &str = "logs";
+
+/// The builds of a node.
+#[derive(Debug)]
+pub struct Builder {
+    dir: PathBuf,
+    site: Site,
+    recovered: OnceCell<()>,
+}
+
+/// A build whose context has arrived. Dropping it removes the context, and blocks on the disk.
+#[derive(Debug)]
+pub struct Received {
+    options: Options,
+    file: Dockerfile,
+    tags: Vec<Reference>,
+    scratch: Scratch,
+}
+
+impl Builder {
+    /// A builder with its files in `dir`, which is created with the first build.
+    pub fn new(dir: PathBuf, images: Images, clock: Arc<dyn Clock>) -> Self {
+        let logs = LogStore::at(dir.join(LOGS));
+        let runtime = ProcessRuntime::new(ProcessConfig::new(&dir, logs.clone(), clock.clone()));
+        let site = Site { images, runtime, logs, caches: Caches::new(dir.join("caches")), clock };
+        Self { dir, site, recovered: OnceCell::new() }
+    }
+
+    /// Ends the containers of builds that an earlier daemon has begun, and removes their files. Only the first
+    /// call has an effect. Wait for it before each [`Builder::receive`].
+    pub async fn recover(&self) {
+        let recover = async || {
+            if !self.dir.exists() {
+                return;
+            }
+            match self.site.runtime.adopt().await {
+                Ok(found) => {
+                    for adopted in found {
+                        self.site.discard(adopted.task).await;
+                    }
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot find the containers of earlier builds")
+                }
+            }
+            let dirs = [WORK, LOGS].map(|name| self.dir.join(name));
+            if let Err(error) =
+                Work::Threads.run(move || dirs.iter().try_for_each(|it| remove_tree(it))).await
+            {
+                tracing::warn!(%error, "files of earlier builds not removed");
+            }
+        };
+        self.recovered.get_or_init(recover).await;
+    }
+
+    /// Reads a request: the line of [`Options::to_line`], then the context as a tar archive, which may be
+    /// compressed. The context goes to the disk as it arrives. Blocks.
+    ///
+    /// # Errors
+    /// When the request or the Dockerfile is invalid, or the disk is full. Nothing is left in that case.
+    pub fn receive(&self, request: &mut (dyn Read + Send)) -> Result<Received, Error> {
+        if !rustix::process::geteuid().is_root() {
+            return Err(Error::Failed(
+                "only a daemon that runs as root can build images".to_owned(),
+            ));
+        }
+        let (mut request, mut line) = (BufReader::new(request), Vec::new());
+        let read = request.by_ref().take(OPTIONS_MAX).read_until(b'\n', &mut line);
+        read.map_err(|why| Error::Failed(format!("the request is incomplete: {why}")))?;
+        let options: Options = serde_json::from_slice(&line)
+            .map_err(|why| format!("the first line of the request has no valid options: {why}"))?;
+        let tags = options.tags.iter().map(|tag| name(tag)).collect::<Result<_, _>>()?;
+        options.platform.as_deref().map(crate::plan::platform).transpose()?;
+        let parse = |bytes: &[u8]| Dockerfile::parse(options.file(), &decode(bytes));
+        let given = options.text.as_ref().map(|text| parse(text.as_bytes())).transpose()?;
+        // This refuses a store that cannot be written.
+        self.site.images.workspace()?;
+        let scratch = Scratch::new(&self.dir.join(WORK))?;
+        let context = scratch.path().join(CONTEXT);
+        let usual = std::fs::Permissions::from_mode(0o755);
+        let made =
+            std::fs::create_dir(&context).and_then(|()| std::fs::set_permissions(&context, usual));
+        made.map_err(|why| Error::file("create", &context, why))?;
+        let unpacked = swarm_images::files::unpack(request, &context, RESERVE_BYTES);
+        unpacked.map_err(|why| Error::from(why).at("the context"))?;
+        let file = match given {
+            Some(file) => file,
+            None => parse(&take_dockerfile(&context, options.file())?)?,
+        };
+        Ok(Received { options, file, tags, scratch })
+    }
+
+    /// Builds the image, and returns its digest. Blocks, so it must not run on a thread for asynchronous tasks.
+    ///
+    /// # Errors
+    /// The first step that fails, with its line. No container and no temporary file is left.
+    pub fn build(&self, received: Received, caller: &Caller) -> Result<Digest, Error> {
+        let Received { options, file, tags, scratch } = &received;
+        execute::build(&self.site, caller, (file, options, tags), scratch)
+    }
+
+    /// Removes the cache mounts that were not used for a week, or all if the disk is nearly full. Blocks.
+    pub fn collect(&self, now: SystemTime) {
+        let has_room = free_bytes(&self.dir).is_none_or(|free| free >= 2 * RESERVE_BYTES);
+        self.site.caches.prune(has_room.then(|| now - CACHE_AGE));
+    }
+
+    /// Removes all cache mounts that are not in use. Blocks.
+    pub fn prune(&self) {
+        self.site.caches.prune(None);
+    }
+}
+
+fn name(tag: &str) -> Result<Reference, Error> {
+    match tag.parse::<Reference>()? {
+        name if name.digest().is_some() => Err(format!("{tag}: a new name has no digest").into()),
+        name => Ok(name),
+    }
+}
+
+/// Reads the Dockerfile in a context. Docker's clients send it and `.dockerignore` even if that excludes them; they
+/// are removed then.
+fn take_dockerfile(context: &Path, name: &str) -> Result<Vec<u8>, Error> {
+    let root = Node::of_directory(context)?;
+    let text = root.read(name, TEXT_MAX + 1)?;
+    let text = text.ok_or_else(|| format!("Cannot locate specified Dockerfile: {name}"))?;
+    let rules = root.read(".dockerignore", TEXT_MAX)?.unwrap_or_default();
+    let ignore = Ignore::parse(&decode(&rules));
+    for name in [name, ".dockerignore"] {
+        let path: PathBuf = crate::pattern::names(name).into_iter().collect();
+        // `at` follows no link, so the file is in the context.
+        if ignore.excludes(&path) && root.at(&path)?.is_some_and(|node| !node.is_directory()) {
+            std::fs::remove_file(context.join(&path))
+                .map_err(|why| Error::file("remove", &path, why))?;
+        }
+    }
+    Ok(text)
+}

@@ -1,0 +1,112 @@
+//! Parses Dockerfiles into stages and instructions. Pure; variables are replaced later, by the plan.
+
+mod instruction;
+mod lines;
+#[cfg(test)]
+mod tests;
+mod text;
+mod words;
+
+pub(crate) use instruction::{Heredoc, Instruction, Keyword, place};
+pub(crate) use lines::instructions;
+pub use text::{TEXT_MAX, decode};
+pub(crate) use words::{first_word, list, words};
+
+use crate::error::Error;
+
+/// Maximum number of stages. Each has a thread.
+const STAGES_MAX: usize = 128;
+
+/// A Dockerfile whose syntax is valid.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Dockerfile {
+    /// Its name in messages.
+    pub(crate) name: String,
+    pub(crate) escape: char,
+    /// The `ARG` instructions before the first stage.
+    pub(crate) arguments: Vec<Instruction>,
+    /// At least one.
+    pub(crate) stages: Vec<Stage>,
+}
+
+/// A `FROM` with the instructions up to the next one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Stage {
+    pub(crate) from: Instruction,
+    /// The image or stage on which it starts, as it is written.
+    pub(crate) base: String,
+    /// The name after `AS`, in lower case.
+    pub(crate) name: Option<String>,
+    pub(crate) instructions: Vec<Instruction>,
+}
+
+impl Dockerfile {
+    /// Parses the result of [`decode`]. `name` is the file's name in messages.
+    ///
+    /// # Errors
+    /// The first mistake, with its line.
+    pub fn parse(name: &str, text: &str) -> Result<Self, Error> {
+        if text.len() > TEXT_MAX {
+            return Err(format!("{name} is larger than 1 MiB: is it a Dockerfile?").into());
+        }
+        let escape = lines::escape(name, text)?;
+        let mut file = Self { name: name.to_owned(), escape, arguments: vec![], stages: vec![] };
+        for instruction in instructions(name, text, escape)? {
+            let place = file.place(&instruction);
+            file.add(instruction).map_err(|why| format!("{place}: {why}"))?;
+        }
+        if file.stages.is_empty() {
+            return Err(format!("{name} has no FROM: a Dockerfile begins with FROM IMAGE").into());
+        }
+        Ok(file)
+    }
+
+    /// The start of a message about `instruction`.
+    pub(crate) fn place(&self, instruction: &Instruction) -> String {
+        place(&self.name, instruction.line, &instruction.text)
+    }
+
+    /// The position of the stage with this name.
+    pub(crate) fn named(&self, name: &str) -> Option<usize> {
+        let name = Some(name.to_lowercase());
+        self.stages.iter().position(|stage| stage.name == name)
+    }
+
+    fn add(&mut self, instruction: Instruction) -> Result<(), String> {
+        match (instruction.keyword, self.stages.last_mut()) {
+            (Keyword::From, _) => self.begin(instruction)?,
+            (_, Some(stage)) => stage.instructions.push(instruction),
+            (Keyword::Arg, None) => self.arguments.push(instruction),
+            (_, None) => return Err("only ARG may come before the first FROM".to_owned()),
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, from: Instruction) -> Result<(), String> {
+        let (base, name) = match words(&from.arguments, self.escape)[..] {
+            [base] => (base.to_owned(), None),
+            [base, word, name] if word.eq_ignore_ascii_case("as") => {
+                (base.to_owned(), Some(name.to_lowercase()))
+            }
+            _ => return Err("write FROM IMAGE or FROM IMAGE AS NAME".to_owned()),
+        };
+        if let Some(name) = &name {
+            let is_part = |it: char| it.is_ascii_alphanumeric() || "-_.".contains(it);
+            if !name.starts_with(|it: char| it.is_ascii_alphabetic()) || !name.chars().all(is_part)
+            {
+                let why =
+                    "the name of a stage begins with a letter, and has letters, digits, -, _ and .";
+                return Err(why.to_owned());
+            }
+            if let Some(other) = self.named(name) {
+                let line = self.stages[other].from.line;
+                return Err(format!("the stage in line {line} has this name already"));
+            }
+        }
+        if self.stages.len() == STAGES_MAX {
+            return Err(format!("the file has more than {STAGES_MAX} stages"));
+        }
+        self.stages.push(Stage { from, base, name, instructions: Vec::new() });
+        Ok(())
+    }
+}

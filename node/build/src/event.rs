@@ -1,0 +1,44 @@
+//! The progress of a build.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A line of a build's progress. The lines of stages that run in parallel are mixed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = BuildEvent)]
+pub enum Event {
+    /// A step begins.
+    #[serde(rename_all = "PascalCase")]
+    Step {
+        /// Its number, from 1.
+        number: usize,
+        /// The number of all steps.
+        count: usize,
+        /// Its instruction.
+        text: String,
+    },
+    /// The result of the step with this number came from the cache.
+    Cached(usize),
+    /// A line that the program of a step has written.
+    #[serde(rename_all = "PascalCase")]
+    Output {
+        /// The number of the step.
+        number: usize,
+        /// The line, without its end.
+        text: String,
+        /// Whether it was written to stderr.
+        is_stderr: bool,
+    },
+    /// The program of a step has failed. The error with its line follows.
+    #[serde(rename_all = "PascalCase")]
+    Exited {
+        /// The program and its arguments.
+        command: Vec<String>,
+        /// Its exit code.
+        code: i32,
+    },
+    /// Something has no effect.
+    Warning(String),
+    /// The image with this id is complete. This is the last line.
+    Done(String),
+}

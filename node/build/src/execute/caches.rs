@@ -1,0 +1,128 @@
+//! The directories of `RUN --mount=type=cache`, and their users.
+//!
+//! The name of a directory is a digest, so no id leads to another place. A container gets only a whole directory,
+//! never a path in it: another container could replace a part of that path by a link.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use swarm_runtime::remove_tree;
+use tokio_util::sync::CancellationToken;
+
+use crate::error::Error;
+
+/// Interval at which a step that waits for a cache notices that its build is cancelled.
+const CANCEL_POLL: Duration = Duration::from_millis(100);
+/// The number of users of a cache that one user has locked.
+const LOCKED: usize = usize::MAX;
+
+/// Names of caches, each with whether its user locks it.
+pub(super) type Wanted = BTreeMap<String, bool>;
+
+/// All caches of a node.
+#[derive(Debug)]
+pub(crate) struct Caches {
+    /// It has a directory for each cache, whose time is that of the last use.
+    pub(super) dir: PathBuf,
+    users: Mutex<BTreeMap<String, usize>>,
+    released: Condvar,
+}
+
+/// The right to use some caches.
+#[derive(Debug)]
+pub(super) struct Held<'a>(&'a Caches, Wanted);
+
+impl Caches {
+    pub(crate) fn new(dir: PathBuf) -> Self {
+        Self { dir, users: Mutex::default(), released: Condvar::new() }
+    }
+
+    fn users(&self) -> MutexGuard<'_, BTreeMap<String, usize>> {
+        self.users.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for all `wanted` caches at once, so that no two steps wait for each other.
+    pub(super) fn hold(
+        &self,
+        wanted: Wanted,
+        cancel: &CancellationToken,
+    ) -> Result<Held<'_>, Error> {
+        let mut users = self.users();
+        while wanted
+            .iter()
+            .any(|(name, locks)| users.get(name).is_some_and(|it| *locks || *it == LOCKED))
+        {
+            if cancel.is_cancelled() {
+                return Err(Error::Cancelled);
+            }
+            users = self
+                .released
+                .wait_timeout(users, CANCEL_POLL)
+                .unwrap_or_else(PoisonError::into_inner)
+                .0;
+        }
+        for (name, locks) in &wanted {
+            *users.entry(name.clone()).or_default() += if *locks { LOCKED } else { 1 };
+        }
+        Ok(Held(self, wanted))
+    }
+
+    /// Removes the caches that are not in use, and were last used before `before` if that is given.
+    pub(crate) fn prune(&self, before: Option<SystemTime>) {
+        // With this token, `hold` does not wait.
+        let impatient = CancellationToken::new();
+        impatient.cancel();
+        for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
+            let wanted = Wanted::from([(entry.file_name().to_string_lossy().into_owned(), true)]);
+            let used = entry.metadata().and_then(|data| data.modified());
+            if before.is_none_or(|before| used.is_ok_and(|used| used < before))
+                && let Ok(_held) = self.hold(wanted, &impatient)
+                && let Err(error) = remove_tree(&entry.path())
+            {
+                tracing::warn!(path = %entry.path().display(), %error, "a build cache not removed yet");
+            }
+        }
+    }
+}
+
+impl Drop for Held<'_> {
+    fn drop(&mut self) {
+        let mut users = self.0.users();
+        for name in self.1.keys() {
+            match users.get_mut(name) {
+                Some(count) if (2..LOCKED).contains(count) => *count -= 1,
+                Some(_) | None => drop(users.remove(name)),
+            }
+        }
+        self.0.released.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_locked_cache_has_one_user_and_a_used_one_is_not_pruned() {
+        let home = tempfile::tempdir().unwrap();
+        fs::create_dir(home.path().join("a")).unwrap();
+        let (caches, impatient) = (Caches::new(home.path().to_owned()), CancellationToken::new());
+        impatient.cancel();
+        let hold = |locks| caches.hold(Wanted::from([("a".to_owned(), locks)]), &impatient);
+        let (one, two) = (hold(false).unwrap(), hold(false).unwrap());
+        drop(one);
+        caches.prune(None);
+        assert!(hold(true).is_err() && home.path().join("a").exists());
+        drop(two);
+        let locked = hold(true).unwrap();
+        assert!(hold(false).is_err());
+        drop(locked);
+        caches.prune(Some(SystemTime::UNIX_EPOCH));
+        assert!(home.path().join("a").exists());
+        caches.prune(None);
+        assert!(!home.path().join("a").exists());
+    }
+}

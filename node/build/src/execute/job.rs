@@ -1,0 +1,135 @@
+//! One running build: what its steps share.
+
+use std::fmt::Debug;
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use futures::future::BoxFuture;
+use swarm_images::build::{Layer, Workspace};
+use swarm_images::{Digest, Platform, Reference, Root};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+use super::site::{Scratch, Site};
+use crate::error::Error;
+use crate::event::Event;
+use crate::files::{Archive, Node};
+use crate::options::Options;
+
+/// Bytes that are compressed at once.
+const BUFFER: usize = 256 << 10;
+
+/// Brings base images to this node.
+pub trait Supply: Debug + Send + Sync {
+    /// The digest of the image `name`, which is then stored here with its layers for `platform`, if it has such
+    /// layers. With `is_fresh`, its registry is asked even if the image is here. The error is for people.
+    fn image<'a>(
+        &'a self,
+        name: &'a Reference,
+        platform: &'a Platform,
+        is_fresh: bool,
+    ) -> BoxFuture<'a, Result<Digest, String>>;
+}
+
+/// The connection of a build to its client and its node.
+#[derive(Debug)]
+pub struct Caller {
+    /// Brings base images, with the logins that the client may use.
+    pub supply: Box<dyn Supply>,
+    /// Gets the progress. A full channel delays the build.
+    pub events: mpsc::Sender<Event>,
+    /// Ends the build. The build also cancels it when a step fails.
+    pub cancel: CancellationToken,
+    /// Runs the parts that are asynchronous.
+    pub handle: Handle,
+}
+
+/// A running build.
+pub(super) struct Job<'a> {
+    pub(super) site: &'a Site,
+    pub(super) caller: &'a Caller,
+    pub(super) options: &'a Options,
+    pub(super) workspace: &'a Workspace,
+    pub(super) scratch: &'a Scratch,
+    /// The unpacked context. No step changes it.
+    pub(super) context: &'a Path,
+    pub(super) proxies: &'a [(String, String)],
+}
+
+/// The unpacked files of a stage.
+pub(super) struct Stack {
+    pub(super) tree: Node,
+    /// The top one first.
+    pub(super) layers: Vec<PathBuf>,
+    pub(super) root: Root,
+}
+
+impl Job<'_> {
+    /// Sends an event, unless the build is cancelled.
+    pub(super) async fn send(&self, event: Event) {
+        let Caller { events, cancel, .. } = self.caller;
+        if cancel.run_until_cancelled(events.send(event)).await.is_some_and(|sent| sent.is_err()) {
+            cancel.cancel();
+        }
+    }
+
+    /// Sends an event from a thread of the build.
+    pub(super) fn say(&self, event: Event) -> Result<(), Error> {
+        self.caller.handle.block_on(self.send(event));
+        if self.caller.cancel.is_cancelled() { Err(Error::Cancelled) } else { Ok(()) }
+    }
+
+    pub(super) fn now(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.site.clock.now().as_millis())
+    }
+
+    /// The time of new files.
+    pub(super) fn mtime(&self) -> i64 {
+        i64::try_from(self.site.clock.now().as_millis() / 1000).unwrap_or_default()
+    }
+
+    /// Unpacks `layers`, unless that was done before.
+    pub(super) fn stack(&self, layers: &[Layer]) -> Result<Stack, Error> {
+        let (layers, root) = self.workspace.unpack(layers)?;
+        Ok(Stack { tree: Node::of_layers(&layers)?, layers, root })
+    }
+
+    /// A writer that fails when the build is cancelled.
+    pub(super) fn watched<'a>(&'a self, out: &'a mut dyn Write) -> impl Write + 'a {
+        BufWriter::with_capacity(BUFFER, Watched(out, &self.caller.cancel))
+    }
+
+    /// Stores the layer with the files that `pack` adds.
+    pub(super) fn layer(
+        &self,
+        pack: &dyn Fn(&mut Archive<'_>) -> Result<(), Error>,
+    ) -> Result<Layer, Error> {
+        let mut writer = self.workspace.writer()?;
+        {
+            let mut out = self.watched(&mut writer);
+            let mut archive = Archive::new(&mut out);
+            pack(&mut archive)?;
+            archive.finish()?;
+        }
+        Ok(writer.finish()?)
+    }
+}
+
+struct Watched<'a>(&'a mut dyn Write, &'a CancellationToken);
+
+impl Write for Watched<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.1.is_cancelled() {
+            Err(io::Error::other(Error::Cancelled))
+        } else {
+            self.0.write(bytes)
+        }
+    }
+
+    /// The writers below need no flush, and one would change how a layer is compressed.
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

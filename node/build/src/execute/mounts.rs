@@ -1,0 +1,176 @@
+//! Prepares the mounts of a `RUN`.
+//!
+//! The runtime gets only paths that this module has made up, or paths without links in the context, which nothing
+//! changes. It resolves the targets within the container.
+
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+use std::thread;
+
+use swarm_file::RESERVE_BYTES;
+use swarm_images::Digest;
+use swarm_images::files::unpack;
+use swarm_model::units::Bytes;
+use swarm_runtime::{Content, Mount, Propagation, Source};
+
+use super::caches::{Held, Wanted};
+use super::inputs::Layers;
+use super::job::Job;
+use super::site::Scratch;
+use crate::error::Error;
+use crate::files::{Entry, Kind, Selection};
+use crate::options::Secret;
+use crate::plan::{Access, Cache, MountKind, Run};
+
+/// The name of the mounted file or directory in the directory of a mount, to which only root has access.
+const CONTENT: &str = "content";
+
+/// The mounts of one container. Their files exist as long as this value.
+pub(super) struct Mounts<'a> {
+    pub(super) mounts: Vec<Mount>,
+    /// The secrets that are variables.
+    pub(super) env: Vec<(String, String)>,
+    copies: Vec<Scratch>,
+    _caches: Held<'a>,
+}
+
+/// The name of the directory of a cache. As in Docker, another owner or mode means another cache.
+fn name(cache: &Cache) -> String {
+    let seed = cache.seed.as_ref().map(|seed| &seed.path);
+    Digest::of(format!("{:?}", (&cache.id, cache.access, seed)).as_bytes()).hex()
+}
+
+fn bind(path: PathBuf, subpath: Option<PathBuf>, is_writable: bool) -> Source {
+    Source::Bind { path, subpath, read_only: !is_writable, propagation: Propagation::Private }
+}
+
+impl Job<'_> {
+    /// The mounts of `run`. `inputs` are the files of its bind mounts.
+    pub(super) fn mounts(
+        &self,
+        run: &Run,
+        inputs: &[Selection],
+        origins: &[Layers],
+    ) -> Result<Mounts<'_>, Error> {
+        let mut wanted = Wanted::new();
+        for mount in &run.mounts {
+            if let MountKind::Cache { cache, is_locked, .. } = &mount.kind {
+                *wanted.entry(name(cache)).or_default() |= is_locked;
+            }
+        }
+        let _caches = self.site.caches.hold(wanted, &self.caller.cancel)?;
+        let mut all = Mounts { mounts: Vec::new(), env: Vec::new(), copies: Vec::new(), _caches };
+        let mut inputs = inputs.iter();
+        for mount in &run.mounts {
+            let source = match &mount.kind {
+                MountKind::Bind { part, is_writable } => {
+                    let files = inputs.next().expect("each bind mount has an input");
+                    if origins[part.origin].is_none() && !is_writable && is_plain(&files.top) {
+                        let subpath = Path::new(".").join(&files.path);
+                        bind(self.context.to_owned(), Some(subpath), false)
+                    } else {
+                        all.bind_copy(self.copied(files)?, *is_writable)
+                    }
+                }
+                MountKind::Cache { cache, is_writable, .. } => {
+                    bind(self.cache(cache, origins)?, None, *is_writable)
+                }
+                MountKind::Tmpfs { size } => Source::Tmpfs {
+                    size: size.map(Bytes),
+                    mode: 0o1777,
+                    noexec: false,
+                    owner: (0, 0),
+                },
+                MountKind::Script(text) => {
+                    let mut file = crate::files::text("", text, 0);
+                    file.top.mode = 0o755;
+                    all.bind_copy(self.copied(&file)?, false)
+                }
+                MountKind::Secret { id, variable, is_required, access } => {
+                    let Some(Secret(content)) = self.secret(id, *is_required)? else { continue };
+                    let text = || String::from_utf8_lossy(content).into_owned();
+                    all.env.extend(variable.clone().map(|name| (name, text())));
+                    let Access { mode, uid, gid } = *access;
+                    Source::File { content: Content(content.clone().into()), uid, gid, mode }
+                }
+            };
+            all.mounts.extend(mount.target.clone().map(|target| Mount { target, source }));
+        }
+        Ok(all)
+    }
+
+    fn secret(&self, id: &str, is_required: bool) -> Result<Option<&Secret>, String> {
+        match self.options.secrets.get(id) {
+            None if is_required => {
+                Err(format!("the secret {id} is missing: use --secret id={id},src=FILE"))
+            }
+            found => Ok(found),
+        }
+    }
+
+    /// A new directory in which `files` are [`CONTENT`].
+    fn copied(&self, files: &Selection) -> Result<Scratch, Error> {
+        if !is_plain(&files.top) {
+            return Err(format!("{} is neither file nor directory", files.path.display()).into());
+        }
+        let scratch = Scratch::new(self.scratch.path())?;
+        let (reader, mut writer) =
+            std::io::pipe().map_err(|why| Error::file("fill", scratch.path(), why))?;
+        let (packed, unpacked) = thread::scope(|scope| {
+            let packing = scope.spawn(move || {
+                files.pack(Path::new(CONTENT), true, &mut self.watched(&mut writer))
+            });
+            let unpacked = unpack(reader, scratch.path(), RESERVE_BYTES).map_err(Error::from);
+            (packing.join().expect("packing does not panic"), unpacked)
+        });
+        unpacked.and(packed).map(|()| scratch)
+    }
+
+    /// The directory of a cache; it is created if it is missing.
+    fn cache(&self, cache: &Cache, origins: &[Layers]) -> Result<PathBuf, Error> {
+        let dir = self.site.caches.dir.join(name(cache));
+        let failed = |why| Error::file("prepare the cache", &dir, why);
+        if !dir.join(CONTENT).exists() {
+            let empty = Selection {
+                path: PathBuf::new(),
+                top: Entry::new(Kind::Directory, (0, 0), 0),
+                below: vec![],
+            };
+            let seed = cache.seed.as_ref().map_or(Ok(empty), |seed| self.part(seed, origins))?;
+            if !seed.top.is_directory() {
+                return Err(format!("the source of the cache {} is no directory", cache.id).into());
+            }
+            let (copy, Access { mode, uid, gid }) = (self.copied(&seed)?, cache.access);
+            let content = copy.path().join(CONTENT);
+            chown(&content, Some(uid), Some(gid)).map_err(failed)?;
+            fs::set_permissions(&content, Permissions::from_mode(mode)).map_err(failed)?;
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(&self.site.caches.dir)
+                .map_err(failed)?;
+            // Another step may have created the cache meanwhile.
+            if let Err(why) = fs::rename(copy.path(), &dir)
+                && !dir.join(CONTENT).exists()
+            {
+                return Err(failed(why));
+            }
+        }
+        File::open(&dir).and_then(|dir| dir.set_modified(self.now())).map_err(failed)?;
+        Ok(dir.join(CONTENT))
+    }
+}
+
+impl Mounts<'_> {
+    fn bind_copy(&mut self, copy: Scratch, is_writable: bool) -> Source {
+        let source = bind(copy.path().join(CONTENT), None, is_writable);
+        self.copies.push(copy);
+        source
+    }
+}
+
+/// Whether it can be mounted. A link cannot: the kernel would follow it on the host.
+fn is_plain(entry: &Entry) -> bool {
+    matches!(entry.kind, Kind::Directory | Kind::File(_) | Kind::Text(_))
+}

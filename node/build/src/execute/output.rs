@@ -1,0 +1,45 @@
+//! Passes on the output of a `RUN` while it runs.
+
+use futures::StreamExt as _;
+use swarm_model::id::TaskId;
+use swarm_model::units::Timestamp;
+use swarm_runtime::logs::{LogQuery, LogStream};
+
+use super::job::Job;
+use crate::event::Event;
+
+/// The output of one container, and how much of it was sent.
+pub(super) struct Output<'a> {
+    job: &'a Job<'a>,
+    task: TaskId,
+    number: usize,
+    /// The time of the last line that was sent, and the number of sent lines with this time.
+    sent: Option<(Timestamp, usize)>,
+}
+
+impl<'a> Output<'a> {
+    /// The output of `task`, which performs the step `number`.
+    pub(super) fn new(job: &'a Job<'a>, task: TaskId, number: usize) -> Self {
+        Self { job, task, number, sent: None }
+    }
+
+    /// Sends the lines that were not sent yet; with `follow` also later ones.
+    ///
+    /// # Cancel safety
+    /// Safe: the next call continues with the next line.
+    pub(super) async fn forward(&mut self, follow: bool) {
+        let query = LogQuery { since: self.sent.map(|(at, _)| at), follow, ..LogQuery::default() };
+        let known = self.sent.map_or(0, |(_, count)| count);
+        let mut lines = self.job.site.logs.query(self.task, query).skip(known);
+        while let Some(Ok(line)) = lines.next().await {
+            let text = String::from_utf8_lossy(&line.text).into_owned();
+            let is_stderr = line.stream == LogStream::Stderr;
+            self.job.send(Event::Output { number: self.number, text, is_stderr }).await;
+            let same = self.sent.filter(|(at, _)| *at == line.at).map_or(0, |(_, count)| count);
+            self.sent = Some((line.at, same + 1));
+            if self.job.caller.cancel.is_cancelled() {
+                return;
+            }
+        }
+    }
+}

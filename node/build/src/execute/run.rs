@@ -1,0 +1,148 @@
+//! Performs `RUN`: starts a container on the layers of the stage, and stores its writable layer.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_file::RESERVE_BYTES;
+use swarm_images::Root;
+use swarm_images::build::Layer;
+use swarm_model::id::TaskId;
+use swarm_model::runtime::Signal;
+use swarm_runtime::{Access, Container, Failure, Launch, Network, TaskRuntime as _};
+
+use super::job::{Job, Stack};
+use super::mounts::Mounts;
+use super::output::Output;
+use super::site::{Scratch, Site};
+use crate::error::Error;
+use crate::event::Event;
+use crate::files::Upper;
+use crate::plan::Run;
+
+/// Interval at which the free space is checked while a program runs.
+const DISK_POLL: Duration = Duration::from_millis(100);
+/// The files that the runtime mounts in every container.
+const OWN_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
+
+/// Number of free bytes on the disk of `path`, if known.
+pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
+    rustix::fs::statvfs(path).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
+impl Site {
+    /// Kills the container of a step, and removes its files and its output.
+    pub(crate) async fn discard(&self, task: TaskId) {
+        // This fails for a task that was never prepared, and `remove` reports a task that still runs.
+        self.runtime.stop(task, Signal::KILL, Duration::from_secs(1)).await.ok();
+        if let Err(error) = self.runtime.remove(task).await {
+            tracing::warn!(task_id = %task, %error, "the container of a build not removed yet");
+        }
+        if let Err(error) = self.logs.remove(task).await {
+            tracing::warn!(task_id = %task, %error, "the output of a build not removed yet");
+        }
+    }
+}
+
+impl Job<'_> {
+    /// Runs the step `number`. Returns its layer; `None` if it has changed nothing.
+    pub(super) fn run(
+        &self,
+        number: usize,
+        run: &Run,
+        mounts: &Mounts<'_>,
+        stack: &Stack,
+    ) -> Result<Option<Layer>, Error> {
+        // The runtime needs a layer, even for a program that comes from a mount.
+        let empty =
+            stack.layers.is_empty().then(|| Scratch::new(self.scratch.path())).transpose()?;
+        let mut launch = self.launch(run, mounts, stack);
+        if let (Some(container), Some(empty)) = (&mut launch.container, &empty) {
+            container.layers.push(empty.path().to_owned());
+        }
+        let (task, handle) = (launch.task, &self.caller.handle);
+        let layer =
+            handle.block_on(Box::pin(self.supervise(number, Arc::new(launch)))).and_then(|()| {
+                let targets = mounts.mounts.iter().map(|mount| mount.target.as_str());
+                let targets: Vec<_> = targets.chain(OWN_FILES).collect();
+                let dir = self.site.runtime.writable_layer(task);
+                let upper = Upper::open(&dir, &stack.tree, stack.root, &targets)?;
+                (!upper.is_empty()?).then(|| self.layer(&|archive| upper.pack(archive))).transpose()
+            });
+        handle.block_on(self.site.discard(task));
+        layer
+    }
+
+    fn launch(&self, run: &Run, mounts: &Mounts<'_>, stack: &Stack) -> Launch {
+        let Root { mode, uid, gid } = stack.root;
+        let mut container = Container::new(&stack.layers);
+        container.root = Some(Access { mode, uid, gid });
+        container.mounts.clone_from(&mounts.mounts);
+        container.hosts.clone_from(&self.options.hosts);
+        // Dockerfiles use `sudo` and `su`.
+        container.no_new_privileges = false;
+        if run.has_network && !self.options.no_network {
+            // It could read all packets of the node.
+            container.capabilities.drop.push("NET_RAW".to_owned());
+        } else {
+            container.network = Network::None;
+        }
+        let mut launch = Launch::new(TaskId::from_raw(rand::random()), &run.command);
+        for (name, value) in mounts.env.iter().chain(&run.env).chain(self.proxies) {
+            if launch.env.iter().all(|(known, _)| known != name) {
+                launch.env.push((name.clone(), value.clone()));
+            }
+        }
+        launch.user = Some(run.user.clone()).filter(|user| !user.is_empty());
+        launch.workdir = Some(run.workdir.clone());
+        launch.stop_signal = Signal::KILL;
+        launch.hostname = Some("build".to_owned());
+        launch.container = Some(container);
+        launch
+    }
+
+    /// Runs the container until it ends, the build is cancelled, or the disk is nearly full.
+    async fn supervise(&self, number: usize, launch: Arc<Launch>) -> Result<(), Error> {
+        let (runtime, task) = (&self.site.runtime, launch.task);
+        runtime.prepare(launch.clone()).await.map_err(not_started)?;
+        runtime.start(launch.clone()).await.map_err(not_started)?;
+        let mut output = Output::new(self, task, number);
+        let follow = async {
+            output.forward(true).await;
+            std::future::pending().await
+        };
+        let exit = tokio::select! {
+            exit = runtime.wait(task) => exit,
+            never = follow => never,
+            () = self.caller.cancel.cancelled() => return Err(Error::Cancelled),
+            () = self.disk_fills() => return Err(Error::disk_full()),
+        };
+        output.forward(false).await;
+        if let Some(code) = exit.code.filter(|code| *code != 0) {
+            self.send(Event::Exited { command: launch.command.clone(), code }).await;
+        }
+        match exit.describe(&launch.limits) {
+            Some(_why) if self.is_disk_full() => Err(Error::disk_full()),
+            Some(why) => Err(Error::Failed(why)),
+            None => Ok(()),
+        }
+    }
+
+    /// Ends when a program has used the space that the node needs for its own state.
+    async fn disk_fills(&self) {
+        while !self.is_disk_full() {
+            tokio::time::sleep(DISK_POLL).await;
+        }
+    }
+
+    fn is_disk_full(&self) -> bool {
+        free_bytes(self.scratch.path()).is_some_and(|free| free < RESERVE_BYTES)
+    }
+}
+
+fn not_started(failure: Failure) -> Error {
+    match std::error::Error::source(&failure) {
+        Some(source) => Error::Failed(format!("{failure}: {source}")),
+        None => Error::Failed(failure.to_string()),
+    }
+}

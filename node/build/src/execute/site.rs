@@ -1,0 +1,51 @@
+//! What all builds of a node share: a runtime of their own, and the directory for their files.
+
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use swarm_images::Images;
+use swarm_model::clock::Clock;
+use swarm_runtime::logs::LogStore;
+use swarm_runtime::{ProcessRuntime, remove_tree};
+
+use super::caches::Caches;
+use crate::error::Error;
+
+/// The parts of a node with which it builds.
+#[derive(Debug)]
+pub(crate) struct Site {
+    pub(crate) images: Images,
+    /// It has its own run directories, so the agent never sees the containers of builds.
+    pub(crate) runtime: ProcessRuntime,
+    pub(crate) logs: LogStore,
+    pub(crate) caches: Caches,
+    pub(crate) clock: Arc<dyn Clock>,
+}
+
+/// A directory to which only root has access. It is removed when this value is dropped.
+#[derive(Debug)]
+pub(crate) struct Scratch(PathBuf);
+
+impl Scratch {
+    /// Creates a new directory in `above`.
+    pub(crate) fn new(above: &Path) -> Result<Self, Error> {
+        let path = above.join(format!("{:032x}", rand::random::<u128>()));
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(&path);
+        made.map_err(|why| Error::file("create", &path, why))?;
+        Ok(Self(path))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        if let Err(error) = remove_tree(&self.0) {
+            tracing::warn!(path = %self.0.display(), %error, "files of a build not removed yet");
+        }
+    }
+}

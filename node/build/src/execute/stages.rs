@@ -1,0 +1,144 @@
+//! Performs the stages of a plan, each in a thread, and takes the results of steps from the cache.
+
+use std::sync::OnceLock;
+use std::thread;
+
+use swarm_images::Digest;
+use swarm_images::build::{Draft, Layer, Made};
+
+use super::inputs::Layers;
+use super::job::Job;
+use crate::error::Error;
+use crate::event::Event;
+use crate::plan::{Action, Origin, Plan, Stage, Step};
+
+/// A part of all keys in the cache. Change it when a step gets another result than before.
+const KEY_VERSION: u32 = 1;
+
+/// The stages of a running build.
+pub(super) struct Stages<'a> {
+    job: &'a Job<'a>,
+    plan: &'a Plan,
+    images: &'a [Draft],
+    /// The result of each stage; `None` if it has failed.
+    results: Vec<OnceLock<Option<Draft>>>,
+    /// The first error. It cancels the other stages, whose errors are only its effects.
+    failure: OnceLock<Error>,
+}
+
+/// Ends the wait for a stage in any case, even after a panic.
+struct Ending<'a>(&'a OnceLock<Option<Draft>>);
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        self.0.get_or_init(|| None);
+    }
+}
+
+impl<'a> Stages<'a> {
+    /// Builds all stages, and returns the image of the last one. `images` are those that the plan has asked for.
+    pub(super) fn build(
+        job: &'a Job<'a>,
+        plan: &'a Plan,
+        images: &'a [Draft],
+    ) -> Result<Draft, Error> {
+        let results = plan.stages.iter().map(|_| OnceLock::new()).collect();
+        let stages = Self { job, plan, images, results, failure: OnceLock::new() };
+        thread::scope(|scope| {
+            let mut before = 0;
+            for (stage, result) in plan.stages.iter().zip(&stages.results) {
+                let (stages, ending) = (&stages, Ending(result));
+                scope.spawn(move || {
+                    let built = stages.stage(stage, before).map_err(|error| stages.fail(error));
+                    ending.0.get_or_init(|| built.ok());
+                    drop(ending);
+                });
+                before += stage.steps.len();
+            }
+        });
+        let Self { mut results, failure, .. } = stages;
+        let last = results.pop().and_then(OnceLock::into_inner).flatten();
+        failure.into_inner().map_or(last.ok_or(Error::Cancelled), Err)
+    }
+
+    fn fail(&self, error: Error) {
+        let cancel = &self.job.caller.cancel;
+        self.failure.get_or_init(|| if cancel.is_cancelled() { Error::Cancelled } else { error });
+        cancel.cancel();
+    }
+
+    /// The image of an origin; waits for a stage. `None` for the context.
+    fn image(&self, origin: Origin) -> Result<Option<&Draft>, Error> {
+        match origin {
+            Origin::Context => Ok(None),
+            Origin::Image(at) => Ok(Some(&self.images[at])),
+            Origin::Stage(at) => self.results[at].wait().as_ref().map(Some).ok_or(Error::Cancelled),
+        }
+    }
+
+    /// Builds a stage, which comes after `before` steps of other stages.
+    fn stage(&self, stage: &Stage, before: usize) -> Result<Draft, Error> {
+        let base = stage.base.map(|origin| self.image(origin)).transpose()?.flatten();
+        let mut draft = base.cloned().unwrap_or_default();
+        let count = self.plan.stages.iter().map(|stage| stage.steps.len()).sum();
+        for (step, number) in stage.steps.iter().zip(before + 1..) {
+            let layers = |origin: &Origin| Ok(self.image(*origin)?.map(|it| it.layers.clone()));
+            let origins = step.origins.iter().map(layers).collect::<Result<Vec<_>, Error>>()?;
+            self.job.say(Event::Step { number, count, text: step.text.clone() })?;
+            if number > before + 1 {
+                let made = self.step(number, step, &origins, &draft.layers);
+                draft.add(&step.text, made.map_err(|error| error.at(&step.place))?);
+            }
+        }
+        (draft.platform, draft.config) = (stage.platform.clone(), stage.config.clone());
+        draft.author = stage.author.clone().or(draft.author);
+        Ok(draft)
+    }
+
+    /// The result of a step on top of the layers `below`; `None` if it changes only settings.
+    fn step(
+        &self,
+        number: usize,
+        step: &Step,
+        origins: &[Layers],
+        below: &[Layer],
+    ) -> Result<Option<Made>, Error> {
+        let (job, Some(action)) = (self.job, &step.action) else { return Ok(None) };
+        let ids = |layers: &[Layer]| layers.iter().map(|layer| layer.diff_id).collect::<Vec<_>>();
+        let hosts = matches!(action, Action::Run(_))
+            .then_some((&job.options.hosts, job.options.no_network));
+        let start = format!("{KEY_VERSION} {:?} {action:?} {hosts:?}", ids(below));
+        // If all origins are layers, their digests give a key for which no file has to be read.
+        let known: Option<Vec<_>> =
+            origins.iter().map(|origin| origin.as_deref().map(ids)).collect();
+        // The same holds for a download with a checksum.
+        let is_pinned = matches!(action, Action::Copy(copy) if copy.checksum.is_some());
+        let known = known.or(is_pinned.then(Vec::new));
+        let quick = known.map(|known| Digest::of(format!("{start} {known:?}").as_bytes()));
+        let cached =
+            |key: Digest| job.workspace.cached(key, job.now()).filter(|_| !job.options.no_cache);
+        if let Some(made) = quick.and_then(cached) {
+            return job.say(Event::Cached(number)).map(|()| Some(made));
+        }
+        let inputs = job.inputs(action, origins)?;
+        let key = (!origins.is_empty()).then(|| job.digest(&start, &inputs)).transpose()?;
+        let made = if let Some(made) = key.and_then(cached) {
+            job.say(Event::Cached(number))?;
+            made
+        } else {
+            let stack = job.stack(below)?;
+            let layer = match action {
+                Action::Copy(copy) => job.copy(copy, &inputs, &stack.tree)?,
+                Action::Run(run) => {
+                    job.run(number, run, &job.mounts(run, &inputs, origins)?, &stack)?
+                }
+                Action::Directory { path, owner } => job.directory(path, owner, &stack.tree)?,
+            };
+            let made = Made { layer, created: job.site.clock.now().to_string() };
+            key.into_iter().for_each(|key| job.workspace.remember(key, &made));
+            made
+        };
+        quick.into_iter().for_each(|key| job.workspace.remember(key, &made));
+        Ok(Some(made))
+    }
+}

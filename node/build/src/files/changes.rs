@@ -1,0 +1,142 @@
+//! The layer of `COPY`, `ADD` or `WORKDIR`, put together in memory.
+//!
+//! Nothing is written to a directory here. The result is a list of paths without links, which becomes an archive.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::archive::Archive;
+use super::entry::{Entry, Kind};
+use super::node::Node;
+use super::resolve::resolve;
+use super::selection::Selection;
+use crate::error::Error;
+
+/// Refuses a name that a layer cannot have: it would delete another file.
+pub(super) fn check_name(path: &Path) -> Result<(), Error> {
+    match path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".wh.")) {
+        true => Err(format!("/{}: in images, no name can begin with .wh.", path.display()).into()),
+        false => Ok(()),
+    }
+}
+
+/// New files on top of a tree. A directory never replaces another kind of file, nor the reverse.
+#[derive(Debug)]
+pub(crate) struct Changes {
+    /// The directories of the tree that were looked up; the root has an empty path.
+    known: BTreeMap<PathBuf, Option<Node>>,
+    /// The entries of the layer, with all their parent directories.
+    entries: BTreeMap<PathBuf, Entry>,
+    /// The metadata for missing directories.
+    missing: Entry,
+}
+
+impl Changes {
+    /// No changes of the tree `root` yet. Missing directories will get this owner and time.
+    pub(crate) fn new(root: &Node, owner: (u32, u32), mtime: i64) -> Self {
+        let known = BTreeMap::from([(PathBuf::new(), Some(root.clone()))]);
+        Self { known, entries: BTreeMap::new(), missing: Entry::new(Kind::Directory, owner, mtime) }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// The file of the tree at a path without links.
+    fn old(&mut self, real: &Path) -> Result<Option<Node>, Error> {
+        if let Some(known) = self.known.get(real) {
+            return Ok(known.clone());
+        }
+        let (Some(above), Some(name)) = (real.parent(), real.file_name()) else { return Ok(None) };
+        let dir = self.old(above)?;
+        let found = dir.as_ref().map_or(Ok(None), |dir| dir.child(name))?;
+        self.known.entry(above.to_owned()).or_insert(dir);
+        Ok(found)
+    }
+
+    /// The file at a path without links, after the changes so far.
+    fn current(&mut self, real: &Path) -> Result<Option<Entry>, Error> {
+        match self.entries.get(real) {
+            Some(entry) => Ok(Some(entry.clone())),
+            None => self.old(real)?.map_or(Ok(None), |node| node.entry()),
+        }
+    }
+
+    /// `path` without links, and whether it is a directory; `None` if it is missing.
+    pub(crate) fn resolve(&mut self, path: &Path) -> Result<(PathBuf, Option<bool>), Error> {
+        let real = resolve(path, &mut |real| match self.current(real)? {
+            Some(Entry { kind: Kind::Link(target), .. }) => Ok(Some(target)),
+            Some(_) | None => Ok(None),
+        })?;
+        let is_directory = self.current(&real)?.map(|entry| entry.is_directory());
+        Ok((real, is_directory))
+    }
+
+    /// Adds the directory at a path without links and its parents. Existing ones keep their metadata.
+    pub(crate) fn directory(&mut self, real: &Path) -> Result<(), Error> {
+        let Some(above) = real.parent() else { return Ok(()) };
+        let entry = self.current(real)?.unwrap_or_else(|| self.missing.clone());
+        if !entry.is_directory() {
+            return Err(format!("/{} is not a directory", real.display()).into());
+        }
+        if !self.entries.contains_key(real) {
+            check_name(real)?;
+            self.directory(above)?;
+            self.entries.insert(real.to_owned(), entry);
+        }
+        Ok(())
+    }
+
+    /// Adds or replaces the file at a path whose directories are no links.
+    pub(crate) fn put(&mut self, real: &Path, entry: Entry) -> Result<(), Error> {
+        let Some(above) = real.parent() else { return Ok(()) };
+        check_name(real)?;
+        self.directory(above)?;
+        let shown = real.display();
+        match (self.current(real)?.map(|old| old.is_directory()), entry.is_directory()) {
+            (Some(true), false) => {
+                Err(format!("a file cannot replace the directory /{shown}").into())
+            }
+            (Some(false), true) => {
+                Err(format!("a directory cannot replace the file /{shown}").into())
+            }
+            _same => {
+                self.entries.insert(real.to_owned(), entry);
+                Ok(())
+            }
+        }
+    }
+
+    /// Adds the content of a directory to the directory `into`, a path without links. `adjust` gives the metadata
+    /// of each copy; `None` stands for a directory that keeps its metadata if it exists.
+    pub(crate) fn merge(
+        &mut self,
+        from: &Selection,
+        into: &Path,
+        adjust: &dyn Fn(&Entry) -> Option<Entry>,
+    ) -> Result<(), Error> {
+        let mut places = BTreeMap::from([(Path::new(""), into.to_owned())]);
+        for (path, entry) in &from.below {
+            let above = path.parent().and_then(|above| places.get(above));
+            let (Some(above), Some(name)) = (above, path.file_name()) else { continue };
+            let (mut real, mut adjusted) = (above.join(name), adjust(entry));
+            if entry.is_directory() {
+                // A link to a directory stays, like `/lib` in most images, and the files go to its target.
+                if let Some(Entry { kind: Kind::Link(_), .. }) = self.current(&real)? {
+                    (real, adjusted) = (self.resolve(&real)?.0, None);
+                }
+                places.insert(path, real.clone());
+            }
+            match adjusted {
+                Some(entry) => self.put(&real, entry)?,
+                None => self.directory(&real)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds all changes to `archive`.
+    pub(crate) fn pack(&self, archive: &mut Archive<'_>) -> Result<(), Error> {
+        self.entries.iter().try_for_each(|(path, entry)| archive.add(path, entry))
+    }
+}

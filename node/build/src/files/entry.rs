@@ -1,0 +1,87 @@
+//! A file as it goes into an archive: its metadata, and where its content is.
+
+use std::fs::File;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+use rustix::io::Errno;
+use swarm_images::files::Attributes;
+use tar::EntryType;
+
+use crate::error::Error;
+
+/// A file of any type.
+#[derive(Debug, Clone)]
+pub(crate) struct Entry {
+    pub(crate) kind: Kind,
+    pub(crate) mode: u32,
+    pub(crate) owner: (u32, u32),
+    /// Seconds since 1970.
+    pub(crate) mtime: i64,
+    pub(crate) xattrs: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+/// The type and content of a file.
+#[derive(Debug, Clone)]
+pub(crate) enum Kind {
+    Directory,
+    File(Stored),
+    /// A file whose content is in memory.
+    Text(Vec<u8>),
+    Link(PathBuf),
+    /// A device or a pipe, with its major and minor number.
+    Special(EntryType, (u32, u32)),
+}
+
+/// A regular file on the disk.
+#[derive(Debug, Clone)]
+pub(crate) struct Stored {
+    pub(super) root: Arc<OwnedFd>,
+    /// Relative to `root`, and without links.
+    pub(super) path: PathBuf,
+    pub(super) size: u64,
+    /// Its device and number, if it has several names.
+    pub(super) inode: Option<(u64, u64)>,
+}
+
+impl Entry {
+    /// A new file or directory with the usual mode.
+    pub(crate) fn new(kind: Kind, owner: (u32, u32), mtime: i64) -> Self {
+        let mode = if matches!(kind, Kind::Directory) { 0o755 } else { 0o644 };
+        Self { kind, mode, owner, mtime, xattrs: Vec::new() }
+    }
+
+    pub(super) fn with(kind: Kind, attributes: &Attributes) -> Self {
+        let Attributes { mode, uid, gid, mtime, .. } = *attributes;
+        Self { kind, mode, owner: (uid, gid), mtime, xattrs: attributes.xattrs().to_vec() }
+    }
+
+    pub(crate) fn is_directory(&self) -> bool {
+        matches!(self.kind, Kind::Directory)
+    }
+}
+
+impl Stored {
+    pub(crate) fn open(&self) -> Result<File, Error> {
+        let opened = open(&self.root, &self.path, READ);
+        opened.map(File::from).map_err(|why| Error::file("read", &self.path, why))
+    }
+}
+
+/// For reading a file or directory. A pipe that has taken its place does not block.
+pub(super) const READ: OFlags = OFlags::RDONLY.union(OFlags::NONBLOCK).union(OFlags::NOCTTY);
+
+/// Opens a path below `root`. This is the only way to a file of a context or a layer, and the kernel follows no
+/// link on it.
+pub(super) fn open(root: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno> {
+    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS;
+    loop {
+        match openat2(root, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve) {
+            Err(Errno::AGAIN | Errno::INTR) => {}
+            opened => return opened,
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! Reads contexts and layers, and writes archives.
+//!
+//! Paths and links in these trees are not trusted. Every file is opened by `entry::open`, which follows no link,
+//! and `resolve` interprets links within the root. This module never writes to a tree.
+
+mod archive;
+mod changes;
+mod context;
+mod entry;
+mod node;
+mod owner;
+mod resolve;
+mod selection;
+#[cfg(test)]
+mod tests;
+mod upper;
+mod walk;
+
+pub(crate) use archive::Archive;
+pub(crate) use changes::Changes;
+pub use context::pack_context;
+pub(crate) use entry::{Entry, Kind};
+pub(crate) use node::Node;
+pub(crate) use owner::owner;
+pub(crate) use selection::{Selection, find, matching, text};
+pub(crate) use upper::Upper;

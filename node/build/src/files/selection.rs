@@ -1,0 +1,113 @@
+//! The files that a source of `COPY` or of a mount names, and the digest of their content.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use super::archive::Archive;
+use super::entry::{Entry, Kind};
+use super::node::Node;
+use super::walk::walk;
+use crate::error::Error;
+use crate::ignore::Ignore;
+use crate::pattern::{is_pattern, matches, names};
+
+/// A file, or a directory with everything in it.
+#[derive(Debug, Clone)]
+pub(crate) struct Selection {
+    /// Its path as the Dockerfile names it, relative to the root.
+    pub(crate) path: PathBuf,
+    pub(crate) top: Entry,
+    /// Relative to `top`. Each directory comes before its entries.
+    pub(crate) below: Vec<(PathBuf, Entry)>,
+}
+
+impl Selection {
+    /// The file `node`, which has the name `path`. `None` for a socket.
+    pub(crate) fn of(path: PathBuf, node: &Node, exclude: &Ignore) -> Result<Option<Self>, Error> {
+        let mut below = Vec::new();
+        walk(node, exclude, &mut |path, node| {
+            below.extend(node.entry()?.map(|entry| (path.to_owned(), entry)));
+            Ok(())
+        })?;
+        Ok(node.entry()?.map(|top| Self { path, top, below }))
+    }
+
+    /// Gives all its files to root.
+    pub(crate) fn disown(&mut self) {
+        self.top.owner = (0, 0);
+        self.below.iter_mut().for_each(|(_, entry)| entry.owner = (0, 0));
+    }
+
+    /// Writes it as an archive in which it has the name `name`. Without `has_times`, the archive depends only on
+    /// names, contents, modes and owners.
+    pub(crate) fn pack(
+        &self,
+        name: &Path,
+        has_times: bool,
+        out: &mut dyn Write,
+    ) -> Result<(), Error> {
+        let mut archive = Archive::new(out);
+        let below = self.below.iter().map(|(path, entry)| (name.join(path), entry));
+        for (path, entry) in [(name.to_owned(), &self.top)].into_iter().chain(below) {
+            let mtime = if has_times { entry.mtime } else { 0 };
+            archive.add(&path, &Entry { mtime, ..entry.clone() })?;
+        }
+        archive.finish()
+    }
+}
+
+/// The file at `source` below `root`. Links are followed, within `root`. `place` is what users call `root`.
+pub(crate) fn find(root: &Node, source: &str, place: &str) -> Result<Node, Error> {
+    let path: PathBuf = names(source).into_iter().collect();
+    let real = root.resolve(&path)?;
+    root.at(&real)?.ok_or_else(|| {
+        let why = if real != path {
+            format!("{source} leads through a link to /{}, which is not in {place}", real.display())
+        } else if names(&format!("root/{source}")).first() != Some(&"root") {
+            format!("{source} is outside of {place}")
+        } else {
+            format!("{source} is not in {place}")
+        };
+        Error::Invalid(why)
+    })
+}
+
+/// The files that `source` names, with their paths. A pattern may match none. `**` needs `is_deep`.
+pub(crate) fn matching(
+    root: &Node,
+    source: &str,
+    is_deep: bool,
+    place: &str,
+) -> Result<Vec<(PathBuf, Node)>, Error> {
+    if !is_pattern(source) {
+        return Ok(vec![(names(source).into_iter().collect(), find(root, source, place)?)]);
+    }
+    let mut found = vec![(PathBuf::new(), root.clone())];
+    for part in names(source) {
+        for (above, dir) in std::mem::take(&mut found) {
+            if part == "**" && is_deep {
+                found.push((above.clone(), dir.clone()));
+                walk(&dir, &Ignore::default(), &mut |path, node| {
+                    found.extend(node.is_directory().then(|| (above.join(path), node.clone())));
+                    Ok(())
+                })?;
+                continue;
+            }
+            for name in dir.names()?.iter().filter(|it| matches(part, &it.to_string_lossy())) {
+                let Some(child) = dir.child(name)? else { continue };
+                // A link without a target in the tree is copied as a link.
+                let target = child.link()?.and_then(|_| root.find(&child.path).ok().flatten());
+                found.push((above.join(name), target.unwrap_or(child)));
+            }
+        }
+        found.sort_by(|one, two| one.0.cmp(&two.0));
+        found.dedup_by(|one, two| one.0 == two.0);
+    }
+    Ok(found)
+}
+
+/// A here-document as a file.
+pub(crate) fn text(name: &str, content: &str, mtime: i64) -> Selection {
+    let top = Entry::new(Kind::Text(content.as_bytes().to_vec()), (0, 0), mtime);
+    Selection { path: name.into(), top, below: Vec::new() }
+}

@@ -1,0 +1,89 @@
+//! Turns the writable layer of a container that has ended into the archive of a layer.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use swarm_images::Root;
+
+use super::archive::Archive;
+use super::changes::check_name;
+use super::entry::{Entry, Kind};
+use super::node::Node;
+use super::walk::walk;
+use crate::error::Error;
+use crate::ignore::Ignore;
+
+/// The changes that a program has made.
+#[derive(Debug)]
+pub(crate) struct Upper {
+    root: Node,
+    /// The entry for `/`, if the program has changed its owner or mode.
+    top: Option<Entry>,
+    /// The files and directories that exist only because something was mounted on them.
+    stubs: BTreeSet<PathBuf>,
+}
+
+impl Upper {
+    /// The changes in `dir`, a writable layer on top of `below`, whose `/` was `old`. `targets` are the paths of
+    /// the mounts. Their stubs are left out of the archive. They are never removed from the disk: the program may
+    /// have put links in their paths.
+    pub(crate) fn open(
+        dir: &Path,
+        below: &Node,
+        old: Root,
+        targets: &[&str],
+    ) -> Result<Self, Error> {
+        let root = Node::of_directory(dir)?;
+        let is_changed = |top: &Entry| (top.mode, top.owner) != (old.mode, (old.uid, old.gid));
+        let top = root.entry()?.filter(is_changed);
+        let mut created = BTreeSet::new();
+        for target in targets {
+            for path in below.resolve(Path::new(target))?.ancestors() {
+                if below.at(path)?.is_none() {
+                    created.insert(path.to_owned());
+                }
+            }
+        }
+        let mut stubs = BTreeSet::new();
+        // In this order, the entries of a directory come before it.
+        for path in created.into_iter().rev() {
+            let Some(node) = root.at(&path)? else { continue };
+            let is_unused = match node.entry()?.map(|entry| entry.kind) {
+                Some(Kind::Directory) => {
+                    node.names()?.iter().all(|it| stubs.contains(&path.join(it)))
+                }
+                Some(Kind::File(stored)) => stored.size == 0,
+                Some(Kind::Text(_) | Kind::Link(_) | Kind::Special(..)) | None => false,
+            };
+            stubs.extend(is_unused.then_some(path));
+        }
+        Ok(Self { root, top, stubs })
+    }
+
+    pub(crate) fn is_empty(&self) -> Result<bool, Error> {
+        let names = self.root.names()?;
+        Ok(self.top.is_none() && names.iter().all(|name| self.stubs.contains(Path::new(name))))
+    }
+
+    /// Adds all changes to `archive`.
+    pub(crate) fn pack(&self, archive: &mut Archive<'_>) -> Result<(), Error> {
+        if let Some(top) = &self.top {
+            archive.add(Path::new(""), top)?;
+        }
+        let mark = Entry::new(Kind::Text(Vec::new()), (0, 0), 0);
+        walk(&self.root, &Ignore::default(), &mut |path, node| {
+            check_name(path)?;
+            if node.is_whiteout() {
+                let mut name = OsString::from(".wh.");
+                name.push(path.file_name().unwrap_or_default());
+                return archive.add(&path.with_file_name(name), &mark);
+            }
+            let Some(entry) = node.entry()?.filter(|_| !self.stubs.contains(path)) else {
+                return Ok(());
+            };
+            archive.add(path, &entry)?;
+            if node.is_opaque() { archive.add(&path.join(".wh..wh..opq"), &mark) } else { Ok(()) }
+        })
+    }
+}

@@ -1,0 +1,26 @@
+//! Builds container images from Dockerfiles, with the runtime and the image store of a node.
+//!
+//! `dockerfile` parses, and `plan` decides all steps; both are pure. `files` reads layers and contexts and writes
+//! archives, and `execute` performs a plan. The crate knows nothing of the cluster. docs/design/build.md has the
+//! reasons.
+
+mod builder;
+mod dockerfile;
+mod error;
+mod event;
+mod execute;
+mod expand;
+mod files;
+mod ignore;
+mod options;
+mod pattern;
+mod plan;
+
+pub use builder::{Builder, Received};
+pub use dockerfile::{Dockerfile, TEXT_MAX, decode};
+pub use error::Error;
+pub use event::Event;
+pub use execute::{Caller, Supply};
+pub use files::pack_context;
+pub use ignore::Ignore;
+pub use options::{Options, SECRET_MAX, Secret};

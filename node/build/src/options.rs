@@ -1,0 +1,82 @@
+//! What a client asks for, besides the files of the context.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+
+/// Size limit of a secret in bytes.
+pub const SECRET_MAX: usize = 500 << 10;
+
+/// The options of a build.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct Options {
+    /// The names of the image.
+    pub tags: Vec<String>,
+    /// The path of the Dockerfile in the context; `Dockerfile` if empty. With `text`, only a name for messages.
+    pub file: String,
+    /// The content of a Dockerfile that is not read from the context.
+    pub text: Option<String>,
+    /// The stage that becomes the image; the last one when `None`.
+    pub target: Option<String>,
+    /// Values for `ARG`.
+    pub args: BTreeMap<String, String>,
+    /// Additional labels of the image.
+    pub labels: BTreeMap<String, String>,
+    /// The platform of the image; that of the node when `None`.
+    pub platform: Option<String>,
+    /// Whether all steps are performed, even if the cache has their results.
+    pub no_cache: bool,
+    /// Whether registries are asked for newer versions of the base images.
+    pub pull: bool,
+    /// Whether `RUN` has only a loopback interface.
+    pub no_network: bool,
+    /// Additional lines of `/etc/hosts` for `RUN`.
+    pub hosts: Vec<(String, IpAddr)>,
+    /// Contents for `RUN --mount=type=secret`, by id.
+    pub secrets: BTreeMap<String, Secret>,
+}
+
+impl Options {
+    /// The name of the Dockerfile.
+    pub(crate) fn file(&self) -> &str {
+        if self.file.is_empty() { "Dockerfile" } else { &self.file }
+    }
+
+    /// The start of a request's body. The archive of the context follows it.
+    pub fn to_line(&self) -> Vec<u8> {
+        let mut line = serde_json::to_vec(self).expect("texts are JSON");
+        line.push(b'\n');
+        line
+    }
+}
+
+/// The content of a secret; base64 in JSON.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Secret(pub Vec<u8>);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.0.len())
+    }
+}
+
+impl From<Secret> for String {
+    fn from(secret: Secret) -> Self {
+        STANDARD.encode(secret.0)
+    }
+}
+
+impl TryFrom<String> for Secret {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let bytes = STANDARD.decode(text).ok().filter(|bytes| bytes.len() <= SECRET_MAX);
+        bytes.map(Self).ok_or("a secret is base64, and has at most 500 KiB")
+    }
+}

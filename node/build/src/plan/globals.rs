@@ -1,0 +1,54 @@
+//! The variables that exist before the first stage.
+
+use swarm_images::Platform;
+
+use super::scope::Values;
+
+/// Variables that `RUN` gets without `ARG`, in both cases. They may have passwords, and do not change results.
+const PROXIES: [&str; 5] = ["HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "NO_PROXY", "ALL_PROXY"];
+
+/// The architectures of Linux, with the names of Go.
+const ARCHITECTURES: [&str; 9] =
+    ["386", "amd64", "arm", "arm64", "loong64", "mips64le", "ppc64le", "riscv64", "s390x"];
+
+pub(super) fn is_proxy(name: &str) -> bool {
+    PROXIES.iter().any(|proxy| proxy.eq_ignore_ascii_case(name))
+}
+
+/// `BUILDPLATFORM`, `TARGETARCH` and the like.
+pub(super) fn of_platforms(here: &Platform, target: &Platform) -> Values {
+    let mut values = Values::new();
+    for (prefix, platform) in [("BUILD", here), ("TARGET", target)] {
+        // Docker leaves out the only variant of arm64, and Dockerfiles compare with its values.
+        let is_usual = |variant: &String| platform.architecture == "arm64" && variant == "v8";
+        let variant = platform.variant.clone().filter(|variant| !is_usual(variant));
+        let platform = Platform { variant, ..platform.clone() };
+        for (name, value) in [
+            ("PLATFORM", platform.to_string()),
+            ("OS", platform.os),
+            ("ARCH", platform.architecture),
+            ("VARIANT", platform.variant.unwrap_or_default()),
+        ] {
+            values.insert(format!("{prefix}{name}"), value);
+        }
+    }
+    values
+}
+
+/// A platform like `linux/arm64`, or only its architecture.
+pub(crate) fn platform(text: &str) -> Result<Platform, String> {
+    let text = text.to_lowercase().replace("x86_64", "amd64").replace("aarch64", "arm64");
+    let whole = match text.as_str() {
+        "linux" => return Ok(Platform::here()),
+        _ if text.contains('/') => text,
+        _ => format!("linux/{text}"),
+    };
+    let is_known =
+        |it: &Platform| it.os == "linux" && ARCHITECTURES.contains(&it.architecture.as_str());
+    whole.parse().ok().filter(is_known).ok_or_else(|| {
+        format!(
+            "invalid platform {whole}: only Linux is supported, on {}",
+            ARCHITECTURES.join(", ")
+        )
+    })
+}

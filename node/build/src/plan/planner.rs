@@ -1,0 +1,196 @@
+//! Follows the references between stages, from the target to everything that it needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarm_images::{ImageConfig, Platform};
+
+use super::globals;
+use super::run::Froms;
+use super::scope::Scope;
+use super::step::{Action, Origin, Plan, Stage, Step};
+use crate::dockerfile::{Dockerfile, Instruction, Keyword, instructions, place};
+use crate::error::Error;
+use crate::options::Options;
+use crate::pattern::absolute;
+
+/// The `PATH` of images whose base has none.
+const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// Provides the images that a Dockerfile names.
+pub(crate) trait Bases {
+    /// The position of an image for [`Origin::Image`], its settings, and its platform. Without `is_exact`, an
+    /// image that exists for only one platform is returned in any case.
+    fn image(
+        &mut self,
+        name: &str,
+        platform: &Platform,
+        is_exact: bool,
+    ) -> Result<(usize, ImageConfig, Platform), Error>;
+}
+
+/// A plan that is being made.
+pub(super) struct Planner<'a> {
+    pub(super) file: &'a Dockerfile,
+    pub(super) options: &'a Options,
+    pub(super) bases: &'a mut dyn Bases,
+    pub(super) platform: Platform,
+    /// The variables before the first stage.
+    pub(super) global: Scope,
+    /// By position in the file: the position in the plan and the last state; `None` while it is being planned.
+    pub(super) planned: BTreeMap<usize, Option<(usize, Scope)>>,
+    /// The names of all `ARG` instructions so far.
+    pub(super) declared: BTreeSet<String>,
+    pub(super) plan: Plan,
+}
+
+/// An error that has its line already, or one that still needs it.
+enum Fault {
+    Placed(Error),
+    Here(Error),
+}
+
+impl From<String> for Fault {
+    fn from(why: String) -> Self {
+        Self::Here(why.into())
+    }
+}
+
+impl Fault {
+    fn at(self, place: &str) -> Error {
+        match self {
+            Self::Placed(error) => error,
+            Self::Here(error) => error.at(place),
+        }
+    }
+}
+
+impl Planner<'_> {
+    /// Plans the stage at `position` of the file. Returns its position in the plan, and its last state.
+    pub(super) fn stage(&mut self, position: usize) -> Result<(usize, Scope), Error> {
+        let (file, written) = (self.file, &self.file.stages[position]);
+        self.planned.insert(position, None);
+        let from = file.place(&written.from);
+        let (base, mut scope, platform) = self.base(position).map_err(|it| it.at(&from))?;
+        let text = written.from.text.clone();
+        let mut steps = vec![Step { place: from.clone(), text, action: None, origins: Vec::new() }];
+        if !scope.config.env.iter().any(|it| it.starts_with("PATH=")) {
+            scope.set_env("PATH", PATH)?;
+        }
+        (scope.has_cmd, scope.escape) = (false, '\\');
+        for trigger in std::mem::take(&mut scope.config.on_build) {
+            let parsed =
+                instructions("ONBUILD", &trigger, '\\').map_err(|it| Error::from(it).at(&from))?;
+            for instruction in &parsed {
+                let text = format!("ONBUILD {}", instruction.text);
+                let place = place(&file.name, written.from.line, &text);
+                let step = self.step(instruction, &mut scope).map_err(|it| it.at(&place))?;
+                steps.push(Step { place, text, ..step });
+            }
+        }
+        scope.escape = file.escape;
+        for instruction in &written.instructions {
+            let place = file.place(instruction);
+            let step = self.step(instruction, &mut scope).map_err(|it| it.at(&place))?;
+            steps.push(Step { place, ..step });
+        }
+        let (config, author) = (scope.config.clone(), scope.author.clone());
+        self.plan.stages.push(Stage { base, platform, steps, config, author });
+        let planned = (self.plan.stages.len() - 1, scope);
+        self.planned.insert(position, Some(planned.clone()));
+        Ok(planned)
+    }
+
+    /// A stage that another one uses.
+    fn needed(&mut self, position: usize) -> Result<(usize, Scope), Fault> {
+        match self.planned.get(&position) {
+            Some(Some(planned)) => Ok(planned.clone()),
+            Some(None) => {
+                let line = self.file.stages[position].from.line;
+                Err(format!("the stage in line {line} would need itself").into())
+            }
+            None => self.stage(position).map_err(Fault::Placed),
+        }
+    }
+
+    /// What the `FROM` of a stage names.
+    fn base(&mut self, position: usize) -> Result<(Option<Origin>, Scope, Platform), Fault> {
+        let written = &self.file.stages[position];
+        let name = self.global.word(&written.base)?;
+        let own = self.global.flag(&written.from, "platform")?;
+        let own = own.as_deref().map(globals::platform).transpose()?;
+        let is_exact = own.is_some() || self.options.platform.is_some();
+        let platform = own.unwrap_or_else(|| self.platform.clone());
+        if let Some(earlier) = self.file.named(&name).filter(|other| *other < position) {
+            let (stage, scope) = self.needed(earlier)?;
+            return Ok((
+                Some(Origin::Stage(stage)),
+                scope,
+                self.plan.stages[stage].platform.clone(),
+            ));
+        }
+        match name.as_str() {
+            "" => Err("the name is empty: declare its variable with ARG before the first FROM"
+                .to_owned()
+                .into()),
+            "scratch" => Ok((None, Scope::default(), platform)),
+            name => {
+                let (image, config, platform) =
+                    self.bases.image(name, &platform, is_exact).map_err(Fault::Here)?;
+                Ok((Some(Origin::Image(image)), Scope { config, ..Scope::default() }, platform))
+            }
+        }
+    }
+
+    /// What a `from` names: a stage by its name or number, or an image.
+    fn origin(&mut self, from: Option<String>) -> Result<Origin, Fault> {
+        let Some(name) = from else { return Ok(Origin::Context) };
+        match name.parse().ok().or_else(|| self.file.named(&name)) {
+            Some(position) if position < self.file.stages.len() => {
+                Ok(Origin::Stage(self.needed(position)?.0))
+            }
+            Some(position) => {
+                Err(format!("there is no stage {position}: the first one is 0").into())
+            }
+            None => match self.bases.image(&name, &self.platform, false) {
+                Ok((image, ..)) => Ok(Origin::Image(image)),
+                Err(error) => Err(Fault::Here(error.at(&format!("no stage is called {name}")))),
+            },
+        }
+    }
+
+    /// Applies an instruction to `scope`. The step has no place yet.
+    fn step(&mut self, instruction: &Instruction, scope: &mut Scope) -> Result<Step, Fault> {
+        let (arguments, mut froms, mut action) = (&instruction.arguments, Froms::new(), None);
+        match instruction.keyword {
+            Keyword::Run => action = Some(Action::Run(scope.run(instruction, &mut froms)?)),
+            Keyword::Copy | Keyword::Add => {
+                froms.push(instruction.flag("from").next().map(|it| scope.word(it)).transpose()?);
+                action = Some(Action::Copy(scope.copy(instruction)?));
+            }
+            Keyword::Workdir => {
+                let path = absolute(&scope.config.working_dir, &scope.word(arguments)?);
+                scope.config.working_dir.clone_from(&path);
+                action = Some(Action::Directory { path, owner: scope.config.user.clone() });
+            }
+            Keyword::Arg => {
+                let names = scope.declare(arguments, &self.options.args, &self.global.arguments)?;
+                self.declared.extend(names);
+            }
+            Keyword::Env => scope.env(arguments)?,
+            Keyword::Label => scope.label(arguments)?,
+            Keyword::Cmd => scope.cmd(arguments),
+            Keyword::Entrypoint => scope.entrypoint(arguments),
+            Keyword::Shell => scope.shell(arguments)?,
+            Keyword::Expose => scope.expose(arguments)?,
+            Keyword::Volume => scope.volume(arguments)?,
+            Keyword::User => scope.user(arguments)?,
+            Keyword::Stopsignal => scope.stop_signal(arguments)?,
+            Keyword::Healthcheck => scope.healthcheck(instruction)?,
+            Keyword::Maintainer => scope.author = Some(arguments.clone()),
+            Keyword::Onbuild => scope.config.on_build.push(instruction.with_heredocs()),
+            Keyword::From => return Err("FROM cannot follow ONBUILD".to_owned().into()),
+        }
+        let origins = froms.into_iter().map(|from| self.origin(from)).collect::<Result<_, _>>()?;
+        Ok(Step { place: String::new(), text: instruction.text.clone(), action, origins })
+    }
+}

@@ -1,0 +1,124 @@
+//! The variables and settings at one line of a stage.
+
+use std::collections::BTreeMap;
+
+use swarm_images::ImageConfig;
+
+use crate::dockerfile::{Instruction, list, words};
+use crate::expand::Expander;
+
+/// Size limit of all variables together, in bytes.
+const VARIABLES_MAX: usize = 512 << 10;
+
+/// Names and values.
+pub(super) type Values = BTreeMap<String, String>;
+
+/// The state of a stage between two instructions.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Scope {
+    pub(super) config: ImageConfig,
+    pub(super) author: Option<String>,
+    /// The `ARG` variables that have a value.
+    pub(super) arguments: Values,
+    /// Whether this stage has a `CMD`. One from the base is removed by `ENTRYPOINT`.
+    pub(super) has_cmd: bool,
+    pub(super) escape: char,
+}
+
+impl Scope {
+    /// The value of a variable. `ENV` takes precedence over `ARG`.
+    fn value(&self, name: &str) -> Option<&str> {
+        let mut env = self.config.env.iter().filter_map(|it| it.split_once('='));
+        let own = env.rfind(|(own, _)| *own == name).map(|(_, value)| value);
+        own.or_else(|| self.arguments.get(name).map(String::as_str))
+    }
+
+    /// `text` with its variables replaced and its quotes removed.
+    pub(super) fn word(&self, text: &str) -> Result<String, String> {
+        Expander { lookup: &|name| self.value(name), escape: self.escape }.word(text)
+    }
+
+    /// The content of a here-document with its variables replaced.
+    pub(super) fn heredoc(&self, text: &str) -> Result<String, String> {
+        Expander { lookup: &|name| self.value(name), escape: '\\' }.heredoc(text)
+    }
+
+    /// The value of a flag, unless it is missing or empty.
+    pub(super) fn flag(
+        &self,
+        of: &Instruction,
+        name: &'static str,
+    ) -> Result<Option<String>, String> {
+        let value = of.flag(name).next().map(|value| self.word(value)).transpose()?;
+        Ok(value.filter(|value| !value.is_empty()))
+    }
+
+    /// The arguments of an instruction that has a JSON list or words, as they are written.
+    pub(super) fn items(&self, arguments: &str) -> Vec<String> {
+        let words = || words(arguments, self.escape).into_iter().map(str::to_owned).collect();
+        list(arguments).unwrap_or_else(words)
+    }
+
+    /// The command that runs `script` in the shell of the stage.
+    pub(super) fn in_shell(&self, script: String) -> Vec<String> {
+        let mut command = self.config.shell.clone();
+        if command.is_empty() {
+            command = vec!["/bin/sh".to_owned(), "-c".to_owned()];
+        }
+        command.push(script);
+        command
+    }
+
+    /// All variables for `RUN`.
+    pub(super) fn environment(&self) -> Vec<(String, String)> {
+        let mut all = self.arguments.clone();
+        for (name, value) in self.config.env.iter().filter_map(|it| it.split_once('=')) {
+            all.insert(name.to_owned(), value.to_owned());
+        }
+        all.into_iter().collect()
+    }
+
+    /// Sets a variable of the image. A known one keeps its position.
+    pub(super) fn set_env(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let (env, whole) = (&mut self.config.env, format!("{name}={value}"));
+        match env.iter_mut().rfind(|it| it.split('=').next() == Some(name)) {
+            Some(old) => *old = whole,
+            None => env.push(whole),
+        }
+        self.check_size()
+    }
+
+    /// Performs `ARG`, and returns its names. A value comes from `given`, from the instruction, or from `global`.
+    pub(super) fn declare(
+        &mut self,
+        arguments: &str,
+        given: &Values,
+        global: &Values,
+    ) -> Result<Vec<String>, String> {
+        let mut names = Vec::new();
+        for word in words(arguments, self.escape) {
+            let (name, default) =
+                word.split_once('=').map_or((word, None), |(it, to)| (it, Some(to)));
+            if name.is_empty() {
+                return Err("write ARG NAME or ARG NAME=VALUE, without blanks around =".to_owned());
+            }
+            let value = match (given.get(name), default) {
+                (Some(value), _) => Some(value.clone()),
+                (None, Some(default)) => Some(self.word(default)?),
+                (None, None) => global.get(name).cloned(),
+            };
+            self.arguments.extend(value.map(|value| (name.to_owned(), value)));
+            self.check_size()?;
+            names.push(name.to_owned());
+        }
+        Ok(names)
+    }
+
+    fn check_size(&self) -> Result<(), String> {
+        let sizes = self.config.env.iter().chain(self.arguments.values()).map(String::len);
+        match sizes.sum::<usize>() > VARIABLES_MAX {
+            true => Err("the variables are larger than 512 KiB".to_owned()),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! The steps of a plan. All variables in them are replaced.
+//!
+//! The `Debug` form of an [`Action`] is a part of its key in the cache, so an action has exactly the values on
+//! which its result depends.
+
+use swarm_images::{Digest, ImageConfig, Platform};
+
+use super::mode::Mode;
+use crate::ignore::Ignore;
+
+/// Everything that a build does.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Plan {
+    /// The stages that the target needs. Each comes after those that it uses, so the target is the last one.
+    pub(crate) stages: Vec<Stage>,
+    /// Variables for `RUN` that do not affect the cache.
+    pub(crate) proxies: Vec<(String, String)>,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// A stage, and the settings of its image.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Stage {
+    /// The files on which it starts; `None` for `scratch`.
+    pub(crate) base: Option<Origin>,
+    pub(crate) platform: Platform,
+    /// The first one is its `FROM`.
+    pub(crate) steps: Vec<Step>,
+    pub(crate) config: ImageConfig,
+    pub(crate) author: Option<String>,
+}
+
+/// A tree of files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Context,
+    /// The image with this position among those that the plan has asked for.
+    Image(usize),
+    /// The stage with this position in the plan.
+    Stage(usize),
+}
+
+/// An instruction.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Step {
+    /// The start of messages about it.
+    pub(crate) place: String,
+    pub(crate) text: String,
+    /// `None` if it only changes settings.
+    pub(crate) action: Option<Action>,
+    /// The trees that its action reads. The action refers to them by position.
+    pub(crate) origins: Vec<Origin>,
+}
+
+/// A change of files.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Action {
+    Copy(Copy),
+    Run(Run),
+    /// Creates a directory if it is missing.
+    Directory {
+        path: String,
+        owner: String,
+    },
+}
+
+/// `COPY` or `ADD`. It reads the step's only origin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Copy {
+    pub(crate) sources: Vec<Source>,
+    /// An absolute path.
+    pub(crate) target: String,
+    /// Whether the target is written as a directory.
+    pub(crate) is_into: bool,
+    pub(crate) owner: Option<String>,
+    pub(crate) mode: Option<Mode>,
+    pub(crate) exclude: Ignore,
+    /// Whether the sources keep their directories.
+    pub(crate) has_parents: bool,
+    /// Whether tar archives are unpacked.
+    pub(crate) unpacks: bool,
+    /// The digest of its only source, which is an address.
+    pub(crate) checksum: Option<Digest>,
+}
+
+/// What is copied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// A path or a pattern.
+    Path(String),
+    /// An address with HTTP or HTTPS.
+    Url(String),
+    /// A here-document.
+    Text { name: String, content: String },
+}
+
+/// `RUN`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Run {
+    pub(crate) command: Vec<String>,
+    pub(crate) env: Vec<(String, String)>,
+    pub(crate) user: String,
+    pub(crate) workdir: String,
+    pub(crate) mounts: Vec<Mount>,
+    pub(crate) has_network: bool,
+}
+
+/// A mount during one `RUN`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Mount {
+    /// An absolute path; `None` for a secret that is only a variable.
+    pub(crate) target: Option<String>,
+    pub(crate) kind: MountKind,
+}
+
+/// The content of a mount.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum MountKind {
+    Bind {
+        part: Part,
+        is_writable: bool,
+    },
+    Cache {
+        cache: Cache,
+        is_writable: bool,
+        is_locked: bool,
+    },
+    Tmpfs {
+        size: Option<u64>,
+    },
+    Secret {
+        id: String,
+        variable: Option<String>,
+        is_required: bool,
+        access: Access,
+    },
+    /// An executable here-document.
+    Script(String),
+}
+
+/// A directory that outlives builds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Cache {
+    pub(crate) id: String,
+    pub(crate) access: Access,
+    /// Its first content.
+    pub(crate) seed: Option<Part>,
+}
+
+/// A path in one of the step's origins.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Part {
+    pub(crate) origin: usize,
+    pub(crate) path: String,
+}
+
+/// Permission bits and owner.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Access {
+    pub(crate) mode: u32,
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+}

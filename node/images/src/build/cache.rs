@@ -1,0 +1,54 @@
+//! The results of the steps of builds: `steps/KEY` names a layer, and has the time of its last use.
+//!
+//! The files are not synced. One that is damaged or missing only causes its step to be performed again.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use super::draft::Made;
+use crate::{Digest, Images};
+
+/// The cache keeps what builds have used within this time, unless the disk is nearly full.
+pub const CACHE_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
+
+fn read(path: &Path) -> Option<Made> {
+    serde_json::from_slice(&swarm_file::read(path).ok()?).ok()
+}
+
+impl Images {
+    fn steps(&self) -> PathBuf {
+        self.dir().join("steps")
+    }
+
+    /// The step with this key, which then counts as used.
+    pub(super) fn cached_step(&self, key: Digest, now: SystemTime) -> Option<Made> {
+        let path = self.steps().join(key.hex());
+        let made = read(&path)?;
+        // With its old time, the step is only removed earlier.
+        File::open(&path).and_then(|file| file.set_modified(now)).ok();
+        Some(made)
+    }
+
+    pub(super) fn cache_step(&self, key: Digest, made: &Made) -> io::Result<()> {
+        let text = serde_json::to_vec(made).expect("texts are JSON");
+        fs::create_dir_all(self.steps())?;
+        fs::write(self.steps().join(key.hex()), swarm_file::with_checksum(&text))
+    }
+
+    /// Forgets the steps that were last used before `before`, or all. Returns the blobs and layers of the others.
+    pub(crate) fn forget_steps(&self, before: Option<SystemTime>) -> Vec<Digest> {
+        let mut kept = Vec::new();
+        for entry in fs::read_dir(self.steps()).into_iter().flatten().flatten() {
+            let used = entry.metadata().and_then(|data| data.modified());
+            if before.is_some_and(|before| used.is_ok_and(|used| used >= before)) {
+                let layer = read(&entry.path()).and_then(|made| made.layer);
+                kept.extend(layer.iter().flat_map(|layer| [layer.diff_id, layer.blob.digest]));
+            } else if let Err(error) = fs::remove_file(entry.path()) {
+                tracing::warn!(path = %entry.path().display(), %error, "a cached step not removed yet");
+            }
+        }
+        kept
+    }
+}

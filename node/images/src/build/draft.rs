@@ -1,0 +1,119 @@
+//! An image that is being built.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::config::{ConfigFile, RootFs};
+use crate::manifest::{Descriptor, Manifest, OCI_LAYER};
+use crate::store::Lease;
+use crate::{Digest, ImageConfig, Platform};
+
+/// A stored layer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Layer {
+    /// The digest of its uncompressed content.
+    pub diff_id: Digest,
+    pub(super) blob: Descriptor,
+}
+
+impl Layer {
+    /// Keeps it from being removed, both compressed and unpacked.
+    pub(super) fn keep(&self, lease: &mut Lease) {
+        lease.add(self.diff_id);
+        lease.add(self.blob.digest);
+    }
+}
+
+/// The result of a step that may change files.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Made {
+    /// `None` if the step has changed nothing.
+    pub layer: Option<Layer>,
+    /// When it was performed, in RFC 3339.
+    pub created: String,
+}
+
+/// An image that is being built. The default is an image without anything.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Draft {
+    /// Its platform.
+    pub platform: Platform,
+    /// Its defaults for containers.
+    pub config: ImageConfig,
+    /// The text of `MAINTAINER`.
+    pub author: Option<String>,
+    /// The lowest one first.
+    pub layers: Vec<Layer>,
+    /// The time of its newest step. A build from the cache therefore gives the same image again.
+    created: Option<String>,
+    history: Vec<Value>,
+}
+
+impl Draft {
+    /// The image with this manifest and configuration. The error is for people.
+    pub(super) fn read(manifest: &Manifest, config: &[u8]) -> Result<Self, String> {
+        let unread = |error| format!("it is not for a container image: {error}");
+        let file: ConfigFile = serde_json::from_slice(config).map_err(unread)?;
+        let whole: Value = serde_json::from_slice(config).map_err(unread)?;
+        if file.rootfs.diff_ids.len() != manifest.layers.len() {
+            return Err("it has other layers than the manifest".to_owned());
+        }
+        let layer = |(blob, diff_id): (&Descriptor, Digest)| {
+            // The new manifest has the format of OCI, whose layers have other media types than Docker's.
+            let packing = ["gzip", "zstd"].into_iter().find(|it| blob.media_type.ends_with(it));
+            let kind = packing.map_or(OCI_LAYER.to_owned(), |it| format!("{OCI_LAYER}+{it}"));
+            Layer { diff_id, blob: Descriptor::new(&kind, blob.digest, blob.size) }
+        };
+        let layers: Vec<_> = manifest.layers.iter().zip(file.rootfs.diff_ids).map(layer).collect();
+        let mut history = whole["history"].as_array().cloned().unwrap_or_default();
+        // Other programs refuse a history that does not have one entry for each layer.
+        if history.iter().filter(|step| step["empty_layer"] != true).count() != layers.len() {
+            history = vec![json!({}); layers.len()];
+        }
+        let author = whole["author"].as_str().map(str::to_owned);
+        let ConfigFile { created, platform, config, .. } = file;
+        Ok(Self { platform, config, author, layers, created, history })
+    }
+
+    /// Its configuration as JSON.
+    pub(super) fn write(&self) -> Vec<u8> {
+        let diff_ids = self.layers.iter().map(|layer| layer.diff_id).collect();
+        let Self { created, platform, config, author, history, .. } = self.clone();
+        let file = ConfigFile {
+            created,
+            platform,
+            config,
+            rootfs: RootFs { kind: "layers".to_owned(), diff_ids },
+        };
+        let mut whole = serde_json::to_value(file).expect("texts are JSON");
+        whole["history"] = history.into();
+        if let Some(author) = author {
+            whole["author"] = author.into();
+        }
+        whole.to_string().into_bytes()
+    }
+
+    /// Whether it runs on `platform`.
+    pub fn is_for(&self, platform: &Platform) -> bool {
+        platform.suits(&self.platform).is_some()
+    }
+
+    /// Adds the result of `instruction`; `None` if it only changes settings.
+    pub fn add(&mut self, instruction: &str, made: Option<Made>) {
+        let mut step = json!({ "created_by": instruction });
+        let layer = made.and_then(|made| {
+            self.created = Some(made.created);
+            made.layer
+        });
+        if let Some(created) = &self.created {
+            step["created"] = created.as_str().into();
+        }
+        match layer {
+            Some(layer) => self.layers.push(layer),
+            None => step["empty_layer"] = true.into(),
+        }
+        self.history.push(step);
+    }
+}

@@ -1,0 +1,56 @@
+//! Tests of the cache of steps, and of images that are put together from layers.
+
+use std::io::Write as _;
+use std::time::Duration;
+
+use super::*;
+use crate::Settings;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+fn made(workspace: &Workspace) -> Made {
+    let mut writer = workspace.writer().unwrap();
+    writer.write_all(&[0; 1024]).unwrap();
+    Made { layer: Some(writer.finish().unwrap()), created: "2026-01-31T12:00:00Z".to_owned() }
+}
+
+#[test]
+fn a_step_stays_for_a_week_after_its_last_use() {
+    let home = tempfile::tempdir().unwrap();
+    let images =
+        Images::open(home.path(), Settings { reserve_bytes: 0, ..Settings::default() }).unwrap();
+    let (key, start) = (Digest::of(b"key"), home.path().metadata().unwrap().modified().unwrap());
+    let remember = || {
+        let workspace = images.workspace().unwrap();
+        workspace.remember(key, &made(&workspace));
+    };
+    let is_cached_after = |days: u32| {
+        images.collect(start + DAY * days).unwrap();
+        images.workspace().unwrap().cached(key, start + DAY * days).is_some()
+    };
+    remember();
+    assert_eq!([6, 12, 20].map(is_cached_after), [true, true, false]);
+    assert!(images.blobs().all().unwrap().is_empty());
+    remember();
+    images.prune(false).unwrap();
+    assert!(!is_cached_after(0));
+    remember();
+    std::fs::write(home.path().join("steps").join(key.hex()), "damaged").unwrap();
+    assert!(!is_cached_after(0));
+}
+
+#[test]
+fn a_running_build_keeps_its_layers_and_its_image_is_a_base_for_others() {
+    let home = tempfile::tempdir().unwrap();
+    let images =
+        Images::open(home.path(), Settings { reserve_bytes: 0, ..Settings::default() }).unwrap();
+    let workspace = images.workspace().unwrap();
+    let mut draft = Draft::default();
+    (draft.platform, draft.author) = (workspace.platform(), Some("ann".to_owned()));
+    draft.add("RUN a", Some(made(&workspace)));
+    draft.add("USER b", None);
+    images.prune(true).unwrap();
+    let digest = workspace.commit(&draft, &["app:1".parse().unwrap()]).unwrap();
+    assert_eq!(workspace.base(digest, &Platform::here()).unwrap(), draft);
+    assert!(!images.is_pulled(digest) && images.has_base(digest, &Platform::here()));
+}

@@ -1,0 +1,44 @@
+//! Images that arrive part by part, as clients push them to a registry: first the blobs, then the manifest.
+
+use std::io::{self, Read};
+
+use crate::manifest::Document;
+use crate::store::Way;
+use crate::{Digest, Error, Images, Reference};
+
+impl Images {
+    /// The size of a blob; `None` if it is not stored here.
+    pub fn blob_size(&self, digest: Digest) -> Option<u64> {
+        self.blobs().size(digest)
+    }
+
+    /// Stores a blob, and returns its digest and size. It is removed after an hour unless an image has it.
+    ///
+    /// # Errors
+    /// When `content` or the disk fails. Nothing is stored in that case.
+    pub fn receive_blob(&self, content: &mut dyn Read) -> Result<(Digest, u64), Error> {
+        self.need_writes("receive an image")?;
+        let mut writer = self.blobs().writer()?;
+        io::copy(content, &mut writer).map_err(Error::io("write", &writer.path))?;
+        writer.finish("blob", None)
+    }
+
+    /// Gives the names `tags` to the image whose manifest or index is the stored blob `digest`. It then counts as
+    /// loaded.
+    ///
+    /// # Errors
+    /// [`Error::Incomplete`] if a part of it is not stored here.
+    pub fn receive_image(&self, digest: Digest, tags: &[Reference]) -> Result<(), Error> {
+        self.need_writes("receive an image")?;
+        let mut lease = self.lease();
+        lease.add(digest);
+        // Unlike `missing`, this tells why a document is invalid.
+        let _valid: Document = self.document(digest)?;
+        if let Some((what, digest)) = self.missing(digest) {
+            return Err(Error::Incomplete { what, digest });
+        }
+        self.blobs().sync()?;
+        let names: Vec<_> = tags.iter().map(|tag| (Some(tag.clone()), digest)).collect();
+        self.names().add(&names, Way::Loaded)
+    }
+}

@@ -1,0 +1,50 @@
+//! Downloads a file for a build, with the proxies and certificate authorities for registries, and without logins.
+
+use std::io;
+
+use http::header::{HOST, LOCATION, USER_AGENT};
+use http::{Request, Uri};
+
+use super::Registries;
+use super::address::Address;
+use super::exchange::exchange;
+use super::route::Route;
+use super::session::nothing;
+use crate::pull::Chunks;
+
+/// Maximum number of redirects.
+const REDIRECTS_MAX: usize = 10;
+
+impl Registries {
+    /// The content at `url`. Redirects to plain HTTP and to loopback addresses are refused, as for registries.
+    pub(crate) async fn download(&self, url: &str) -> io::Result<Chunks> {
+        let (tls, patience) = (self.tls().await.map_err(io::Error::other)?, self.settings.patience);
+        let (mut url, mut before) = (url.parse::<Uri>().ok(), None::<Address>);
+        for _redirect in 0..=REDIRECTS_MAX {
+            let valid = url.and_then(|url| Some((Address::of(&url)?, url)));
+            let (to, asked) = valid.ok_or_else(|| io::Error::other("the address is not valid"))?;
+            if before.is_some_and(|before| !before.may_lead_to(&to)) {
+                return Err(io::Error::other(format!("a redirect to {to} is not allowed")));
+            }
+            let request = Request::get(asked.path_and_query().map_or("/", |path| path.as_str()));
+            let request = request.header(HOST, to.authority()).header(USER_AGENT, "swarm");
+            let request = request.body(nothing()).map_err(io::Error::other)?;
+            let route = Route { to: &to, proxy: self.settings.proxies.to(&to), tls: &tls };
+            let answer = exchange(route, request, (patience, patience)).await?;
+            let (status, next) = (answer.status(), answer.headers().get(LOCATION));
+            url = match next.and_then(|next| next.to_str().ok()).filter(|_| status.is_redirection())
+            {
+                Some(next) if next.contains("://") && !next.starts_with('/') => next.parse().ok(),
+                Some(next) if next.starts_with('/') => to.url(next),
+                Some(next) => to.url(&format!(
+                    "{}/{next}",
+                    asked.path().rsplit_once('/').unwrap_or_default().0
+                )),
+                None if status.is_success() => return Ok(answer.into_body().into_chunks()),
+                None => return Err(io::Error::other(format!("{to} answered {status}"))),
+            };
+            before = Some(to);
+        }
+        Err(io::Error::other(format!("there are more than {REDIRECTS_MAX} redirects")))
+    }
+}
