@@ -1,9 +1,10 @@
-//! `swarm registry`: the logins and mirrors of registries that all nodes use.
+//! `swarm registry`: the logins and mirrors of registries that all nodes use, and a registry of its own.
 
 mod login;
 mod logout;
 mod mirror;
 mod names;
+mod serve;
 
 use clap::Subcommand;
 
@@ -11,7 +12,7 @@ use crate::client::Client;
 use crate::exit::Failure;
 use names::{host, object_name};
 
-/// Manage the logins and mirrors of registries that all nodes use
+/// Manage the logins and mirrors of registries that all nodes use, or serve a registry
 ///
 /// The cluster stores a login as a secret, and mirrors as a config, with the label swarm.registry.
 #[derive(Debug, Subcommand)]
@@ -22,6 +23,7 @@ pub(crate) enum Registry {
     Login(login::Login),
     Logout(logout::Logout),
     Mirror(mirror::Mirror),
+    Serve(serve::Serve),
 }
 
 impl Registry {
@@ -34,6 +36,7 @@ impl Registry {
             Self::Login(command) => command.run(client).await,
             Self::Logout(command) => command.run(client).await,
             Self::Mirror(command) => command.run(client).await,
+            Self::Serve(command) => Box::pin(command.run(client)).await,
         }
     }
 }

@@ -93,6 +93,16 @@ pub struct ImageName {
     pub id: String,
 }
 
+/// A stored part of an image.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct ImageBlob {
+    /// The digest of its content.
+    pub digest: String,
+    /// Its size in bytes.
+    pub size: u64,
+}
+
 /// Progress of one part of an image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
