@@ -15,6 +15,7 @@ use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
 use swarm_model::subnet::Subnet;
 
+use crate::Change;
 use crate::frames::{Start, Ticket};
 use crate::topology::Topology;
 
@@ -32,6 +33,8 @@ pub enum Ask {
     Measure,
     /// Replaces the topology.
     Set(Box<Topology>),
+    /// Changes the last topology.
+    Change(Box<Change>),
     /// Gives the network namespace of the caller an interface with the task's addresses.
     Attach {
         /// The task.

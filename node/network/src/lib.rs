@@ -4,6 +4,7 @@
 //! nodes, balances the connections to virtual addresses, and answers DNS queries. The daemon tells it what to do.
 //! This crate does not know the cluster, and does not choose addresses. See docs/design/network.md.
 
+mod change;
 pub mod control;
 mod frames;
 pub mod fuzz;
@@ -16,6 +17,7 @@ mod start;
 mod time;
 pub mod topology;
 
+pub use change::Change;
 pub use frames::{Cipher, Start, Ticket};
 pub use names::DNS_SERVER;
 pub use plane::{ARGUMENT, interface, run_if_asked};

@@ -9,6 +9,7 @@ use std::time::Duration;
 use swarm_model::id::TaskId;
 use swarm_model::subnet::Subnet;
 
+use crate::Change;
 use crate::names::Zone;
 use crate::topology::Topology;
 
@@ -30,22 +31,37 @@ pub(crate) struct Shared {
     turns: AtomicUsize,
 }
 
+/// The DNS servers of the containers that have their own.
+fn resolvers(topology: &Topology) -> impl Iterator<Item = (Ipv4Addr, Vec<IpAddr>)> {
+    let tasks = topology.tasks.values().filter(|task| !task.resolvers.is_empty());
+    tasks.flat_map(|task| task.addresses.values().map(|address| (*address, task.resolvers.clone())))
+}
+
 impl Shared {
     /// Replaces the topology. Routes and rules for it must exist already.
     pub(crate) fn set(&self, topology: &Topology) {
-        let tasks = topology.tasks.values();
-        let resolvers = tasks.filter(|task| !task.resolvers.is_empty()).flat_map(|task| {
-            task.addresses.values().map(|address| (*address, task.resolvers.clone()))
-        });
         let networks = topology.networks.values().map(|it| (it.name.clone(), it.subnet));
         let current = Current {
             zone: Arc::new(Zone::new(topology)),
-            resolvers: resolvers.collect(),
+            resolvers: resolvers(topology).collect(),
             networks: networks.collect(),
         };
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
         let known = topology.tasks.keys().copied().collect();
         *self.known.lock().unwrap_or_else(PoisonError::into_inner) = known;
+        self.changed.notify_all();
+    }
+
+    /// The same for a change, with the parts of the topology before and after it.
+    pub(crate) fn change(&self, change: &Change, [before, after]: [&Topology; 2]) {
+        let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+        Arc::make_mut(&mut current.zone).change(change, [before, after]);
+        before.addresses().for_each(|address| drop(current.resolvers.remove(&address)));
+        current.resolvers.extend(resolvers(after));
+        drop(current);
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        known.retain(|task| !before.tasks.contains_key(task));
+        known.extend(after.tasks.keys());
         self.changed.notify_all();
     }
 

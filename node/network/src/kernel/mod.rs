@@ -15,6 +15,7 @@ mod route;
 mod ruleset;
 mod settings;
 mod signals;
+mod transaction;
 mod tun;
 mod watch;
 

@@ -5,7 +5,9 @@ use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
 use rustix::net::netlink::{NETFILTER, SocketAddrNetlink};
-use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, bind, recv, socket_with};
+use rustix::net::{
+    AddressFamily, RecvFlags, SocketFlags, SocketType, bind, getsockname, recv, socket_with,
+};
 
 use super::firewall::Table;
 use super::netlink::{attribute, messages};
@@ -30,6 +32,13 @@ impl Watch {
         let known =
             |table: &&Table| Ok(([table.name().as_bytes(), &[0]].concat(), table.socket()?));
         Ok(Self { socket, tables: tables.iter().map(known).collect::<io::Result<_>>()? })
+    }
+
+    /// Stops or continues. While anybody on this machine watches, the kernel writes a message about each element
+    /// that changes in any namespace, which takes three times as long as the change.
+    pub(crate) fn listen(&self, is_on: bool) -> io::Result<()> {
+        let own = SocketAddrNetlink::try_from(getsockname(&self.socket)?)?.pid();
+        Ok(bind(&self.socket, &SocketAddrNetlink::new(own, if is_on { GROUP } else { 0 }))?)
     }
 
     /// The socket that can be read after a change.

@@ -6,6 +6,7 @@ mod answer;
 pub(crate) mod fuzz;
 mod message;
 mod places;
+mod records;
 mod resolve;
 mod server;
 mod stream;

@@ -146,7 +146,8 @@ impl Server {
         transport: Transport,
     ) -> Vec<u8> {
         let until = now() + PATIENCE;
-        match self.shared.zone_for(asker, PATIENCE).answer(asker, question) {
+        let source = self.shared.zone_for(asker, PATIENCE).answer(asker, question);
+        match source {
             Source::Own(answer) => self.write(question, answer),
             Source::Unknown => question.answer(&Answer::Failed),
             Source::Others => {

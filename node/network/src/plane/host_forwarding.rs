@@ -51,6 +51,7 @@ impl HostForwarding {
     /// Notes that somebody else has changed the rule.
     pub(super) fn forget_rules(&mut self) {
         self.table.forget();
+        self.is_done = false;
     }
 
     /// Adapts to new interfaces and changed settings.

@@ -1,6 +1,8 @@
 //! The data plane: a process beside the daemon that carries the packets of containers and answers their DNS
 //! queries. It continues while the daemon restarts, and needs no leader.
 
+#[cfg(test)]
+mod changes;
 mod ending;
 mod entry;
 mod forward;

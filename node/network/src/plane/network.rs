@@ -51,6 +51,9 @@ const OFF: [&str; 9] = [
 /// The table of nftables in the containers' network.
 const TABLE: &str = "swarm";
 
+/// Takes the description and the result of a step.
+type Note<'a> = &'a mut dyn FnMut(&str, io::Result<()>);
+
 /// The containers' network on this node.
 #[derive(Debug)]
 pub(super) struct ContainerNetwork {
@@ -60,8 +63,10 @@ pub(super) struct ContainerNetwork {
     links: Links,
     table: Table,
     connections: Connections,
-    /// The containers in the newest topology.
-    tasks: BTreeSet<Ipv4Addr>,
+    /// The containers to which datagrams may lead; `None` while those of an earlier process are among them.
+    tasks: Option<BTreeSet<Ipv4Addr>>,
+    /// The numbers of the nodes whose detours this process has made.
+    detours: BTreeSet<u32>,
     host_links: Links,
     host_table: Table,
     host_ports: HostPorts,
@@ -136,7 +141,8 @@ impl ContainerNetwork {
             links,
             table,
             connections,
-            tasks: BTreeSet::new(),
+            tasks: None,
+            detours: BTreeSet::new(),
             host_links,
             host_table,
             host_ports: HostPorts::here()?,
@@ -177,18 +183,18 @@ impl ContainerNetwork {
         Ok(())
     }
 
-    /// Changes routes and rules for a topology, which may be the same as before. Returns a description of each
-    /// failure.
-    pub(super) fn set(&mut self, topology: &Topology) -> Vec<String> {
-        let mut problems = Vec::new();
-        let mut note = |what: &str, done: io::Result<()>| {
-            problems.extend(done.err().map(|error| format!("{what}: {error}")));
-        };
+    /// Changes the routes and rules of containers for a topology, which may be the same as before. [`Self::set_host`]
+    /// and [`Self::forget_ended`] have to follow.
+    pub(super) fn set_inside(&mut self, topology: &Topology, note: Note<'_>) {
         note("set the routes to other nodes", self.set_routes(topology));
         note("set the ways back to other nodes", self.set_detours(topology));
         let inside = rules::inside(topology, self.interfaces);
         note("set the rules of containers", self.table.set(inside));
-        note("forget datagrams to ended tasks", self.forget_ended(topology));
+        self.tasks.iter_mut().for_each(|tasks| tasks.extend(topology.addresses()));
+    }
+
+    /// The same for the rules of the host.
+    pub(super) fn set_host(&mut self, topology: &Topology, note: Note<'_>) {
         let device = self.host_links.index(&self.device).unwrap_or_default();
         self.host_ports.set(&topology.ports, &topology.closed.own);
         let ports = topology.ports.iter().filter(|port| !self.host_ports.is_taken(port));
@@ -199,7 +205,13 @@ impl ContainerNetwork {
             "forget datagrams to published ports",
             self.host_ports.redirect(&topology.ports, self.behind),
         );
-        problems
+    }
+
+    /// Changes the rules from one part of the topology to another. [`Self::forget_ended`] has to follow.
+    pub(super) fn change(&mut self, [before, after]: [&Topology; 2]) -> io::Result<()> {
+        self.tasks.iter_mut().for_each(|tasks| tasks.extend(after.addresses()));
+        let [before, after] = [before, after].map(|part| rules::inside(part, self.interfaces));
+        self.table.patch(&before, &after)
     }
 
     /// Whether the kernel has the rules that keep containers apart, and away from the ports of nodes.
@@ -223,17 +235,16 @@ impl ContainerNetwork {
     }
 
     /// Clients that send datagrams to ended tasks get other ones. TCP connections are reset by a rule.
-    fn forget_ended(&mut self, topology: &Topology) -> io::Result<()> {
-        let local = topology.tasks.values().flat_map(|task| task.addresses.values());
-        let tasks: BTreeSet<Ipv4Addr> = local.chain(topology.remote.keys()).copied().collect();
-        if tasks == self.tasks {
+    pub(super) fn forget_ended(&mut self, topology: &Topology) -> io::Result<()> {
+        let tasks: BTreeSet<Ipv4Addr> = topology.addresses().collect();
+        if self.tasks.as_ref() == Some(&tasks) {
             return Ok(());
         }
         let subnets: Vec<Subnet> = topology.networks.values().map(|it| it.subnet).collect();
         self.connections.forget(&|from| {
             !tasks.contains(from.ip()) && subnets.iter().any(|subnet| subnet.contains(*from.ip()))
         })?;
-        self.tasks = tasks;
+        self.tasks = Some(tasks);
         Ok(())
     }
 
@@ -259,7 +270,13 @@ impl ContainerNetwork {
         for old in there.difference(&wanted) {
             self.links.remove_detour(&entry::detour(*old))?;
         }
-        wanted.difference(&there).try_for_each(|new| self.links.add_detour(&entry::detour(*new)))
+        // Those of an earlier process have lost their next hops, because the interface got its address again.
+        let is_missing = |number: &&u32| !there.contains(number) || !self.detours.contains(number);
+        for new in wanted.iter().filter(is_missing) {
+            self.links.add_detour(&entry::detour(*new))?;
+        }
+        self.detours = wanted;
+        Ok(())
     }
 
     /// Creates the interface of a container. `inside` is its network namespace.

@@ -1,7 +1,7 @@
 //! The other nodes: where they are, their keys, and which addresses belong to them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
@@ -48,6 +48,13 @@ pub(super) struct Routes {
 }
 
 impl Routes {
+    fn add_tasks(&mut self, topology: &Topology) {
+        let owner =
+            |(address, node): (&Ipv4Addr, &NodeId)| Some((*address, self.peers.get(node)?.clone()));
+        self.remote.extend(topology.remote.iter().filter_map(owner));
+        self.local.extend(topology.tasks.values().flat_map(|task| task.addresses.values()));
+    }
+
     /// All nodes.
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Peer>> {
         self.peers.values()
@@ -138,12 +145,27 @@ impl Peers {
             *numbers = peers.iter().map(number).collect();
             drawn.retain(|_, drawn| peers.contains_key(&drawn.peer.node));
             order.retain(|number| drawn.contains_key(number));
-            let owner =
-                |(address, node): (&Ipv4Addr, &NodeId)| Some((*address, peers.get(node)?.clone()));
-            routes.remote = topology.remote.iter().filter_map(owner).collect();
-            let local = topology.tasks.values().flat_map(|task| task.addresses.values());
-            routes.local = local.copied().collect();
+            routes.remote.clear();
+            routes.local.clear();
+            routes.add_tasks(topology);
             routes.subnets = topology.networks.values().map(|network| network.subnet).collect();
+        });
+    }
+
+    /// Replaces the addresses of one part of the topology by those of another. `places` are those of all nodes.
+    pub(super) fn change_tasks(
+        &self,
+        [before, after]: [&Topology; 2],
+        places: &BTreeMap<NodeId, SocketAddr>,
+    ) {
+        self.change(|routes| {
+            for address in before.addresses() {
+                routes.remote.remove(&address);
+                routes.local.remove(&address);
+            }
+            routes.add_tasks(after);
+            // The change may be the news that a silent node is back.
+            routes.all().zip(places.values()).for_each(|(peer, place)| peer.expect_at(*place));
         });
     }
 

@@ -101,6 +101,12 @@ impl Plane {
                 self.paths.look();
                 Ok(Told::Done(problems))
             }
+            Ask::Change(change) => {
+                let problems =
+                    self.keeper.change(&change).ok_or("there is no topology to change")?;
+                self.paths.look();
+                Ok(Told::Done(problems))
+            }
             Ask::Attach { task, addresses } => {
                 // This comes before the wait: the process may end meanwhile, and another one may get its number.
                 let namespace = namespace_of(client.pid, from).map_err(why)?;

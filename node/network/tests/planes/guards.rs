@@ -45,18 +45,21 @@ fn neighbours_reach_containers_only_through_ports_of_the_host_from_the_moment_th
     let plan = Plan::new();
     let outsider = Outsider::new(&a);
     let client = outsider.socket(5000);
-    let mut closed = plan.topology(&a, &b, &[0]);
+    // The port is not reserved, so a program of the host can have it all the time.
+    let program = Place::named(&a.name).socket("0.0.0.0:81");
+    let mut open = plan.topology(&a, &b, &[0]);
+    open.ports.iter_mut().for_each(|port| port.is_reserved = false);
+    let mut closed = open.clone();
     closed.ports.clear();
     a.set(closed.clone());
     let server = Place::container(&mut a, plan.tasks[0]).socket("0.0.0.0:80");
     // The host remembers where the datagrams of this client go.
     let to_program = |text: &str| {
-        let program = Place::named(&a.name).socket("0.0.0.0:81");
         client.send_to(text.as_bytes(), "10.98.0.1:81").unwrap();
         receives(&program, text);
     };
     to_program("before");
-    a.set(plan.topology(&a, &b, &[0]));
+    a.set(open);
     let route = run("ip", &["-n", &a.name, "-4", "route", "show", "dev", &a.inside()]).stdout;
     let behind = String::from_utf8(route).unwrap().split(' ').next().unwrap().to_owned();
     for direct in [format!("{behind}:81"), "10.77.0.1:80".to_owned()] {

@@ -1,6 +1,10 @@
 //! What other members can send, and the connections that enter through them.
 
-use crate::hosts::{Plan, exchange_keys, is_able, third_host, two_hosts};
+use swarm_network::control::Ask;
+
+use crate::hosts::{
+    Host, PATIENCE, Plan, eventually, exchange_keys, is_able, third_host, two_hosts,
+};
 use crate::outsider::Outsider;
 use crate::sockets::{Place, ip, receives};
 
@@ -69,4 +73,33 @@ fn a_client_can_use_one_port_for_two_nodes() {
         server.send_to(text.as_bytes(), sender).unwrap();
         receives(client, text);
     }
+}
+
+#[test]
+fn answers_return_through_their_node_after_the_data_plane_was_replaced() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [a, mut b] = two_hosts(home.path());
+    let outsider = Outsider::new(&a);
+    let plan = Plan::new();
+    plan.set([&a, &b], &[2]);
+    exchange_keys([&a, &b]);
+    let server = Place::container(&mut b, plan.tasks[2]).socket("0.0.0.0:80");
+    let client = outsider.socket(5000);
+    client.send_to(b"question", "10.98.0.1:81").unwrap();
+    let asker = receives(&server, "question");
+    b.client.ask(&Ask::End, PATIENCE).unwrap();
+    b.plane.wait().unwrap();
+    b.plane = Host::start_plane(&b.name, b.address, b.node, &b.dir);
+    b.wait_for_plane();
+    plan.set([&a, &b], &[2]);
+    exchange_keys([&b, &a]);
+    // The kernel takes a moment to notice that the device has a reader again.
+    client.set_read_timeout(Some(PATIENCE / 600)).unwrap();
+    eventually("the answer", || {
+        server.send_to(b"answer", asker).unwrap();
+        client.recv(&mut [0; 8]).map_err(|error| error.to_string())
+    });
 }

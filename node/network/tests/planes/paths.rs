@@ -45,7 +45,10 @@ fn large_packets_pass_a_path_that_only_takes_smaller_ones() {
         got => Err(format!("{} bytes of {}", got.len(), answer.len())),
     };
     eventually("Ethernet", passes);
-    assert_eq!((path(&a, &b).mtu, path(&b, &a).mtu), (Some(1500), Some(1500)));
+    eventually("its size", || match (path(&a, &b).mtu, path(&b, &a).mtu) {
+        (Some(1500), Some(1500)) => Ok(()),
+        both => Err(format!("{both:?}")),
+    });
 
     // The wire still takes what the mesh needs, and drops the rest silently.
     narrow(&b, "1310");

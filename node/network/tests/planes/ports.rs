@@ -8,6 +8,7 @@ use std::process::Command;
 use swarm_model::endpoint::Balance;
 use swarm_model::id::ObjectId;
 use swarm_model::port::Protocol;
+use swarm_network::Change;
 use swarm_network::control::{Ask, Told};
 use swarm_network::topology::{Network, PublishedPort};
 
@@ -93,9 +94,15 @@ fn each_way_of_balancing_chooses_its_task() {
         answers.next().unwrap().unwrap()
     };
     assert!(ask().starts_with("two"));
+    let before = plan.topology(&a, &b, &[2]);
     plan.end(2);
-    plan.set([&a, &b], &[1]);
-    assert!(ask().starts_with("one"));
+    let change = Change::between(&before, &plan.topology(&a, &b, &[0, 1])).unwrap();
+    a.serves(plan.tasks[0], "one");
+    a.client.ask(&Ask::Change(Box::new(change)), PATIENCE).unwrap();
+    eventually("another task", || match ask() {
+        answer if answer.starts_with("one") => Ok(()),
+        answer => Err(answer),
+    });
     asking.kill().and_then(|()| asking.wait()).unwrap();
 }
 
@@ -120,7 +127,10 @@ fn rules_come_back_and_ports_of_other_programs_are_left_alone() {
     assert_eq!(taken[0].program.as_deref(), Some("data_plane"));
     other.kill().and_then(|()| other.wait()).unwrap();
     outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("one"));
-    assert_eq!(a.status().taken_ports, []);
+    eventually("both ports are free", || match a.status().taken_ports {
+        taken if taken.is_empty() => Ok(()),
+        taken => Err(format!("{taken:?}")),
+    });
     let late = on(&a.name, &program()).args(["serve", "81", "late"]).output().unwrap();
     assert!(!late.status.success(), "the port is reserved");
 
@@ -132,6 +142,10 @@ fn rules_come_back_and_ports_of_other_programs_are_left_alone() {
             if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
         };
         let table = a.inside();
+        // The data plane does not watch the host while it loads so many tasks.
+        let mut large = plan.topology(&a, &b, &[1]);
+        large.remote.extend((0..1500).map(|at| (Ipv4Addr::from(0x0a4f_0000 + at), b.node)));
+        a.set(large);
         for what in ["flush ruleset", &format!("flush table ip {table}")] {
             nft(what).unwrap();
             outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("one"));

@@ -1,0 +1,182 @@
+//! The messages with which nftables changes a table at once, or not at all.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use super::firewall::{Chain, Hook, Map, Value};
+use super::netlink::{Attributes, Netlink, Request};
+
+/// Kinds of messages of nftables.
+const NEW_TABLE: u16 = 0;
+const DELETE_TABLE: u16 = 2;
+const NEW_CHAIN: u16 = 3;
+const DELETE_CHAIN: u16 = 5;
+const NEW_RULE: u16 = 6;
+const NEW_SET: u16 = 9;
+pub(super) const NEW_ELEMENT: u16 = 12;
+pub(super) const DELETE_ELEMENT: u16 = 14;
+/// The subsystem in a message's kind, and the messages around a transaction.
+const NFTABLES: u16 = 10;
+const BEGIN: u16 = 16;
+const END: u16 = 17;
+const CREATE: u16 = 0x400;
+const APPEND: u16 = 0x800;
+/// An attribute has at most 64 KiB.
+const ELEMENTS_BYTES: usize = 60_000;
+
+/// The messages of one transaction about one table.
+pub(super) struct Transaction<'a> {
+    table: &'a str,
+    requests: Vec<Request>,
+}
+
+impl<'a> Transaction<'a> {
+    pub(super) fn new(table: &'a str) -> Self {
+        Self { table, requests: vec![mark(BEGIN)] }
+    }
+
+    /// Creates the table, if it does not exist.
+    pub(super) fn create(&mut self) {
+        self.add(NEW_TABLE, |_| {});
+    }
+
+    /// Deletes the table, if it exists.
+    pub(super) fn delete(&mut self) {
+        self.create();
+        self.add(DELETE_TABLE, |_| {});
+    }
+
+    /// Deletes a chain with its rules.
+    pub(super) fn delete_chain(&mut self, name: &str) {
+        self.add(DELETE_CHAIN, |it| {
+            it.text(3, name);
+        });
+    }
+
+    fn add(&mut self, kind: u16, fill: impl FnOnce(&mut Attributes)) {
+        const TABLE: u16 = 1;
+        let mut attributes = Attributes::default();
+        attributes.text(TABLE, self.table);
+        fill(&mut attributes);
+        let flags = match kind {
+            DELETE_TABLE | DELETE_CHAIN | DELETE_ELEMENT => 0,
+            NEW_RULE => CREATE | APPEND,
+            _ => CREATE,
+        };
+        self.requests.push(Request::new(NFTABLES << 8 | kind, flags, &family(0), &attributes));
+    }
+
+    pub(super) fn map(&mut self, name: &str, map: &Map, number: u32) {
+        const MAP: u32 = 8;
+        const CHAINS: u32 = 0xffff_ff00;
+        self.add(NEW_SET, |it| {
+            it.text(2, name).word(3, if map.value.is_some() { MAP } else { 0 });
+            it.word(4, 0).word(5, map.key);
+            match map.value {
+                None => {}
+                Some(0) => {
+                    it.word(6, CHAINS).word(7, 0);
+                }
+                Some(length) => {
+                    it.word(6, 0).word(7, length);
+                }
+            }
+            it.word(10, number);
+        });
+    }
+
+    pub(super) fn chain(&mut self, chain: &Chain) {
+        self.add(NEW_CHAIN, |it| {
+            it.text(3, &chain.name);
+            // The numbers come from `include/uapi/linux/netfilter.h`. The priorities are just before those of
+            // other programs that translate addresses.
+            let (kind, number, priority) = match chain.hook {
+                None => return,
+                Some(Hook::Untracked) => ("filter", 0, -300),
+                Some(Hook::Arriving) => ("nat", 0, -101),
+                Some(Hook::Received) => ("filter", 0, 0),
+                Some(Hook::Own) => ("nat", 3, -101),
+                Some(Hook::Leaving) => ("nat", 4, 99),
+                Some(Hook::Passing) => ("filter", 2, 0),
+                Some(Hook::Entering) => ("filter", 1, 0),
+                Some(Hook::Marking) => ("filter", 0, -150),
+                Some(Hook::OwnMarking) => ("route", 3, -150_i32),
+            };
+            it.nest(4, |hook| {
+                hook.word(1, number).bytes(2, &priority.to_be_bytes());
+            });
+            it.text(7, kind);
+        });
+    }
+
+    pub(super) fn rules(&mut self, chain: &Chain) {
+        for rule in &chain.rules {
+            self.add(NEW_RULE, |it| {
+                it.text(2, &chain.name);
+                it.nest(4, |list| rule.iter().for_each(|part| part.add_to(list)));
+            });
+        }
+    }
+
+    pub(super) fn elements(&mut self, kind: u16, set: &str, all: &BTreeMap<Vec<u8>, Value>) {
+        let mut rest = all.iter().peekable();
+        while rest.peek().is_some() {
+            let mut list = Attributes::default();
+            while list.as_slice().len() < ELEMENTS_BYTES
+                && let Some((key, value)) = rest.next()
+            {
+                list.nest(1, |element| encode(element, key, value, kind == NEW_ELEMENT));
+            }
+            self.add(kind, |it| {
+                it.text(2, set).nest(3, |inner| {
+                    inner.raw(list.as_slice());
+                });
+            });
+        }
+    }
+
+    pub(super) fn commit(mut self, netlink: &mut Netlink) -> io::Result<()> {
+        let last = self.requests.len() - 1;
+        if last == 0 {
+            return Ok(());
+        }
+        self.requests.push(mark(END));
+        netlink.perform(&mut self.requests, last)
+    }
+}
+
+fn encode(element: &mut Attributes, key: &[u8], value: &Value, has_value: bool) {
+    const GO: u32 = (-4_i32).cast_unsigned();
+    element.nest(1, |inner| {
+        inner.bytes(1, key);
+    });
+    match value {
+        _ if !has_value => {}
+        Value::None => {}
+        Value::Data(bytes) => {
+            element.nest(2, |inner| {
+                inner.bytes(1, bytes);
+            });
+        }
+        Value::Chain(name) => {
+            element.nest(2, |inner| {
+                inner.nest(2, |verdict| {
+                    verdict.word(1, GO).text(2, name);
+                });
+            });
+        }
+    }
+}
+
+/// `struct nfgenmsg` for IPv4.
+fn family(subsystem: u16) -> Vec<u8> {
+    const IPV4: u8 = 2;
+    [&[IPV4, 0][..], &subsystem.to_be_bytes()].concat()
+}
+
+/// The begin or the end of a transaction.
+fn mark(kind: u16) -> Request {
+    const ANY: u8 = 0;
+    let header = [&[ANY, 0][..], &NFTABLES.to_be_bytes()].concat();
+    Request::new(kind, 0, &header, &Attributes::default())
+}

@@ -1,0 +1,134 @@
+//! The names of one network, and their records. Pure.
+//!
+//! Several services may have the same name or task. Each key ends with the position of its service in the network, so
+//! the entries of one service can be replaced.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use swarm_model::port::Protocol;
+
+use super::answer::Record;
+use super::message::Wanted;
+use crate::topology::{Network, Service, hostname as hostname_of};
+
+/// The domain of all names, which may be left out.
+pub(super) const DOMAIN: &str = "swarm.internal";
+/// The first part of the names for the addresses of all tasks.
+const TASKS: &str = "tasks.";
+
+type Addresses = BTreeMap<(String, usize), BTreeSet<Ipv4Addr>>;
+
+/// See the module.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Names {
+    addresses: Addresses,
+    /// The addresses by the host names of tasks. A service with the same name takes precedence.
+    hostnames: Addresses,
+    hosts: BTreeMap<(Ipv4Addr, usize), Host>,
+}
+
+/// What an address belongs to: a service or a task.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Host {
+    /// Its full name.
+    pub(super) name: String,
+    ports: Vec<(Protocol, u16)>,
+}
+
+/// The addresses that all services have for a name; `None` if none of them has the name.
+fn find(all: &Addresses, name: &str) -> Option<BTreeSet<Ipv4Addr>> {
+    let mut found = all.range((name.to_owned(), 0)..=(name.to_owned(), usize::MAX)).peekable();
+    found.peek()?;
+    Some(found.flat_map(|(_, addresses)| addresses).copied().collect())
+}
+
+impl Names {
+    /// The names of the services of `network`, which have these positions.
+    pub(super) fn new(network: &Network, positions: impl Iterator<Item = usize>) -> Self {
+        let mut names = Self::default();
+        let domain = format!("{}.{DOMAIN}", network.name.to_ascii_lowercase());
+        for (at, service) in positions.zip(&network.services) {
+            add(&mut names, &domain, at, service);
+        }
+        names
+    }
+
+    /// Replaces the names of some services.
+    pub(super) fn replace(&mut self, before: &Self, after: Self) {
+        before.addresses.keys().for_each(|key| drop(self.addresses.remove(key)));
+        before.hostnames.keys().for_each(|key| drop(self.hostnames.remove(key)));
+        before.hosts.keys().for_each(|key| drop(self.hosts.remove(key)));
+        self.addresses.extend(after.addresses);
+        self.hostnames.extend(after.hostnames);
+        self.hosts.extend(after.hosts);
+    }
+
+    /// What an address belongs to, according to the last service that has it.
+    pub(super) fn host(&self, address: Ipv4Addr) -> Option<&Host> {
+        self.hosts.range((address, 0)..=(address, usize::MAX)).next_back().map(|(_, host)| host)
+    }
+
+    /// The records of a name; `None` if it does not exist.
+    pub(super) fn records(&self, name: &str, wanted: Wanted) -> Option<Vec<Record>> {
+        let (port, name) = match service(name) {
+            Some((port, name)) => (Some(port), name),
+            None => (None, name),
+        };
+        let addresses = find(&self.addresses, name).or_else(|| find(&self.hostnames, name))?;
+        let hosts = || addresses.iter().filter_map(|address| self.host(*address));
+        let services = hosts().flat_map(|host| {
+            let ports = host.ports.iter().filter(|it| port.is_none_or(|port| port == **it));
+            ports.map(|(_, number)| Record::Service(*number, host.name.clone()))
+        });
+        Some(match wanted {
+            Wanted::Services => services.collect(),
+            Wanted::Addresses if port.is_none() => {
+                addresses.iter().copied().map(Record::Address).collect()
+            }
+            Wanted::Addresses | Wanted::Pointer | Wanted::Other => Vec::new(),
+        })
+    }
+}
+
+/// Adds the names of the service at a position.
+fn add(names: &mut Names, domain: &str, at: usize, service: &Service) {
+    let full = |name: &str| format!("{name}.{domain}");
+    let name = service.name.to_ascii_lowercase();
+    let ready: BTreeSet<Ipv4Addr> = service.ready().collect();
+    let by_name = service.address.map_or_else(|| ready.clone(), |it| BTreeSet::from([it]));
+    let mut add = |name: String, addresses: &BTreeSet<Ipv4Addr>| {
+        names.addresses.entry((name, at)).or_default().extend(addresses);
+    };
+    let aliases = service.aliases.iter().map(|it| it.to_ascii_lowercase());
+    let all: BTreeSet<String> = aliases.chain([name.clone()]).collect();
+    for alias in &all {
+        add(format!("{TASKS}{alias}"), &ready);
+        add(alias.clone(), &by_name);
+    }
+    let host = |name: &str| Host { name: full(name), ports: service.ports.clone() };
+    names.hosts.extend(service.address.map(|address| ((address, at), host(&name))));
+    let ready: BTreeSet<&str> =
+        service.tasks.iter().filter(|task| task.is_ready).map(|task| &*task.slot).collect();
+    for task in &service.tasks {
+        let slot = task.slot.to_ascii_lowercase();
+        names.hosts.insert((task.address, at), host(&format!("{name}.{slot}")));
+        // While a task is replaced, its slot has two tasks.
+        if task.is_ready || !ready.contains(&*task.slot) {
+            let hostname = task.hostname.as_ref().map(|it| it.to_ascii_lowercase());
+            let hostname = hostname.unwrap_or_else(|| hostname_of(&name, &task.slot));
+            names.hostnames.entry((hostname, at)).or_default().insert(task.address);
+            for alias in &all {
+                let own = names.addresses.entry((format!("{alias}.{slot}"), at)).or_default();
+                own.insert(task.address);
+            }
+        }
+    }
+}
+
+/// The port and the rest of a name like `_80._tcp.web`.
+fn service(name: &str) -> Option<((Protocol, u16), &str)> {
+    let (port, rest) = name.strip_prefix('_')?.split_once("._")?;
+    let (protocol, name) = rest.split_once('.')?;
+    Some(((protocol.parse().ok()?, port.parse().ok()?), name))
+}
