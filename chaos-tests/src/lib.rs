@@ -11,4 +11,5 @@ pub mod load;
 pub mod real;
 pub mod register;
 pub mod sim;
+pub mod traffic;
 pub mod workload;

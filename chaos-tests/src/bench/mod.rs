@@ -1,13 +1,16 @@
 //! Benchmarks of the real binary, one per file. Each result is compared with a limit measured in the same run.
 
+mod build;
 mod containers;
 mod crash;
 mod create;
+mod endpoints;
 mod etcd;
 mod failover;
 mod idle;
 mod load;
 mod lost;
+mod overlay;
 mod pull;
 mod raw;
 mod report;
@@ -27,7 +30,7 @@ pub use samples::Samples;
 use anyhow::{Result, bail};
 
 /// All benchmarks, in the order in which they run.
-pub const NAMES: [&str; 15] = [
+pub const NAMES: [&str; 18] = [
     "size",
     "view",
     "scheduler",
@@ -36,6 +39,9 @@ pub const NAMES: [&str; 15] = [
     "containers",
     "pull",
     "sharing",
+    "build",
+    "overlay",
+    "endpoints",
     "crash",
     "writes",
     "writes-spread",
@@ -60,6 +66,9 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
         "containers" => Box::pin(containers::run(runs, report)).await,
         "pull" => Box::pin(pull::run(runs, report)).await,
         "sharing" => Box::pin(sharing::run(report)).await,
+        "build" => Box::pin(build::run(runs, report)).await,
+        "overlay" => overlay::run(runs, report),
+        "endpoints" => Box::pin(endpoints::run(runs, report)).await,
         "crash" => Box::pin(crash::run(runs, report)).await,
         "writes" => Box::pin(writes::run(writes::Aim::Leader, runs, report)).await,
         "writes-spread" => Box::pin(writes::run(writes::Aim::Spread, runs, report)).await,

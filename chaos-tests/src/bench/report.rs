@@ -36,6 +36,15 @@ impl Row {
         }
     }
 
+    /// A duration with the maximum `target`, and nothing to compare it with.
+    pub(super) fn alone(what: &str, figure: Duration, target: Duration) -> Self {
+        Self {
+            raw: String::new(),
+            ratio: String::new(),
+            ..Self::span(what, figure, ("", figure), target)
+        }
+    }
+
     fn cells(&self) -> [&str; 6] {
         let met = match self.met {
             Some(true) => "yes",

@@ -41,6 +41,10 @@ fn main() -> Result<ExitCode> {
     if let Some(code) = process::run_if_asked(std::env::args_os()) {
         return Ok(code);
     }
+    // So are the tasks in networks.
+    if let Some(done) = swarm_chaos::traffic::run_if_asked(std::env::args()) {
+        return done.map(|()| ExitCode::SUCCESS);
+    }
     let machine = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     machine.block_on(measure()).map(|()| ExitCode::SUCCESS)
 }

@@ -11,8 +11,10 @@ mod images;
 mod members;
 mod needs;
 mod network;
+mod overlay;
 mod power;
 mod process;
+mod services;
 mod sheet;
 mod soak;
 mod stage;
@@ -61,11 +63,11 @@ pub struct Scenario {
 }
 
 /// The catalogue has to cover the scenarios with the numbers from 1 to this one.
-pub const ASKED: u8 = 75;
+pub const ASKED: u8 = 82;
 
 /// All scenarios, sorted by number.
 pub fn all() -> Vec<Scenario> {
-    let parts: [&[Scenario]; 11] = [
+    let parts: [&[Scenario]; 13] = [
         &network::ALL,
         &process::ALL,
         &tasks::ALL,
@@ -77,6 +79,8 @@ pub fn all() -> Vec<Scenario> {
         &abuse::ALL,
         &elsewhere::ALL,
         &images::ALL,
+        &overlay::ALL,
+        &services::ALL,
     ];
     let mut all = parts.concat();
     all.sort_by_key(|scenario| scenario.number);

@@ -29,6 +29,8 @@ pub enum Need {
     FakeTime,
     /// Root, and busybox for the images.
     Containers,
+    /// Root, ip and TUN devices.
+    Networks,
 }
 
 /// Maximum disk space for the directories and logs of a cluster.
@@ -92,6 +94,8 @@ pub(super) fn check(need: Need) -> Result<()> {
             .then(|| "root and a cgroup CPU controller are needed".to_owned()),
         Need::FakeTime => (wrong_clock("+0").is_none())
             .then(|| "libfaketime is needed (apt-get install faketime)".to_owned()),
+        Need::Networks => (!crate::traffic::can_run())
+            .then(|| "root, ip (iproute2) and /dev/net/tun are needed".to_owned()),
         Need::Containers => (!is_root() || !Path::new(BUSYBOX).exists())
             .then(|| format!("root and {BUSYBOX} are needed (apt-get install busybox-static)")),
     };

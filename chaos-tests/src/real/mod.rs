@@ -17,6 +17,7 @@ mod node;
 mod partition;
 pub mod processes;
 mod registry;
+pub mod site;
 pub mod spec;
 mod wait;
 

@@ -3,11 +3,11 @@
 
 use anyhow::{Result, ensure};
 use swarm_chaos::invariants::programs;
+use swarm_chaos::real::site::{Site, can_build};
 use swarm_chaos::real::{Cluster, Swarm, spec, wait_until};
 use swarm_model::node::{Reachability, Role};
 use swarm_node::api::types::{NodeEntry, Written};
 
-use crate::site::{Site, can_build};
 use crate::support::{LONG, SOON, skip};
 
 /// Waits until node 0 knows `number` ready nodes, all of them in `net`.

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use swarm_chaos::real::site::{Site, can_build, ip};
 use swarm_chaos::real::{BUSYBOX, Cluster, Swarm, busybox, wait_until};
 use swarm_model::node::Role;
 use tokio::process::{Child, Command};
@@ -15,7 +16,6 @@ use tokio::sync::oneshot;
 
 use crate::images::can_run;
 use crate::networks::run;
-use crate::site::{Site, can_build, ip};
 use crate::support::{SOON, fails, skip};
 
 /// Answers with the number of its task and the address of the client.
@@ -41,6 +41,11 @@ async fn every_node_answers_at_an_ingress_port_and_tasks_see_the_client() -> Res
     let image = busybox(cluster.scratch(), "app", SERVER)?;
     run(&dir, &format!("image import {} app:1", image.display())).await?;
     let other = on(&site, 2, &["httpd", "-f", "-p", "80", "-h", "/proc/self"]).spawn()?;
+    wait_until("the other program listens", SOON, async || {
+        let asked = on(&site, 2, &["wget", "-qO-", "http://127.0.0.1/comm"]).output().await;
+        asked.ok()?.status.success().then_some(())
+    })
+    .await?;
     // The delay is longer than the nodes need to hear that a task ends, also on a busy machine.
     let create = "service create --name web --replicas 2 --publish 80:8080 --health-tcp 8080 --drain-delay 5s";
     run(&dir, &format!("{create} app:1 /bin/app")).await?;
@@ -163,6 +168,8 @@ impl Outside {
 
 impl Drop for Outside {
     fn drop(&mut self) {
+        // The kernel removes the interfaces of a namespace later, and the next door has the same name.
+        ip(&format!("-n {} link del door", self.0)).ok();
         ip(&format!("netns del {}", self.0)).ok();
     }
 }

@@ -63,6 +63,10 @@ fn parse(mut given: impl Iterator<Item = String>) -> Result<Args> {
 }
 
 fn main() -> ExitCode {
+    // The tasks of scenarios with networks are this program.
+    if let Some(done) = swarm_chaos::traffic::run_if_asked(std::env::args()) {
+        return done.map_or_else(|error| skipped(&error), |()| ExitCode::SUCCESS);
+    }
     let args = match parse(std::env::args().skip(1)) {
         Ok(args) => args,
         Err(error) => return wrong_usage(&error),

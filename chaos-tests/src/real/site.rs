@@ -4,22 +4,27 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context as _, Result, ensure};
-use swarm_chaos::real::Cluster;
 use swarm_model::node::Role;
 
+use super::Cluster;
+
 /// Machines that are connected to one switch. Dropping the value removes them.
-pub(crate) struct Site {
+#[derive(Debug)]
+pub struct Site {
     name: String,
     machines: usize,
 }
 
 /// Whether this machine has what a site needs.
-pub(crate) fn can_build() -> bool {
+pub fn can_build() -> bool {
     rustix::process::geteuid().is_root() && ip("netns list").is_ok()
 }
 
 /// Runs `ip`.
-pub(crate) fn ip(words: &str) -> Result<()> {
+///
+/// # Errors
+/// When it fails.
+pub fn ip(words: &str) -> Result<()> {
     let done = Command::new("ip").args(words.split(' ')).output().context("run ip")?;
     let said = String::from_utf8_lossy(&done.stderr);
     ensure!(done.status.success(), "ip {words}: {said}");
@@ -28,7 +33,10 @@ pub(crate) fn ip(words: &str) -> Result<()> {
 
 impl Site {
     /// Creates `machines` machines with the addresses `10.66.0.N`.
-    pub(crate) fn build(machines: usize) -> Result<Self> {
+    ///
+    /// # Errors
+    /// When `ip` fails.
+    pub fn build(machines: usize) -> Result<Self> {
         static SITES: AtomicUsize = AtomicUsize::new(0);
         let number = SITES.fetch_add(1, Ordering::Relaxed);
         let site = Self { name: format!("site-{}-{number}", std::process::id()), machines };
@@ -49,19 +57,25 @@ impl Site {
     }
 
     /// The network namespace of a part: a machine by its number, or `switch`.
-    pub(crate) fn network(&self, part: &str) -> String {
+    pub fn network(&self, part: &str) -> String {
         format!("{}-{part}", self.name)
     }
 
     /// Replaces the address of a machine.
-    pub(crate) fn give(&self, number: usize, addr: &str) -> Result<()> {
+    ///
+    /// # Errors
+    /// When `ip` fails.
+    pub fn give(&self, number: usize, addr: &str) -> Result<()> {
         let own = self.network(&number.to_string());
         ip(&format!("-n {own} addr flush dev lan"))?;
         ip(&format!("-n {own} addr add {addr}/24 dev lan"))
     }
 
     /// Starts the next node on the next machine.
-    pub(crate) async fn start(&self, cluster: &mut Cluster, role: Option<Role>) -> Result<()> {
+    ///
+    /// # Errors
+    /// When the node does not serve.
+    pub async fn start(&self, cluster: &mut Cluster, role: Option<Role>) -> Result<()> {
         let token = match role {
             Some(role) => cluster.token(role).await?,
             None => String::new(),

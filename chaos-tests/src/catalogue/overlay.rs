@@ -1,0 +1,182 @@
+//! Faults of daemons and machines while requests and open connections pass the networks of containers.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use swarm_network::control::{Ask as Request, Client};
+use swarm_runtime::process::DATA_PLANE;
+use tokio::time::sleep;
+
+use super::{Ask, Need, Run, Scenario, Sheet};
+use crate::real::Stopwatch;
+use crate::traffic::{self, Clients, Line, MACHINES, PATIENCE, Shop, Tally};
+
+/// Pause between the requests of a client.
+const PAUSE: Duration = Duration::from_millis(10);
+
+pub(super) const ALL: [Scenario; 5] = [
+    Scenario {
+        number: 76,
+        name: "overlay-updates",
+        injects: "rolling updates of a service during 100,000 requests, by its virtual address and its port",
+        figure: "no request fails",
+        needs: &[Need::Networks],
+        run: Run::Real(|ask| Box::pin(updates(ask))),
+    },
+    Scenario {
+        number: 77,
+        name: "overlay-machine-dies",
+        injects: "the machine with half of the tasks of a service dies without a word, ×6",
+        figure: "the last failed request ends ≤ 3 s later",
+        needs: &[Need::Networks],
+        run: Run::Real(|ask| Box::pin(machine_dies(ask))),
+    },
+    Scenario {
+        number: 78,
+        name: "overlay-no-daemons",
+        injects: "two of three managers killed, then the third, 2 min each; then all start again",
+        figure: "no request fails, no connection ends, names resolve",
+        needs: &[Need::Networks],
+        run: Run::Real(|ask| Box::pin(no_daemons(ask))),
+    },
+    Scenario {
+        number: 79,
+        name: "overlay-upgrade",
+        injects: "the daemon and the data plane of each node are replaced, as by an upgrade, ×9",
+        figure: "no connection ends, and each continues ≤ 5 s later",
+        needs: &[Need::Networks],
+        run: Run::Real(|ask| Box::pin(upgrade(ask))),
+    },
+    Scenario {
+        number: 80,
+        name: "overlay-paths",
+        injects: "a machine is disconnected for 1 s, its link carries smaller packets, its address changes",
+        figure: "no connection ends",
+        needs: &[Need::Networks],
+        run: Run::Real(|ask| Box::pin(paths(ask))),
+    },
+];
+
+fn none_failed(sheet: &mut Sheet, tally: &Tally) {
+    let is_met = tally.failed.is_empty() && tally.answered > 0;
+    sheet.figure("failed requests", tally.summary(), "none".to_owned(), is_met);
+}
+
+/// Connections to each task of `web` from a task on each machine, and through the published port of these machines.
+fn lines(shop: &Shop, entries: usize) -> Result<Vec<Line>> {
+    let mut lines = Vec::new();
+    for machine in 0..MACHINES {
+        for slot in 1..=4 {
+            lines.push(Line::open(
+                &shop.inside[machine],
+                shop.find(machine, &format!("web.{slot}"))?,
+            )?);
+            if machine < entries {
+                lines.push(Line::open(&shop.outside, Shop::published(machine))?);
+            }
+        }
+    }
+    all_answer(&mut lines)?;
+    Ok(lines)
+}
+
+/// Returns the time until all have answered.
+fn all_answer(lines: &mut [Line]) -> Result<Duration> {
+    let began = Stopwatch::start();
+    for (number, line) in lines.iter_mut().enumerate() {
+        line.ask().with_context(|| format!("connection {number}"))?;
+    }
+    Ok(began.elapsed())
+}
+
+/// Uses the connections and names for some time.
+async fn go_on(shop: &Shop, lines: &mut [Line], time: Duration) -> Result<()> {
+    let began = Stopwatch::start();
+    while began.elapsed() < time {
+        all_answer(lines)?;
+        (0..MACHINES).try_for_each(|machine| shop.find(machine, "tasks.web").map(drop))?;
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+async fn updates(ask: Ask) -> Result<Sheet> {
+    let (mut sheet, shop) = (Sheet::default(), Shop::start().await?);
+    let requests = u64::try_from(ask.rounds(10, 1))? * 10_000;
+    let (tally, count) = traffic::updates(&shop, requests).await?;
+    sheet.injected("rolling update", count);
+    none_failed(&mut sheet, &tally);
+    Ok(sheet)
+}
+
+async fn machine_dies(ask: Ask) -> Result<Sheet> {
+    let (mut sheet, mut shop) = (Sheet::default(), Shop::start().await?);
+    for round in 0..ask.rounds(6, 2) {
+        let last = traffic::machine_dies(&mut shop, 1 + round % 2).await?;
+        sheet.injected("machine lost", 1);
+        sheet.at_most("last failed request", last, Duration::from_secs(3));
+    }
+    Ok(sheet)
+}
+
+async fn no_daemons(ask: Ask) -> Result<Sheet> {
+    let (mut sheet, mut shop) = (Sheet::default(), Shop::start().await?);
+    let mut lines = lines(&shop, MACHINES)?;
+    let ways: Vec<_> = (0..MACHINES).map(|machine| shop.ways(machine)).collect::<Result<_>>()?;
+    let clients = Clients::start(&ways.concat(), PAUSE, PATIENCE);
+    // The first node has no tasks of `web`, and gossip tells it that the other nodes are down.
+    for (what, machines) in [("no leader", &[1, 2][..]), ("no daemon", &[0])] {
+        for machine in machines {
+            shop.cluster.node(*machine).kill()?;
+            sheet.injected("daemon killed", 1);
+        }
+        go_on(&shop, &mut lines, ask.seconds(120, 8)).await.context(what)?;
+    }
+    for machine in 0..MACHINES {
+        shop.cluster.node(machine).restart()?;
+    }
+    go_on(&shop, &mut lines, Duration::from_secs(8)).await.context("the daemons start")?;
+    shop.cluster.settled().await?;
+    all_answer(&mut lines)?;
+    none_failed(&mut sheet, &clients.stop()?);
+    Ok(sheet)
+}
+
+async fn upgrade(ask: Ask) -> Result<Sheet> {
+    let (mut sheet, mut shop) = (Sheet::default(), Shop::start().await?);
+    let mut lines = lines(&shop, MACHINES)?;
+    for round in 0..ask.rounds(9, 3) {
+        let node = shop.cluster.node(round % MACHINES);
+        node.stop().await?;
+        // A daemon of another version ends the data plane like this.
+        Client::new(&node.dir.join(DATA_PLANE)).ask(&Request::End, PATIENCE)?;
+        node.restart()?;
+        sheet.injected("daemon and data plane replaced", 1);
+        sheet.at_most("pause of connections", all_answer(&mut lines)?, Duration::from_secs(5));
+        go_on(&shop, &mut lines, Duration::from_secs(2)).await?;
+        shop.cluster.settled().await?;
+    }
+    shop.serves().await?;
+    Ok(sheet)
+}
+
+async fn paths(_ask: Ask) -> Result<Sheet> {
+    let (mut sheet, shop) = (Sheet::default(), Shop::start().await?);
+    // The clients outside know the address of the last machine, which changes.
+    let (last, mut lines) = (MACHINES - 1, lines(&shop, MACHINES - 1)?);
+    let mut continues = async |what: &str| {
+        sheet.injected(what, 1);
+        let pause = all_answer(&mut lines).with_context(|| what.to_owned())?;
+        sheet.fact(&format!("{what}: pause of connections"), format!("{} ms", pause.as_millis()));
+        go_on(&shop, &mut lines, Duration::from_secs(4)).await.with_context(|| what.to_owned())
+    };
+    shop.plug(last, "down")?;
+    sleep(Duration::from_secs(1)).await;
+    shop.plug(last, "up")?;
+    continues("machine disconnected").await?;
+    shop.plug(last, "mtu 1300")?;
+    continues("smaller packets").await?;
+    shop.site.give(last, "10.66.0.33")?;
+    continues("address changed").await?;
+    Ok(sheet)
+}

@@ -1,0 +1,16 @@
+//! Traffic through the networks of a real cluster, for scenarios and benchmarks.
+//!
+//! The tasks are this program ([`run_if_asked`]), and the clients are threads that enter network namespaces.
+
+mod clients;
+mod figures;
+mod place;
+mod server;
+mod shop;
+
+pub(crate) use clients::{Clients, Line, Tally, look_up, question, request};
+pub(crate) use figures::{machine_dies, new_task, updates};
+pub(crate) use place::Place;
+pub(crate) use server::ARGUMENT;
+pub use server::run_if_asked;
+pub(crate) use shop::{MACHINES, PATIENCE, Shop, can_run};

@@ -1,0 +1,60 @@
+//! Network namespaces in which threads of this program work.
+
+use std::fs::File;
+use std::os::fd::AsFd as _;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+
+use anyhow::{Context as _, Result, anyhow};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+
+/// A network namespace.
+#[derive(Debug, Clone)]
+pub(crate) struct Place(Arc<File>);
+
+/// A thread in a network namespace.
+#[derive(Debug)]
+pub(crate) struct Work<T>(JoinHandle<Result<T>>);
+
+impl Place {
+    /// The one that `ip netns` shows with this name.
+    pub(crate) fn named(name: &str) -> Result<Self> {
+        Self::open(&format!("/run/netns/{name}"))
+    }
+
+    /// The one of a process.
+    pub(crate) fn of(process: u32) -> Result<Self> {
+        Self::open(&format!("/proc/{process}/ns/net"))
+    }
+
+    fn open(path: &str) -> Result<Self> {
+        Ok(Self(Arc::new(File::open(path).with_context(|| format!("open {path}"))?)))
+    }
+
+    /// Starts a thread there.
+    pub(crate) fn start<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Work<T> {
+        let network = self.0.clone();
+        Work(thread::spawn(move || {
+            move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?;
+            work()
+        }))
+    }
+
+    /// Works there, and blocks meanwhile. Sockets that `work` opens stay there.
+    pub(crate) fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.start(work).result()
+    }
+}
+
+impl<T> Work<T> {
+    /// Blocks until the thread ends.
+    pub(crate) fn result(self) -> Result<T> {
+        self.0.join().unwrap_or_else(|_panic| Err(anyhow!("a thread has panicked")))
+    }
+}

@@ -1,0 +1,58 @@
+//! This program as a task.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+
+use anyhow::{Result, bail};
+use swarm_network::control::Client;
+
+use crate::real::Stopwatch;
+
+/// The first argument of such a task.
+pub(crate) const ARGUMENT: &str = "network-task";
+/// The port of its server.
+pub(super) const PORT: u16 = 8080;
+/// The questions: after the answer to the first one, the server closes the connection.
+pub(super) const LAST: u8 = b'.';
+pub(super) const MORE: u8 = b',';
+
+/// Runs as a task if the arguments (the program's name first) say so.
+///
+/// # Errors
+/// When the task cannot start.
+pub fn run_if_asked(mut arguments: impl Iterator<Item = String>) -> Option<Result<()>> {
+    let is_asked = arguments.nth(1).is_some_and(|first| first == ARGUMENT);
+    is_asked.then(|| match &arguments.collect::<Vec<_>>()[..] {
+        [] => serve(),
+        // Without a cluster: it gets the interface of a task, says so, and stays until its input ends.
+        [dir, task, network, address] => {
+            let addresses = BTreeMap::from([(network.parse()?, address.parse()?)]);
+            Client::new(Path::new(dir)).attach(task.parse()?, addresses)?;
+            writeln!(io::stdout())?;
+            Ok(io::stdin().read_to_end(&mut Vec::new()).map(drop)?)
+        }
+        other => bail!("unknown arguments: {other:?}"),
+    })
+}
+
+/// Answers each byte with a line: the slot of this task, the address of the client, and the age of this process.
+fn serve() -> Result<()> {
+    let born = Stopwatch::start();
+    let slot: u32 = std::env::var("SWARM_TASK_SLOT")?.parse()?;
+    let answer = move |mut stream: TcpStream| -> io::Result<()> {
+        let (client, mut question) = (stream.peer_addr()?.ip(), [MORE]);
+        while question == [MORE] {
+            stream.read_exact(&mut question)?;
+            let line = format!("{slot} {client} {}\n", born.elapsed().as_micros());
+            stream.write_all(line.as_bytes())?;
+        }
+        Ok(())
+    };
+    for stream in TcpListener::bind(("0.0.0.0", PORT))?.incoming().flatten() {
+        // Probes close their connections without a question.
+        std::thread::spawn(move || drop(answer(stream)));
+    }
+    Ok(())
+}

@@ -1,0 +1,137 @@
+//! Three managers on machines of their own, with the network `shop`, a service in it, and clients inside and outside.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use swarm_model::node::Role;
+
+use super::clients::{look_up, request};
+use super::place::Place;
+use super::server::{ARGUMENT, PORT};
+use crate::real::site::{Site, can_build, ip};
+use crate::real::{Cluster, Swarm, wait_until};
+
+pub(crate) const MACHINES: usize = 3;
+/// Time for all operations without a limit of their own.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// The tasks of `web`: two on the second machine, and two on the third one.
+const REPLICAS: u32 = 4;
+
+/// Whether this machine has what a shop needs.
+pub(crate) fn can_run() -> bool {
+    can_build() && Path::new("/dev/net/tun").exists()
+}
+
+/// See the module. The cluster ends before its machines.
+#[derive(Debug)]
+pub(crate) struct Shop {
+    pub(crate) cluster: Cluster,
+    pub(crate) site: Site,
+    /// The network of a task on each machine.
+    pub(crate) inside: Vec<Place>,
+    /// A client beside the machines.
+    pub(crate) outside: Place,
+}
+
+impl Shop {
+    /// Starts everything, and waits until all tasks of `web` answer on all ways.
+    pub(crate) async fn start() -> Result<Self> {
+        let site = Site::build(MACHINES)?;
+        let switch = site.network("switch");
+        ip(&format!("-n {switch} address add 10.66.0.99/24 dev br0"))?;
+        let outside = Place::named(&switch)?;
+        let mut shop = Self { cluster: Cluster::empty()?, site, inside: Vec::new(), outside };
+        for role in [None, Some(Role::Manager), Some(Role::Manager)] {
+            shop.site.start(&mut shop.cluster, role).await?;
+        }
+        shop.cluster.settled().await?;
+        shop.run("network create shop").await?;
+        let ids = shop.cluster.ids().await;
+        for (machine, id) in ids.iter().enumerate() {
+            shop.create(&format!("client{machine} --constraint node.id=={id}")).await?;
+            shop.inside.push(shop.client(machine).await?);
+        }
+        let first = ids.first().context("there is no node")?;
+        let options = format!(
+            "--constraint node.id!={first} --publish 80:{PORT} --health-tcp {PORT} --update-monitor 1s"
+        );
+        shop.create(&format!("web --replicas {REPLICAS} {options}")).await?;
+        shop.serves().await?;
+        Ok(shop)
+    }
+
+    /// Waits until the client on a machine runs, and returns its network.
+    pub(super) async fn client(&self, machine: usize) -> Result<Place> {
+        let line = format!(
+            "service ps client{machine} --filter desired-state=running --format {{{{.PID}}}}"
+        );
+        wait_until("the client runs", PATIENCE, async || {
+            let place = Place::of(self.run(&line).await.ok()?.trim().parse().ok()?).ok()?;
+            place.run(move || look_up(&format!("client{machine}"))).ok().map(|_address| place)
+        })
+        .await
+    }
+
+    /// Runs a command line on the first node.
+    pub(crate) async fn run(&self, line: &str) -> Result<String> {
+        let words: Vec<&str> = line.split(' ').collect();
+        let output = Swarm::at(&self.cluster.nodes()[0].dir, &words).run().await?;
+        output.ok().with_context(|| format!("swarm {line}"))
+    }
+
+    /// Creates a service in the network. Options may follow its name.
+    pub(crate) async fn create(&self, name: &str) -> Result<()> {
+        let program = std::env::current_exe()?;
+        let create = "service create --runtime process --network shop --name";
+        self.run(&format!("{create} {name} -- {} {ARGUMENT}", program.display())).await.map(drop)
+    }
+
+    /// The published port of a machine.
+    pub(crate) fn published(machine: usize) -> SocketAddr {
+        (Ipv4Addr::new(10, 66, 0, u8::try_from(machine + 1).unwrap_or_default()), 80).into()
+    }
+
+    /// The address of a name, as a task on a machine finds it.
+    pub(crate) fn find(&self, machine: usize, name: &str) -> Result<SocketAddr> {
+        let name = name.to_owned();
+        Ok((self.inside[machine].run(move || look_up(&name))?, PORT).into())
+    }
+
+    /// The ways to `web` through a machine: by its virtual address, and by its published port.
+    pub(crate) fn ways(&self, machine: usize) -> Result<[(Place, SocketAddr); 2]> {
+        let inside = (self.inside[machine].clone(), self.find(machine, "web")?);
+        Ok([inside, (self.outside.clone(), Self::published(machine))])
+    }
+
+    /// Waits until each task of `web` has answered on each way.
+    pub(crate) async fn serves(&self) -> Result<()> {
+        for machine in 0..MACHINES {
+            let ways =
+                wait_until("web has a name", PATIENCE, async || self.ways(machine).ok()).await?;
+            for (place, to) in ways {
+                let mut missing: Vec<u32> = (1..=REPLICAS).collect();
+                let all = wait_until("all tasks answer", PATIENCE, async || {
+                    let answer = place.run(move || request(to, Duration::from_secs(1))).ok()?;
+                    missing.retain(|slot| *slot != answer.slot);
+                    missing.is_empty().then_some(())
+                });
+                let all = all.await;
+                all.with_context(|| format!("machine {machine}, {to}: slots {missing:?}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Connects a machine to the switch (`up`), or disconnects it (`down`).
+    pub(crate) fn plug(&self, machine: usize, state: &str) -> Result<()> {
+        ip(&format!("-n {} link set p{machine} {state}", self.site.network("switch")))
+    }
+
+    /// Starts the daemon of a node again, and waits until it serves.
+    pub(crate) async fn restart(&mut self, machine: usize) -> Result<()> {
+        self.cluster.node(machine).restart()?;
+        self.cluster.node(machine).serving().await
+    }
+}
