@@ -52,7 +52,7 @@ pub fn read(kind: &str, text: &str) -> Result<ConfigMount, String> {
                 "target" => value.clone_into(&mut mount.target),
                 "uid" => mount.uid = Some(number()?),
                 "gid" => mount.gid = Some(number()?),
-                "mode" => mount.mode = mode(value)?,
+                "mode" => mount.mode = swarm_manifest::docker::mounts::file_mode(value)?,
                 _ => return Err(format!("\"{key}\" is none of source, target, uid, gid, mode")),
             }
         }
@@ -64,13 +64,6 @@ pub fn read(kind: &str, text: &str) -> Result<ConfigMount, String> {
         mount.target.clone_from(&mount.source);
     }
     Ok(mount)
-}
-
-fn mode(text: &str) -> Result<u32, String> {
-    u32::from_str_radix(text, 8)
-        .ok()
-        .filter(|mode| *mode <= 0o7777)
-        .ok_or_else(|| format!("mode={text}: not octal permission bits like 0440"))
 }
 
 #[cfg(test)]

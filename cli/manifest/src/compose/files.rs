@@ -8,10 +8,10 @@ use swarm_model::runtime::{ConfigReference, SecretReference};
 
 use super::item::{Item, Value};
 use super::keys::FILE_USE;
-use super::mounts::octal;
 use super::objects::{Declared, Objects};
 use super::place::{Fault, Notes};
 use super::section::Section;
+use crate::docker::mounts::file_mode;
 
 /// A file in a container.
 struct File {
@@ -103,7 +103,7 @@ fn file<S>(
         let target = section.text("target", notes).filter(|target| !target.is_empty());
         file.target = target.unwrap_or(file.target);
         (file.uid, file.gid) = (section.number("uid", notes), section.number("gid", notes));
-        file.mode = section.parsed("mode", notes, octal).unwrap_or(FILE_MODE);
+        file.mode = section.parsed("mode", notes, file_mode).unwrap_or(FILE_MODE);
     }
     Ok(file)
 }

@@ -8,6 +8,7 @@ use super::objects::{Objects, Volume};
 use super::paths::is_path;
 use super::place::{Fault, Notes};
 use super::section::Section;
+use crate::docker::mounts::{Options, file_mode, tmpfs};
 use crate::docker::parse_propagation;
 use crate::docker::templates::expanded;
 use crate::quantity;
@@ -95,20 +96,9 @@ fn short(item: &Item, objects: &Objects, notes: &mut Notes) -> Result<Mount, Fau
         let source = MountSource::Volume(VolumeSource::default());
         return Ok(Mount { target: first.to_owned(), source });
     };
-    let (mut read_only, mut no_copy, mut propagation) = (false, false, None);
-    for option in parts.flat_map(|options| options.split(',')) {
-        match option {
-            "ro" => read_only = true,
-            "nocopy" => no_copy = true,
-            // SELinux labels are not used, and the others are about macOS.
-            "rw" | "z" | "Z" | "" | "consistent" | "cached" | "delegated" => {}
-            other => match parse_propagation(other) {
-                Ok(found) => propagation = Some(found),
-                Err(_unknown) => {
-                    notes.warn(&item.place, format!("the option {other} has no effect"));
-                }
-            },
-        }
+    let (Options { read_only, no_copy, propagation }, unknown) = Options::parse(parts);
+    for option in unknown {
+        notes.warn(&item.place, format!("the option {option} has no effect"));
     }
     let source = if is_path(first) {
         // Docker Compose creates missing directories, but a socket cannot be created.
@@ -164,8 +154,8 @@ fn long(
         Some("tmpfs") => {
             let options = section.section("tmpfs", TMPFS, notes);
             let size = options.parsed("size", notes, quantity::bytes);
-            let mode = options.read("mode", notes, |item, _| item.parsed(octal));
-            MountSource::Tmpfs(TmpfsSource { size, mode })
+            let mode = options.read("mode", notes, |item, _| item.parsed(file_mode));
+            MountSource::Tmpfs(TmpfsSource { size, mode, ..TmpfsSource::default() })
         }
         Some(other) => {
             return Err(item.fault(format!(
@@ -174,28 +164,4 @@ fn long(
         }
     };
     Ok(Mount { target, source })
-}
-
-/// Reads `PATH[:size=64m,mode=1777]`.
-fn tmpfs(text: &str) -> Result<Mount, String> {
-    let (target, options) = text.split_once(':').unwrap_or((text, ""));
-    let mut source = TmpfsSource::default();
-    for option in options.split(',').filter(|option| !option.is_empty()) {
-        match option.split_once('=') {
-            Some(("size", size)) => source.size = Some(quantity::bytes(size)?),
-            Some(("mode", mode)) => source.mode = Some(octal(mode)?),
-            // Memory is always mounted like this, and belongs to root.
-            Some(("uid" | "gid", "0")) => {}
-            None if ["rw", "noexec", "nosuid", "nodev", "exec"].contains(&option) => {}
-            Some(_) | None => return Err(format!("the option {option} is not supported")),
-        }
-    }
-    Ok(Mount { target: target.to_owned(), source: MountSource::Tmpfs(source) })
-}
-
-/// Reads permission bits like `0755`, `0o755` or `755`.
-pub(super) fn octal(text: &str) -> Result<u32, String> {
-    let digits = text.strip_prefix("0o").unwrap_or(text);
-    let mode = u32::from_str_radix(digits, 8).ok().filter(|mode| *mode <= 0o7777);
-    mode.ok_or_else(|| format!("\"{text}\" are not permission bits like 0755"))
 }

@@ -1,6 +1,7 @@
 //! What Compose files and Docker's API have in common: Docker's words and defaults in the types of the model.
 
 pub mod health;
+pub mod mounts;
 pub mod templates;
 
 use swarm_model::mount::Propagation;
