@@ -139,8 +139,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
     let Notes { boot, quarantine, fence, loss } = notes(&mut parts).await?;
     let (keeps_tasks, fence) = (fence.is_none(), fence.or(parts.read_only.take()));
     let incarnation = Incarnation::of_boot(boot, low_bits(parts.ids.draw()));
-    let gossip = start_gossip(&parts, incarnation);
-    let (me, transport) = (parts.config.node_id, parts.transport.clone());
+    let (me, gossip) = (parts.config.node_id, start_gossip(&parts, incarnation));
     let Store { log, vote, meta, snapshots, agent_tasks, fault, .. } = parts.store;
     let consensus = Consensus::start(Options {
         node_id: parts.config.node_id,
@@ -153,7 +152,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         seed: parts.seed,
         gate: Gate::shut_at_first(),
         max_learners: parts.max_learners,
-        sources: nearest_peers::sources(me, gossip.clone(), transport, &parts.peers),
+        sources: nearest_peers::sources(me, gossip.clone(), parts.transport.clone(), &parts.peers),
     })
     .await?;
     parts.members.follow(consensus.views());
@@ -164,6 +163,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         place: watch::Sender::new(parts.config.advertise),
         disk: guard(parts.work, &parts.data_dir),
         volumes: Arc::new(Volumes::new(&parts.data_dir)),
+        board: std::sync::OnceLock::new(),
         data_dir: parts.data_dir,
         description: parts.description,
         started_at: parts.clock.now(),
@@ -245,6 +245,7 @@ fn spawn_loops(core: &Arc<Core>) {
     core.tasks.spawn("epoch", epoch::run(core.clone()));
     core.tasks.spawn("disk pressure", pressure::run(core.clone()));
     core.tasks.spawn("volumes", volumes::run(core.clone()));
+    core.tasks.spawn("containers", crate::kept_files::run(core.clone()));
 }
 
 fn reason_of(quarantine: &Quarantine) -> String {
@@ -344,6 +345,7 @@ async fn start_agent(
     devices: Devices,
 ) -> Result<(), AssemblyError> {
     let board = Arc::new(Board::new(Arc::new(StatusGossip(core.gossip.clone()))));
+    core.board.get_or_init(|| board.clone());
     let secrets = Secrets::new(table.secrets(), core.identity.borrow().key(), core.work);
     let volumes = VolumeDisk { volumes: core.volumes.clone(), work: core.work };
     volumes::clean(core).await;

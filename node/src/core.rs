@@ -79,6 +79,8 @@ pub struct Core {
     pub images: Option<NodeImages>,
     /// The volumes that have data here.
     pub volumes: Arc<Volumes>,
+    /// The statuses of this node's tasks, once its agent runs.
+    pub(crate) board: std::sync::OnceLock<Arc<crate::agent::board::Board>>,
     /// Replaces the program of this node; `None` if nothing can restart the node.
     pub upgrader: Option<Arc<dyn Upgrader>>,
     /// The leader's state, while this node leads.

@@ -303,6 +303,10 @@ impl Backend for Node {
         running_node::backup(&self.core, stale).boxed()
     }
 
+    fn containers(&self) -> Option<crate::standalone::LocalContainers> {
+        Some(crate::standalone::LocalContainers(self.core.clone()))
+    }
+
     fn reach(&self, node: NodeId, ask: Reach) -> BoxFuture<'_, Result<MessageStream, ReachError>> {
         async move { reach::open(&self.core, node, ask).await }.boxed()
     }

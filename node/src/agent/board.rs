@@ -32,6 +32,16 @@ struct Inner {
     unreported: BTreeSet<TaskId>,
     /// The ports that this node chose for tasks: a part of each status.
     ports: BTreeMap<TaskId, Vec<Port>>,
+    stops: BTreeMap<TaskId, Stop>,
+}
+
+/// How a user wants a task to be stopped. What is not set is as in its template.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Stop {
+    /// The stop signal.
+    pub signal: Option<swarm_model::runtime::Signal>,
+    /// Time between that signal and SIGKILL.
+    pub grace: Option<std::time::Duration>,
 }
 
 /// How soon unreported statuses must be sent.
@@ -60,6 +70,19 @@ impl Board {
         self.lock().ports.insert(task, ports);
     }
 
+    /// Sets how `task` is stopped when the leader asks for that. It is not stored.
+    pub fn set_stop(&self, task: TaskId, stop: Stop) {
+        let mut inner = self.lock();
+        if inner.newest.contains_key(&task) {
+            inner.stops.insert(task, stop);
+        }
+    }
+
+    /// How a user wants `task` to be stopped.
+    pub fn stop_of(&self, task: TaskId) -> Stop {
+        self.lock().stops.get(&task).copied().unwrap_or_default()
+    }
+
     /// Records a task's status.
     pub fn post(&self, task: TaskId, status: TaskStatus) {
         let mut status = status.shortened();
@@ -85,6 +108,7 @@ impl Board {
         inner.newest.remove(&task);
         inner.unreported.remove(&task);
         inner.ports.remove(&task);
+        inner.stops.remove(&task);
         self.gossip.retract(task);
     }
 

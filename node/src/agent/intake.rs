@@ -165,7 +165,7 @@ impl Agent {
                 self.options.board.publish_ports(task, ports.clone());
             }
             let life = match &ended {
-                None => Life::Held(self.beginning(state)),
+                None => Life::Held(self.beginning(&assignment, state)),
                 Some(end) => {
                     self.options.board.post(task, end.clone());
                     Life::Ended

@@ -5,6 +5,7 @@
 pub mod board;
 pub mod container;
 mod devices;
+pub(crate) mod idle;
 mod intake;
 mod launch;
 pub mod offers;
@@ -215,7 +216,7 @@ impl Agent {
             self.entries.insert(task, Entry { record, life: Life::Ended, forgotten: false });
             return;
         }
-        let beginning = self.beginning(state);
+        let beginning = self.beginning(&record.assignment, state);
         let held = matches!(beginning, Beginning::Fresh | Beginning::Rebooted);
         self.entries.insert(task, Entry { record, life: Life::Held(beginning), forgotten: false });
         if !held {
@@ -224,7 +225,12 @@ impl Agent {
     }
 
     /// Where the actor of a task begins, given the task's state in the runtime.
-    fn beginning(&self, state: Option<AdoptedState>) -> Beginning {
+    fn beginning(&self, assignment: &Assignment, state: Option<AdoptedState>) -> Beginning {
+        // As in Docker, a standalone container without a restart policy ends with its machine.
+        let template = &assignment.template;
+        let once =
+            template.restart_policy.condition == swarm_model::restart::RestartCondition::None;
+        let ends = once && template.standalone().is_some();
         match state {
             Some(AdoptedState::Starting) => Beginning::Starting,
             Some(AdoptedState::Running { pid, started_at }) => {
@@ -232,8 +238,8 @@ impl Agent {
             }
             Some(AdoptedState::Outlives(exit)) => Beginning::Outlives(exit),
             Some(AdoptedState::Exited(exit)) => Beginning::Ended(exit),
-            Some(AdoptedState::Lost { rebooted: true }) => Beginning::Rebooted,
-            Some(AdoptedState::Lost { rebooted: false }) => {
+            Some(AdoptedState::Lost { rebooted: true }) if !ends => Beginning::Rebooted,
+            Some(AdoptedState::Lost { .. }) => {
                 let at = self.options.clock.now();
                 Beginning::Ended(Exit::lost(at))
             }
@@ -287,7 +293,7 @@ impl Agent {
         };
         // The task outlives the daemon: the next daemon adopts it.
         self.options.tasks.spawn("task actor", async move {
-            cancel.run_until_cancelled(life).await.unwrap_or_default();
+            cancel.run_until_cancelled(Box::pin(life)).await.unwrap_or_default();
         });
     }
 
@@ -385,7 +391,9 @@ impl Agent {
 fn drain_delay(assignment: &Assignment) -> Duration {
     const TOLD_WITHIN: Duration = Duration::from_millis(500);
     let wanted = Duration::from_millis(assignment.template.drain_delay_ms);
-    if assignment.addresses.is_empty() { wanted } else { wanted.max(TOLD_WITHIN) }
+    let is_balanced =
+        !assignment.addresses.is_empty() && assignment.template.standalone().is_none();
+    if is_balanced { wanted.max(TOLD_WITHIN) } else { wanted }
 }
 
 /// The task whose record `write` changes.

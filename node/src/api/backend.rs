@@ -207,6 +207,11 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
     }
 
+    /// The standalone containers of this node; `None` if it runs no tasks.
+    fn containers(&self) -> Option<crate::standalone::LocalContainers> {
+        None
+    }
+
     /// Opens a session with a task on `node`, which may be this one. The stream carries [`swarm_runtime::chunk`]s.
     /// Dropping it ends everything that was started.
     ///

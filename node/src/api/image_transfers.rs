@@ -15,7 +15,6 @@ use super::answer;
 use super::archives::{BodyReader, written};
 use super::errors::ApiError;
 use super::image_names::{failed, images, named, with_images};
-use super::images::one_name;
 use super::registry_access::{self, Access};
 use super::request::{Json, Params, Write};
 use super::state::Api;
@@ -133,7 +132,8 @@ pub(super) async fn load(
 
 /// Creates an image from an archive of files in the format of `docker export`.
 #[utoipa::path(post, path = "/v1/images/import", tag = "images",
-    params(("name" = String, Query, description = "the name of the image")),
+    params(("name" = String, Query, description = "the name of the image"),
+        ("config" = Option<String>, Query, description = "its `Config` as JSON: `Cmd`, `Env` and so on")),
     request_body(content = Vec<u8>, description = "the archive, which may be compressed",
         content_type = "application/x-tar"),
     responses((status = 200, description = "the image", body = ImageName),
@@ -143,10 +143,15 @@ pub(super) async fn import(
     params: Params,
     archive: Body,
 ) -> Result<Response, ApiError> {
-    let name = parse(&one_name(&params)?)?;
+    let name = params.allow(&["config", "name"])?.text("name");
+    let missing =
+        || ApiError::invalid("the parameter `name` is missing: give the name of an image");
+    let name = parse(name.ok_or_else(missing)?)?;
+    let config = serde_json::from_str::<ImageConfig>(params.text("config").unwrap_or("{}"));
+    let config = config.map_err(|error| ApiError::invalid(format!("parameter config: {error}")))?;
     let archive = BodyReader::new(archive, &api.tasks);
     let import = move |images: &swarm_images::Images| {
-        let digest = images.import(archive, &name, ImageConfig::default()).map_err(failed)?;
+        let digest = images.import(archive, &name, config).map_err(failed)?;
         Ok(image(Some(&name), digest))
     };
     Ok(answer::json(StatusCode::OK, &with_images(&api, import).await?))

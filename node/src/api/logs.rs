@@ -34,7 +34,8 @@ const WINDOW: Duration = Duration::from_millis(300);
 /// How long a line may take to be sent. Followers read new lines every 100 ms, and then merge them.
 const ON_ITS_WAY: Duration = Duration::from_millis(500);
 
-fn query(params: &Params, now: Timestamp) -> Result<LogQuery, ApiError> {
+/// The lines that a request asks for.
+pub(super) fn query(params: &Params, now: Timestamp) -> Result<LogQuery, ApiError> {
     params.allow(&["follow", "since", "stale", "tail", "until"])?;
     let until = params.time("until")?;
     let follow = params.switch("follow")?.unwrap_or(false);
@@ -47,7 +48,7 @@ fn query(params: &Params, now: Timestamp) -> Result<LogQuery, ApiError> {
 }
 
 /// Ends `lines` at `until` if the client follows.
-fn in_time(
+pub(super) fn in_time(
     lines: BoxStream<'static, LogEntry>,
     query: LogQuery,
     now: Timestamp,

@@ -11,9 +11,9 @@ use super::answer;
 use super::errors::ApiError;
 use super::request::Params;
 use super::{
-    apply, ca, cluster, endpoints, events, exec, explain, files, forward, image_transfers, images,
-    info, logs, nodes, objects, paths, plan, progress, rebalance, recovery, registries, runs,
-    services, tasks, tokens, top, updates, upgrade, volumes,
+    apply, ca, cluster, containers, endpoints, events, exec, explain, files, forward,
+    image_transfers, images, info, logs, nodes, objects, paths, plan, progress, rebalance,
+    recovery, registries, runs, services, tasks, tokens, top, updates, upgrade, volumes,
 };
 
 #[derive(Debug, OpenApi)]
@@ -72,6 +72,17 @@ use super::{
         top::of_all,
         top::of_service,
         top::of_task,
+        containers::list,
+        containers::create,
+        containers::inspect,
+        containers::life::remove,
+        containers::life::start,
+        containers::life::stop,
+        containers::life::signal,
+        containers::life::wait,
+        containers::access::output,
+        containers::access::attach,
+        containers::access::files,
         tasks::list,
         tasks::inspect,
         objects::list,
@@ -90,6 +101,9 @@ use super::{
         image_transfers::pull,
         image_transfers::push,
         image_transfers::load,
+        super::image_blobs::read,
+        super::image_blobs::write,
+        super::image_builds::build,
         image_transfers::import,
         image_transfers::save,
         events::stream,

@@ -8,9 +8,9 @@ use super::errors::ApiError;
 use super::route::Route;
 use super::state::Api;
 use super::{
-    apply, ca, cluster, endpoints, events, exec, explain, files, forward, image_transfers, images,
-    info, logs, nodes, objects, openapi, paths, plan, progress, rebalance, recovery, registries,
-    runs, services, tasks, tokens, top, updates, upgrade, volumes,
+    apply, ca, cluster, containers, endpoints, events, exec, explain, files, forward,
+    image_transfers, images, info, logs, nodes, objects, openapi, paths, plan, progress, rebalance,
+    recovery, registries, runs, services, tasks, tokens, top, updates, upgrade, volumes,
 };
 
 fn route(method: &'static str, path: &str, handler: MethodRouter<Api>) -> Route {
@@ -28,9 +28,30 @@ fn of_images() -> Vec<Route> {
         route("post", "/v1/images/pull", post(image_transfers::pull)),
         route("post", "/v1/images/push", post(image_transfers::push)),
         route("post", "/v1/images/load", post(image_transfers::load)),
+        route("get", "/v1/images/blobs/{digest}", get(super::image_blobs::read)),
+        route("post", "/v1/images/blobs", post(super::image_blobs::write)),
+        route("post", "/v1/images/build", post(super::image_builds::build)),
         route("post", "/v1/images/import", post(image_transfers::import)),
         route("get", "/v1/images/save", get(image_transfers::save)),
         route("post", "/v1/registries/check", post(registries::check)),
+    ]
+}
+
+/// The routes for the containers of this node.
+fn of_containers() -> Vec<Route> {
+    use containers::{access, life};
+    vec![
+        route("get", "/v1/containers", get(containers::list)),
+        route("post", "/v1/containers/create", post(containers::create)),
+        route("get", "/v1/containers/{ref}", get(containers::inspect)),
+        route("delete", "/v1/containers/{ref}", delete(life::remove)),
+        route("post", "/v1/containers/{ref}/start", post(life::start)),
+        route("post", "/v1/containers/{ref}/stop", post(life::stop)),
+        route("post", "/v1/containers/{ref}/signal", post(life::signal)),
+        route("get", "/v1/containers/{ref}/wait", get(life::wait)),
+        route("get", "/v1/containers/{ref}/logs", get(access::output)),
+        route("post", "/v1/containers/{ref}/attach", post(access::attach)),
+        route("post", "/v1/containers/{ref}/files", post(access::files)),
     ]
 }
 
@@ -96,6 +117,7 @@ pub(super) fn all() -> Vec<Route> {
         route("post", "/v1/volumes/{ref}/data", post(volumes::copy)),
     ];
     routes.extend(of_images());
+    routes.extend(of_containers());
     routes.extend(objects::all_routes());
     routes
 }

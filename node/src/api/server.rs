@@ -86,7 +86,8 @@ impl Server {
     /// clients whose requests cannot be answered in time are told to retry.
     pub async fn run(self, backend: Arc<dyn Backend>, tasks: TaskGroup) {
         let Self { sockets, closing } = self;
-        let node = backend.facts().node_id;
+        let facts = backend.facts();
+        let node = facts.node_id;
         let api = Api::new(backend.clone(), tasks.clone(), closing.begun().clone());
         let stop = tasks.token();
         let samples = api.disk_writes.clone().run(backend);
@@ -94,11 +95,20 @@ impl Server {
             let _stopped = stop.run_until_cancelled(samples).await;
         });
         let router = routes::router(api);
+        for translator in sockets.iter().filter_map(|socket| socket.translator.as_ref()) {
+            let caller = Actor { node, uid: Some(rustix::process::geteuid().as_raw()) };
+            let native = Native::new(router.clone(), caller, closing.clone(), tasks.clone());
+            let work = translator.run(native.clone(), facts.clone());
+            native.spawn(
+                "another api",
+                closing.begun().clone().run_until_cancelled_owned(work).map(drop),
+            );
+        }
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
         let take = |socket: &Socket, stream: UnixStream, slot| match stream.peer_cred() {
             Ok(peer) => {
                 let caller = Actor { node, uid: Some(peer.uid()) };
-                let native = Native::new(router.clone(), caller);
+                let native = Native::new(router.clone(), caller, closing.clone(), tasks.clone());
                 let translator = socket.translator.clone();
                 tasks.spawn(
                     "api connection",

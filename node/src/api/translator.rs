@@ -2,6 +2,7 @@
 //! every rule exists once.
 
 use std::fmt::Debug;
+use std::io;
 
 use axum::Router;
 use bytes::Bytes;
@@ -13,8 +14,14 @@ use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
+use tokio::net::UnixStream;
 
 use swarm_model::actor::Actor;
+use swarm_net::task::TaskGroup;
+
+use super::backend::Facts;
+use super::closing::Closing;
+use super::connection;
 
 /// Why a body ended early.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -32,6 +39,11 @@ pub trait Translator: Debug + Send + Sync + 'static {
         native: Native,
         request: Request<Incoming>,
     ) -> BoxFuture<'static, Response<Body>>;
+
+    /// Work that it does while the node runs. `native` has the rights of the daemon's user.
+    fn run(&self, _native: Native, _facts: Facts) -> BoxFuture<'static, ()> {
+        Box::pin(async {})
+    }
 }
 
 /// The native API, with the rights of one client. Cheap to clone.
@@ -39,11 +51,19 @@ pub trait Translator: Debug + Send + Sync + 'static {
 pub struct Native {
     router: TowerToHyperService<Router>,
     caller: Actor,
+    closing: Closing,
+    tasks: TaskGroup,
 }
 
 impl Native {
-    pub(super) fn new(router: Router, caller: Actor) -> Self {
-        Self { router: TowerToHyperService::new(router), caller }
+    pub(super) fn new(router: Router, caller: Actor, closing: Closing, tasks: TaskGroup) -> Self {
+        Self { router: TowerToHyperService::new(router), caller, closing, tasks }
+    }
+
+    /// Whether the client is root or the daemon's user.
+    pub fn is_privileged(&self) -> bool {
+        let owner = rustix::process::geteuid().as_raw();
+        self.caller.uid.is_some_and(|uid| uid == 0 || uid == owner)
     }
 
     /// Answers a request that needs no upgrade of its connection.
@@ -64,5 +84,30 @@ impl Native {
             Ok(response) => response,
             Err(never) => match never {},
         }
+    }
+
+    /// Runs a task that continues after an answer, until it ends or the node stops.
+    pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let stop = self.tasks.token();
+        self.tasks.spawn(name, async move {
+            let _stopped = stop.run_until_cancelled(task).await;
+        });
+    }
+
+    /// A connection to the native API, for requests that upgrade it.
+    ///
+    /// # Errors
+    /// When the system has no free file descriptors.
+    pub fn connect(&self) -> io::Result<UnixStream> {
+        let (client, server) = UnixStream::pair()?;
+        let native = self.clone();
+        self.tasks.spawn("inner api connection", async move {
+            connection::serve(server, &native.closing, |request| {
+                let native = native.clone();
+                async move { native.route(request.map(axum::body::Body::new)).await }
+            })
+            .await;
+        });
+        Ok(client)
     }
 }

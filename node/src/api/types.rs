@@ -4,6 +4,7 @@
 
 mod apply;
 mod ca;
+mod containers;
 mod endpoints;
 mod events;
 mod fields;
@@ -32,17 +33,19 @@ use swarm_model::units::Timestamp;
 
 pub use apply::{AppliedObject, ApplyAnswer, ApplyRequest, ObjectChange};
 pub use ca::{CaNode, CaStatus};
+pub use containers::{ContainerEnd, ContainerEntry, ContainerRequest, ContainerState};
 pub use endpoints::EndpointEntry;
 pub use events::{EventEntry, EventLine};
 pub use fields::{Field, Form};
 pub use images::{
-    ImageDetails, ImageEntry, ImageLine, ImageName, ImageProgress, ImageRequest, ImagesRemoved,
-    RegistryLogin, TagRequest,
+    ImageBlob, ImageDetails, ImageEntry, ImageLine, ImageName, ImageProgress, ImageRequest,
+    ImagesRemoved, RegistryLogin, TagRequest,
 };
 pub use plan::{PlanRequest, Planned, Rebalanced};
 pub use progress::{ProgressEntry, ProgressReason, ProgressState};
 pub use recovery::{BackupAnswer, RecoverRequest, RecoveryMember, RecoveryReport};
 pub use runs::RunEntry;
+pub use swarm_build::{Event as BuildEvent, Options as BuildOptions};
 pub use swarm_model::forecast::{Forecast, Move, RunForecast, ServiceForecast, Step, StepKind};
 pub use swarm_model::place::Place;
 pub use tokens::{TokenAnswer, TokenRequest};
@@ -388,6 +391,10 @@ pub struct TaskEntry {
     /// Whether every suitable node has rejected this version. The restart policy decides about further attempts.
     #[serde(default)]
     pub rejected_everywhere: bool,
+    /// Its addresses in the networks of the cluster, until it has ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>)]
+    pub addresses: Vec<std::net::Ipv4Addr>,
 }
 
 impl TaskEntry {

@@ -30,17 +30,30 @@ pub(super) async fn carry(
     request: ExecRequest,
     stream: MessageStream,
 ) {
-    let (mut sender, receiver) = stream.split();
     let session = super::of_its_runtime(&core, task, |it| it.exec(task, request.clone())).await;
     let session = match session {
         Ok(session) => session,
         Err(failure) => {
             let ended = Ended { code: failure.exec_code(), message: failure.to_line() };
-            drop(sender.send(Chunk::Ended(ended).to_message()).await);
-            sender.finish();
-            return;
+            return refuse(stream.split().0, ended).await;
         }
     };
+    relay(&core, silence, session, stream.split()).await;
+}
+
+/// Ends a request whose action was not started.
+pub(crate) async fn refuse(mut sender: MessageSender, ended: Ended) {
+    drop(sender.send(Chunk::Ended(ended).to_message()).await);
+    sender.finish();
+}
+
+/// Connects a request with a session until one of them ends.
+pub(crate) async fn relay(
+    core: &Core,
+    silence: Duration,
+    session: ExecSession,
+    (sender, receiver): (MessageSender, MessageReceiver),
+) {
     let ExecSession { input, output } = session;
     let stop = core.tasks.token();
     let unread = sender.closed();

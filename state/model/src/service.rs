@@ -163,6 +163,7 @@ impl ServiceSpec {
             return Err(SpecError::new("Mode.Replicated.Replicas", reason));
         }
         self.validate_job()?;
+        self.validate_standalone()?;
         self.validate_autoscale()?;
         self.validate_dependencies()?;
         if self.priority.0 > PRIORITY_MAX {
@@ -190,6 +191,28 @@ impl ServiceSpec {
             return Err(SpecError::new("TaskTemplate", reason));
         }
         self.task_template.validate()
+    }
+
+    fn validate_standalone(&self) -> Result<(), SpecError> {
+        let template = &self.task_template;
+        let Some(standalone) = template.standalone() else { return Ok(()) };
+        let program = template.runtime.program();
+        let is_single = matches!(self.mode, ServiceMode::ReplicatedJob { completions: 1, .. });
+        let restarts = template.restart_policy.condition != RestartCondition::None;
+        let reason = if !is_single || self.schedule.is_some() {
+            "a standalone container is a job with one task and no schedule"
+        } else if program.pre.is_some()
+            || program.post.is_some()
+            || !program.sidecars.is_empty()
+            || template.runtime.container().is_some_and(|it| !it.companions.is_empty())
+        {
+            "a standalone container has no hooks, sidecars or companions"
+        } else if standalone.auto_remove && restarts {
+            "a container that is removed at its end cannot have a restart policy"
+        } else {
+            return Ok(());
+        };
+        Err(SpecError::new("TaskTemplate.Runtime.Container.Standalone", reason))
     }
 
     fn validate_autoscale(&self) -> Result<(), SpecError> {
@@ -311,11 +334,13 @@ pub struct Service {
 }
 
 impl Service {
-    /// The restart policy of its tasks. A successful task of a job is never restarted.
+    /// The restart policy of its tasks. A successful task of a job is never restarted, unless it is a standalone
+    /// container.
     pub fn restart_policy(&self) -> RestartPolicy {
         let given = self.template.restart_policy;
+        let ends = self.spec.mode.is_job() && self.template.standalone().is_none();
         let condition = match given.condition {
-            RestartCondition::Any if self.spec.mode.is_job() => RestartCondition::OnFailure,
+            RestartCondition::Any if ends => RestartCondition::OnFailure,
             as_said => as_said,
         };
         RestartPolicy { condition, ..given }

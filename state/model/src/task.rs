@@ -33,6 +33,11 @@ pub struct ExitStatus {
 }
 
 impl ExitStatus {
+    /// The exit code as a shell shows it. A program whose end is unknown has 255.
+    pub fn shell_code(self) -> i32 {
+        self.code.or(self.signal.map(|signal| 128 + signal)).unwrap_or(255)
+    }
+
     /// Whether the program exited with code 0 and had enough memory.
     pub fn success(self) -> bool {
         self.code == Some(0) && !self.oom_killed

@@ -287,6 +287,9 @@ impl View {
     pub fn put_service(&mut self, service: Service) {
         if let Some(before) = self.services.get(&service.id).cloned() {
             self.free_dependencies(&before);
+            if before.spec.name != service.spec.name {
+                self.free_name(&before);
+            }
         }
         if service.removing {
             self.free_name(&service);

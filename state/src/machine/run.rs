@@ -18,6 +18,7 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::units::Timestamp;
 
 use super::Change;
+use super::standalone::always_restarts;
 use crate::mistake::{Mistake, planted};
 
 impl Change<'_> {
@@ -194,7 +195,9 @@ impl Change<'_> {
         let index = found.index_of(task.slot);
         let Some(index) = index.filter(|_| found.is_active()) else { return };
         let mut run = Run::clone(found);
+        let service = self.view.services.get(&task.service);
         match task.status.state {
+            ObservedState::Complete if service.is_some_and(|it| always_restarts(it)) => return,
             ObservedState::Complete => {
                 let again = !run.succeeded.insert(index) && planted(Mistake::CountTwice);
                 let other = run.succeeded.missing(run.completions).next().filter(|_| again);

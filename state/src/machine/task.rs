@@ -44,7 +44,10 @@ impl Change<'_> {
                 self.note_data(&task);
                 let ended = task.status.state.is_terminal().then(|| task.clone());
                 self.put_task(task, Action::Update);
-                ended.into_iter().for_each(|task| self.count_end(&task));
+                if let Some(task) = ended {
+                    self.count_end(&task);
+                    self.remove_at_end(&task);
+                }
             } else if task.status.state == ObservedState::Complete && planted(Mistake::CountTwice) {
                 self.count_end(&Task::clone(task));
             }
@@ -111,6 +114,7 @@ impl Change<'_> {
             ("preempted_by", task.eviction.map(preempted_by).unwrap_or_default()),
             ("moves_to", task.eviction.map(moves_to).unwrap_or_default()),
         ];
+        let attributes = [&attributes[..], &self.container_news(task)].concat();
         self.emit(subject, action, &name, &attributes);
     }
 

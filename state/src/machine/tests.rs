@@ -31,6 +31,7 @@ mod evict;
 mod guard;
 mod histories;
 mod jobs;
+mod networks;
 mod node_keys;
 mod objects;
 mod ports;
@@ -38,6 +39,7 @@ mod room;
 mod runs;
 mod scaling;
 mod sealing;
+mod standalone;
 mod updates;
 mod volumes;
 

@@ -67,6 +67,7 @@ impl Change<'_> {
                 kept: kept.iter().map(|record| record.version).collect(),
             });
         };
+        self.check_identity(&service, &record.spec)?;
         self.check_spec(id, &record.spec)?;
         self.declare_ingress(&record.spec.task_template)?;
         if keep_scale(&service, &record.spec) == service.spec {
@@ -200,10 +201,15 @@ impl Change<'_> {
         }
     }
 
-    /// Stores a service with its new spec. A job with a new template starts a run, unless it has a schedule.
+    /// Stores a service with its new spec. A job with a new template starts a run, unless it has a schedule. A
+    /// standalone container starts only if the update is forced.
     pub(super) fn put_renewed(&mut self, service: Service) -> Done {
-        let before = self.view.services.get(&service.id).map(|old| old.template_version);
+        let old = self.view.services.get(&service.id);
+        let before = old.map(|old| old.template_version);
+        let is_forced =
+            old.is_some_and(|it| it.template.force_update < service.template.force_update);
         let anew = service.spec.mode.is_job() && service.schedule.is_none();
+        let anew = anew && (is_forced || service.template.standalone().is_none());
         let anew = anew && before != Some(service.template_version);
         let done = self.put_service(service.clone(), Action::Update);
         if anew {

@@ -8,6 +8,7 @@ mod error;
 mod input;
 mod left_out;
 mod link;
+mod look;
 mod pack;
 mod part;
 mod place;
@@ -20,6 +21,9 @@ use utoipa::ToSchema;
 
 pub use error::ArchiveError;
 pub use left_out::LeftOut;
+pub use look::FileFacts;
+pub(crate) use look::look;
+pub(crate) use pack::pack_entry;
 pub use pack::{pack, pack_as};
 pub use place::enter;
 pub use unpack::{Naming, unpack};
@@ -39,5 +43,15 @@ pub enum Transfer {
         path: String,
         /// Whether `path` is a directory or a new name.
         naming: Naming,
+    },
+    /// Reads the facts about a file, as JSON.
+    Look {
+        /// A file, a directory or a link.
+        path: String,
+    },
+    /// The same as `Pack`, but a link is packed as a link, and absolute links on the way to it are followed.
+    PackEntry {
+        /// A file, a directory or a link.
+        path: String,
     },
 }

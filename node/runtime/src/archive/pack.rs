@@ -58,6 +58,29 @@ pub fn pack_as(
     Ok(packer.left_out)
 }
 
+/// Packs `path` below the working directory `root`, like [`pack`]. If it is a link, the link itself is packed.
+///
+/// # Errors
+/// At the first file that cannot be read or packed.
+pub(crate) fn pack_entry(
+    root: impl AsFd,
+    path: &str,
+    out: impl Write,
+) -> Result<LeftOut, ArchiveError> {
+    let found = super::look::place(path)?;
+    let name = Path::new(path).file_name().filter(|_name| !path.ends_with("/."));
+    let name = Path::new(name.unwrap_or(".".as_ref()));
+    let Some((above, inner)) = found.parent().zip(found.file_name()) else {
+        return pack_as(root, &found, name, out);
+    };
+    let dir = place::open_dir(root, above).map_err(|it| ArchiveError::at("open", above, it))?;
+    let mut packer = Packer { builder: Builder::new(out), left_out: LeftOut::default() };
+    let first = packer.entry(&dir, inner, name)?;
+    packer.below(first)?;
+    packer.builder.into_inner().and_then(|mut out| out.flush()).map_err(ArchiveError::Unread)?;
+    Ok(packer.left_out)
+}
+
 struct Packer<W: Write> {
     builder: Builder<W>,
     left_out: LeftOut,
@@ -74,7 +97,13 @@ struct Level {
 impl<W: Write> Packer<W> {
     /// Packs an open file, or a directory with everything in it. Not recursive: the stack may be small.
     fn all(&mut self, file: OwnedFd, name: &Path) -> Result<(), ArchiveError> {
-        let mut open = Vec::from_iter(self.opened(file, name)?);
+        let first = self.opened(file, name)?;
+        self.below(first)
+    }
+
+    /// Packs everything in a directory.
+    fn below(&mut self, first: Option<Level>) -> Result<(), ArchiveError> {
+        let mut open = Vec::from_iter(first);
         while let Some(level) = open.last_mut() {
             let Some(inner) = level.names.next() else {
                 open.pop();

@@ -19,19 +19,42 @@ use super::spec::{Access, Container};
 
 /// The writable layer, and the directory for the kernel's own use beside it. Both are in the task's run directory,
 /// to which only root has access: programs in the layer may be set-user-ID.
-const UPPER: &str = "upper";
+pub(crate) const UPPER: &str = "upper";
 const WORK: &str = "work";
+
+/// The directory with the writable layer, for the task with the run directory `dir`.
+pub(super) fn writable<'a>(dir: &'a Path, container: &'a Container) -> &'a Path {
+    container.kept.as_ref().map_or(dir, |kept| &kept.dir)
+}
+
+/// Creates the writable layer of a standalone container, unless an earlier task has. The caller holds its lock.
+pub(crate) fn prepare_kept(dir: &Path, container: &Container) -> io::Result<()> {
+    let work = dir.join(WORK);
+    if work.exists() {
+        // The kernel refuses a layer that was mounted without syncs, as long as it finds its mark here.
+        return remove(&work.join("work/incompat"));
+    }
+    // `work` is created last, so an interrupted attempt has left nothing but an empty layer.
+    remove(&dir.join(UPPER))?;
+    make_writable(dir, container)
+}
 
 /// Creates the writable layer in the task's run directory.
 pub(crate) fn prepare(dir: &Path, container: &Container) -> io::Result<()> {
+    if container.kept.is_some() {
+        return Ok(());
+    }
     if container.memory.is_none() { make_writable(dir, container) } else { Ok(()) }
 }
 
 fn make_writable(dir: &Path, container: &Container) -> io::Result<()> {
     let upper = dir.join(UPPER);
-    for path in [&upper, &dir.join(WORK)] {
-        DirBuilder::new().mode(0o700).create(path)?;
-    }
+    DirBuilder::new().mode(0o700).create(&upper)?;
+    own_root(&upper, container)?;
+    DirBuilder::new().mode(0o700).create(dir.join(WORK))
+}
+
+fn own_root(upper: &Path, container: &Container) -> io::Result<()> {
     // Mode and owner of the writable layer become those of the container's `/`.
     let Access { mode, uid, gid } = match (container.root, container.layers.first()) {
         (Some(root), _) => root,
@@ -41,7 +64,7 @@ fn make_writable(dir: &Path, container: &Container) -> io::Result<()> {
             Access { mode: top.mode(), uid: top.uid(), gid: top.gid() }
         }
     };
-    chown(&upper, Some(uid), Some(gid))?;
+    chown(upper, Some(uid), Some(gid))?;
     fs::set_permissions(upper, fs::Permissions::from_mode(mode & 0o7777))
 }
 
@@ -73,7 +96,8 @@ pub(super) fn mount_root(
     if lower.len() < LAYERS_MAX {
         lower.extend(site.mount_points.and_then(|layer| open_dir(layer).ok()));
     }
-    let (upper, work) = (open_dir(&dir.join(UPPER))?, open_dir(&dir.join(WORK))?);
+    let above = writable(dir, spec);
+    let (upper, work) = (open_dir(&above.join(UPPER))?, open_dir(&above.join(WORK))?);
     // Layers are given by descriptor: these names are short enough for the kernel, and real names may contain
     // colons.
     let name = |of: &OwnedFd| format!("/proc/self/fd/{}", of.as_raw_fd());
@@ -82,32 +106,35 @@ pub(super) fn mount_root(
     let mut options: Vec<(&str, &str)> = lower.iter().map(|it| ("lowerdir+", &**it)).collect();
     options.extend([("upperdir", upper.as_str()), ("workdir", work.as_str())]);
     options.extend(PLAIN_LAYERS);
+    // A layer that ends with its task needs no syncs.
+    let is_volatile = spec.kept.as_ref().is_none_or(|kept| kept.is_volatile);
+    options.extend(is_volatile.then_some(("volatile", "")));
     match fresh("overlay", &options, attributes) {
         Ok(root) => {
             attach(&root, open_dir(dir)?)?;
             Ok(root)
         }
         // Before Linux 6.8, layers cannot be given one by one.
-        Err(Errno::INVAL) => mount_at_once(dir, &lower, &upper, &work, attributes),
+        Err(Errno::INVAL) => mount_at_once(dir, &lower, &upper, &work, is_volatile, attributes),
         Err(error) => Err(error.into()),
     }
 }
 
-/// Options of the mount. It needs no syncs, because the layer is mounted only once. Layers of an image cannot
-/// refer to files of other layers.
-const PLAIN_LAYERS: [(&str, &str); 3] =
-    [("volatile", ""), ("metacopy", "off"), ("redirect_dir", "nofollow")];
+/// Options of the mount: layers of an image cannot refer to files of other layers.
+const PLAIN_LAYERS: [(&str, &str); 2] = [("metacopy", "off"), ("redirect_dir", "nofollow")];
 
 fn mount_at_once(
     at: &Path,
     lower: &[String],
     upper: &str,
     work: &str,
+    is_volatile: bool,
     attributes: MountAttrFlags,
 ) -> io::Result<OwnedFd> {
     let lower = lower.join(":");
+    let volatile = if is_volatile { "volatile," } else { "" };
     let options = format!(
-        "lowerdir={lower},upperdir={upper},workdir={work},volatile,metacopy=off,redirect_dir=nofollow\0"
+        "lowerdir={lower},upperdir={upper},workdir={work},{volatile}metacopy=off,redirect_dir=nofollow\0"
     );
     let options = std::ffi::CString::from_vec_with_nul(options.into_bytes());
     let options = options.map_err(|_nul| io::ErrorKind::InvalidInput)?;

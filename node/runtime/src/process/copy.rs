@@ -12,7 +12,7 @@ use rustix::stdio;
 
 use super::descriptors;
 use super::fork::SpawnOptions;
-use crate::archive::{ArchiveError, LeftOut, Transfer, enter, pack, unpack};
+use crate::archive::{ArchiveError, LeftOut, Transfer, enter, look, pack, pack_entry, unpack};
 
 /// Bytes per read and write.
 const PART: usize = 64 << 10;
@@ -59,6 +59,15 @@ fn carry(transfer: &Transfer) -> Result<LeftOut, ArchiveError> {
         Transfer::Pack { path } => {
             let output = file(stdio::stdout()).map_err(ArchiveError::Unread)?;
             pack(here, path, BufWriter::with_capacity(PART, output))
+        }
+        Transfer::PackEntry { path } => {
+            let output = file(stdio::stdout()).map_err(ArchiveError::Unread)?;
+            pack_entry(here, path, BufWriter::with_capacity(PART, output))
+        }
+        Transfer::Look { path } => {
+            let facts = serde_json::to_vec(&look(path)?).unwrap_or_default();
+            let written = file(stdio::stdout()).and_then(|mut output| output.write_all(&facts));
+            written.map(|()| LeftOut::default()).map_err(ArchiveError::Unread)
         }
         Transfer::Unpack { path, naming } => {
             let input = file(stdio::stdin()).map_err(ArchiveError::Damaged)?;

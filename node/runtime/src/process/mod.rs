@@ -8,6 +8,7 @@ mod census;
 mod children;
 mod config;
 mod connect;
+mod console;
 mod container_spawn;
 mod control;
 mod copy;
@@ -20,6 +21,7 @@ mod inner;
 mod inside;
 mod isolate;
 mod keeper;
+mod kept;
 mod launch_record;
 mod launcher;
 mod listening;
@@ -69,6 +71,7 @@ use super::{
 pub use config::{DATA_PLANE, ProcessConfig};
 pub use control::containers;
 pub use descriptors::close_inherited;
+pub use kept::{Attachment, KeptFiles};
 pub use role::run_if_asked;
 
 /// Maximum number of concurrent starts: more would only queue in the kernel, and each needs a thread.
@@ -96,6 +99,11 @@ impl ProcessRuntime {
     /// When the tasks cannot be found.
     pub async fn shut_down(&self) -> Result<(), Failure> {
         control::shut_down(Arc::clone(&self.inner)).await
+    }
+
+    /// The directory with the changes that a container has made to its files. It exists until the task is removed.
+    pub fn writable_layer(&self, task: TaskId) -> PathBuf {
+        self.inner.run_dir(task).path().join(crate::container::UPPER)
     }
 
     fn run<T: Send + 'static>(

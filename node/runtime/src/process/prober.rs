@@ -136,6 +136,7 @@ fn not_started(error: StartError, record: &LaunchRecord) -> Answer {
         | Step::Hostname
         | Step::Bond
         | Step::Record
+        | Step::Kept
         | Step::Terminal
         | Step::Namespaces
         | Step::Container

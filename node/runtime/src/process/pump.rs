@@ -1,4 +1,4 @@
-//! Copies a program's output from its pipes into its log.
+//! Copies a program's output from its pipes into its log, and to attached clients.
 //!
 //! It runs in a separate thread or fork of the supervisor, so that reaping never waits for the disk.
 
@@ -11,6 +11,7 @@ use rustix::buffer::spare_capacity;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, read};
 
+use super::console::Console;
 use super::source::Source;
 use crate::logs::{LogStream, LogWriter};
 
@@ -18,30 +19,44 @@ use crate::logs::{LogStream, LogWriter};
 const CHUNK: usize = 64 * 1024;
 
 /// Starts copying; the receiver is notified when both pipes have ended and everything is written.
-pub(super) fn start(stdout: OwnedFd, stderr: OwnedFd, log: LogWriter) -> io::Result<Receiver<()>> {
+pub(super) fn start(
+    stdout: OwnedFd,
+    stderr: OwnedFd,
+    log: LogWriter,
+    console: Option<Console>,
+) -> io::Result<Receiver<()>> {
     let (done, heard) = sync_channel(1);
     let streams = [(LogStream::Stdout, stdout), (LogStream::Stderr, stderr)];
     let open = streams.map(|(stream, pipe)| (Source::own(stream), File::from(pipe))).into();
     thread::Builder::new().name("output".into()).spawn(move || {
-        pump(open, log);
+        pump(open, log, console);
         done.send(()).ok();
     })?;
     Ok(heard)
 }
 
 /// Copies until all pipes have ended and everything is written.
-pub(super) fn pump(mut open: Vec<(Source, File)>, mut log: LogWriter) {
+pub(super) fn pump(
+    mut open: Vec<(Source, File)>,
+    mut log: LogWriter,
+    mut console: Option<Console>,
+) {
     // It is not filled with zeros, so a program with little output takes little memory.
     let mut chunk = Vec::with_capacity(CHUNK);
     while !open.is_empty() {
+        // A pipe without writers is always reported, so the rest is read even if a client is behind.
+        let is_behind = console.as_ref().is_some_and(Console::is_behind);
+        let wanted = if is_behind { PollFlags::empty() } else { PollFlags::IN };
         let mut polled: Vec<PollFd<'_>> =
-            open.iter().map(|(_, pipe)| PollFd::new(pipe, PollFlags::IN)).collect();
+            open.iter().map(|(_, pipe)| PollFd::new(pipe, wanted)).collect();
+        polled.extend(console.iter().flat_map(Console::watched));
         match poll(&mut polled, None) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(_broken) => break,
         }
         let ready: Vec<bool> = polled.iter().map(|polled| !polled.revents().is_empty()).collect();
         let mut ready = ready.into_iter();
+        console.iter_mut().for_each(Console::serve);
         open.retain_mut(|(source, pipe)| {
             if !ready.next().unwrap_or(false) {
                 return true;
@@ -54,12 +69,16 @@ pub(super) fn pump(mut open: Vec<(Source, File)>, mut log: LogWriter) {
                 }
                 Ok(_) => {
                     source.push(&mut log, &chunk);
+                    if let Some((console, stream)) = console.as_mut().zip(source.own_stream()) {
+                        console.show(stream, &chunk);
+                    }
                     true
                 }
-                Err(error) => error == Errno::INTR,
+                Err(error) => matches!(error, Errno::INTR | Errno::AGAIN),
             }
         });
         log.flush();
     }
     log.finish();
+    console.into_iter().for_each(Console::close);
 }

@@ -30,6 +30,11 @@ impl Source {
         Self { stream, beside: Some(Beside { line: mark.clone(), mark }) }
     }
 
+    /// The stream, if the pipe has output of the task's own program.
+    pub(super) fn own_stream(&self) -> Option<LogStream> {
+        self.beside.is_none().then_some(self.stream)
+    }
+
     /// Adds output as read.
     pub(super) fn push(&mut self, log: &mut LogWriter, bytes: &[u8]) {
         let Some(beside) = &mut self.beside else { return log.push(self.stream, bytes) };

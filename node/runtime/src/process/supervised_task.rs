@@ -5,11 +5,13 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::event::{Timespec, poll};
 use rustix::process::{Pid, Signal, WaitStatus, getpid, set_child_subreaper};
 use swarm_model::clock::Clock;
 use swarm_model::units::Timestamp;
 
 use super::fork;
+use super::kept::KeptDir;
 use super::launch_record::LaunchRecord;
 use super::processes::{ProcessRef, boot_id};
 use super::record::{RunDir, Stage, StartRecord};
@@ -52,10 +54,28 @@ impl SupervisedTask {
         if let Some(secrets) = &mut launch.secrets {
             secrets.place(launch.account.as_ref()).map_err(at(Step::Secrets))?;
         }
+        if let Some((inside, kept)) = launch.inside.as_ref().zip(launch.kept()) {
+            take_kept(&kept.dir, &inside.spec).map_err(at(Step::Kept))?;
+        }
         let log = open_log(&launch).map_err(at(Step::Log))?;
         let exit_file = dir.reserve_exit().map_err(at(Step::Record))?;
         Ok(Self { launch, log, exit_file })
     }
+}
+
+/// Locks the files of a standalone container until this process ends, because a layer must not be mounted twice.
+/// Waits a moment for a copy of files that is just ending.
+fn take_kept(path: &std::path::Path, spec: &crate::Container) -> io::Result<()> {
+    const PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 10_000_000 };
+    const TRIES: u32 = 500;
+    let KeptDir(dir) = KeptDir::open(path)?;
+    let mut tries = 0..TRIES;
+    while dir.try_lock().is_err() {
+        tries.next().ok_or(rustix::io::Errno::BUSY)?;
+        poll(&mut [], Some(&PAUSE)).ok();
+    }
+    std::mem::forget(dir);
+    container::prepare_kept(path, spec)
 }
 
 /// Reads the contents of files that must not be on a disk. The daemon passes them in place of standard error.

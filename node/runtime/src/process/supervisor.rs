@@ -19,6 +19,7 @@ use swarm_model::runtime::Namespace;
 use swarm_model::units::Timestamp;
 
 use super::children::{Children, Wake};
+use super::console::Console;
 use super::fork::SpawnOptions;
 use super::isolate::Init;
 use super::launch_record::LaunchRecord;
@@ -91,8 +92,17 @@ fn start(dir: &RunDir, task: SupervisedTask) -> Result<Running, StartError> {
     let at = |step: Step| move |error: io::Error| step.failed(&error);
     let asks = launch.namespaces.contains(&Namespace::Pid);
     let init = asks.then(Init::start).transpose().map_err(at(Step::Isolate))?;
-    let (stdout, stderr, options) = wire(&launch).map_err(at(Step::Fork))?;
-    let program = spawn::spawn(&launch, options)?;
+    let (stdout, stderr, mut options) = wire(&launch).map_err(at(Step::Fork))?;
+    let terminal = options.terminal.then_some(&stdout);
+    let (console, stdin) = Console::open(&launch, terminal).map_err(at(Step::Kept))?;
+    options.stdin = options.stdin.or(stdin);
+    let program = match spawn::spawn(&launch, options) {
+        Ok(program) => program,
+        Err(error) => {
+            console.into_iter().for_each(Console::close);
+            return Err(error);
+        }
+    };
     if let Some(inside) = &mut launch.inside {
         inside.forget();
     }
@@ -101,7 +111,7 @@ fn start(dir: &RunDir, task: SupervisedTask) -> Result<Running, StartError> {
         .as_ref()
         .map_or(Ok(()), |_inside| Init::let_go())
         .and_then(|()| record_start(dir, program, now, Stage::Program))
-        .and_then(|()| pump::start(stdout, stderr, log));
+        .and_then(|()| pump::start(stdout, stderr, log, console));
     match recorded {
         Ok(output) => Ok(Running { program, at: now, launch, init, exit_file, output }),
         Err(error) => {

@@ -207,7 +207,7 @@ mod tests {
         };
         let spec = ContainerSpec { no_healthcheck: true, ..ContainerSpec::default() };
         let mut asked = asked;
-        let data = Source::Tmpfs { size: None, mode: 0o700, noexec: false };
+        let data = Source::Tmpfs { size: None, mode: 0o700, noexec: false, owner: (0, 0) };
         let data = Mount { target: "/data/".to_owned(), source: data };
         asked.container.as_mut().expect("is one").mounts.push(data.clone());
         let ready = filled(&spec, &asked, postgres());

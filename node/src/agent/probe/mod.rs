@@ -34,6 +34,8 @@ pub(super) struct Probes {
     pub(super) health: Option<Probe>,
     /// The readiness probe.
     pub(super) ready: Option<Probe>,
+    /// Whether health is only reported: the task counts as running at once, and is never stopped.
+    pub(super) only_report: bool,
 }
 
 /// One of the two probes.
@@ -99,7 +101,7 @@ impl Watcher {
         let seen = Seen {
             health: fresh(&probes.health),
             ready: fresh(&probes.ready),
-            runs_since: probes.health.is_none().then_some(started.at),
+            runs_since: (probes.health.is_none() || probes.only_report).then_some(started.at),
             draining: false,
             posted: None,
         };
@@ -166,7 +168,8 @@ impl Watcher {
             }
             health.step(probe, at, answer);
             self.note(which, health);
-            if which == Which::Health && health.standing == Standing::Failing {
+            let may_stop = which == Which::Health && !self.probes.only_report;
+            if may_stop && health.standing == Standing::Failing {
                 return format!("{} ({} times in a row)", health.message, health.streak);
             }
         }

@@ -18,7 +18,9 @@ const KEPT_FACTOR: usize = 40;
 /// Removes the oldest ended tasks of all runs. The newest one of each slot in `needed` stays, because it has the
 /// number of attempts.
 pub(super) fn trim(round: &mut Round<'_, '_>, tasks: &[&Task], needed: &BTreeSet<Slot>) {
-    let limit = history_limit(round.facts.view);
+    // The last task of a standalone container has its exit code.
+    let least = u32::from(round.service.template.standalone().is_some());
+    let limit = history_limit(round.facts.view).max(least);
     let most = usize::try_from(limit).unwrap_or(usize::MAX).saturating_mul(KEPT_FACTOR);
     if tasks.len() <= most {
         return;

@@ -19,7 +19,9 @@ use rustix::process::{
 
 use crate::logs::{LogStream, LogWriter};
 use crate::process::children::Children;
+use crate::process::console::Console;
 use crate::process::fork::{fork, leave};
+use crate::process::launch_record::LaunchRecord;
 use crate::process::processes::now;
 use crate::process::pump::pump;
 use crate::process::source::Source;
@@ -40,6 +42,8 @@ const REPLACED: &str = "the process that writes this log was killed: lines may b
 pub(super) struct Ends {
     pub(super) stdout: File,
     pub(super) stderr: File,
+    /// Its standard input, if attached clients write to a pipe.
+    pub(super) stdin: Option<OwnedFd>,
 }
 
 /// The supervisor's ends of the pipes.
@@ -65,6 +69,7 @@ impl Output {
     /// Starts the process that writes to `log`, for a task with these sidecars. `on_terminal`: whether its own
     /// program writes to a terminal instead of pipes.
     pub(super) fn open<'a>(
+        launch: &LaunchRecord,
         log: LogWriter,
         on_terminal: bool,
         sidecars: impl Iterator<Item = &'a str>,
@@ -76,20 +81,25 @@ impl Output {
             io::Result::Ok(File::from(writing))
         };
         let (out, err) = (LogStream::Stdout, LogStream::Stderr);
-        let mut to =
-            vec![Ends { stdout: pipe(Source::own(out))?, stderr: pipe(Source::own(err))? }];
+        let mut to = vec![Ends {
+            stdout: pipe(Source::own(out))?,
+            stderr: pipe(Source::own(err))?,
+            stdin: None,
+        }];
         let terminal = if on_terminal { Some(terminal::open(TERMINAL_SIZE, None)?) } else { None };
         for name in sidecars {
             let mark = format!("[{name}] ");
             let stdout = pipe(Source::beside(out, &mark))?;
-            to.push(Ends { stdout, stderr: pipe(Source::beside(err, &mark))? });
+            to.push(Ends { stdout, stderr: pipe(Source::beside(err, &mark))?, stdin: None });
         }
         let mut notes = Some(pipe(Source::beside(err, "[swarm] "))?);
+        let (console, stdin) = Console::open(launch, terminal.as_ref().map(|it| &it.master))?;
+        to[0].stdin = stdin;
         if let Some(Terminal { master, slave }) = terminal {
             from.push((Source::own(out), File::from(master)));
-            to[0] = Ends { stdout: slave.try_clone()?.into(), stderr: slave.into() };
+            to[0] = Ends { stdout: slave.try_clone()?.into(), stderr: slave.into(), stdin: None };
         }
-        let writer = Writer::start(&mut to, &mut notes, &mut from, || Ok(log))?;
+        let writer = Writer::start(&mut to, &mut notes, &mut from, console, || Ok(log))?;
         Ok(Self { to, notes, from, writer })
     }
 
@@ -105,7 +115,7 @@ impl Output {
         }
         let Self { to, notes, from, writer } = self;
         // If no process can be created, the next attempt follows when another child ends.
-        if let Ok(next) = Writer::start(to, notes, from, open) {
+        if let Ok(next) = Writer::start(to, notes, from, None, open) {
             *writer = next;
             self.note(REPLACED);
         }
@@ -150,6 +160,7 @@ impl Writer {
         to: &mut Vec<Ends>,
         notes: &mut Option<File>,
         from: &mut Vec<(Source, File)>,
+        console: Option<Console>,
         open: impl FnOnce() -> io::Result<LogWriter>,
     ) -> io::Result<Self> {
         let supervisor = getpid();
@@ -167,7 +178,7 @@ impl Writer {
         if getppid() == Some(supervisor)
             && let Ok(log) = open()
         {
-            pump(take(from), log);
+            pump(take(from), log, console);
         }
         leave(0)
     }

@@ -19,7 +19,10 @@ fn mount(target: &str, source: Source) -> Mount {
 }
 
 fn tmpfs(target: &str) -> Mount {
-    mount(target, Source::Tmpfs { size: Some(Bytes(1 << 20)), mode: 0o1777, noexec: false })
+    mount(
+        target,
+        Source::Tmpfs { size: Some(Bytes(1 << 20)), mode: 0o1777, noexec: false, owner: (0, 0) },
+    )
 }
 
 /// A file with the content `secret`.

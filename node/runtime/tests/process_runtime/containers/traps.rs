@@ -91,7 +91,7 @@ async fn no_link_moves_a_mount_to_where_proc_will_be() {
     symlink("/proc", image.layer().join("data")).unwrap();
     let tmpfs = |target: &str| Mount {
         target: target.to_owned(),
-        source: Source::Tmpfs { size: None, mode: 0o755, noexec: false },
+        source: Source::Tmpfs { size: None, mode: 0o755, noexec: false, owner: (0, 0) },
     };
     for target in ["/data", "/data/sub"] {
         let launch = image.with("true", |it| it.mounts = vec![tmpfs(target)]);

@@ -1,0 +1,68 @@
+//! Looks at one file. Unlike the other transfers, this follows absolute links, as long as they lead to a place in
+//! the directory: in a container, all of them do.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
+
+use super::ArchiveError;
+
+/// The facts about a file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct FileFacts {
+    /// Its size in bytes.
+    pub size: u64,
+    /// Its type and permission bits, as in `stat`. A link is not followed.
+    pub mode: u32,
+    /// Its last change, in seconds since 1970.
+    pub modified: i64,
+    /// Its path without links. For a link, the path of its target.
+    pub resolved: String,
+}
+
+fn failed(path: &Path) -> impl Fn(io::Error) -> ArchiveError {
+    move |error| {
+        ArchiveError::at("look at", path, Errno::from_io_error(&error).unwrap_or(Errno::IO))
+    }
+}
+
+/// `path` without links, relative to the working directory.
+fn resolved(path: &Path) -> Result<PathBuf, ArchiveError> {
+    let here = fs::canonicalize(".").map_err(failed(path))?;
+    let found = fs::canonicalize(path).map_err(failed(path))?;
+    let inside = found.strip_prefix(here).map(Path::to_owned);
+    inside.map_err(|_outside| ArchiveError::at("look at", path, Errno::XDEV))
+}
+
+/// The place of `path` relative to the working directory. Only its last part may still be a link, and not even
+/// that if the path ends with `/` or `/.`.
+pub(super) fn place(path: &str) -> Result<PathBuf, ArchiveError> {
+    let whole = PathBuf::from(format!("./{}", path.trim_start_matches('/')));
+    let is_followed = path.ends_with('/') || path.ends_with("/.");
+    match whole.parent().zip(whole.file_name()).filter(|_parts| !is_followed) {
+        Some((above, name)) => Ok(resolved(above)?.join(name)),
+        None => resolved(&whole),
+    }
+}
+
+/// The facts about `path`, which is relative to the working directory.
+///
+/// # Errors
+/// When it does not exist, or is outside.
+pub(crate) fn look(path: &str) -> Result<FileFacts, ArchiveError> {
+    let place = place(path)?;
+    let here = Path::new(".").join(&place);
+    let found = fs::symlink_metadata(&here).map_err(failed(Path::new(path)))?;
+    let target = match (resolved(&here), fs::read_link(&here)) {
+        (Ok(target), _) => target,
+        (Err(_missing), Ok(target)) => place.with_file_name(target),
+        (Err(error), Err(_no_link)) => return Err(error),
+    };
+    let resolved = Path::new("/").join(target).to_string_lossy().into_owned();
+    Ok(FileFacts { size: found.size(), mode: found.mode(), modified: found.mtime(), resolved })
+}

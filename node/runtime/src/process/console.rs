@@ -1,0 +1,207 @@
+//! The supervisor's side of attached clients: gives them the output of a standalone container, and gives their
+//! input to its program.
+//!
+//! Nothing here blocks; `pump` polls. A client that does not read slows the program down, so no output is lost.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read as _};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::{UnixListener, UnixStream};
+
+use bytes::{Bytes, BytesMut};
+use rustix::event::{PollFd, PollFlags};
+use rustix::io::ioctl_fionbio;
+use rustix::net::sockopt::set_socket_send_buffer_size_force;
+use rustix::pipe::{PipeFlags, pipe_with};
+use swarm_model::standalone::Input;
+
+use super::kept::{CONSOLE, KeptDir, WAITING};
+use super::launch_record::LaunchRecord;
+use super::terminal;
+use crate::chunk::{Chunk, DATA_MAX, Ended};
+use crate::logs::LogStream;
+
+/// Maximum number of attached clients. Further ones are disconnected.
+const CLIENTS_MAX: usize = 64;
+/// The size of a socket's buffer for the last output. It exceeds what the two pipes of a program can hold.
+const LAST_OUTPUT: usize = 4 << 20;
+
+/// The attached clients of one program.
+#[derive(Debug)]
+pub(super) struct Console {
+    listener: UnixListener,
+    clients: Vec<Client>,
+    /// Leads to the program's standard input.
+    input: Option<File>,
+    /// Whether the input ends with that of a client.
+    is_once: bool,
+    terminal: Option<OwnedFd>,
+    /// Input that the program has not taken yet.
+    pending: Bytes,
+}
+
+#[derive(Debug)]
+struct Client {
+    socket: UnixStream,
+    incoming: BytesMut,
+    outgoing: BytesMut,
+}
+
+impl Console {
+    /// Opens the console of a task, if it has one. `terminal` is the user's end of the program's terminal. Also
+    /// returns the program's standard input, if that is a pipe.
+    pub(super) fn open(
+        launch: &LaunchRecord,
+        terminal: Option<&OwnedFd>,
+    ) -> io::Result<(Option<Self>, Option<OwnedFd>)> {
+        let Some(kept) = launch.kept().filter(|kept| !kept.is_idle) else {
+            return Ok((None, None));
+        };
+        let (stdin, input) = match (kept.input, terminal) {
+            (Input::Closed, _) => (None, None),
+            (Input::Open | Input::Once, Some(terminal)) => (None, Some(terminal.try_clone()?)),
+            (Input::Open | Input::Once, None) => {
+                let (stdin, input) = pipe_with(PipeFlags::CLOEXEC)?;
+                (Some(stdin), Some(input))
+            }
+        };
+        input.iter().try_for_each(|input| ioctl_fionbio(input, true))?;
+        let dir = KeptDir::open(&kept.dir)?;
+        // The previous task has left it.
+        fs::remove_file(dir.path(CONSOLE)).ok();
+        let listener = UnixListener::bind(dir.path(CONSOLE))?;
+        listener.set_nonblocking(true)?;
+        let mut console = Self {
+            listener,
+            clients: Vec::new(),
+            input: input.map(File::from),
+            is_once: kept.input == Input::Once && terminal.is_none(),
+            terminal: terminal.map(OwnedFd::try_clone).transpose()?,
+            pending: Bytes::new(),
+        };
+        for waiting in fs::read_dir(dir.path(WAITING))?.flatten() {
+            // The daemon that waited there may be gone.
+            UnixStream::connect(waiting.path()).into_iter().for_each(|it| console.add(it));
+            fs::remove_file(waiting.path()).ok();
+        }
+        Ok((Some(console), stdin))
+    }
+
+    fn add(&mut self, socket: UnixStream) {
+        if self.clients.len() < CLIENTS_MAX && socket.set_nonblocking(true).is_ok() {
+            let (incoming, outgoing) = Default::default();
+            self.clients.push(Client { socket, incoming, outgoing });
+        }
+    }
+
+    /// Whether a client has not taken the earlier output yet.
+    pub(super) fn is_behind(&self) -> bool {
+        self.clients.iter().any(|client| !client.outgoing.is_empty())
+    }
+
+    /// The events after which [`Self::serve`] can do something.
+    pub(super) fn watched(&self) -> Vec<PollFd<'_>> {
+        let mut watched = vec![PollFd::new(&self.listener, PollFlags::IN)];
+        let input = self.input.as_ref().filter(|_input| !self.pending.is_empty());
+        watched.extend(input.map(|input| PollFd::new(input, PollFlags::OUT)));
+        for client in &self.clients {
+            let mut flags = PollFlags::empty();
+            flags.set(PollFlags::IN, self.pending.is_empty());
+            flags.set(PollFlags::OUT, !client.outgoing.is_empty());
+            watched.extend((!flags.is_empty()).then(|| PollFd::new(&client.socket, flags)));
+        }
+        watched
+    }
+
+    /// Accepts clients, and moves all data that can be moved now.
+    pub(super) fn serve(&mut self) {
+        while let Ok((socket, _unnamed)) = self.listener.accept() {
+            self.add(socket);
+        }
+        self.feed();
+        let mut clients = std::mem::take(&mut self.clients);
+        clients.retain_mut(|client| {
+            client.flush();
+            self.listen(client)
+        });
+        self.clients = clients;
+    }
+
+    /// Handles the chunks of a client, up to input that has to wait. Returns whether the client is still there.
+    fn listen(&mut self, client: &mut Client) -> bool {
+        let mut has_read = false;
+        while self.pending.is_empty() {
+            match Chunk::take(&mut client.incoming) {
+                Ok(Some(Chunk::Input(data))) => self.pending = data,
+                Ok(Some(Chunk::InputEnd)) if self.is_once => self.input = None,
+                Ok(Some(Chunk::Resize(size))) => {
+                    self.terminal.as_ref().map(|master| terminal::resize(master, size));
+                }
+                Ok(Some(_other)) => {}
+                // One read at a time, so that endless input does not delay the output.
+                Ok(None) if has_read => break,
+                Ok(None) => {
+                    let mut part = [0; 4096];
+                    match client.socket.read(&mut part) {
+                        Ok(count @ 1..) => client.incoming.extend_from_slice(&part[..count]),
+                        Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                        Ok(0) | Err(_) => return false,
+                    }
+                    has_read = true;
+                }
+                Err(_invalid) => return false,
+            }
+            self.feed();
+        }
+        true
+    }
+
+    /// Writes to the program's input. Input for a program that does not read any more is dropped.
+    fn feed(&mut self) {
+        match self.input.as_mut().filter(|_input| !self.pending.is_empty()) {
+            Some(input) => write_some(input, &mut self.pending),
+            None => self.pending.clear(),
+        }
+    }
+
+    /// Gives output to all clients.
+    pub(super) fn show(&mut self, stream: LogStream, output: &[u8]) {
+        let chunk = match stream {
+            LogStream::Stdout => Chunk::Output,
+            LogStream::Stderr => Chunk::Errors,
+        };
+        for client in &mut self.clients {
+            for part in output.chunks(DATA_MAX) {
+                chunk(Bytes::copy_from_slice(part)).put(&mut client.outgoing);
+            }
+            client.flush();
+        }
+    }
+
+    /// Ends all sessions. The kernel keeps the last output, so that the end of the task does not wait for clients.
+    pub(super) fn close(mut self) {
+        self.serve();
+        for mut client in self.clients {
+            Chunk::Ended(Ended::default()).put(&mut client.outgoing);
+            set_socket_send_buffer_size_force(&client.socket, LAST_OUTPUT).ok();
+            client.flush();
+        }
+    }
+}
+
+impl Client {
+    fn flush(&mut self) {
+        write_some(&mut self.socket, &mut self.outgoing);
+    }
+}
+
+/// Writes as much as fits. If the reader is gone, the data are dropped.
+fn write_some(to: &mut dyn io::Write, data: &mut dyn bytes::Buf) {
+    while data.has_remaining() {
+        match to.write(data.chunk()) {
+            Ok(count @ 1..) => data.advance(count),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return,
+            Ok(0) | Err(_) => data.advance(data.remaining()),
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The directories of standalone containers, and the daemon's side of attaching to their programs.
+//!
+//! `D/containers/<service>/` has the writable layer, the socket `console` of the running task, and in `waiting/` a
+//! socket for each client that waits for the next start. Only root has access.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::net;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use swarm_model::id::ServiceId;
+use tokio::net::{UnixListener, UnixStream};
+
+use crate::chunk::{ChunkReader, ChunkWriter};
+use crate::{Container, ExecSession, Failure, container};
+
+/// The directory of all containers in a data directory.
+const CONTAINERS: &str = "containers";
+/// The socket on which the supervisor listens.
+pub(super) const CONSOLE: &str = "console";
+/// The directory with the sockets on which the daemon listens.
+pub(super) const WAITING: &str = "waiting";
+
+/// Sets the directory of a standalone container. `tasks` is the directory of the run directories.
+pub(super) fn place(tasks: &Path, spec: &mut Container) -> Result<(), Failure> {
+    let Some(kept) = &mut spec.kept else { return Ok(()) };
+    if spec.memory.is_some() {
+        let why = "its files are on the disk of this node, which is full or read-only";
+        return Err(Failure::Container { why: why.to_owned() });
+    }
+    kept.dir = tasks.with_file_name(CONTAINERS).join(kept.service.to_string());
+    Ok(())
+}
+
+/// The open directory of one container.
+#[derive(Debug)]
+pub(super) struct KeptDir(pub(super) File);
+
+impl KeptDir {
+    /// Opens the directory, and creates it if it is missing.
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        DirBuilder::new().recursive(true).mode(0o700).create(path.join(WAITING))?;
+        File::open(path).map(Self)
+    }
+
+    /// A path in it that is short enough for a socket.
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        format!("/proc/self/fd/{}/{name}", self.0.as_raw_fd()).into()
+    }
+}
+
+/// The files of all standalone containers of a node. All its functions block on the disk.
+#[derive(Debug, Clone)]
+pub struct KeptFiles(PathBuf);
+
+impl KeptFiles {
+    /// Those of the node in `data_dir`.
+    pub fn of(data_dir: &Path) -> Self {
+        Self(data_dir.join(CONTAINERS))
+    }
+
+    /// The containers that have files.
+    pub fn list(&self) -> Vec<ServiceId> {
+        let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
+    }
+
+    /// Deletes the files of a container.
+    ///
+    /// # Errors
+    /// When a task still uses them, or the disk refuses. The call can be repeated.
+    pub fn remove(&self, service: ServiceId) -> io::Result<()> {
+        let path = self.0.join(service.to_string());
+        let dir = File::open(&path)?;
+        dir.try_lock()?;
+        container::remove(&path)
+    }
+
+    /// Attaches to the program of a container. If it does not run, the next one is meant, from its first byte on.
+    ///
+    /// # Errors
+    /// When the disk refuses.
+    pub fn attach(&self, service: ServiceId) -> io::Result<Attachment> {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        let dir = KeptDir::open(&self.0.join(service.to_string()))?;
+        let name = format!("{WAITING}/{}", NEXT.fetch_add(1, Relaxed));
+        // An earlier daemon may have left it.
+        fs::remove_file(dir.path(&name)).ok();
+        // A supervisor listens before it looks for waiting clients. With the same order here, one of the two
+        // always notices the other.
+        let waiting = net::UnixListener::bind(dir.path(&name))?;
+        Ok(Attachment { dir, name, waiting })
+    }
+}
+
+/// A client that attaches to a program.
+#[derive(Debug)]
+pub struct Attachment {
+    dir: KeptDir,
+    name: String,
+    waiting: net::UnixListener,
+}
+
+impl Attachment {
+    /// Waits until the program runs. The session ends with it; dropping the session does not affect the program.
+    ///
+    /// # Errors
+    /// When the system has no free file descriptors.
+    pub async fn session(self) -> io::Result<ExecSession> {
+        self.waiting.set_nonblocking(true)?;
+        let running = UnixStream::connect(self.dir.path(CONSOLE)).await;
+        // If the program has started in the meantime, only this connection has its first output.
+        let stream = match (self.waiting.accept(), running) {
+            (Ok((called, _unnamed)), _) => {
+                called.set_nonblocking(true)?;
+                UnixStream::from_std(called)?
+            }
+            (Err(_not_called), Ok(running)) => running,
+            (Err(_not_called), Err(_none)) => {
+                UnixListener::from_std(self.waiting.try_clone()?)?.accept().await?.0
+            }
+        };
+        let (output, input) = stream.into_split();
+        let output = ChunkReader::new(Box::new(output) as _, &[]);
+        Ok(ExecSession { input: ChunkWriter::new(Box::new(input)), output })
+    }
+}
+
+impl Drop for Attachment {
+    fn drop(&mut self) {
+        // The supervisor may have removed it.
+        fs::remove_file(self.dir.path(&self.name)).ok();
+    }
+}

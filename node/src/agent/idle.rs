@@ -1,0 +1,44 @@
+//! The launch of a task that only provides the files of a standalone container which does not run.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use swarm_model::container::ContainerSpec;
+use swarm_model::id::TaskId;
+use swarm_model::service::Service;
+use swarm_model::slot::Slot;
+use swarm_model::template::Context;
+use swarm_runtime::{Container, Kept, Launch, Network};
+
+use super::container::{ImageSupply, Order, VolumeDisk};
+use super::launch::expanded;
+use super::probe::Probes;
+
+/// A launch with the image, the writable layer and the volumes of `service`. It has the default isolation and no
+/// network, and executes nothing. The second value keeps the image on this node.
+///
+/// # Errors
+/// The reason why the image or a volume is not available, for users.
+pub(crate) async fn launch(
+    service: &Service,
+    task: TaskId,
+    supply: Arc<dyn ImageSupply>,
+    volumes: VolumeDisk,
+) -> Result<(Launch, Box<dyn Any + Send + Sync>), String> {
+    let spec = service.template.runtime.container().ok_or("it is no container")?;
+    let context = Context::of(service.id, service.spec.name.as_str(), task, Slot::Replica(1));
+    let Container { mounts, read_only, kept, .. } =
+        expanded(spec, service.id, &context).map_err(|error| error.to_string())?;
+    let kept = kept.map(|kept| Kept { is_idle: true, ..kept });
+    let container =
+        Container { mounts, read_only, kept, network: Network::None, ..Container::new([""; 0]) };
+    let launch = Launch {
+        user: Some("0".to_owned()),
+        workdir: Some("/".to_owned()),
+        container: Some(container),
+        ..Launch::new(task, ["idle"])
+    };
+    let order = Order { spec: ContainerSpec::clone(spec), supply, volumes };
+    let ready = order.fill(&launch, &Probes::default(), Arc::new(|_text| {})).await?;
+    Ok((ready.launch, ready.lease))
+}

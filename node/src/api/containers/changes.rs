@@ -1,0 +1,131 @@
+//! Proposes the start or the stop of a container, and follows it until it has happened.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::StatusCode;
+use swarm_model::command::Op;
+use swarm_model::event::Event;
+use swarm_model::id::RequestId;
+use swarm_model::runtime::Signal;
+use swarm_model::service::ServiceSpec;
+use tokio::time::sleep;
+
+use super::target::Target;
+use crate::agent::board::Stop;
+use crate::api::errors::ApiError;
+use crate::api::request::Write;
+use crate::api::state::write_deadline;
+
+/// How often, and with which pause, a port is checked. The network frees that of an ended task a moment later.
+const PORT_CHECKS: (u32, Duration) = (40, Duration::from_millis(25));
+
+/// An attribute of an event.
+pub(super) fn attribute<'a>(event: &'a Event, name: &str) -> Option<&'a str> {
+    event.attributes.get(name).map(String::as_str)
+}
+
+impl Target {
+    /// Proposes a change, after which running tasks are stopped as `stop` says. Waits until the view has it.
+    pub(super) async fn change(
+        &mut self,
+        write: &Write,
+        stop: Stop,
+        op: Op,
+    ) -> Result<Vec<Arc<Event>>, ApiError> {
+        let local = self.local()?;
+        let running = self.found.running().map(|task| task.id);
+        running.into_iter().for_each(|task| local.set_stop(task, stop));
+        // One request may make several changes.
+        let request = RequestId::from_raw(self.api.backend.draw_id());
+        let write = Write {
+            caller: write.caller.clone(),
+            request,
+            deadline: write_deadline(),
+            if_revision: None,
+        };
+        let applied = self.api.propose(&write, op).await?;
+        if let Some(task) = running.filter(|_task| stop.signal == Some(Signal::KILL)) {
+            // An earlier stop may be waiting for its grace period. The task may also have ended.
+            drop(local.signal(task, Signal::KILL).await);
+        }
+        let mut events = Vec::new();
+        while self.view.revision < applied.revision {
+            events.extend(self.advance().await?);
+        }
+        Ok(events)
+    }
+
+    /// Stops the container, and waits for its end.
+    pub(super) async fn halt(&mut self, write: &Write, stop: Stop) -> Result<(), ApiError> {
+        let id = self.found.service.id;
+        let is_removed = self.found.service.template.standalone().is_some_and(|it| it.auto_remove);
+        let op = if is_removed { Op::RemoveService { id } } else { Op::StopRun { id, run: None } };
+        match self.change(write, stop, op).await {
+            // It has ended in the meantime, or is being stopped.
+            Err(error) if matches!(error.status, StatusCode::NOT_FOUND | StatusCode::CONFLICT) => {
+                let running =
+                    self.found.running().filter(|_task| stop.signal == Some(Signal::KILL));
+                if let Some(task) = running {
+                    drop(self.local()?.signal(task.id, Signal::KILL).await);
+                }
+            }
+            other => drop(other?),
+        }
+        // Another client may start it again at once, so only the present tasks count.
+        let tasks: Vec<_> = self.found.tasks.iter().map(|task| task.id).collect();
+        while tasks.iter().filter_map(|id| self.view.tasks.get(id)).any(|task| task.takes_slot()) {
+            self.advance().await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses ports that another program of this node has.
+    pub(super) async fn check_ports(&self) -> Result<(), ApiError> {
+        let (local, (mut checks, pause)) = (self.local()?, PORT_CHECKS);
+        let ports = self.found.service.template.ports.iter().filter(|port| !port.is_free());
+        for port in ports.map(|port| port.host()).collect::<Vec<_>>() {
+            while !local.is_free(port) {
+                let taken = || {
+                    ApiError::conflict(format!("cannot publish {port}: port is already allocated"))
+                };
+                checks = checks.checked_sub(1).ok_or_else(taken)?;
+                sleep(pause).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a new run, and waits for its program. Returns the reason if that does not start.
+    pub(super) async fn launch(
+        &mut self,
+        write: &Write,
+        stop: Stop,
+    ) -> Result<Option<String>, ApiError> {
+        let service = self.found.service.clone();
+        let run = self.view.newest_run(service.id).map_or(1, |run| run.number + 1);
+        let mut spec = Box::new(ServiceSpec::clone(&service.spec));
+        spec.task_template.force_update += 1;
+        let version = Some(service.meta.version);
+        let op = Op::UpdateService { id: service.id, version, spec, steered: true };
+        let mut events = self.change(write, stop, op).await?;
+        loop {
+            for event in events.iter().filter(|event| event.name.ends_with(&format!(".run{run}.1")))
+            {
+                if attribute(event, "started").is_some() {
+                    return Ok(None);
+                }
+                if let Some(error) = attribute(event, "error") {
+                    return Ok(Some(error.to_owned()));
+                }
+            }
+            if self.found.running().is_some_and(|task| task.slot.run() >= Some(run)) {
+                return Ok(None);
+            }
+            if !self.state().is_active() {
+                return Ok(Some("it was stopped before its program started".to_owned()));
+            }
+            events = self.advance().await?;
+        }
+    }
+}

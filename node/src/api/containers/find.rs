@@ -1,0 +1,173 @@
+//! The containers of one node in a view, and their states. Pure.
+
+use std::sync::Arc;
+
+use swarm_model::address::Holder;
+use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::restart::RestartCondition;
+use swarm_model::service::Service;
+use swarm_model::task::Task;
+use swarm_model::task_state::ObservedState;
+use swarm_model::view::View;
+
+use crate::api::errors::ApiError;
+use crate::api::resolve;
+use crate::api::types::{ContainerEntry, ContainerState};
+
+/// The exit code of a program that could not be started.
+pub(super) const NOT_STARTED: i32 = 128;
+
+/// A container.
+#[derive(Debug, Clone)]
+pub(super) struct Found {
+    pub(super) service: Arc<Service>,
+    /// Its tasks, the oldest first. The container of a service's task has only that one.
+    pub(super) tasks: Vec<Arc<Task>>,
+}
+
+/// All containers of `node`.
+pub(super) fn all(view: &View, node: NodeId) -> impl Iterator<Item = Found> {
+    let own = view.services.values().filter_map(move |it| standalone(view, node, it));
+    own.chain(view.tasks_on(node).filter_map(move |task| of_task(view, node, task)))
+}
+
+/// The standalone container that `service` is, if it is one of `node`.
+pub(super) fn standalone(view: &View, node: NodeId, service: &Arc<Service>) -> Option<Found> {
+    service.template.standalone().filter(|it| it.node == node)?;
+    let mut tasks: Vec<_> = view.tasks_of(service.id).cloned().collect();
+    tasks.sort_by_key(|task| (task.slot.run(), task.restart.attempts, task.meta.created_at));
+    Some(Found { service: service.clone(), tasks })
+}
+
+fn of_task(view: &View, node: NodeId, task: &Arc<Task>) -> Option<Found> {
+    let container = task.template.runtime.container()?;
+    let service = view.services.get(&task.service)?.clone();
+    let is_own = task.node == Some(node) && container.standalone.is_none();
+    is_own.then(|| Found { service, tasks: vec![task.clone()] })
+}
+
+/// Finds a container of `node` by its id, its name, or a unique prefix of its id.
+///
+/// # Errors
+/// When there is none, or several.
+pub(super) fn one(view: &View, node: NodeId, reference: &str) -> Result<Found, ApiError> {
+    let name = reference.trim_start_matches('/');
+    let exact = name.parse().ok().and_then(|id: ServiceId| view.services.get(&id));
+    let named = exact.or_else(|| view.service_named(&name.parse().ok()?));
+    if let Some(found) = named.and_then(|service| standalone(view, node, service)) {
+        return Ok(found);
+    }
+    let is_meant =
+        |it: &Found| !name.is_empty() && (it.id().starts_with(name) || it.name() == name);
+    let mut found: Vec<_> = all(view, node).filter(is_meant).take(2).collect();
+    if found.len() > 1 {
+        return Err(ApiError::ambiguous(format!(
+            "the ids of several containers begin with {name}"
+        )));
+    }
+    let in_slot = || of_task(view, node, resolve::task(view, name).ok()?);
+    let missing = || ApiError::no_route(format!("this node has no container {name}"));
+    found.pop().or_else(in_slot).ok_or_else(missing)
+}
+
+impl Found {
+    /// The task, if this is the container of a service's task.
+    fn of_service(&self) -> Option<&Arc<Task>> {
+        self.tasks.first().filter(|_task| self.service.template.standalone().is_none())
+    }
+
+    pub(super) fn id(&self) -> String {
+        self.of_service().map_or_else(|| self.service.id.to_string(), |task| task.id.to_string())
+    }
+
+    pub(super) fn name(&self) -> String {
+        let name = &self.service.spec.name;
+        self.of_service()
+            .map_or_else(|| name.to_string(), |it| format!("{name}.{}.{}", it.slot, it.id))
+    }
+
+    /// The same container in a newer view; `None` if it is gone.
+    pub(super) fn again(&self, view: &View, node: NodeId) -> Option<Self> {
+        match self.of_service() {
+            Some(task) => of_task(view, node, view.tasks.get(&task.id)?),
+            None => standalone(view, node, view.services.get(&self.service.id)?),
+        }
+    }
+
+    /// Refuses what only standalone containers allow.
+    pub(super) fn check_standalone(&self, verb: &str) -> Result<(), ApiError> {
+        let Some(task) = self.of_service() else { return Ok(()) };
+        Err(ApiError::conflict(format!(
+            "cannot {verb} container {}: it is a task of the service {}, which controls it",
+            task.id, self.service.spec.name
+        )))
+    }
+
+    /// The task whose program runs.
+    pub(super) fn running(&self) -> Option<&Arc<Task>> {
+        // A task of a service is starting until it is healthy.
+        let runs = |task: &&Arc<Task>| {
+            task.status.runs() || task.holds_node() && task.status.pid.is_some()
+        };
+        self.tasks.iter().rfind(runs)
+    }
+
+    /// The exit code of the last program that has ended, or could not be started.
+    pub(super) fn exit_code(&self) -> i32 {
+        let code = |task: &Arc<Task>| match task.status.state {
+            ObservedState::Rejected => Some(NOT_STARTED),
+            _ => task.status.exit.map(|exit| exit.shell_code()),
+        };
+        self.tasks.iter().rev().find_map(code).unwrap_or_default()
+    }
+
+    pub(super) fn state(&self, view: &View) -> ContainerState {
+        if self.running().is_some() {
+            return ContainerState::Running;
+        }
+        let run = view.newest_run(self.service.id).filter(|_run| self.of_service().is_none());
+        let run = run.filter(|run| run.is_active() && !self.service.removing);
+        let of_run = |task: &&Arc<Task>| run.is_some_and(|run| task.slot.run() == Some(run.number));
+        let restarts = match self.service.restart_policy().condition {
+            RestartCondition::None => false,
+            RestartCondition::OnFailure | RestartCondition::Any => true,
+        };
+        match self.tasks.last().filter(of_run) {
+            Some(task)
+                if restarts && (task.status.state.is_terminal() || task.restart.attempts > 0) =>
+            {
+                ContainerState::Restarting
+            }
+            None if run.is_some() => ContainerState::Starting,
+            _ if self.tasks.iter().any(|task| task.takes_slot()) => ContainerState::Starting,
+            _ if self.tasks.iter().any(|task| task.status.exit.is_some()) => ContainerState::Exited,
+            _ => ContainerState::Created,
+        }
+    }
+
+    pub(super) fn entry(&self, view: &View, node: NodeId) -> ContainerEntry {
+        let running = self.running();
+        let newest = running.or(self.tasks.last());
+        let template = self.of_service().map_or(&self.service.template, |task| &task.template);
+        let address = |network: &swarm_model::reference::NetworkReference| {
+            let address = view.addresses.get(&(network.network, Holder::Task(running?.id)))?;
+            Some((network.name.clone(), *address))
+        };
+        ContainerEntry {
+            id: self.id(),
+            name: self.name(),
+            service: self.service.id,
+            service_name: self.service.spec.name.to_string(),
+            node,
+            created_at: self.of_service().map_or(self.service.meta, |task| task.meta).created_at,
+            task_template: (**template).clone(),
+            state: self.state(view),
+            task: newest.map(|task| task.id),
+            status: newest.map(|task| task.status.clone()),
+            started_at: newest.map(|task| task.not_before.unwrap_or(task.meta.created_at)),
+            exit_code: if running.is_some() { 0 } else { self.exit_code() },
+            restarts: newest.map_or(0, |task| task.restart.attempts),
+            addresses: template.runtime.program().networks.iter().filter_map(address).collect(),
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! The routes that start, stop and remove containers. Each answer comes when that has happened.
+
+use std::time::Duration;
+
+use axum::response::Response;
+use futures::stream;
+use http::StatusCode;
+use swarm_model::command::Op;
+use swarm_model::runtime::Signal;
+use swarm_model::task_template::STOP_GRACE_MAX_MS;
+
+use super::changes::attribute;
+use super::find::NOT_STARTED;
+use super::target::Target;
+use crate::agent::board::Stop;
+use crate::api::answer;
+use crate::api::errors::ApiError;
+use crate::api::request::{Params, Write};
+use crate::api::types::{ContainerEnd, ContainerState, ErrorBody};
+
+const KILL: Stop = Stop { signal: Some(Signal::KILL), grace: Some(Duration::ZERO) };
+
+fn signal_of(params: &Params) -> Result<Option<Signal>, ApiError> {
+    let signal = params.text("signal").map(str::parse::<Signal>).transpose();
+    signal.map_err(|error| ApiError::invalid(error.to_string()))
+}
+
+fn stop_of(params: &Params) -> Result<Stop, ApiError> {
+    let most = usize::try_from(STOP_GRACE_MAX_MS).unwrap_or(usize::MAX);
+    let grace = params.count("grace-ms", 0..=most)?.map(|it| Duration::from_millis(it as u64));
+    Ok(Stop { signal: signal_of(params)?, grace })
+}
+
+/// The answer: whether the request has changed anything.
+fn changed(is_changed: bool) -> Result<Response, ApiError> {
+    Ok(answer::json(StatusCode::OK, &is_changed))
+}
+
+/// Starts a standalone container.
+#[utoipa::path(post, path = "/v1/containers/{ref}/start", tag = "containers",
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
+        ("restart" = Option<bool>, Query, description = "if it runs, stop it first"),
+        ("signal" = Option<String>, Query, description = "default: its stop signal"),
+        ("grace-ms" = Option<u64>, Query, description = "time until SIGKILL; default: its grace period")),
+    responses((status = 200, description = "false if it was running", body = bool),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(in crate::api) async fn start(
+    params: Params,
+    write: Write,
+    mut target: Target,
+) -> Result<Response, ApiError> {
+    let stop = stop_of(params.allow(&["grace-ms", "restart", "signal"])?)?;
+    target.found.check_standalone("start")?;
+    let is_active = target.state().is_active();
+    if is_active && params.switch("restart")? != Some(true) {
+        return changed(false);
+    }
+    let ports = if is_active { Ok(()) } else { target.check_ports().await };
+    let refusal = match ports {
+        Ok(()) => Box::pin(target.launch(&write, stop)).await?,
+        Err(taken) => Some(taken.message),
+    };
+    let Some(reason) = refusal else { return changed(true) };
+    // A container that has not started is neither restarted nor left waiting.
+    Box::pin(target.halt(&write, KILL)).await?;
+    Err(ApiError::invalid(format!("container {} did not start: {reason}", target.found.name())))
+}
+
+/// Stops a standalone container. Its restart policy does not start it again.
+#[utoipa::path(post, path = "/v1/containers/{ref}/stop", tag = "containers",
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
+        ("signal" = Option<String>, Query, description = "default: its stop signal"),
+        ("grace-ms" = Option<u64>, Query, description = "time until SIGKILL; default: its grace period")),
+    responses((status = 200, description = "false if it was not running", body = bool),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(in crate::api) async fn stop(
+    params: Params,
+    write: Write,
+    mut target: Target,
+) -> Result<Response, ApiError> {
+    let stop = stop_of(params.allow(&["grace-ms", "signal"])?)?;
+    target.found.check_standalone("stop")?;
+    let is_active = target.state().is_active();
+    if is_active {
+        Box::pin(target.halt(&write, stop)).await?;
+    }
+    changed(is_active)
+}
+
+/// Sends a signal to the program of a container.
+#[utoipa::path(post, path = "/v1/containers/{ref}/signal", tag = "containers",
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
+        ("signal" = String, Query, description = "name or number")),
+    responses((status = 200, description = "sent", body = bool),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(in crate::api) async fn signal(params: Params, target: Target) -> Result<Response, ApiError> {
+    let signal = signal_of(params.allow(&["signal"])?)?;
+    let signal = signal.ok_or_else(|| ApiError::invalid("the parameter `signal` is missing"))?;
+    let stopped =
+        || ApiError::conflict(format!("container {} is not running", target.found.name()));
+    let task = target.found.running().ok_or_else(stopped)?;
+    target.local()?.signal(task.id, signal).await.map_err(ApiError::conflict)?;
+    changed(true)
+}
+
+/// Removes a standalone container with its files.
+#[utoipa::path(delete, path = "/v1/containers/{ref}", tag = "containers",
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
+        ("force" = Option<bool>, Query, description = "kill it if it runs")),
+    responses((status = 200, description = "removed", body = bool),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(in crate::api) async fn remove(
+    params: Params,
+    write: Write,
+    mut target: Target,
+) -> Result<Response, ApiError> {
+    let force = params.allow(&["force"])?.switch("force")?.unwrap_or(false);
+    target.found.check_standalone("remove")?;
+    if target.state().is_active() && !force {
+        return Err(ApiError::conflict(format!(
+            "cannot remove container {}: it is running: stop the container before removing it, or force \
+             the removal",
+            target.found.name()
+        )));
+    }
+    if !target.found.service.removing {
+        let op = Op::RemoveService { id: target.found.service.id };
+        Box::pin(target.change(&write, KILL, op)).await?;
+    }
+    while !target.is_gone {
+        target.advance().await?;
+    }
+    changed(true)
+}
+
+/// Waits for a container. The head of the answer comes at once, and no end after it is missed.
+#[utoipa::path(get, path = "/v1/containers/{ref}/wait", tag = "containers",
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
+        ("condition" = Option<String>, Query, description = "not-running (default), next-exit or removed")),
+    responses((status = 200, description = "one line", body = ContainerEnd, content_type = "application/x-ndjson"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(in crate::api) async fn wait(params: Params, mut target: Target) -> Result<Response, ApiError> {
+    let condition = params.allow(&["condition"])?.text("condition").unwrap_or("not-running");
+    if !["not-running", "next-exit", "removed"].contains(&condition) {
+        let known = "is none of not-running, next-exit, removed";
+        return Err(ApiError::invalid(format!("parameter condition: \"{condition}\" {known}")));
+    }
+    let (until_removed, ending) = (condition == "removed", target.api.ending.clone());
+    let mut is_due = condition == "not-running";
+    let end = async move {
+        let mut code = None;
+        loop {
+            let state = target.state();
+            let has_ended = code.is_some() || is_due && !state.is_active();
+            if target.is_gone || has_ended && !until_removed {
+                let exit_code = code.unwrap_or_else(|| target.found.exit_code());
+                return Ok(ContainerEnd { exit_code });
+            }
+            is_due |= state == ContainerState::Running;
+            for event in target.advance().await? {
+                let rejected =
+                    (attribute(&event, "state") == Some("Rejected")).then_some(NOT_STARTED);
+                let is_own = attribute(&event, "container_on").is_some();
+                let ended = attribute(&event, "exit_code").and_then(|code| code.parse().ok());
+                let ended = ended.or(rejected).filter(|_code| is_own);
+                code = if until_removed { ended.or(code) } else { code.or(ended) };
+            }
+        }
+    };
+    Ok(answer::lines(stream::once(Box::pin(end)), &ending))
+}

@@ -1,0 +1,95 @@
+//! `/v1/containers`: the containers of the node that answers. They are standalone ones, and those of tasks.
+//!
+//! A standalone container is a job (see [`swarm_model::standalone`]), so `/v1/services` changes its spec. `life`
+//! starts and stops containers, and `access` has their output, input and files.
+
+pub(super) mod access;
+mod changes;
+mod find;
+pub(super) mod life;
+mod target;
+
+use axum::extract::State;
+use axum::response::Response;
+use http::StatusCode;
+use swarm_model::command::Op;
+use swarm_model::endpoint::EndpointMode;
+use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::placement::Placement;
+use swarm_model::restart::Reschedule;
+use swarm_model::runtime::RuntimeSpec;
+use swarm_model::service::{ServiceMode, ServiceSpec};
+
+use self::target::Target;
+use super::consistency::Read;
+use super::errors::ApiError;
+use super::request::{Json, Params, Write};
+use super::state::Api;
+use super::types::{ContainerEntry, ContainerRequest, ErrorBody, Written};
+use super::{answer, image_pins, services, written};
+
+/// Lists the containers of this node.
+#[utoipa::path(get, path = "/v1/containers", tag = "containers",
+    params(("stale" = Option<bool>, Query)),
+    responses((status = 200, description = "newest first", body = [ContainerEntry]),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn list(
+    State(api): State<Api>,
+    params: Params,
+    read: Read,
+) -> Result<Response, ApiError> {
+    params.allow(&["stale"])?;
+    let node = api.backend.facts().node_id;
+    let mut all: Vec<_> =
+        find::all(&read.view, node).map(|it| it.entry(&read.view, node)).collect();
+    all.sort_by_key(|entry| std::cmp::Reverse(entry.created_at));
+    Ok(read.answer(&all))
+}
+
+/// Shows one container.
+#[utoipa::path(get, path = "/v1/containers/{ref}", tag = "containers",
+    params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
+        ("stale" = Option<bool>, Query)),
+    responses((status = 200, description = "the container", body = ContainerEntry),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn inspect(params: Params, target: Target) -> Result<Response, ApiError> {
+    params.allow(&["stale"])?;
+    Ok(answer::json(StatusCode::OK, &target.found.entry(&target.view, target.node)))
+}
+
+/// The job of a standalone container.
+fn job(id: ServiceId, node: NodeId, request: ContainerRequest) -> Result<ServiceSpec, ApiError> {
+    let ContainerRequest { name, task_template: mut template } = request;
+    let RuntimeSpec::Container(container) = &mut template.runtime else {
+        return Err(ApiError::invalid("TaskTemplate.Runtime must be Container"));
+    };
+    container.standalone.get_or_insert_default().node = node;
+    container.program.hostname.get_or_insert_with(|| id.short());
+    let here = format!("node.id=={node}").parse().expect("ids are valid values");
+    template.placement = Placement { constraints: vec![here], ..Placement::default() };
+    template.restart_policy.reschedule = Reschedule::Never;
+    let numbered = || format!("container-{}", id.short()).parse().expect("ids are valid in names");
+    let mode = ServiceMode::ReplicatedJob { completions: 1, max_concurrent: 0 };
+    let mut spec = ServiceSpec::new(name.unwrap_or_else(numbered), mode, template);
+    // Its name leads to its own address.
+    spec.endpoint.mode = EndpointMode::Dnsrr;
+    Ok(spec)
+}
+
+/// Creates a standalone container on this node, and does not start it.
+#[utoipa::path(post, path = "/v1/containers/create", tag = "containers", request_body = ContainerRequest,
+    responses((status = 201, description = "created", body = Written),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn create(
+    State(api): State<Api>,
+    params: Params,
+    write: Write,
+    Json(request): Json<ContainerRequest>,
+) -> Result<Response, ApiError> {
+    params.allow(&[])?;
+    let id = ServiceId::from_raw(api.backend.draw_id());
+    let spec = services::declared_new(job(id, api.backend.facts().node_id, request)?)?;
+    let spec = Box::new(image_pins::pin(&api, &write.caller, spec).await?);
+    let applied = api.propose(&write, Op::CreateService { id, spec }).await?;
+    Ok(answer::json(StatusCode::CREATED, &written::of(&applied, id)))
+}

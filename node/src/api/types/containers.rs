@@ -1,0 +1,96 @@
+//! The containers of a node as JSON.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+use swarm_model::id::{NodeId, ServiceId, TaskId};
+use swarm_model::name::Name;
+use swarm_model::task::TaskStatus;
+use swarm_model::task_template::TaskTemplate;
+use swarm_model::units::Timestamp;
+use utoipa::ToSchema;
+
+/// A container of this node: a standalone one, or that of a service's task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct ContainerEntry {
+    /// The id of a standalone container's job; otherwise that of the task.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Its name. That of a task ends with its id: `web.1.ID`.
+    pub name: String,
+    /// Its service.
+    #[serde(rename = "ServiceID")]
+    pub service: ServiceId,
+    /// The name of its service.
+    pub service_name: String,
+    /// This node.
+    #[serde(rename = "NodeID")]
+    pub node: NodeId,
+    /// When it was created.
+    pub created_at: Timestamp,
+    /// Its settings.
+    pub task_template: TaskTemplate,
+    /// Its state.
+    pub state: ContainerState,
+    /// Its newest task.
+    #[serde(rename = "TaskID")]
+    pub task: Option<TaskId>,
+    /// The status of that task.
+    pub status: Option<TaskStatus>,
+    /// When that task was started.
+    pub started_at: Option<Timestamp>,
+    /// The exit code of its last program, as a shell shows it; 0 while one runs.
+    pub exit_code: i32,
+    /// Number of restarts by its policy since the last start by a user.
+    pub restarts: u32,
+    /// Its addresses while it runs, by the names of their networks.
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub addresses: BTreeMap<String, Ipv4Addr>,
+}
+
+/// The state of a container.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum ContainerState {
+    /// Its program has never run.
+    Created,
+    /// It was started, and its program does not run yet.
+    Starting,
+    /// Its program runs.
+    Running,
+    /// Its program has ended, and its restart policy starts it again.
+    Restarting,
+    /// Its program has ended.
+    Exited,
+}
+
+impl ContainerState {
+    /// Whether its program runs, or will run without a further request.
+    pub fn is_active(self) -> bool {
+        match self {
+            Self::Starting | Self::Running | Self::Restarting => true,
+            Self::Created | Self::Exited => false,
+        }
+    }
+}
+
+/// A new standalone container.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct ContainerRequest {
+    /// Unique among services and containers of the cluster; made from its id when unset.
+    #[serde(default)]
+    pub name: Option<Name>,
+    /// Its settings. Its placement is always this node.
+    pub task_template: TaskTemplate,
+}
+
+/// The end of a container's program.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct ContainerEnd {
+    /// As a shell shows it.
+    pub exit_code: i32,
+}

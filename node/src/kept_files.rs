@@ -1,0 +1,54 @@
+//! Deletes the files of standalone containers that the cluster has removed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_model::id::ServiceId;
+use swarm_runtime::process::KeptFiles;
+
+use crate::core::Core;
+use crate::propose;
+
+/// Pause before a failed deletion is repeated.
+const RETRY: Duration = Duration::from_secs(2);
+
+/// Deletes the files of removed containers, until the daemon ends.
+pub(crate) async fn run(core: Arc<Core>) {
+    let mut views = core.consensus.views();
+    let follow = async {
+        loop {
+            let seen = views.borrow_and_update().services.clone();
+            while !sweep(&core).await {
+                tokio::time::sleep(RETRY).await;
+            }
+            // A container may come and go between two views, so any change of services counts.
+            let changed = views.wait_for(|view| !view.services.ptr_eq(&seen));
+            if changed.await.is_err() {
+                return;
+            }
+        }
+    };
+    let _stopped = core.tasks.token().run_until_cancelled(follow).await;
+}
+
+/// Deletes the files of containers that do not exist. Returns whether none are left.
+async fn sweep(core: &Core) -> bool {
+    let files = KeptFiles::of(&core.data_dir);
+    let listing = files.clone();
+    let mut gone = core.work.run(move || listing.list()).await;
+    let is_gone = |id: &ServiceId| !core.consensus.view().services.contains_key(id);
+    gone.retain(is_gone);
+    if gone.is_empty() {
+        return true;
+    }
+    // A replica that is behind or empty does not know all containers.
+    let is_current = propose::read_barrier(core).await.is_ok();
+    if !is_current || core.consensus.view().cluster.is_none() || core.quarantine.borrow().is_some()
+    {
+        return false;
+    }
+    gone.retain(is_gone);
+    core.work
+        .run(move || gone.into_iter().filter(|id| files.remove(*id).is_err()).count() == 0)
+        .await
+}

@@ -1,0 +1,119 @@
+//! What this node does for its standalone containers besides running their tasks: signals, attached clients,
+//! and access to their files.
+//!
+//! The cluster's state says which containers exist and run; `api/containers` changes it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarm_model::id::{ServiceId, TaskId};
+use swarm_model::port::HostPort;
+use swarm_model::runtime::Signal;
+use swarm_model::service::Service;
+use swarm_net::transport::MessageStream;
+use swarm_runtime::chunk::Ended;
+use swarm_runtime::process::KeptFiles;
+use swarm_runtime::{ExecRequest, Failure, TaskRuntime};
+
+use crate::agent::board::Stop;
+use crate::agent::container::VolumeDisk;
+use crate::agent::idle;
+use crate::core::Core;
+use crate::reach::exec::{refuse, relay};
+
+/// Maximum number of queued messages of a session.
+const MESSAGES: usize = 4;
+/// Both ends of a session are in this process, so the end of one is noticed without a time limit.
+const SILENCE: Duration = Duration::from_secs(3600);
+
+/// The containers of this node. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct LocalContainers(pub(crate) Arc<Core>);
+
+impl LocalContainers {
+    fn runtime(&self) -> Result<Arc<dyn TaskRuntime>, String> {
+        self.0.runtimes.find("container").ok_or_else(|| "this node runs no containers".to_owned())
+    }
+
+    /// Sets the signal and the grace period for the next stop of `task`.
+    pub(crate) fn set_stop(&self, task: TaskId, stop: Stop) {
+        self.0.board.get().into_iter().for_each(|board| board.set_stop(task, stop));
+    }
+
+    /// Sends a signal to the program of `task`.
+    pub(crate) async fn signal(&self, task: TaskId, signal: Signal) -> Result<(), String> {
+        self.runtime()?.signal(task, signal).await.map_err(|failure| failure.to_line())
+    }
+
+    /// Whether no program of this node has `port`.
+    pub(crate) fn is_free(&self, port: HostPort) -> bool {
+        self.runtime().is_ok_and(|runtime| runtime.can_listen(port))
+    }
+
+    /// A session with the running program of a container, or else with its next one. No later output is missed.
+    pub(crate) async fn attach(&self, service: ServiceId) -> Result<MessageStream, String> {
+        let (core, files) = (self.0.clone(), KeptFiles::of(&self.0.data_dir));
+        let attachment = core.work.run(move || files.attach(service)).await;
+        let attachment = attachment.map_err(|error| format!("cannot attach: {error}"))?;
+        let (ours, theirs) = MessageStream::pair(MESSAGES);
+        self.spawn("attached client", async move {
+            let mut views = core.consensus.views();
+            let removed = async {
+                drop(views.wait_for(|view| !view.services.contains_key(&service)).await);
+            };
+            let (sender, receiver) = theirs.split();
+            let session = tokio::select! {
+                biased;
+                session = attachment.session() => session.map_err(|error| error.to_string()),
+                () = sender.closed() => return,
+                () = removed => Err(String::new()),
+            };
+            match session {
+                Ok(session) => relay(&core, SILENCE, session, (sender, receiver)).await,
+                Err(message) => refuse(sender, Ended { code: 1, message }).await,
+            }
+        });
+        Ok(ours)
+    }
+
+    /// Copies files of a container that does not run, in a task that exists only for that.
+    pub(crate) async fn copy(
+        &self,
+        service: &Service,
+        request: ExecRequest,
+    ) -> Result<MessageStream, String> {
+        let (core, runtime) = (self.0.clone(), self.runtime()?);
+        let images = core.images.clone().ok_or("this node has no images")?;
+        let volumes = VolumeDisk { volumes: core.volumes.clone(), work: core.work };
+        let task = TaskId::from_raw(core.draw());
+        let (launch, lease) = idle::launch(service, task, Arc::new(images), volumes).await?;
+        let (launch, (ours, theirs)) = (Arc::new(launch), MessageStream::pair(MESSAGES));
+        // If the daemon ends first, the next one removes the task, because it is not assigned.
+        self.spawn("files of a container", async move {
+            let session = async {
+                runtime.prepare(launch.clone()).await?;
+                runtime.start(launch).await?;
+                runtime.exec(task, request).await
+            };
+            match session.await.map_err(|failure: Failure| failure.to_line()) {
+                Ok(session) => relay(&core, SILENCE, session, theirs.split()).await,
+                Err(message) => refuse(theirs.split().0, Ended { code: 1, message }).await,
+            }
+            // It has not started if this fails.
+            drop(runtime.stop(task, Signal::KILL, Duration::ZERO).await);
+            if let Err(error) = runtime.remove(task).await {
+                tracing::warn!(task_id = %task, %error, "cannot remove the task of a copy");
+            }
+            // Logs of unknown tasks are also removed later.
+            drop((core.logs.remove(task).await, lease));
+        });
+        Ok(ours)
+    }
+
+    fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let (stop, task) = (self.0.tasks.token(), Box::pin(task));
+        self.0.tasks.spawn(name, async move {
+            let _stopped = stop.run_until_cancelled(task).await;
+        });
+    }
+}

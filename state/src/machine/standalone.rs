@@ -1,0 +1,86 @@
+//! Standalone containers: how they differ from other jobs.
+
+use swarm_model::event::Action;
+use swarm_model::outcome::{Kind, Rejection};
+use swarm_model::probe::HealthState;
+use swarm_model::restart::RestartCondition;
+use swarm_model::service::{Service, ServiceSpec};
+use swarm_model::spec_error::SpecError;
+use swarm_model::task::Task;
+use swarm_model::task_state::ObservedState;
+use swarm_model::task_template::TaskTemplate;
+
+use super::Change;
+
+/// Attributes of an event.
+type Attributes = Vec<(&'static str, String)>;
+
+/// The attributes by which the events of a standalone container are recognised, also after its removal.
+pub(super) fn marks(template: &TaskTemplate) -> Attributes {
+    let Some(standalone) = template.standalone() else { return Vec::new() };
+    vec![("container_on", standalone.node.to_string()), ("image", template.runtime.image())]
+}
+
+/// Whether a task is started again after a success.
+pub(super) fn always_restarts(service: &Service) -> bool {
+    service.restart_policy().condition == RestartCondition::Any
+}
+
+impl Change<'_> {
+    /// Checks the change of a service's name and node. Only a standalone container can get another name.
+    pub(super) fn check_identity(&self, old: &Service, new: &ServiceSpec) -> Result<(), Rejection> {
+        let invalid = |field, reason| {
+            Err(Rejection::Invalid { kind: Kind::Service, error: SpecError::new(field, reason) })
+        };
+        let node = |template: &TaskTemplate| template.standalone().map(|it| it.node);
+        if node(&old.template) != node(&new.task_template) {
+            let reason = "a standalone container stays one, on its node, and other services cannot become one";
+            return invalid("TaskTemplate.Runtime.Container.Standalone", reason);
+        }
+        if old.spec.name == new.name {
+            Ok(())
+        } else if old.template.standalone().is_none() {
+            invalid("Name", "the name of a service cannot change")
+        } else if self.view.service_names.contains_key(&new.name) {
+            Err(Rejection::NameTaken { kind: Kind::Service, name: new.name.to_string() })
+        } else {
+            Ok(())
+        }
+    }
+
+    /// What has happened to a standalone container, for the event of its task. Call it before `task` is stored.
+    pub(super) fn container_news(&self, task: &Task) -> Attributes {
+        let mut news = marks(&task.template);
+        let Some(old) = self.view.tasks.get(&task.id).filter(|_old| !news.is_empty()) else {
+            return news;
+        };
+        let (old, new) = (&old.status, &task.status);
+        // A short program may never be reported as running.
+        let has_run = new.state == ObservedState::Running || new.exit.is_some();
+        if old.state < ObservedState::Running && has_run {
+            news.push(("started", "true".to_owned()));
+        }
+        if let Some(exit) = new.exit.filter(|_exit| !old.state.is_terminal()) {
+            news.push(("exit_code", exit.shell_code().to_string()));
+        }
+        let [before, now] = [old, new].map(|status| status.health.as_ref().map(|it| it.status));
+        match now.filter(|_now| before != now) {
+            Some(HealthState::Healthy) => news.push(("health", "healthy".to_owned())),
+            Some(HealthState::Unhealthy) => news.push(("health", "unhealthy".to_owned())),
+            Some(HealthState::None | HealthState::Starting) | None => {}
+        }
+        news
+    }
+
+    /// Removes a container with `auto_remove` after the end of `task`, unless it was started again.
+    pub(super) fn remove_at_end(&mut self, task: &Task) {
+        let Some(service) = self.view.services.get(&task.service) else { return };
+        let is_wanted = service.template.standalone().is_some_and(|it| it.auto_remove);
+        let newest = self.view.newest_run(service.id).map(|run| run.number);
+        if is_wanted && !service.removing && newest == task.slot.run() {
+            let mut service = Service { removing: true, ..Service::clone(service) };
+            service.meta.touch(self.at, self.now);
+            self.put_service(service, Action::Remove);
+        }
+    }
+}
