@@ -41,13 +41,13 @@ secrets: {key: {file: key.txt}}
 ";
 
 /// Docker's client, with the variables of `swarm docker-env`.
-struct Docker {
+pub(crate) struct Docker {
     host: String,
     config: PathBuf,
 }
 
 impl Docker {
-    async fn of(dir: &Path, scratch: &Path) -> Result<Self> {
+    pub(crate) async fn of(dir: &Path, scratch: &Path) -> Result<Self> {
         let shown = Swarm::at(dir, &["docker-env"]).run().await?.ok()?;
         let host = shown.lines().find_map(|line| line.strip_prefix("export DOCKER_HOST='"));
         let host = host.context("no DOCKER_HOST")?.trim_end_matches('\'').to_owned();
@@ -55,18 +55,25 @@ impl Docker {
     }
 
     /// Whether this machine has the client.
-    fn exists() -> bool {
+    pub(crate) fn exists() -> bool {
         let path = std::env::var_os("PATH").unwrap_or_default();
         std::env::split_paths(&path).any(|dir| dir.join("docker").is_file())
     }
 
-    async fn try_run(&self, line: &str) -> Result<Output> {
+    /// A command. Its words are separated by blanks, but all behind `sh -c` is one.
+    pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = Command::new("docker");
-        command.args(line.split(' ')).env("DOCKER_HOST", &self.host).kill_on_drop(true);
+        match line.split_once(" sh -c ") {
+            Some((words, script)) => command.args(words.split(' ')).args(["sh", "-c", script]),
+            None => command.args(line.split(' ')),
+        };
+        command.env("DOCKER_HOST", &self.host).env("DOCKER_CONFIG", &self.config);
+        command.env_remove("DOCKER_CONTEXT").stdin(Stdio::null()).kill_on_drop(true);
         command
-            .env("DOCKER_CONFIG", &self.config)
-            .env_remove("DOCKER_CONTEXT")
-            .stdin(Stdio::null());
+    }
+
+    pub(crate) async fn try_run(&self, line: &str) -> Result<Output> {
+        let mut command = self.command(line);
         let output = timeout(PATIENCE, command.output()).await;
         let output = output.with_context(|| format!("docker {line}: no end"))??;
         Ok(Output {
@@ -77,13 +84,13 @@ impl Docker {
     }
 
     /// The output of a successful command.
-    async fn run(&self, line: &str) -> Result<String> {
+    pub(crate) async fn run(&self, line: &str) -> Result<String> {
         let output = self.try_run(line).await?;
         output.ok().with_context(|| format!("docker {line}"))
     }
 
     /// Waits until the output of a command has these lines.
-    async fn shows(&self, line: &str, expected: &[&str]) -> Result<()> {
+    pub(crate) async fn shows(&self, line: &str, expected: &[&str]) -> Result<()> {
         let mut last = None;
         let found = wait_until(&format!("docker {line} shows {expected:?}"), SOON, async || {
             let output = self.try_run(line).await.ok()?;
@@ -135,6 +142,14 @@ async fn dockers_client_manages_services_nodes_and_objects() -> Result<()> {
     docker.shows("service logs --raw web", &["ready red"; 3]).await?;
     ensure!(docker.run("service logs web").await?.contains("| ready red"), "with the task's name");
 
+    let containers = docker.run("ps --format {{.Names}}").await?;
+    let container =
+        containers.lines().find(|name| name.starts_with("web.1.")).context("no web.1")?;
+    ensure!(docker.run(&format!("logs {container}")).await? == "ready red\n");
+    ensure!(docker.run(&format!("exec {container} cat /version")).await? == "app");
+    let refused = docker.try_run(&format!("stop {container}")).await?;
+    ensure!(refused.stderr.contains("task of the service web"), "{refused:?}");
+
     docker.run("service update --env-add COLOUR=blue web").await?;
     let env = "service inspect web --format {{.Spec.TaskTemplate.ContainerSpec.Env}}";
     ensure!(docker.run(env).await?.trim() == "[COLOUR=blue]");
@@ -146,8 +161,8 @@ async fn dockers_client_manages_services_nodes_and_objects() -> Result<()> {
     docker.run("volume create data").await?;
     ensure!(docker.run("volume ls -q").await?.trim() == "data");
     docker.run("volume rm data").await?;
-    let refused = docker.try_run("ps").await?;
-    ensure!(refused.stderr.contains("is not supported by swarm yet"), "{refused:?}");
+    let refused = docker.try_run("plugin ls").await?;
+    ensure!(refused.stderr.contains("is not supported by swarm"), "{refused:?}");
     Ok(())
 }
 
@@ -201,7 +216,7 @@ async fn requests_have_dockers_versions_errors_and_bodies() -> Result<()> {
     for (target, expected, word) in [
         ("/v1.51/info", StatusCode::BAD_REQUEST, "too new"),
         ("/v1.41/services/none", StatusCode::NOT_FOUND, "none"),
-        ("/v1.41/containers/json", StatusCode::NOT_IMPLEMENTED, "not supported by swarm"),
+        ("/v1.41/plugins", StatusCode::NOT_IMPLEMENTED, "not supported by swarm"),
     ] {
         let (status, body, _) = send(Method::GET, target, &Value::Null).await?;
         let message = body["message"].as_str().unwrap_or_default();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_docker::Docker;
+use swarm_kubectl::Kubernetes;
 use swarm_model::clock::Clock as _;
 use swarm_model::id::{IdSource as _, NodeId};
 use swarm_model::node::Role;
@@ -209,7 +210,8 @@ pub(crate) async fn run_daemon(data_dir: &Path, offers: &Offers) -> Result<(), F
     let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
     let stop = CancellationToken::new();
     let upgrader = Arc::new(RemoteUpgrade { data_dir: data_dir.to_owned() });
-    let translators: Vec<Arc<dyn Translator>> = vec![Arc::new(Docker)];
+    let translators: Vec<Arc<dyn Translator>> =
+        vec![Arc::new(Docker::default()), Arc::new(Kubernetes::default())];
     let mut node = Box::pin(daemon::run(data_dir, offers, upgrader, translators, stop.clone()));
     let ended = tokio::select! {
         never = daemon_log::keep_short(data_dir) => match never {},

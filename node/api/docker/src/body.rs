@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming;
+use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
 use serde_ignored::Path;
 use serde_json::Value;
+use swarm_node::api::Body;
 use tokio::time::timeout;
 
 use super::error::Error;
@@ -17,10 +17,11 @@ const BODY_MAX: usize = 2 << 20;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Why some fields have no effect, by the end of their paths.
-const REASONS: [(&str, &str); 7] = [
+const REASONS: [(&str, &str); 8] = [
     ("LogDriver", "each node keeps the output of its tasks, and `service logs` shows it"),
     ("DriverOpts", "networks have no options, and are always encrypted"),
-    ("Attachable", "only services join networks"),
+    ("Links", "containers in one network find each other by name"),
+    ("IPAMConfig", "the cluster chooses the addresses of containers"),
     ("EnableIPv6", "networks have IPv4 addresses only"),
     ("OpenStdin", "programs read an empty standard input"),
     ("NonRecursive", "mounts below the source are mounted as well"),
@@ -38,11 +39,23 @@ pub(crate) struct Given<T> {
 ///
 /// # Errors
 /// When it is too large, incomplete, or not what the request needs.
-pub(crate) async fn read<T: DeserializeOwned>(body: &mut Incoming) -> Result<Given<T>, Error> {
-    let whole = timeout(PATIENCE, Limited::new(body, BODY_MAX).collect()).await;
+pub(crate) async fn read<T: DeserializeOwned>(body: Body) -> Result<Given<T>, Error> {
+    let whole = timeout(PATIENCE, collected(body)).await;
     let whole = whole.map_err(|_elapsed| Error::invalid("the body did not arrive in time"))?;
     let whole = whole.map_err(|error| Error::invalid(format!("the body: {error}")))?;
-    parse(&whole.to_bytes())
+    parse(&whole)
+}
+
+async fn collected(mut body: Body) -> Result<Vec<u8>, String> {
+    let mut whole = Vec::new();
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| error.to_string())?;
+        whole.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
+        if whole.len() > BODY_MAX {
+            return Err(format!("it is over the limit of {BODY_MAX} bytes"));
+        }
+    }
+    Ok(whole)
 }
 
 /// Reads the JSON of a body. An empty one is an object without fields.
@@ -94,7 +107,7 @@ fn find<'v>(whole: &'v Value, path: &Path<'_>) -> Option<&'v Value> {
 }
 
 /// Whether a value differs from Go's zero value, which clients send for everything that is not set.
-fn is_set(value: &Value) -> bool {
+pub(crate) fn is_set(value: &Value) -> bool {
     match value {
         Value::Null => false,
         Value::Bool(is_on) => *is_on,

@@ -1,13 +1,16 @@
 //! A request, without the version in its path.
 
 use http::{Method, Request};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use hyper::upgrade::OnUpgrade;
 use serde::de::DeserializeOwned;
-use swarm_node::api::Native;
+use swarm_node::api::{Body, BodyError, Native};
 
 use super::body::{self, Given};
 use super::encoding::decode;
 use super::error::Error;
+use super::execs::Execs;
 use super::node::Node;
 use super::query::Query;
 use super::version::{NEWEST, Version};
@@ -23,7 +26,12 @@ pub(crate) struct Call {
     pub(crate) query: Query,
     /// The version of the client.
     pub(crate) version: Version,
-    body: Incoming,
+    /// The programs that clients run in containers.
+    pub(crate) execs: Execs,
+    /// The connection, if the client asks to use it for something else than HTTP.
+    pub(crate) upgrade: Option<OnUpgrade>,
+    /// `None` once it was taken.
+    body: Option<Incoming>,
 }
 
 impl Call {
@@ -31,8 +39,12 @@ impl Call {
     ///
     /// # Errors
     /// When its version is not served.
-    pub(crate) fn new(native: Native, request: Request<Incoming>) -> Result<Self, Error> {
-        let (parts, body) = request.into_parts();
+    pub(crate) fn new(
+        native: Native,
+        execs: Execs,
+        request: Request<Incoming>,
+    ) -> Result<Self, Error> {
+        let (mut parts, body) = request.into_parts();
         let path = parts.uri.path().split('/').filter(|part| !part.is_empty());
         let mut path: Vec<String> = path.map(decode).collect();
         let version = path.first().and_then(|first| Version::of_path(first));
@@ -45,7 +57,9 @@ impl Call {
             path,
             query: Query::parse(parts.uri.query()),
             version: version.unwrap_or(NEWEST).check().map_err(Error::invalid)?,
-            body,
+            execs,
+            upgrade: parts.extensions.remove(),
+            body: Some(body),
         })
     }
 
@@ -54,6 +68,12 @@ impl Call {
     /// # Errors
     /// When it is not what the request needs.
     pub(crate) async fn body<T: DeserializeOwned>(&mut self) -> Result<Given<T>, Error> {
-        body::read(&mut self.body).await
+        body::read(self.take_body()).await
+    }
+
+    /// Takes the body, as a stream of any size.
+    pub(crate) fn take_body(&mut self) -> Body {
+        let boxed = |body: Incoming| body.map_err(|it| Box::new(it) as BodyError).boxed_unsync();
+        self.body.take().map(boxed).unwrap_or_default()
     }
 }

@@ -27,6 +27,11 @@ impl Error {
         Self::new(StatusCode::NOT_FOUND, message)
     }
 
+    /// The state of the object does not allow the request.
+    pub(crate) fn conflict(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::CONFLICT, message)
+    }
+
     /// Docker has this request, and swarm has not. Clients that try several kinds of objects look for the words
     /// "not supported".
     pub(crate) fn unsupported(what: &str, instead: &str) -> Self {

@@ -55,6 +55,33 @@ impl Filters {
         wanted.is_empty() || wanted.iter().any(|wanted| wanted == value)
     }
 
+    /// Refuses other keys than `known`.
+    ///
+    /// # Errors
+    /// The first other key.
+    pub(crate) fn allow(&self, known: &[&str]) -> Result<(), Error> {
+        let other = self.0.keys().find(|key| !known.contains(&key.as_str()));
+        other.map_or(Ok(()), |key| {
+            Err(Error::invalid(format!("invalid filter '{key}': use {}", known.join(", "))))
+        })
+    }
+
+    /// Whether an object `meets` a value of every key, and all labels.
+    pub(crate) fn all(&self, meets: &dyn Fn(&str, &str) -> bool) -> bool {
+        self.0.iter().all(|(key, values)| match key.starts_with("label") {
+            true => values.iter().all(|value| meets(key, value)),
+            false => values.is_empty() || values.iter().any(|value| meets(key, value)),
+        })
+    }
+
+    /// Whether `labels` have `KEY` or `KEY=VALUE`.
+    pub(crate) fn has_label(labels: &BTreeMap<String, String>, wanted: &str) -> bool {
+        match wanted.split_once('=') {
+            Some((key, value)) => labels.get(key).is_some_and(|own| own == value),
+            None => labels.contains_key(wanted),
+        }
+    }
+
     /// The form of the native API.
     pub(crate) fn to_text(&self) -> String {
         let values = |values: &Vec<String>| Value::from(values.clone());

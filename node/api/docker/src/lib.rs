@@ -4,10 +4,19 @@
 //! refused or named in a warning. `routes` lists what is supported, and each noun has its own file.
 
 mod body;
+mod build;
 mod call;
+mod cleanup;
+mod containers;
+mod detach;
 mod encoding;
 mod error;
+mod events;
+mod exec;
+mod execs;
 mod filters;
+mod images;
+mod lines;
 mod logs;
 mod networks;
 mod node;
@@ -17,9 +26,11 @@ mod query;
 mod reply;
 mod routes;
 mod services;
+mod session;
 mod spec;
 mod system;
 mod tasks;
+mod transfers;
 mod version;
 mod volumes;
 
@@ -33,8 +44,10 @@ use swarm_node::api::{Body, Native, Translator};
 pub const SOCKET_NAME: &str = "docker.sock";
 
 /// Docker's Engine API.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Docker;
+#[derive(Debug, Clone, Default)]
+pub struct Docker {
+    execs: execs::Execs,
+}
 
 impl Translator for Docker {
     fn socket_name(&self) -> &'static str {
@@ -46,6 +59,6 @@ impl Translator for Docker {
         native: Native,
         request: Request<Incoming>,
     ) -> BoxFuture<'static, Response<Body>> {
-        routes::answer(native, request).boxed()
+        routes::answer(native, self.execs.clone(), request).boxed()
     }
 }

@@ -1,10 +1,8 @@
 //! Output of tasks in Docker's frames: one byte for the stream, three zero bytes, four for the length, and a line.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use futures::stream::unfold;
-use futures::{Stream, StreamExt as _};
+use futures::Stream;
 use http::Method;
-use http_body_util::{BodyDataStream, BodyExt as _};
 use swarm_model::id::ServiceId;
 use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ErrorBody, LogEntry};
@@ -12,6 +10,7 @@ use swarm_node::api::{Body, BodyError};
 
 use super::call::Call;
 use super::error::Error;
+use super::lines::translated;
 use super::query::Query;
 use super::reply::{self, Reply};
 use super::version::Version;
@@ -19,11 +18,12 @@ use super::version::Version;
 /// The first version that has a name of its own for streams with frames.
 const WITH_FRAMES: Version = Version(1, 42);
 const FRAMES: &str = "application/vnd.docker.multiplexed-stream";
+/// A stream without a name of its own for frames.
 const RAW: &str = "application/vnd.docker.raw-stream";
 
 /// The number of a stream in its frames.
-const STDOUT: u8 = 1;
-const STDERR: u8 = 2;
+pub(crate) const STDOUT: u8 = 1;
+pub(crate) const STDERR: u8 = 2;
 /// The stream of errors of the server. It ends the output.
 const FAILURE: u8 = 3;
 
@@ -50,7 +50,7 @@ struct Form {
 }
 
 /// A time in seconds with decimals, or in RFC 3339. 0 is no time.
-fn moment(query: &Query, name: &str) -> Result<Option<String>, Error> {
+pub(crate) fn moment(query: &Query, name: &str) -> Result<Option<String>, Error> {
     let Some(text) = query.text(name).filter(|text| *text != "0") else { return Ok(None) };
     let (seconds, decimals) = text.split_once('.').unwrap_or((text, ""));
     let millis = format!("{decimals:0<3}").get(..3).and_then(|digits| digits.parse::<u64>().ok());
@@ -62,6 +62,11 @@ fn moment(query: &Query, name: &str) -> Result<Option<String>, Error> {
     };
     let time = time.map_err(|error| Error::invalid(format!("parameter {name}: {error}")))?;
     Ok(Some(time.to_string()))
+}
+
+/// The media type of output.
+pub(crate) fn content_type(version: Version, has_terminal: bool) -> &'static str {
+    if !has_terminal && version >= WITH_FRAMES { FRAMES } else { RAW }
 }
 
 /// Streams the lines that the query of `call` asks for.
@@ -89,76 +94,31 @@ pub(crate) async fn stream(call: &Call, source: Source) -> Result<Reply, Error> 
     pairs.extend(since.as_deref().map(|since| ("since", since)));
     pairs.extend(until.as_deref().map(|until| ("until", until)));
     let answer = call.node.send(Method::GET, &source.path, &pairs, Bytes::new()).await?;
-    let kind = if form.has_frames && call.version >= WITH_FRAMES { FRAMES } else { RAW };
+    let kind = content_type(call.version, source.has_terminal);
     Ok(reply::stream(kind, pieces(answer.into_body(), form)))
 }
 
-/// The native stream of JSON lines, and what was read of it.
-struct Lines {
-    body: BodyDataStream<Body>,
-    form: Form,
-    read: BytesMut,
-    /// Why lines are missing.
-    gaps: Vec<String>,
-    is_over: bool,
-}
-
+/// Docker's form of the native stream of JSON lines. If lines are missing, it ends with an error.
 fn pieces(body: Body, form: Form) -> impl Stream<Item = Result<Bytes, BodyError>> + Send {
-    let (read, gaps) = (BytesMut::new(), Vec::new());
-    let lines = Lines { body: body.into_data_stream(), form, read, gaps, is_over: false };
-    unfold(lines, |mut lines| async move {
-        while !lines.is_over {
-            let piece = match lines.body.next().await {
-                Some(Ok(more)) => {
-                    lines.read.extend_from_slice(&more);
-                    Ok(lines.translated())
-                }
-                Some(Err(error)) => {
-                    lines.is_over = true;
-                    Err(error)
-                }
-                None => {
-                    lines.is_over = true;
-                    Ok(lines.failure())
-                }
-            };
-            if !piece.as_ref().is_ok_and(Bytes::is_empty) {
-                return Some((piece, lines));
+    let mut gaps: Vec<String> = Vec::new();
+    translated(body, move |line, out| {
+        let Some(line) = line else {
+            if form.has_frames && !gaps.is_empty() {
+                let text = format!("some lines cannot be read: {}", gaps.join("; "));
+                frame(FAILURE, text.as_bytes(), out);
+            }
+            return;
+        };
+        match serde_json::from_slice::<LogEntry>(line) {
+            Ok(LogEntry { error: Some(error), node_hostname, .. }) => {
+                gaps.push(format!("{node_hostname}: {error}"));
+            }
+            Ok(entry) => form.put(&entry, out),
+            Err(_no_entry) => {
+                gaps.extend(serde_json::from_slice::<ErrorBody>(line).map(|error| error.message));
             }
         }
-        None
     })
-}
-
-impl Lines {
-    /// The complete lines that were read, in Docker's form.
-    fn translated(&mut self) -> Bytes {
-        let mut out = BytesMut::new();
-        while let Some(end) = self.read.iter().position(|byte| *byte == b'\n') {
-            let line = self.read.split_to(end + 1);
-            match serde_json::from_slice::<LogEntry>(&line) {
-                Ok(LogEntry { error: Some(error), node_hostname, .. }) => {
-                    self.gaps.push(format!("{node_hostname}: {error}"));
-                }
-                Ok(entry) => self.form.put(&entry, &mut out),
-                Err(_no_entry) => {
-                    let error = serde_json::from_slice::<ErrorBody>(&line);
-                    self.gaps.extend(error.map(|error| error.message));
-                }
-            }
-        }
-        out.freeze()
-    }
-
-    /// The end of the stream if lines are missing.
-    fn failure(&self) -> Bytes {
-        let mut out = BytesMut::new();
-        if self.form.has_frames && !self.gaps.is_empty() {
-            let text = format!("some lines cannot be read: {}", self.gaps.join("; "));
-            frame(FAILURE, text.as_bytes(), &mut out);
-        }
-        out.freeze()
-    }
 }
 
 impl Form {
@@ -193,7 +153,8 @@ impl Form {
     }
 }
 
-fn frame(stream: u8, data: &[u8], out: &mut BytesMut) {
+/// Appends a frame.
+pub(crate) fn frame(stream: u8, data: &[u8], out: &mut BytesMut) {
     out.put_slice(&[stream, 0, 0, 0]);
     // Lines are far shorter than 4 GiB.
     out.put_u32(u32::try_from(data.len()).unwrap_or(u32::MAX));
@@ -203,7 +164,8 @@ fn frame(stream: u8, data: &[u8], out: &mut BytesMut) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use http_body_util::Full;
+    use futures::StreamExt as _;
+    use http_body_util::{BodyExt as _, Full};
     use serde_json::json;
 
     fn form() -> Form {

@@ -6,19 +6,22 @@ use std::time::Duration;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use swarm_node::api::types::{ServiceEntry, Written};
+use swarm_model::id::ObjectId;
+use swarm_node::api::types::{ContainerEntry, ServiceEntry, Written};
 use tokio::time::{Instant, sleep};
 
 use super::body::Given;
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
-use super::node::path;
+use super::node::{Node, path};
 use super::objects::Object;
 use super::reply::{self, Reply};
 
-/// Names and drivers of the networks that every node has.
-const PREDEFINED: [(&str, &str); 2] = [("host", "host"), ("none", "null")];
+/// The network of containers that name none. It is a network of the cluster, which its first container creates.
+pub(crate) const BRIDGE: &str = "bridge";
+/// Names and drivers of the networks that always exist for clients.
+const PREDEFINED: [(&str, &str); 3] = [(BRIDGE, "overlay"), ("host", "host"), ("none", "null")];
 /// How long a removal waits for tasks that are being stopped. Their services are gone already.
 const STOPPING: Duration = Duration::from_secs(60);
 /// Pause between two attempts.
@@ -37,6 +40,8 @@ struct Spec {
     // The other values of these fields are what always happens.
     #[serde(rename = "CheckDuplicate")]
     _check_duplicate: bool,
+    #[serde(rename = "Attachable")]
+    _attachable: bool,
     #[serde(rename = "EnableIPv4")]
     _enable_ipv4: bool,
     #[serde(rename = "Scope")]
@@ -69,7 +74,7 @@ fn described(id: &str, name: &str, driver: &str) -> Value {
         "EnableIPv6": false,
         "IPAM": { "Driver": "default", "Options": null, "Config": [] },
         "Internal": false,
-        "Attachable": false,
+        "Attachable": true,
         "Ingress": false,
         "ConfigFrom": { "Network": "" },
         "ConfigOnly": false,
@@ -104,8 +109,10 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
             && Filters::admits(&scopes, "swarm")
             && Filters::admits(&types, kind)
     };
-    let own = own.iter().map(shown).filter(|network| admits(network, "custom"));
-    let predefined = PREDEFINED.iter().filter(|_| !is_filtered);
+    let is_new = |name: &str| own.iter().all(|network| network.spec["Name"] != name);
+    let predefined = PREDEFINED.iter().filter(|(name, _)| !is_filtered && is_new(name));
+    let kind = |network: &Value| if network["Name"] == BRIDGE { "builtin" } else { "custom" };
+    let own = own.iter().map(shown).filter(|network| admits(network, kind(network)));
     let predefined = predefined.map(|(name, driver)| described(name, name, driver));
     let predefined = predefined.filter(|network| admits(network, "builtin"));
     reply::ok(&own.chain(predefined).collect::<Vec<_>>())
@@ -113,11 +120,47 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
 
 /// Shows one network.
 pub(crate) async fn inspect(call: &Call, network: &str) -> Result<Reply, Error> {
-    if let Some((name, driver)) = PREDEFINED.iter().find(|(name, _)| *name == network) {
-        return reply::ok(&described(name, name, driver));
+    let predefined = PREDEFINED.iter().find(|(name, _)| *name == network);
+    let mut shown =
+        match (call.node.get::<Object>(&path("networks", network), &[]).await, predefined) {
+            (Ok(object), _) => shown(&object),
+            (Err(error), Some((name, driver))) if error.is_not_found() => {
+                described(name, name, driver)
+            }
+            (Err(error), _) => return Err(error),
+        };
+    let name = shown["Name"].as_str().unwrap_or_default().to_owned();
+    for entry in call.node.get::<Vec<ContainerEntry>>("/v1/containers", &[]).await? {
+        if let Some(address) = entry.addresses.get(&name) {
+            shown["Containers"][entry.id] =
+                json!({ "Name": entry.name, "IPv4Address": format!("{address}/32") });
+        }
     }
-    let object: Object = call.node.get(&path("networks", network), &[]).await?;
-    reply::ok(&shown(&object))
+    reply::ok(&shown)
+}
+
+/// The id and the name of the network that a container wants to join.
+///
+/// # Errors
+/// When there is none.
+pub(crate) async fn find(node: &Node, network: &str) -> Result<(ObjectId, String), Error> {
+    let network = if network == "default" { BRIDGE } else { network };
+    let target = path("networks", network);
+    let object: Object = match node.get(&target, &[]).await {
+        Err(error) if error.is_not_found() && network == BRIDGE => {
+            match node.post::<Written>("/v1/networks/create", &[], &json!({ "Name": BRIDGE })).await
+            {
+                Err(error) if error.code != "name_taken" => return Err(error),
+                _exists => node.get(&target, &[]).await?,
+            }
+        }
+        Err(error) if error.is_not_found() => {
+            return Err(Error::not_found(format!("network {network} not found")));
+        }
+        other => other?,
+    };
+    let name = object.spec["Name"].as_str().unwrap_or(network).to_owned();
+    Ok((object.id.parse().unwrap_or_default(), name))
 }
 
 /// Creates a network.

@@ -5,6 +5,7 @@ use http::{Method, Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use swarm_node::api::json;
 use swarm_node::api::types::ErrorBody;
 use swarm_node::api::{Body, Native};
 
@@ -70,12 +71,26 @@ impl Node {
         query: Pairs<'_>,
         body: Bytes,
     ) -> Result<Response<Body>, Error> {
+        let body = Full::new(body).map_err(|never| match never {}).boxed_unsync();
+        self.stream(method, path, query, body).await
+    }
+
+    /// The same with a body of any size.
+    ///
+    /// # Errors
+    /// When the node refuses.
+    pub(crate) async fn stream(
+        &self,
+        method: Method,
+        path: &str,
+        query: Pairs<'_>,
+        body: Body,
+    ) -> Result<Response<Body>, Error> {
         let pairs = query.iter().map(|(name, value)| format!("{name}={}", encode(value)));
         let target = match pairs.collect::<Vec<_>>().join("&") {
             query if query.is_empty() => path.to_owned(),
             query => format!("{path}?{query}"),
         };
-        let body = Full::new(body).map_err(|never| match never {}).boxed_unsync();
         let request = Request::builder().method(method).uri(target).body(body);
         let request = request.map_err(|error| Error::internal(error.to_string()))?;
         let answer = self.0.call(request).await;
@@ -87,10 +102,14 @@ impl Node {
     }
 }
 
-async fn read<T: DeserializeOwned>(answer: Response<Body>) -> Result<T, Error> {
+/// Reads the body of an answer.
+///
+/// # Errors
+/// When it has another form.
+pub(crate) async fn read<T: DeserializeOwned>(answer: Response<Body>) -> Result<T, Error> {
     let body = answer.into_body().collect().await;
     let body = body.map_err(|error| Error::internal(error.to_string()))?.to_bytes();
-    serde_json::from_slice(&body).map_err(|error| {
+    json::from_slice(&body).map_err(|error| {
         Error::internal(format!("an answer of the native API cannot be read: {error}"))
     })
 }

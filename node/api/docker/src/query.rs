@@ -1,5 +1,7 @@
 //! The query of a request. Parameters that swarm does not need are passed over.
 
+use swarm_runtime::chunk::Size;
+
 use super::encoding::decode_query;
 use super::error::Error;
 
@@ -21,6 +23,21 @@ impl Query {
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         let given = self.0.iter().rev().find(|(own, _)| own == name);
         given.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
+    }
+
+    /// All values of a parameter.
+    pub(crate) fn texts(&self, name: &str) -> Vec<&str> {
+        self.0.iter().filter(|(own, _)| own == name).map(|(_, value)| value.as_str()).collect()
+    }
+
+    /// The size of a terminal.
+    ///
+    /// # Errors
+    /// When `h` or `w` is missing or not a number.
+    pub(crate) fn size(&self) -> Result<Size, Error> {
+        let [rows, columns] = ["h", "w"].map(|name| self.text(name)?.parse().ok());
+        let size = rows.zip(columns).map(|(rows, columns)| Size { rows, columns });
+        size.ok_or_else(|| Error::invalid("the parameters h and w must be numbers"))
     }
 
     /// A switch in any of the forms that clients use.

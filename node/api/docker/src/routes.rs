@@ -1,35 +1,35 @@
 //! Every route of Docker's API that exists here.
 
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, ready};
 use http::Request;
 use hyper::body::Incoming;
 use swarm_node::api::Native;
 
 use super::call::Call;
+use super::containers::{archive, create, life, list, streams, update, usage};
 use super::error::Error;
+use super::execs::Execs;
 use super::reply::{self, Reply};
+use super::{cleanup, events, exec, images, transfers};
 use super::{networks, nodes, objects, services, system, tasks, volumes};
 
 /// What to use instead of routes that do not exist, by the start of their paths.
-const INSTEAD: [(&str, &str); 11] = [
+const INSTEAD: &[(&str, &str)] = &[
     ("auth", ": use `swarm registry login`, once for all nodes"),
-    ("build", ": build images elsewhere, and push them to a registry or use `swarm image load`"),
-    ("commit", ": build images elsewhere"),
-    ("containers", " yet: run services, and use `swarm exec`, `swarm cp` and `swarm service logs`"),
-    ("events", " yet: use `swarm events`"),
-    ("exec", " yet: use `swarm exec`"),
-    ("images", " yet: use `swarm image`"),
+    ("commit", ": use `docker build`"),
+    ("grpc", ": set DOCKER_BUILDKIT=0"),
     ("plugins", ": there are no plugins"),
     ("session", ": set DOCKER_BUILDKIT=0"),
     (
         "swarm",
         ": use `swarm init`, `swarm join`, `swarm join-token`, `swarm update` and `swarm leave`",
     ),
-    ("system", " yet: use `swarm status` and `swarm image prune`"),
 ];
 
 /// Answers a request.
-pub(crate) async fn answer(native: Native, request: Request<Incoming>) -> Reply {
-    let answered = match Call::new(native, request) {
+pub(crate) async fn answer(native: Native, execs: Execs, request: Request<Incoming>) -> Reply {
+    let answered = match Call::new(native, execs, request) {
         Ok(call) => Box::pin(route(call)).await,
         Err(error) => Err(error),
     };
@@ -45,6 +45,7 @@ async fn route(mut call: Call) -> Result<Reply, Error> {
         ("GET", ["version"]) => system::version(call).await,
         ("GET", ["info"]) => system::info(call).await,
         ("GET", ["distribution", _, .., "json"]) => system::distribution(),
+        ("GET", ["swarm"]) => system::cluster(call).await,
         ("GET", ["nodes"]) => nodes::list(call).await,
         ("GET", ["nodes", node]) => nodes::inspect(call, node).await,
         ("POST", ["nodes", node, "update"]) => nodes::update(call, node).await,
@@ -77,8 +78,91 @@ async fn route(mut call: Call) -> Result<Reply, Error> {
         ("POST", ["volumes", "create"]) => volumes::create(call).await,
         ("GET", ["volumes", volume]) => volumes::inspect(call, volume).await,
         ("DELETE", ["volumes", volume]) => volumes::remove(call, volume).await,
-        (method, path) => Err(unknown(method, path)),
+        (method, ["containers" | "exec", ..]) => of_containers(call, method, &path)?.await,
+        (method, path) => of_node(call, method, path)?.await,
     }
+}
+
+type Answer<'a> = BoxFuture<'a, Result<Reply, Error>>;
+
+/// The routes about the containers of this node.
+fn of_containers<'a>(
+    call: &'a mut Call,
+    method: &str,
+    path: &[&'a str],
+) -> Result<Answer<'a>, Error> {
+    Ok(match (method, path) {
+        ("GET", ["containers", "buildx_buildkit_default", "json"]) => {
+            return Err(super::build::no_buildkit());
+        }
+        ("GET", ["containers", "json"]) => list::list(call).boxed(),
+        ("POST", ["containers", "create"]) => create::create(call).boxed(),
+        ("POST", ["containers", "prune"]) => list::prune(call).boxed(),
+        ("DELETE", ["containers", name]) => life::remove(call, name).boxed(),
+        (_, ["containers", name, action]) => match (method, *action) {
+            ("GET", "json") => list::inspect(call, name).boxed(),
+            ("POST", "start") => life::start(call, name).boxed(),
+            ("POST", "stop") => life::stop(call, name, false).boxed(),
+            ("POST", "restart") => life::stop(call, name, true).boxed(),
+            ("POST", "kill") => life::kill(call, name).boxed(),
+            ("POST", "wait") => life::wait(call, name).boxed(),
+            ("POST", "rename") => update::rename(call, name).boxed(),
+            ("POST", "update") => update::update(call, name).boxed(),
+            ("GET", "logs") => streams::logs(call, name).boxed(),
+            ("POST", "attach") => streams::attach(call, name).boxed(),
+            ("POST", "resize") => streams::resize(call, name).boxed(),
+            ("HEAD", "archive") => archive::stat(call, name).boxed(),
+            ("GET", "archive") => archive::get(call, name).boxed(),
+            ("PUT", "archive") => archive::put(call, name).boxed(),
+            ("GET", "top") => usage::top(call, name).boxed(),
+            ("GET", "stats") => usage::stats(call, name).boxed(),
+            ("POST", "exec") => exec::create(call, name).boxed(),
+            _ => return Err(unknown(method, path)),
+        },
+        ("POST", ["exec", id, "start"]) => exec::start(call, id).boxed(),
+        ("POST", ["exec", id, "resize"]) => ready(exec::resize(call, id)).boxed(),
+        ("GET", ["exec", id, "json"]) => ready(exec::inspect(call, id)).boxed(),
+        _ => return Err(unknown(method, path)),
+    })
+}
+
+/// The other routes about this node. Names of images contain slashes.
+fn of_node<'a>(call: &'a mut Call, method: &str, path: &'a [&'a str]) -> Result<Answer<'a>, Error> {
+    Ok(match (method, path) {
+        ("GET", ["events"]) => events::stream(call).boxed(),
+        ("GET", ["system", "df"]) => cleanup::usage(call).boxed(),
+        ("POST", ["networks", "prune"]) => cleanup::networks(call).boxed(),
+        ("POST", ["networks", network, "connect"]) => update::connect(call, network, true).boxed(),
+        ("POST", ["networks", network, "disconnect"]) => {
+            update::connect(call, network, false).boxed()
+        }
+        ("POST", ["volumes", "prune"]) => cleanup::volumes(call).boxed(),
+        ("POST", ["build", "prune"]) => super::build::prune(call).boxed(),
+        ("POST", ["build"]) => super::build::build(call).boxed(),
+        ("GET", ["images", "json"]) => images::list(call).boxed(),
+        ("POST", ["images", "create"]) => transfers::create(call).boxed(),
+        ("POST", ["images", "load"]) => transfers::load(call).boxed(),
+        ("POST", ["images", "prune"]) => images::prune(call).boxed(),
+        ("GET", ["images", "get"]) => {
+            async { transfers::save(call, &call.query.texts("names")).await }.boxed()
+        }
+        ("GET", ["images", name @ .., "get"]) => {
+            async { transfers::save(call, &[&name.join("/")]).await }.boxed()
+        }
+        ("GET", ["images", name @ .., "json"]) => {
+            async { images::inspect(call, &name.join("/")).await }.boxed()
+        }
+        ("POST", ["images", name @ .., "tag"]) => {
+            async { images::tag(call, &name.join("/")).await }.boxed()
+        }
+        ("POST", ["images", name @ .., "push"]) => {
+            async { transfers::push(call, &name.join("/")).await }.boxed()
+        }
+        ("DELETE", ["images", name @ ..]) => {
+            async { images::remove(call, &name.join("/")).await }.boxed()
+        }
+        _ => return Err(unknown(method, path)),
+    })
 }
 
 /// The refusal of a route that does not exist.
@@ -96,8 +180,6 @@ mod tests {
     #[test]
     fn a_route_that_does_not_exist_is_refused_with_an_alternative() {
         let message = |method, path: &[&str]| unknown(method, path).message;
-        let run = message("POST", &["containers", "create"]);
-        assert!(run.starts_with("POST /containers/create is not supported by swarm yet"), "{run}");
         assert!(message("POST", &["swarm", "init"]).contains("`swarm join-token`"));
         assert_eq!(message("GET", &["nothing"]), "GET /nothing is not supported by swarm");
     }

@@ -68,7 +68,8 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let filters = Filters::of(&call.query)?.to_text();
     let services: Vec<ServiceEntry> =
         call.node.get("/v1/services", &[("filters", &filters)]).await?;
-    reply::ok(&services.iter().map(shown).collect::<Vec<_>>())
+    let services = services.iter().filter(|entry| entry.service.template.standalone().is_none());
+    reply::ok(&services.map(shown).collect::<Vec<_>>())
 }
 
 /// Shows one service.

@@ -4,17 +4,23 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
 use swarm_model::cluster::Cluster;
 use swarm_model::node::{Node, Role};
-use swarm_model::task_state::ObservedState;
-use swarm_node::api::types::{ImageEntry, Info, NodeEntry, TaskEntry};
+use swarm_node::api::types::{
+    ContainerEntry, ContainerState, ImageEntry, Info, NodeEntry, TokenAnswer,
+};
 
 use super::call::Call;
 use super::error::Error;
-use super::filters::Filters;
 use super::reply::{self, Reply};
 use super::version::{ENGINE, NEWEST, OLDEST};
 
 /// The processors by the names that Docker's clients use for platforms.
 const PROCESSORS: [(&str, &str); 2] = [("x86_64", "amd64"), ("aarch64", "arm64")];
+
+/// The processor of this node.
+pub(crate) fn architecture() -> &'static str {
+    let arch = std::env::consts::ARCH;
+    PROCESSORS.iter().find(|(own, _)| *own == arch).map_or(arch, |(_, name)| *name)
+}
 
 /// Tells clients which version to speak, and whether this node is a manager.
 pub(crate) async fn ping(call: &Call) -> Result<Reply, Error> {
@@ -40,8 +46,6 @@ pub(crate) async fn ping(call: &Call) -> Result<Reply, Error> {
 /// The versions of the API, and of the program behind it.
 pub(crate) async fn version(call: &Call) -> Result<Reply, Error> {
     let info: Info = call.node.get("/v1/info", &[]).await?;
-    let arch = std::env::consts::ARCH;
-    let arch = PROCESSORS.iter().find(|(own, _)| *own == arch).map_or(arch, |(_, name)| *name);
     reply::ok(&json!({
         "Platform": { "Name": format!("swarm {}", info.version) },
         "Components": [{ "Name": "swarm", "Version": info.version, "Details": {} }],
@@ -51,17 +55,10 @@ pub(crate) async fn version(call: &Call) -> Result<Reply, Error> {
         "GitCommit": "",
         "GoVersion": "",
         "Os": "linux",
-        "Arch": arch,
+        "Arch": architecture(),
         "KernelVersion": "",
         "BuildTime": "",
     }))
-}
-
-/// The number of this node's tasks in each state that Docker counts.
-fn containers(tasks: &[TaskEntry]) -> [usize; 2] {
-    let runs = |task: &&TaskEntry| task.task.status.state == ObservedState::Running;
-    let running = tasks.iter().filter(runs).count();
-    [running, tasks.len() - running]
 }
 
 /// The settings of the cluster.
@@ -80,6 +77,16 @@ fn settings(cluster: &Cluster) -> Value {
             "CAConfig": { "NodeCertExpiry": spec.cert_expiry_ms.saturating_mul(1_000_000) },
         },
     })
+}
+
+/// Shows the cluster. The tokens are for `swarm join`, and are empty for a client that may not read them.
+pub(crate) async fn cluster(call: &Call) -> Result<Reply, Error> {
+    let mut shown = settings(&call.node.get("/v1/cluster", &[]).await?);
+    for (name, role) in [("Worker", "worker"), ("Manager", "manager")] {
+        let answer = call.node.get::<TokenAnswer>(&format!("/v1/tokens/{role}"), &[]).await;
+        shown["JoinTokens"][name] = json!(answer.map(|it| it.token).unwrap_or_default());
+    }
+    reply::ok(&shown)
 }
 
 /// The state of the cluster as this node sees it. `settings` are missing while the node does not know them.
@@ -108,11 +115,11 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
     let info: Info = node.get("/v1/info", &[]).await?;
     let nodes: Vec<NodeEntry> = node.get("/v1/nodes", &[]).await?;
     let cluster: Result<Cluster, Error> = node.get("/v1/cluster", &[]).await;
-    let here = Filters::one("node", "self").to_text();
-    let tasks: Vec<TaskEntry> = node.get("/v1/tasks", &[("filters", &here)]).await?;
+    let containers: Vec<ContainerEntry> = node.get("/v1/containers", &[]).await?;
     // A node without a disk has no images.
     let images: Vec<ImageEntry> = node.get("/v1/images", &[]).await.unwrap_or_default();
-    let [running, stopped] = containers(&tasks);
+    let running = containers.iter().filter(|it| it.state == ContainerState::Running).count();
+    let stopped = containers.len() - running;
     let own: Option<&Node> = nodes.iter().find(|entry| entry.is_self).map(|entry| &entry.node);
     let resources = own.map(|node| node.description.resources.clone()).unwrap_or_default();
     let labels = own.map(|node| &node.description.labels).into_iter().flatten();
@@ -126,6 +133,8 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
         "ContainersPaused": 0,
         "ContainersStopped": stopped,
         "Images": images.len(),
+        "Debug": false,
+        "ExperimentalBuild": false,
         "Driver": "swarm",
         "DriverStatus": [["Version", info.version]],
         "Plugins": { "Volume": ["local"], "Network": ["overlay"], "Authorization": null, "Log": [] },

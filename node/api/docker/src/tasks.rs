@@ -68,6 +68,7 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let filters = filters.to_text();
     let tasks: Vec<TaskEntry> = call.node.get("/v1/tasks", &[("filters", &filters)]).await?;
     let wanted = tasks.iter().filter(|entry| entry.current || !current);
+    let wanted = wanted.filter(|entry| entry.task.template.standalone().is_none());
     reply::ok(&wanted.map(shown).collect::<Vec<_>>())
 }
 

@@ -14,6 +14,9 @@ use super::node::path;
 use super::objects::Object;
 use super::reply::{self, Reply};
 
+/// The label of volumes whose names were not chosen by a user.
+pub(crate) const ANONYMOUS: &str = "com.docker.volume.anonymous";
+
 /// What clients send.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -25,7 +28,7 @@ struct Spec {
 }
 
 /// A volume. Its nodes have its files in places of their own, so there is no mount point.
-fn shown(object: &Object) -> Value {
+pub(crate) fn shown(object: &Object) -> Value {
     json!({
         "Name": object.spec["Name"],
         "Driver": "local",
@@ -65,6 +68,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let mut spec = call.body::<Spec>().await?.value;
     if spec.name.is_empty() {
         spec.name = format!("{:032x}", rand::random::<u128>());
+        spec.labels.insert(ANONYMOUS.to_owned(), String::new());
     }
     let native = json!({
         "Name": spec.name,

@@ -75,7 +75,7 @@ pub(super) fn change(
 }
 
 /// The probe, and whether the image's own check is disabled.
-fn check(
+pub(crate) fn check(
     wanted: Option<&Healthcheck>,
     warnings: &mut Vec<String>,
 ) -> Result<(Option<Probe>, bool), Error> {
@@ -242,7 +242,7 @@ fn hosts(lines: &[String]) -> Result<Vec<HostEntry>, Error> {
 }
 
 /// A limit of processes. Negative numbers are no limit.
-fn ulimit(wanted: Ulimit) -> (String, container::Ulimit) {
+pub(crate) fn ulimit(wanted: Ulimit) -> (String, container::Ulimit) {
     let [soft, hard] = [wanted.soft, wanted.hard].map(|limit| u64::try_from(limit).ok());
     (wanted.name, container::Ulimit { soft, hard })
 }

@@ -11,9 +11,12 @@ mod renewed;
 mod shown;
 #[cfg(test)]
 mod tests;
-mod types;
+pub(crate) mod types;
 mod units;
 
+pub(crate) use container::{check, ulimit};
 pub(crate) use given::{Client, Networks, changed, empty, targets};
+pub(crate) use mounts::given as mount;
 pub(crate) use shown::{endpoint_ports, template};
 pub(crate) use types::ServiceSpec;
+pub(crate) use units::{filled, milli_cpus, millis};

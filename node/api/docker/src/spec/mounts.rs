@@ -59,7 +59,7 @@ pub(super) fn shown(mount: &mount::Mount) -> Mount {
 ///
 /// # Errors
 /// When swarm has no such mount.
-pub(super) fn given(mount: &Mount) -> Result<mount::Mount, Error> {
+pub(crate) fn given(mount: &Mount) -> Result<mount::Mount, Error> {
     let refuse = |reason: String| Error::invalid(format!("mount {}: {reason}", mount.target));
     let source = match mount.kind.as_str() {
         "bind" => MountSource::Bind(bind(mount).map_err(refuse)?),
@@ -69,6 +69,7 @@ pub(super) fn given(mount: &Mount) -> Result<mount::Mount, Error> {
             MountSource::Tmpfs(TmpfsSource {
                 size: (options.size_bytes > 0).then_some(Bytes(options.size_bytes)),
                 mode: (options.mode > 0).then_some(options.mode),
+                ..TmpfsSource::default()
             })
         }
         other => {

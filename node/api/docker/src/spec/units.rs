@@ -11,7 +11,7 @@ pub(super) fn nanos(millis: u64) -> i64 {
 }
 
 /// Milliseconds, rounded up. Negative durations are zero.
-pub(super) fn millis(nanos: i64) -> u64 {
+pub(crate) fn millis(nanos: i64) -> u64 {
     u64::try_from(nanos).unwrap_or_default().div_ceil(NANOS)
 }
 
@@ -21,11 +21,11 @@ pub(super) fn nano_cpus(milli: u64) -> u64 {
 }
 
 /// Thousandths of a processor, rounded up.
-pub(super) fn milli_cpus(nano: u64) -> u64 {
+pub(crate) fn milli_cpus(nano: u64) -> u64 {
     nano.div_ceil(NANO_IN_MILLI)
 }
 
 /// The text, if there is one.
-pub(super) fn filled(text: &str) -> Option<String> {
+pub(crate) fn filled(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
 }

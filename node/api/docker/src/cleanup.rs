@@ -1,0 +1,103 @@
+//! `/system/df`, and pruning networks and volumes.
+//!
+//! Networks and volumes belong to the cluster. Volumes with data on other nodes are never pruned.
+
+use serde_json::{Value, json};
+use swarm_model::clock::Clock as _;
+use swarm_model::ingress::INGRESS;
+use swarm_node::api::types::{ContainerEntry, ImageEntry, Info};
+use swarm_node::clock::SystemClock;
+
+use super::call::Call;
+use super::containers::shown;
+use super::error::Error;
+use super::filters::Filters;
+use super::networks::BRIDGE;
+use super::node::path;
+use super::objects::Object;
+use super::reply::{self, Reply};
+use super::version::Version;
+use super::{images, volumes};
+
+/// The first version that prunes only anonymous volumes by default.
+const SPARES_NAMED: Version = Version(1, 42);
+
+/// Lists what takes space on this node. Only the sizes of images are known.
+pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
+    let images: Vec<ImageEntry> = call.node.get("/v1/images", &[]).await?;
+    let containers: Vec<ContainerEntry> = call.node.get("/v1/containers", &[]).await?;
+    let volumes: Vec<Object> = call.node.get("/v1/volumes", &[]).await?;
+    let image = |image: &ImageEntry| {
+        let mut it = images::shown(image);
+        it["SharedSize"] = json!(0);
+        it["Containers"] =
+            json!(containers.iter().filter(|it| shown::image(it).1 == image.id).count());
+        it
+    };
+    let volume = |volume: &Object| {
+        let mut it = volumes::shown(volume);
+        it["UsageData"] = json!({
+            "Size": -1,
+            "RefCount": volume.status["Services"].as_array().map_or(0, Vec::len),
+        });
+        it
+    };
+    let now = SystemClock.now();
+    reply::ok(&json!({
+        "LayersSize": images.iter().map(|image| image.size).sum::<u64>(),
+        "Images": images.iter().map(image).collect::<Vec<_>>(),
+        "Containers": containers.iter().map(|it| shown::short(it, now)).collect::<Vec<_>>(),
+        "Volumes": volumes.iter().filter(|it| it.status["Removing"] != true).map(volume).collect::<Vec<_>>(),
+        "BuildCache": [],
+    }))
+}
+
+/// Removes the objects of a kind that are `wanted`, meet the filters and are not used. Returns their names.
+async fn prune(
+    call: &Call,
+    kind: &str,
+    filters: &Filters,
+    wanted: &(dyn Fn(&Object) -> bool + Sync),
+) -> Result<Vec<Value>, Error> {
+    filters.allow(&["label", "label!"])?;
+    let mut removed = Vec::new();
+    for object in call.node.get::<Vec<Object>>(&format!("/v1/{kind}"), &[]).await? {
+        let labels = serde_json::from_value(object.spec["Labels"].clone()).unwrap_or_default();
+        if !wanted(&object)
+            || !filters.all(&|key, label| Filters::has_label(&labels, label) == (key == "label"))
+        {
+            continue;
+        }
+        match call.node.delete(&path(kind, &object.id), &[]).await {
+            Ok(()) => removed.push(object.spec["Name"].clone()),
+            Err(error) if error.code == "in_use" || error.is_not_found() => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(removed)
+}
+
+/// Removes unused networks.
+pub(crate) async fn networks(call: &Call) -> Result<Reply, Error> {
+    let is_custom =
+        |network: &Object| ![BRIDGE, INGRESS].iter().any(|name| network.spec["Name"] == *name);
+    let removed = prune(call, "networks", &Filters::of(&call.query)?, &is_custom).await?;
+    reply::ok(&json!({ "NetworksDeleted": removed }))
+}
+
+/// Removes unused volumes; by default only anonymous ones.
+pub(crate) async fn volumes(call: &Call) -> Result<Reply, Error> {
+    let mut filters = Filters::of(&call.query)?;
+    let all = filters.take("all").iter().any(|it| matches!(it.as_str(), "true" | "1"))
+        || call.version < SPARES_NAMED;
+    let here = json!(call.node.get::<Info>("/v1/info", &[]).await?.node_id);
+    let wanted = |volume: &Object| {
+        let is_local =
+            volume.status["Nodes"].as_array().into_iter().flatten().all(|node| node["ID"] == here);
+        is_local
+            && volume.status["Removing"] != true
+            && (all || volume.spec["Labels"].get(volumes::ANONYMOUS).is_some())
+    };
+    let removed = prune(call, "volumes", &filters, &wanted).await?;
+    reply::ok(&json!({ "VolumesDeleted": removed, "SpaceReclaimed": 0 }))
+}

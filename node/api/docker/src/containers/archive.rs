@@ -1,0 +1,148 @@
+//! `/containers/{id}/archive`: files out of and into a container, as tar streams.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use http::{HeaderName, HeaderValue, StatusCode};
+use http_body_util::BodyExt as _;
+use serde_json::json;
+use swarm_model::units::Timestamp;
+use swarm_runtime::archive::{FileFacts, Naming, Transfer};
+use swarm_runtime::chunk::{Chunk, DATA_MAX};
+
+use super::{missing, route};
+use crate::call::Call;
+use crate::error::Error;
+use crate::node::Node;
+use crate::reply::{self, Reply};
+use crate::session::{self, Input, Output};
+
+const STAT: HeaderName = HeaderName::from_static("x-docker-container-path-stat");
+/// The bits of a mode with the type of the file.
+const TYPE: u32 = 0o170_000;
+const DIRECTORY: u32 = 0o040_000;
+const LINK: u32 = 0o120_000;
+/// The types and special bits of `stat`, each with its mask and its bits in Go's `FileMode`.
+const GO_MODES: [(u32, u32, u32); 9] = [
+    (TYPE, DIRECTORY, 1 << 31),
+    (TYPE, LINK, 1 << 27),
+    (TYPE, 0o060_000, 1 << 26),
+    (TYPE, 0o020_000, 1 << 26 | 1 << 21),
+    (TYPE, 0o010_000, 1 << 25),
+    (TYPE, 0o140_000, 1 << 24),
+    (0o4000, 0o4000, 1 << 23),
+    (0o2000, 0o2000, 1 << 22),
+    (0o1000, 0o1000, 1 << 20),
+];
+
+async fn open(node: &Node, container: &str, transfer: Transfer) -> Result<(Input, Output), Error> {
+    session::open(node, &route(container, "files"), &json!(transfer))
+        .await
+        .map_err(missing(container))
+}
+
+/// The next piece of the output of a transfer; `None` at its successful end.
+async fn piece(from: &mut Output) -> Result<Option<Bytes>, Error> {
+    let mut said = String::new();
+    loop {
+        match session::next(from).await {
+            Chunk::Output(data) => return Ok(Some(data)),
+            Chunk::Errors(text) => said.push_str(&String::from_utf8_lossy(&text)),
+            Chunk::Ended(ended) if ended.code == 0 => return Ok(None),
+            Chunk::Ended(ended) => {
+                let message = format!("{}{}", said.trim_end(), ended.message);
+                let is_missing = said.contains("no such file or directory");
+                return Err(if is_missing {
+                    Error::not_found(message)
+                } else {
+                    Error::invalid(message)
+                });
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The path that a client asks for, and the facts about it.
+async fn look(call: &Call, container: &str, slash: &str) -> Result<(String, FileFacts), Error> {
+    let path = call.query.text("path").ok_or_else(|| Error::invalid("path cannot be empty"))?;
+    let look = Transfer::Look { path: format!("{path}{slash}") };
+    let (mut output, mut text) = (open(&call.node, container, look).await?.1, Vec::new());
+    let absent = |error: Error| match error.is_not_found() {
+        true => {
+            Error::not_found(format!("Could not find the file {path} in container {container}"))
+        }
+        false => error,
+    };
+    while let Some(data) = piece(&mut output).await.map_err(absent)? {
+        text.extend_from_slice(&data);
+    }
+    let facts =
+        serde_json::from_slice(&text).map_err(|error| Error::internal(error.to_string()))?;
+    Ok((path.to_owned(), facts))
+}
+
+fn with_stat(mut reply: Reply, path: &str, facts: &FileFacts) -> Result<Reply, Error> {
+    let special = GO_MODES.iter().filter(|(mask, bits, _)| facts.mode & mask == *bits);
+    let stat = json!({
+        "name": path.split('/').rfind(|part| !part.is_empty()).unwrap_or("/"),
+        "size": facts.size,
+        "mode": special.fold(facts.mode & 0o777, |mode, (_, _, go)| mode | go),
+        "mtime": Timestamp::from_millis(u64::try_from(facts.modified).unwrap_or_default().saturating_mul(1000)),
+        "linkTarget": if facts.mode & TYPE == LINK { &facts.resolved } else { "" },
+    });
+    let stat = HeaderValue::try_from(STANDARD.encode(stat.to_string()));
+    reply.headers_mut().insert(STAT, stat.map_err(|error| Error::internal(error.to_string()))?);
+    Ok(reply)
+}
+
+/// Describes a file.
+pub(crate) async fn stat(call: &Call, container: &str) -> Result<Reply, Error> {
+    let (path, facts) = look(call, container, "").await?;
+    with_stat(reply::empty(StatusCode::OK), &path, &facts)
+}
+
+/// Sends a file or a directory.
+pub(crate) async fn get(call: &Call, container: &str) -> Result<Reply, Error> {
+    let (path, facts) = look(call, container, "").await?;
+    let (_input, mut output) =
+        open(&call.node, container, Transfer::PackEntry { path: path.clone() }).await?;
+    // An early error can still be the status of the answer.
+    let first = piece(&mut output).await?;
+    let rest = stream::try_unfold(output, |mut output| async move {
+        let piece = piece(&mut output).await.map_err(|error| error.message)?;
+        Ok(piece.map(|piece| (piece, output)))
+    });
+    with_stat(
+        reply::stream("application/x-tar", stream::iter(first.map(Ok)).chain(rest)),
+        &path,
+        &facts,
+    )
+}
+
+/// Unpacks an archive into a directory.
+pub(crate) async fn put(call: &mut Call, container: &str) -> Result<Reply, Error> {
+    if call.query.flag("copyUIDGID") {
+        return Err(Error::unsupported("cp --archive", ": copied files belong to root"));
+    }
+    let (path, facts) = look(call, container, "/").await?;
+    if facts.mode & TYPE != DIRECTORY {
+        return Err(Error::invalid(format!("extraction point {path} is not a directory")));
+    }
+    let unpack = Transfer::Unpack { path: facts.resolved, naming: Naming::Kept };
+    let (mut input, mut output) = open(&call.node, container, unpack).await?;
+    let mut archive = call.take_body().into_data_stream();
+    let feed = async {
+        // If the archive or the session breaks, the other side has the reason.
+        while let Some(Ok(mut data)) = archive.next().await {
+            while !data.is_empty() {
+                let part = data.split_to(data.len().min(DATA_MAX));
+                let _unread = input.send(&Chunk::Input(part)).await;
+            }
+        }
+        let _unread = input.send(&Chunk::InputEnd).await;
+    };
+    let ((), ended) = futures::future::join(feed, piece(&mut output)).await;
+    ended.map(|_end| reply::empty(StatusCode::OK))
+}

@@ -1,0 +1,177 @@
+//! A container in Docker's form for `inspect`. Pure.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use swarm_manifest::docker::templates::plain;
+use swarm_model::container::ContainerSpec;
+use swarm_model::port::Port;
+use swarm_model::restart::RestartCondition;
+use swarm_model::standalone::Input;
+use swarm_model::units::Timestamp;
+use swarm_node::api::types::{ContainerEntry, ContainerState};
+
+use super::shown::{
+    command, container, health, image, labels, mount, network_mode, networks, note, published,
+    state, words,
+};
+use crate::spec;
+
+/// What Go writes for a time that is not set.
+const NEVER: &str = "0001-01-01T00:00:00Z";
+
+fn bindings(ports: &[Port], address: &str) -> BTreeMap<String, Option<Vec<Value>>> {
+    let mut all: BTreeMap<_, Option<Vec<_>>> = BTreeMap::new();
+    for port in ports {
+        let number = if port.is_free() { String::new() } else { port.published.to_string() };
+        let known = all.entry(format!("{}/{}", port.target, port.protocol)).or_default();
+        known.get_or_insert_default().push(json!({ "HostIp": address, "HostPort": number }));
+    }
+    all
+}
+
+fn detailed_state(entry: &ContainerEntry) -> Value {
+    let status = entry.status.clone().unwrap_or_default();
+    let time = |at: Option<Timestamp>| at.map_or_else(|| NEVER.to_owned(), |at| at.to_string());
+    let mut shown = json!({
+        "Status": state(entry),
+        "Running": matches!(entry.state, ContainerState::Running | ContainerState::Restarting),
+        "Paused": false,
+        "Restarting": entry.state == ContainerState::Restarting,
+        "OOMKilled": status.exit.is_some_and(|exit| exit.oom_killed),
+        "Dead": false,
+        "Pid": status.pid.unwrap_or_default(),
+        "ExitCode": entry.exit_code,
+        "Error": if status.exit.is_some() { "" } else { &status.error },
+        "StartedAt": time(entry.started_at),
+        "FinishedAt": time(status.exit.map(|_exit| status.since)),
+    });
+    // As in Docker, a container with a check is unhealthy while it does not run.
+    let stopped = entry.task_template.health.as_ref().and(status.exit).map(|_exit| "unhealthy");
+    if let Some(health) = health(entry).or(stopped) {
+        let said = status.health.map(|it| it.message).filter(|message| !message.is_empty());
+        let log = said.map(
+            |it| json!({ "Start": status.since, "End": status.since, "ExitCode": 1, "Output": it }),
+        );
+        shown["Health"] =
+            json!({ "Status": health, "FailingStreak": 0, "Log": Vec::from_iter(log) });
+    }
+    shown
+}
+
+fn config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
+    let (template, program) = (&entry.task_template, &container.program);
+    let input = container.standalone.as_ref().map_or(Input::Closed, |it| it.input);
+    let filled = |words: Vec<String>| Some(words).filter(|words| !words.is_empty());
+    json!({
+        "Hostname": program.hostname.as_deref().map(plain).unwrap_or_default(),
+        "Domainname": "",
+        "User": program.user.as_deref().unwrap_or_default(),
+        "AttachStdin": false, "AttachStdout": false, "AttachStderr": false,
+        "Tty": container.tty,
+        "OpenStdin": input != Input::Closed,
+        "StdinOnce": input == Input::Once,
+        "Env": program.env.iter().map(|(name, value)| format!("{name}={}", plain(value))).collect::<Vec<_>>(),
+        "Cmd": filled(words(&program.command)),
+        "Entrypoint": filled(words(container.entrypoint.as_deref().unwrap_or_default())),
+        "Healthcheck": spec::template(template).container_spec.healthcheck,
+        "Image": image(entry).0,
+        "Volumes": null,
+        "WorkingDir": program.workdir.as_deref().unwrap_or_default(),
+        "Labels": labels(entry),
+        "StopSignal": template.stop_signal,
+        "StopTimeout": template.stop_grace_ms / 1000,
+    })
+}
+
+fn host_config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
+    let template = &entry.task_template;
+    let (limits, policy) = (template.resources.limits, template.restart_policy);
+    let restart = match policy.condition {
+        _ if container.standalone.is_none() => "no",
+        RestartCondition::None => "no",
+        RestartCondition::OnFailure => "on-failure",
+        RestartCondition::Any => "unless-stopped",
+    };
+    let dns = container.dns.clone().unwrap_or_default();
+    let device = |it: &swarm_model::container::DeviceMapping| {
+        json!({
+            "PathOnHost": it.path,
+            "PathInContainer": it.target,
+            "CgroupPermissions": it.permissions,
+        })
+    };
+    json!({
+        "Binds": null,
+        "NetworkMode": network_mode(entry),
+        "PortBindings": bindings(&template.ports, ""),
+        "RestartPolicy": {
+            "Name": restart,
+            "MaximumRetryCount": policy.max_attempts.unwrap_or_default(),
+        },
+        "AutoRemove": container.standalone.as_ref().is_some_and(|it| it.auto_remove),
+        // Libraries only read the logs of containers with this driver.
+        "LogConfig": { "Type": "json-file", "Config": {} },
+        "Init": container.init,
+        "Privileged": container.privileged,
+        "ReadonlyRootfs": container.read_only,
+        "CapAdd": container.capability_add,
+        "CapDrop": container.capability_drop,
+        "GroupAdd": container.program.groups,
+        "Sysctls": container.sysctls,
+        "Ulimits": spec::template(template).container_spec.ulimits,
+        "Devices": container.devices.iter().map(device).collect::<Vec<_>>(),
+        "Dns": dns.servers, "DnsSearch": dns.search, "DnsOptions": dns.options,
+        "ExtraHosts": container.hosts.iter().map(|it| format!("{}:{}", it.name, it.address)).collect::<Vec<_>>(),
+        "ShmSize": container.shm_size.map_or(64 << 20, |size| size.0),
+        "Memory": limits.memory.map_or(0, |it| it.0),
+        "MemoryReservation": template.resources.reservations.memory.0,
+        "NanoCpus": limits.cpu.map_or(0, |it| it.0.saturating_mul(1_000_000)),
+        "PidsLimit": limits.pids,
+    })
+}
+
+/// The form for `inspect`.
+pub(super) fn long(entry: &ContainerEntry) -> Value {
+    let container = container(entry);
+    let command = command(&container);
+    let mut ports = bindings(published(entry), "0.0.0.0");
+    let exposed =
+        note(entry, "Config.ExposedPorts").filter(|_ports| entry.state == ContainerState::Running);
+    for port in exposed.iter().filter_map(Value::as_object).flat_map(|ports| ports.keys()) {
+        ports.entry(port.clone()).or_default();
+    }
+    let address = entry.addresses.get(crate::networks::BRIDGE).map(ToString::to_string);
+    let mut shown = json!({
+        "Id": entry.id,
+        "Name": format!("/{}", entry.name),
+        "Created": entry.created_at,
+        "Path": command.first().map_or("", String::as_str),
+        "Args": command.get(1..).unwrap_or_default(),
+        "Image": image(entry).1,
+        "Driver": "swarm",
+        "Platform": "linux",
+        "RestartCount": entry.restarts,
+        "State": detailed_state(entry),
+        "Config": config(entry, &container),
+        "HostConfig": host_config(entry, &container),
+        "NetworkSettings": {
+            "Ports": ports,
+            "IPAddress": address.unwrap_or_default(),
+            "Networks": networks(entry),
+        },
+        "Mounts": container.program.mounts.iter().map(mount).collect::<Vec<_>>(),
+        "GraphDriver": { "Name": "swarm", "Data": null },
+    });
+    for key in container.standalone.iter().flat_map(|it| it.annotations.keys()) {
+        // Other clients may have written any annotations, so only objects that exist here are completed.
+        let (above, name) = key.rsplit_once('.').unwrap_or_default();
+        let above = shown
+            .pointer_mut(&format!("/{}", above.replace('.', "/")))
+            .and_then(Value::as_object_mut);
+        if let Some((above, value)) = above.zip(note(entry, key)) {
+            above.insert(name.to_owned(), value);
+        }
+    }
+    shown
+}

@@ -1,0 +1,192 @@
+//! The task template of a new container: what the client sends, completed by the image as in Docker. Pure.
+//!
+//! `create` adds what refers to other objects: networks, and the volumes of other containers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::json;
+use swarm_manifest::docker::templates::literal;
+use swarm_model::container::ContainerSpec;
+use swarm_model::labels::validate_labels;
+use swarm_model::probe::PROBE_INTERVAL_MIN_MS;
+use swarm_model::runtime::{Program, RuntimeSpec, Signal};
+use swarm_model::standalone::{Input, StandaloneSpec};
+use swarm_model::task_template::{STOP_GRACE_MAX_MS, TaskTemplate};
+use swarm_node::api::types::ImageDetails;
+
+use super::host;
+use super::request::Request;
+use crate::error::Error;
+use crate::spec::types::Healthcheck;
+use crate::spec::{check, filled, millis};
+
+/// Docker's default interval of health checks.
+const INTERVAL_MS: u64 = 30_000;
+
+/// The template for `request`.
+///
+/// # Errors
+/// When a value is invalid, or cannot be honoured without a risk.
+pub(super) fn template(
+    request: &Request,
+    image: &ImageDetails,
+    warnings: &mut Vec<String>,
+) -> Result<TaskTemplate, Error> {
+    let (config, host) = (&image.config, &request.host_config);
+    let (entrypoint, command) = command(request, image)?;
+    let exposed = request.exposed_ports.keys().chain(&config.exposed_ports);
+    let exposed: BTreeSet<String> = exposed.map(|port| host::with_protocol(port)).collect();
+    let program = Program {
+        command,
+        env: environment(&config.env, &request.env, warnings),
+        user: filled(&request.user).or_else(|| filled(&config.user)),
+        groups: host.group_add.clone(),
+        workdir: filled(&request.working_dir).or_else(|| filled(&config.working_dir)),
+        hostname: filled(&request.hostname).map(|name| literal(&name)),
+        ..Program::default()
+    };
+    let wanted = health(request, image);
+    let (mut health, no_healthcheck) = check(wanted.as_ref(), warnings)?;
+    if let Some((probe, wanted)) = health.as_mut().zip(wanted) {
+        // Only services need an interval that is as long as the time limit.
+        let interval = if wanted.interval > 0 { millis(wanted.interval) } else { INTERVAL_MS };
+        probe.interval_ms = interval.max(PROBE_INTERVAL_MIN_MS);
+    }
+    let is_valid = |(key, value): &(String, String)| {
+        validate_labels("", &[(key.clone(), value.clone())].into()).is_ok()
+    };
+    let labels = config.labels.clone().into_iter().filter(is_valid);
+    let mut container = ContainerSpec {
+        image: pinned(&request.image, image),
+        program,
+        entrypoint: Some(entrypoint),
+        tty: request.tty,
+        no_healthcheck,
+        labels: labels.chain(request.labels.clone()).collect(),
+        standalone: Some(standalone(request, &exposed)),
+        ..ContainerSpec::default()
+    };
+    host::isolate(&mut container, host, warnings)?;
+    let signal = filled(&request.stop_signal).or_else(|| config.stop_signal.clone());
+    let signal = signal.map(|signal| signal.parse::<Signal>()).transpose();
+    let mut template = TaskTemplate {
+        runtime: RuntimeSpec::Container(Box::new(container)),
+        restart_policy: host::restart_policy(&host.restart_policy)?,
+        stop_signal: signal.map_err(|error| Error::invalid(error.to_string()))?.unwrap_or_default(),
+        health,
+        ports: host::ports(host, &exposed)?,
+        ..TaskTemplate::default()
+    };
+    host::limit(&mut template.resources, host);
+    template.stop_grace_ms = request.stop_timeout.map_or(template.stop_grace_ms, grace_ms);
+    Ok(template)
+}
+
+/// A grace period in Docker's seconds, where a negative one has no limit.
+pub(super) fn grace_ms(seconds: i64) -> u64 {
+    u64::try_from(seconds).unwrap_or(u64::MAX).saturating_mul(1000).min(STOP_GRACE_MAX_MS)
+}
+
+/// The name of the image with its digest, so that no registry is asked.
+fn pinned(given: &str, details: &ImageDetails) -> String {
+    let image = &details.image;
+    let is_id =
+        image.id.trim_start_matches("sha256:").starts_with(given.trim_start_matches("sha256:"));
+    let name = match is_id {
+        true => image.repo_tags.first().map_or("untagged", String::as_str),
+        false => given.split_once('@').map_or(given, |(name, _digest)| name),
+    };
+    format!("{name}@{}", image.id)
+}
+
+/// The entry point and its arguments. With an entry point of the client, the image's arguments do not count.
+fn command(request: &Request, image: &ImageDetails) -> Result<(Vec<String>, Vec<String>), Error> {
+    let has_own = request.entrypoint.as_ref().is_some_and(|words| !words.is_empty());
+    let arguments =
+        if request.cmd.is_empty() && !has_own { &image.config.cmd } else { &request.cmd };
+    let entrypoint = match request.entrypoint.as_deref().unwrap_or(&image.config.entrypoint) {
+        [only] if only.is_empty() => &[],
+        words => words,
+    };
+    if entrypoint.is_empty() && arguments.is_empty() {
+        return Err(Error::invalid("no command specified"));
+    }
+    let words = |words: &[String]| words.iter().map(|word| literal(word)).collect();
+    Ok((words(entrypoint), words(arguments)))
+}
+
+fn environment(
+    image: &[String],
+    own: &[String],
+    warnings: &mut Vec<String>,
+) -> BTreeMap<String, String> {
+    let mut env = BTreeMap::new();
+    for text in image.iter().chain(own) {
+        match text.split_once('=') {
+            Some((name, value)) => drop(env.insert(name.to_owned(), literal(value))),
+            None if env.contains_key(text) => {
+                warnings.push(format!(
+                    "Env {text} has no effect: variables of images cannot be removed"
+                ));
+            }
+            None => {}
+        }
+    }
+    env
+}
+
+/// The health check of the client; what it leaves out comes from the image.
+fn health(request: &Request, image: &ImageDetails) -> Option<Healthcheck> {
+    let of_image = serde_json::from_value::<Option<Healthcheck>>(json!(image.config.healthcheck));
+    let base = of_image.unwrap_or_default().unwrap_or_default();
+    let own = request.healthcheck.clone().unwrap_or_default();
+    let or = |own: i64, base: i64| if own == 0 { base } else { own };
+    let merged = Healthcheck {
+        test: if own.test.is_empty() { base.test } else { own.test },
+        interval: or(own.interval, base.interval),
+        timeout: or(own.timeout, base.timeout),
+        start_period: or(own.start_period, base.start_period),
+        start_interval: or(own.start_interval, base.start_interval),
+        retries: if own.retries == 0 { base.retries } else { own.retries },
+    };
+    (merged != Healthcheck::default()).then_some(merged)
+}
+
+/// The annotations keep the client's own spelling of some settings, as JSON, for `inspect`.
+fn standalone(request: &Request, exposed: &BTreeSet<String>) -> StandaloneSpec {
+    let host = &request.host_config;
+    let exposed: BTreeMap<_, _> = exposed.iter().map(|port| (port, json!({}))).collect();
+    let notes = [
+        ("Config.Image", json!(request.image)),
+        ("Config.ExposedPorts", json!(exposed)),
+        ("Config.AttachStdin", json!(request.attach_stdin)),
+        ("Config.AttachStdout", json!(request.attach_stdout)),
+        ("Config.AttachStderr", json!(request.attach_stderr)),
+        ("Config.NetworkDisabled", json!(request.network_disabled)),
+        ("Config.Healthcheck.Test", json!(request.healthcheck.as_ref().map(|it| &it.test))),
+        ("HostConfig.Binds", json!(host.binds)),
+        ("HostConfig.Mounts", json!(host.mounts)),
+        ("HostConfig.Tmpfs", json!(host.tmpfs)),
+        ("HostConfig.VolumesFrom", json!(host.volumes_from)),
+        ("HostConfig.NetworkMode", json!(host.network_mode)),
+        ("HostConfig.PublishAllPorts", json!(host.publish_all_ports)),
+        (
+            "HostConfig.SecurityOpt",
+            json!(host.security_opt.iter().filter(|it| it.len() < 100).collect::<Vec<_>>()),
+        ),
+        (host::RESTART_NAME, json!(host.restart_policy.name)),
+    ];
+    let notes = notes.into_iter().filter(|(_, value)| {
+        crate::body::is_set(value) || value.as_object().is_some_and(|it| !it.is_empty())
+    });
+    StandaloneSpec {
+        input: match (request.open_stdin, request.stdin_once) {
+            (false, _) => Input::Closed,
+            (true, false) => Input::Open,
+            (true, true) => Input::Once,
+        },
+        auto_remove: host.auto_remove,
+        annotations: notes.map(|(key, value)| (key.to_owned(), value.to_string())).collect(),
+        ..StandaloneSpec::default()
+    }
+}

@@ -1,0 +1,186 @@
+//! Reads `HostConfig`: isolation, mounts, ports, limits and the restart policy. Pure.
+
+use std::collections::BTreeSet;
+
+use swarm_manifest::docker::templates::literal;
+use swarm_manifest::docker::{capability, mounts};
+use swarm_model::container::{ContainerSpec, DeviceMapping, Dns, HostEntry, Seccomp};
+use swarm_model::mount::{Mount, MountSource};
+use swarm_model::port::{ANY, Port, PublishMode};
+use swarm_model::resources::ResourceRequirements;
+use swarm_model::restart::{RestartCondition, RestartPolicy};
+use swarm_model::units::{Bytes, MilliCpu};
+
+use super::request::{Binding, Host, Restart};
+use crate::error::Error;
+use crate::spec;
+
+/// The annotation with the client's name for the restart policy.
+pub(super) const RESTART_NAME: &str = "HostConfig.RestartPolicy.Name";
+/// The period of CPU quotas in microseconds, if the client names none.
+const CPU_PERIOD: u64 = 100_000;
+
+/// Sets the isolation and the mounts of a container. As in Docker, its programs may gain privileges by default.
+pub(super) fn isolate(
+    container: &mut ContainerSpec,
+    host: &Host,
+    warnings: &mut Vec<String>,
+) -> Result<(), Error> {
+    container.new_privileges = true;
+    for option in &host.security_opt {
+        match option.split_once(['=', ':']).unwrap_or((option, "true")) {
+            ("no-new-privileges", value @ ("true" | "false")) => {
+                container.new_privileges = value == "false"
+            }
+            ("seccomp", "unconfined") => container.seccomp = Some(Seccomp::Unconfined {}),
+            ("seccomp", "builtin") => container.seccomp = None,
+            ("seccomp", profile) => container.seccomp = Some(Seccomp::Profile(profile.to_owned())),
+            ("apparmor" | "label" | "systempaths", _) => {
+                warnings
+                    .push(format!("SecurityOpt {option} has no effect: swarm has no such setting"));
+            }
+            _ => return Err(Error::invalid(format!("invalid --security-opt: \"{option}\""))),
+        }
+    }
+    if host.memory_swappiness > 0 {
+        warnings.push("MemorySwappiness has no effect: swarm has no such setting".to_owned());
+    }
+    let is_usual = matches!(&*host.log_config.driver, "" | "json-file" | "local");
+    if !is_usual || !host.log_config.config.is_empty() {
+        warnings.push(
+            "LogConfig has no effect: the node keeps the last 30 MiB of output for `logs`"
+                .to_owned(),
+        );
+    }
+    container.init = host.init;
+    container.privileged = host.privileged;
+    container.read_only = host.readonly_rootfs;
+    container.capability_add = host.cap_add.iter().map(|it| capability(it)).collect();
+    container.capability_drop = host.cap_drop.iter().map(|it| capability(it)).collect();
+    container.sysctls.clone_from(&host.sysctls);
+    container.ulimits = host.ulimits.iter().cloned().map(spec::ulimit).collect();
+    container.shm_size = (host.shm_size > 0).then_some(Bytes(host.shm_size));
+    let devices = host.devices.iter().map(|device| DeviceMapping {
+        path: device.path_on_host.clone(),
+        target: spec::filled(&device.path_in_container)
+            .unwrap_or_else(|| device.path_on_host.clone()),
+        permissions: spec::filled(&device.cgroup_permissions).unwrap_or_else(|| "rwm".to_owned()),
+    });
+    container.devices = devices.collect();
+    let no_address = |text: &String| Error::invalid(format!("\"{text}\" has no valid address"));
+    for text in &host.extra_hosts {
+        let (name, address) = text.split_once(['=', ':']).unwrap_or((text, ""));
+        container.hosts.push(HostEntry::new(name, address).map_err(|_text| no_address(text))?);
+    }
+    let servers = host.dns.iter().map(|text| text.parse().map_err(|_text| no_address(text)));
+    let servers = servers.collect::<Result<_, _>>()?;
+    let dns = Dns { servers, search: host.dns_search.clone(), options: host.dns_options.clone() };
+    container.dns = (dns != Dns::default()).then_some(dns);
+    container.program.mounts = mounted(host)?;
+    Ok(())
+}
+
+fn mounted(host: &Host) -> Result<Vec<Mount>, Error> {
+    let mut all = host.mounts.iter().map(spec::mount).collect::<Result<Vec<_>, _>>()?;
+    for mount in &mut all {
+        if let MountSource::Tmpfs(tmpfs) = &mut mount.source {
+            tmpfs.no_exec = true;
+        }
+    }
+    for text in &host.binds {
+        let refused = |reason| Error::invalid(format!("volume {text}: {reason}"));
+        let mut mount = mounts::volume(text).map_err(refused)?;
+        if let MountSource::Bind(bind) = &mut mount.source {
+            // Docker creates missing directories, but a socket cannot be created.
+            bind.create = !bind.path.ends_with(".sock");
+            bind.path = literal(&bind.path);
+        }
+        all.push(mount);
+    }
+    for (target, options) in &host.tmpfs {
+        let mount = mounts::tmpfs(&format!("{target}:noexec,{options}"));
+        all.push(mount.map_err(|reason| Error::invalid(format!("tmpfs {target}: {reason}")))?);
+    }
+    Ok(all)
+}
+
+/// A port like `80` as `80/tcp`.
+pub(super) fn with_protocol(port: &str) -> String {
+    if port.contains('/') { port.to_owned() } else { format!("{port}/tcp") }
+}
+
+/// The published ports.
+pub(super) fn ports(host: &Host, exposed: &BTreeSet<String>) -> Result<Vec<Port>, Error> {
+    let any = Binding::default();
+    let given = host
+        .port_bindings
+        .iter()
+        .flat_map(|(port, all)| all.iter().map(move |it| (with_protocol(port), it)));
+    let mut wanted: Vec<_> = given.collect();
+    let is_open =
+        |port: &&String| host.publish_all_ports && wanted.iter().all(|(own, _)| own != *port);
+    let others: Vec<_> = exposed.iter().filter(is_open).map(|port| (port.clone(), &any)).collect();
+    wanted.extend(others);
+    let mut ports = Vec::new();
+    for (port, Binding { host_ip, host_port }) in wanted {
+        let refused = |reason: &str| Error::invalid(format!("port {port}: {reason}"));
+        // Publishing it at all addresses instead would open it to the network.
+        if !matches!(host_ip.as_str(), "" | "0.0.0.0" | "::") {
+            return Err(refused(&format!(
+                "nodes publish ports at all their addresses, not at {host_ip} alone"
+            )));
+        }
+        let (target, protocol) = port.split_once('/').unwrap_or_default();
+        let number = |text: &str| {
+            text.parse().map_err(|_text| refused(&format!("\"{text}\" is not one port number")))
+        };
+        let port = Port {
+            protocol: protocol.parse().map_err(|_word| refused("the protocols are tcp and udp"))?,
+            target: number(target)?,
+            published: if host_port.is_empty() { ANY } else { number(host_port)? },
+            mode: PublishMode::Host,
+        };
+        if !ports.contains(&port) {
+            ports.push(port);
+        }
+    }
+    Ok(ports)
+}
+
+/// Sets the limits that `host` has.
+pub(super) fn limit(resources: &mut ResourceRequirements, host: &Host) {
+    let period = if host.cpu_period == 0 { CPU_PERIOD } else { host.cpu_period };
+    let quota =
+        u64::try_from(host.cpu_quota).unwrap_or_default().saturating_mul(1000).div_ceil(period);
+    let cpu = [spec::milli_cpus(host.nano_cpus), quota].into_iter().find(|milli| *milli > 0);
+    let limits = &mut resources.limits;
+    limits.cpu = cpu.map(MilliCpu).or(limits.cpu);
+    limits.memory = (host.memory > 0).then_some(Bytes(host.memory)).or(limits.memory);
+    if host.pids_limit != 0 {
+        limits.pids = u64::try_from(host.pids_limit).ok();
+    }
+    if host.memory_reservation > 0 {
+        resources.reservations.memory = Bytes(host.memory_reservation);
+    }
+}
+
+/// The restart policy. A container that a user has stopped stays stopped, so `always` is `unless-stopped`.
+pub(super) fn restart_policy(wanted: &Restart) -> Result<RestartPolicy, Error> {
+    let condition = match wanted.name.as_str() {
+        "" | "no" => RestartCondition::None,
+        "on-failure" => RestartCondition::OnFailure,
+        "always" | "unless-stopped" => RestartCondition::Any,
+        other => {
+            return Err(Error::invalid(format!(
+                "invalid restart policy: unknown policy '{other}'"
+            )));
+        }
+    };
+    let max_attempts = Some(wanted.maximum_retry_count).filter(|count| *count > 0);
+    if max_attempts.is_some() && condition != RestartCondition::OnFailure {
+        return Err(Error::invalid(
+            "invalid restart policy: maximum retry count can only be used with 'on-failure'",
+        ));
+    }
+    Ok(RestartPolicy { condition, max_attempts, ..RestartPolicy::default() })
+}

@@ -1,0 +1,111 @@
+//! Starts, stops and removes containers, and waits for them.
+
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use serde_json::json;
+use swarm_model::runtime::Signal;
+use swarm_node::api::types::{ContainerEnd, ContainerEntry};
+
+use super::given::grace_ms;
+use super::{find, missing, route, running};
+use crate::call::Call;
+use crate::error::Error;
+use crate::lines::{failure, translated};
+use crate::node::{Node, Pairs, path};
+use crate::reply::{self, Reply};
+use crate::volumes::ANONYMOUS;
+
+/// Reasons for a failed start, and the words from which Docker's client makes the exit codes 127 and 126.
+const EXIT_WORDS: [(&str, &str); 2] = [
+    ("is not in the image", "executable file not found"),
+    ("cannot be executed", "permission denied"),
+];
+
+/// Posts an action. The status says whether it has changed anything.
+async fn act(call: &Call, container: &str, action: &str, query: Pairs<'_>) -> Result<Reply, Error> {
+    let done = call.node.post::<bool>(&route(container, action), query, &()).await;
+    let is_changed = done.map_err(missing(container)).map_err(|mut error| {
+        let words = EXIT_WORDS.iter().find(|(own, _)| error.message.contains(own));
+        error.message.extend(words.map(|(_, words)| format!(" ({words})")));
+        error
+    })?;
+    Ok(reply::empty(if is_changed { StatusCode::NO_CONTENT } else { StatusCode::NOT_MODIFIED }))
+}
+
+/// Starts a container.
+pub(crate) async fn start(call: &Call, container: &str) -> Result<Reply, Error> {
+    act(call, container, "start", &[]).await
+}
+
+/// Stops a container, and with `again` starts it.
+pub(crate) async fn stop(call: &Call, container: &str, again: bool) -> Result<Reply, Error> {
+    let seconds = call.query.text("t").map(str::parse::<i64>).transpose();
+    let seconds = seconds.map_err(|_text| Error::invalid("the parameter t is not a number"))?;
+    let grace = seconds.map(|seconds| grace_ms(seconds).to_string()).unwrap_or_default();
+    let mut query =
+        vec![("grace-ms", &*grace), ("signal", call.query.text("signal").unwrap_or_default())];
+    query.extend(again.then_some(("restart", "true")));
+    act(call, container, if again { "start" } else { "stop" }, &query).await
+}
+
+/// Sends a signal. After SIGKILL, a standalone container is not restarted.
+pub(crate) async fn kill(call: &Call, container: &str) -> Result<Reply, Error> {
+    let signal = call.query.text("signal").unwrap_or("KILL");
+    let entry = find(&call.node, container).await?;
+    if !entry.state.is_active() {
+        running(&entry)?;
+    }
+    let stops = signal.parse() == Ok(Signal::KILL) && entry.task_template.standalone().is_some();
+    act(call, &entry.id, if stops { "stop" } else { "signal" }, &[("signal", signal)]).await?;
+    Ok(reply::empty(StatusCode::NO_CONTENT))
+}
+
+/// Removes a container, and on request its anonymous volumes.
+pub(crate) async fn remove(call: &Call, container: &str) -> Result<Reply, Error> {
+    if call.query.flag("link") {
+        return Err(Error::unsupported(
+            "a link",
+            ": containers in one network find each other by name",
+        ));
+    }
+    let entry = find(&call.node, container).await?;
+    let force = call.query.flag("force").to_string();
+    call.node
+        .delete(&route(&entry.id, ""), &[("force", &force)])
+        .await
+        .map_err(missing(container))?;
+    if call.query.flag("v") {
+        remove_volumes(&call.node, &entry).await?;
+    }
+    Ok(reply::empty(StatusCode::NO_CONTENT))
+}
+
+async fn remove_volumes(node: &Node, entry: &ContainerEntry) -> Result<(), Error> {
+    let program = entry.task_template.runtime.program();
+    let volumes: Vec<_> =
+        program.volumes().filter(|it| it.labels.contains_key(ANONYMOUS)).collect();
+    for volume in volumes {
+        let target = path("volumes", &volume.name);
+        match node.delete(&target, &[]).await {
+            // Another container has it, too.
+            Err(error) if error.code == "in_use" || error.is_not_found() => {}
+            other => other?,
+        }
+    }
+    Ok(())
+}
+
+/// Waits for the end of a container. Clients start it when they have the head of this answer.
+pub(crate) async fn wait(call: &Call, container: &str) -> Result<Reply, Error> {
+    let query = [("condition", call.query.text("condition").unwrap_or_default())];
+    let answer = call.node.send(Method::GET, &route(container, "wait"), &query, Bytes::new()).await;
+    let end = translated(answer.map_err(missing(container))?.into_body(), |line, out| {
+        let Some(line) = line else { return };
+        let shown = match serde_json::from_slice::<ContainerEnd>(line) {
+            Ok(end) => json!({ "StatusCode": end.exit_code }),
+            Err(_no_end) => json!({ "StatusCode": 125, "Error": { "Message": failure(line) } }),
+        };
+        out.extend_from_slice(format!("{shown}\n").as_bytes());
+    });
+    Ok(reply::stream("application/json", end))
+}

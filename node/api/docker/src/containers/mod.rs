@@ -1,0 +1,61 @@
+//! `/containers`: the standalone containers of this node, and those of its tasks.
+//!
+//! `request` has the body of `create`, `given` makes a task template of it, and `shown` and `details` are the
+//! other direction.
+
+pub(crate) mod archive;
+pub(crate) mod create;
+mod details;
+mod given;
+mod host;
+pub(crate) mod life;
+pub(crate) mod list;
+mod request;
+pub(crate) mod shown;
+pub(crate) mod streams;
+#[cfg(test)]
+mod tests;
+pub(crate) mod update;
+pub(crate) mod usage;
+
+use swarm_model::id::TaskId;
+use swarm_node::api::types::{ContainerEntry, ContainerState};
+
+use super::error::Error;
+use super::node::{Node, path};
+
+/// The native path of a container, or of one of its routes.
+pub(crate) fn route(container: &str, action: &str) -> String {
+    let slash = if action.is_empty() { "" } else { "/" };
+    format!("{}{slash}{action}", path("containers", container))
+}
+
+/// Gives the error about a missing container the words that clients look for.
+pub(crate) fn missing(container: &str) -> impl Fn(Error) -> Error {
+    move |error| match error.is_not_found() {
+        true => Error::not_found(format!("No such container: {container}")),
+        false => error,
+    }
+}
+
+/// Reads a container.
+///
+/// # Errors
+/// When this node has none with this name or id.
+pub(crate) async fn find(node: &Node, container: &str) -> Result<ContainerEntry, Error> {
+    node.get(&route(container, ""), &[]).await.map_err(missing(container))
+}
+
+/// The task of a running container.
+///
+/// # Errors
+/// When it does not run.
+pub(crate) fn running(entry: &ContainerEntry) -> Result<TaskId, Error> {
+    let task = entry.task.filter(|_task| entry.state == ContainerState::Running);
+    task.ok_or_else(|| Error::conflict(format!("container {} is not running", entry.id)))
+}
+
+/// Whether the program of a container has a terminal.
+fn has_terminal(entry: &ContainerEntry) -> bool {
+    entry.task_template.runtime.container().is_some_and(|container| container.tty)
+}

@@ -1,0 +1,193 @@
+//! A container in Docker's form for lists, and the parts that `details` shares with it. Pure.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use swarm_manifest::docker::templates::plain;
+use swarm_model::container::{ContainerSpec, Network};
+use swarm_model::mount::{Mount, MountSource, Propagation};
+use swarm_model::port::Port;
+use swarm_model::probe::HealthState;
+use swarm_model::units::Timestamp;
+use swarm_node::api::types::{ContainerEntry, ContainerState};
+
+/// The units in which ages are shown, with their seconds.
+const UNITS: [(&str, u64); 3] = [("days", 86_400), ("hours", 3600), ("minutes", 60)];
+
+pub(super) fn container(entry: &ContainerEntry) -> ContainerSpec {
+    entry.task_template.runtime.container().cloned().unwrap_or_default()
+}
+
+/// The state in Docker's words.
+pub(crate) fn state(entry: &ContainerEntry) -> &'static str {
+    match entry.state {
+        ContainerState::Created | ContainerState::Starting => "created",
+        ContainerState::Running => "running",
+        ContainerState::Restarting => "restarting",
+        ContainerState::Exited => "exited",
+    }
+}
+
+/// The health of a running container with a check.
+pub(super) fn health(entry: &ContainerEntry) -> Option<&'static str> {
+    let health = entry.status.as_ref()?.health.as_ref();
+    match health.filter(|_health| entry.state == ContainerState::Running)?.status {
+        HealthState::None => None,
+        HealthState::Starting => Some("starting"),
+        HealthState::Healthy => Some("healthy"),
+        HealthState::Unhealthy => Some("unhealthy"),
+    }
+}
+
+/// A duration in its largest unit with at least two, like `90 seconds`.
+fn age(age: Duration) -> String {
+    let seconds = age.as_secs();
+    let (unit, length) =
+        UNITS.iter().find(|(_, length)| seconds >= 2 * length).unwrap_or(&("seconds", 1));
+    match seconds {
+        0 => "Less than a second".to_owned(),
+        1 => "1 second".to_owned(),
+        _ => format!("{} {unit}", seconds / length),
+    }
+}
+
+fn status(entry: &ContainerEntry, now: Timestamp) -> String {
+    let since = age(now.since(entry.status.as_ref().map_or(now, |status| status.since)));
+    match (entry.state, health(entry)) {
+        (ContainerState::Created | ContainerState::Starting, _) => "Created".to_owned(),
+        (ContainerState::Running, None) => format!("Up {since}"),
+        (ContainerState::Running, Some("starting")) => format!("Up {since} (health: starting)"),
+        (ContainerState::Running, Some(health)) => format!("Up {since} ({health})"),
+        (ContainerState::Restarting, _) => format!("Restarting ({}) {since} ago", entry.exit_code),
+        (ContainerState::Exited, _) => format!("Exited ({}) {since} ago", entry.exit_code),
+    }
+}
+
+/// Its labels. Those of a task include the ones by which programs recognise containers of services.
+pub(crate) fn labels(entry: &ContainerEntry) -> BTreeMap<String, String> {
+    let ContainerSpec { mut labels, standalone, .. } = container(entry);
+    let of_task = [
+        ("node.id", entry.node.to_string()),
+        ("service.id", entry.service.to_string()),
+        ("service.name", entry.service_name.clone()),
+        ("task", String::new()),
+        ("task.id", entry.id.clone()),
+        ("task.name", entry.name.clone()),
+    ];
+    let of_task = of_task.into_iter().filter(|_label| standalone.is_none());
+    labels.extend(of_task.map(|(key, value)| (format!("com.docker.swarm.{key}"), value)));
+    labels
+}
+
+/// A setting as the client has written it.
+pub(super) fn note(entry: &ContainerEntry, key: &str) -> Option<Value> {
+    serde_json::from_str(entry.task_template.standalone()?.annotations.get(key)?).ok()
+}
+
+/// The name and the id of its image.
+pub(crate) fn image(entry: &ContainerEntry) -> (String, String) {
+    let pinned = container(entry).image;
+    let (name, id) = pinned.split_once('@').unwrap_or((&pinned, ""));
+    let given = note(entry, "Config.Image");
+    (given.as_ref().and_then(Value::as_str).unwrap_or(name).to_owned(), id.to_owned())
+}
+
+pub(super) fn words(words: &[String]) -> Vec<String> {
+    words.iter().map(|word| plain(word)).collect()
+}
+
+pub(super) fn command(container: &ContainerSpec) -> Vec<String> {
+    [words(container.entrypoint.as_deref().unwrap_or_default()), words(&container.program.command)]
+        .concat()
+}
+
+/// The ports at which it answers now.
+pub(super) fn published(entry: &ContainerEntry) -> &[Port] {
+    match entry.status.as_ref().filter(|_status| entry.state == ContainerState::Running) {
+        None => &[],
+        Some(status) if status.ports.is_empty() => &entry.task_template.ports,
+        Some(status) => &status.ports,
+    }
+}
+
+/// Its networks by their names.
+pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
+    let container = container(entry);
+    let endpoint = |name: &str, id: String, aliases: Value| {
+        let address = entry.addresses.get(name).map(ToString::to_string).unwrap_or_default();
+        let endpoint = json!({
+            "NetworkID": id,
+            "EndpointID": "",
+            "IPAddress": address,
+            "IPPrefixLen": if address.is_empty() { 0 } else { 32 },
+            "Gateway": "", "MacAddress": "", "Aliases": aliases, "IPAMConfig": null, "Links": null,
+        });
+        (name.to_owned(), endpoint)
+    };
+    let joined = &container.program.networks;
+    match container.network {
+        Some(Network::None) => [endpoint("none", "none".to_owned(), Value::Null)].into(),
+        _ if joined.is_empty() => [endpoint("host", "host".to_owned(), Value::Null)].into(),
+        _ => joined
+            .iter()
+            .map(|it| {
+                endpoint(
+                    &it.name,
+                    it.network.to_string(),
+                    json!(Some(&it.aliases).filter(|all| !all.is_empty())),
+                )
+            })
+            .collect(),
+    }
+}
+
+pub(super) fn network_mode(entry: &ContainerEntry) -> Value {
+    note(entry, "HostConfig.NetworkMode").unwrap_or_else(|| json!(networks(entry).keys().next()))
+}
+
+pub(super) fn mount(mount: &Mount) -> Value {
+    let propagation = match &mount.source {
+        MountSource::Bind(bind) => json!(bind.propagation.unwrap_or(Propagation::Rprivate)),
+        MountSource::Volume(_) | MountSource::Tmpfs(_) => json!(""),
+    };
+    let (kind, name, source, read_only) = match &mount.source {
+        MountSource::Bind(bind) => ("bind", "", plain(&bind.path), bind.read_only),
+        MountSource::Volume(volume) => ("volume", &*volume.name, String::new(), volume.read_only),
+        MountSource::Tmpfs(_) => ("tmpfs", "", String::new(), false),
+    };
+    json!({
+        "Type": kind, "Name": name, "Source": source, "Destination": mount.target, "RW": !read_only,
+        "Mode": if read_only { "ro" } else { "rw" },
+        "Driver": if kind == "volume" { "local" } else { "" },
+        "Propagation": propagation,
+    })
+}
+
+/// The form for lists.
+pub(crate) fn short(entry: &ContainerEntry, now: Timestamp) -> Value {
+    let (container, (image, image_id)) = (container(entry), image(entry));
+    let port = |port: &Port| {
+        json!({
+            "IP": "0.0.0.0",
+            "PrivatePort": port.target,
+            "PublicPort": port.published,
+            "Type": port.protocol,
+        })
+    };
+    json!({
+        "Id": entry.id,
+        "Names": [format!("/{}", entry.name)],
+        "Image": image,
+        "ImageID": image_id,
+        "Command": command(&container).join(" "),
+        "Created": entry.created_at.as_millis() / 1000,
+        "Ports": published(entry).iter().map(port).collect::<Vec<_>>(),
+        "Labels": labels(entry),
+        "State": state(entry),
+        "Status": status(entry, now),
+        "HostConfig": { "NetworkMode": network_mode(entry) },
+        "NetworkSettings": { "Networks": networks(entry) },
+        "Mounts": container.program.mounts.iter().map(mount).collect::<Vec<_>>(),
+    })
+}

@@ -1,0 +1,76 @@
+//! The output and the input of a container's own program.
+
+use futures::{StreamExt as _, future, stream};
+use http::StatusCode;
+use http_body_util::BodyExt as _;
+use serde_json::Value;
+use swarm_node::api::types::ContainerEntry;
+use swarm_runtime::chunk::{Chunk, Size};
+use tokio::sync::watch;
+
+use super::{find, has_terminal, route, running};
+use crate::call::Call;
+use crate::detach::DetachKeys;
+use crate::error::Error;
+use crate::logs::{self, Source};
+use crate::reply::{self, Reply};
+use crate::session::{self, Feed, Streams};
+
+/// How long the session of a resize stays open.
+const LINGER: std::time::Duration = std::time::Duration::from_secs(1);
+
+async fn logs_of(call: &Call, entry: &ContainerEntry) -> Result<Reply, Error> {
+    let source = Source {
+        path: route(&entry.id, "logs"),
+        service: entry.service,
+        has_terminal: has_terminal(entry),
+    };
+    logs::stream(call, source).await
+}
+
+/// Streams the log of a container.
+pub(crate) async fn logs(call: &Call, container: &str) -> Result<Reply, Error> {
+    logs_of(call, &find(&call.node, container).await?).await
+}
+
+/// Connects a client with the program of a container. Clients do this before they start it.
+pub(crate) async fn attach(call: &mut Call, container: &str) -> Result<Reply, Error> {
+    let entry = find(&call.node, container).await?;
+    let [stdin, stdout, stderr, past, live] =
+        ["stdin", "stdout", "stderr", "logs", "stream"].map(|name| call.query.flag(name));
+    let has_terminal = has_terminal(&entry);
+    let streams = Streams { stdin, stdout, stderr, has_terminal, has_frames: !has_terminal };
+    let (mut input, mut output) = (None, stream::empty().boxed());
+    if live {
+        let keys = DetachKeys::parse(call.query.text("detachKeys").unwrap_or_default())?;
+        let session = session::open(&call.node, &route(&entry.id, "attach"), &Value::Null).await?;
+        let sizes = watch::channel(Size::default()).1;
+        input = Some(Feed { to: session.0, sizes, keys, outlasts_client: false });
+        output = streams.output(session.1, Box::new(drop));
+    }
+    if past && (stdout || stderr) && entry.task.is_some() {
+        let lines = logs_of(call, &entry).await?.into_body().into_data_stream();
+        output = lines.filter_map(|piece| future::ready(piece.ok())).chain(output).boxed();
+    }
+    Ok(streams.connect(call, input, output))
+}
+
+/// Changes the size of a container's terminal.
+pub(crate) async fn resize(call: &Call, container: &str) -> Result<Reply, Error> {
+    let (size, entry) = (call.query.size()?, find(&call.node, container).await?);
+    running(&entry)?;
+    let (mut input, mut output) =
+        session::open(&call.node, &route(&entry.id, "attach"), &Value::Null).await?;
+    let sent = input.send(&Chunk::Resize(size)).await;
+    sent.map_err(|error| Error::internal(error.to_string()))?;
+    // Nothing confirms it, and a session that ends at once may end before its chunk is delivered.
+    let linger =
+        async move { while !matches!(session::next(&mut output).await, Chunk::Ended(_)) {} };
+    call.node.0.spawn(
+        "docker resize",
+        Box::pin(async move {
+            let _late = tokio::time::timeout(LINGER, linger).await;
+        }),
+    );
+    Ok(reply::empty(StatusCode::OK))
+}

@@ -1,0 +1,227 @@
+//! `/events`: the changes of the cluster's objects, and what happens to this node's standalone containers.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use http::Method;
+use serde_json::{Value, json};
+use swarm_node::api::BodyError;
+use swarm_node::api::types::{ContainerEntry, EventEntry, Info};
+
+use super::call::Call;
+use super::containers::{self, shown};
+use super::error::Error;
+use super::filters::Filters;
+use super::lines::translated;
+use super::logs::moment;
+use super::node::Node;
+use super::reply::{self, Reply};
+
+const FILTERS: [&str; 12] = [
+    "config",
+    "container",
+    "event",
+    "image",
+    "label",
+    "network",
+    "node",
+    "scope",
+    "secret",
+    "service",
+    "type",
+    "volume",
+];
+/// Maximum number of containers whose labels one stream remembers.
+const LABELLED_MAX: usize = 4096;
+
+type Texts = BTreeMap<String, String>;
+
+/// An event in Docker's terms.
+#[derive(Debug, PartialEq, Eq)]
+struct Event {
+    kind: String,
+    action: String,
+    id: String,
+    attributes: Texts,
+}
+
+/// Docker's events for a native one, as node `here` has them.
+fn translate(event: &EventEntry, here: &str) -> Vec<Event> {
+    let attribute = |name: &str| event.attributes.get(name).cloned();
+    let made = |kind: &str, action: &str, id: &str, name: &str| Event {
+        kind: kind.to_owned(),
+        action: action.to_owned(),
+        id: id.to_owned(),
+        attributes: [("name".to_owned(), name.to_owned())]
+            .into_iter()
+            .chain(attribute("image").map(|it| ("image".to_owned(), it)))
+            .collect(),
+    };
+    let (kind, action, name) = (event.kind.as_str(), event.action.as_str(), &event.name);
+    match (kind, action, attribute("container_on")) {
+        (_, _, Some(node)) if node != here => Vec::new(),
+        ("service", "create", Some(_)) => vec![made("container", "create", &event.id, name)],
+        ("service", "remove", Some(_)) => vec![made("container", "destroy", &event.id, name)],
+        ("task", _, Some(_)) => {
+            let (id, name) = (
+                attribute("service").unwrap_or_default(),
+                name.rsplit_once(".run").map_or("", |it| it.0),
+            );
+            let started = attribute("started").map(|_true| made("container", "start", &id, name));
+            let health = attribute("health")
+                .map(|it| made("container", &format!("health_status: {it}"), &id, name));
+            let died = attribute("exit_code").map(|code| {
+                let mut died = made("container", "die", &id, name);
+                died.attributes.insert("exitCode".to_owned(), code);
+                died
+            });
+            started.into_iter().chain(health).chain(died).collect()
+        }
+        ("volume" | "network", _, None) => {
+            let id = if kind == "volume" { name } else { &event.id };
+            vec![made(kind, if action == "remove" { "destroy" } else { action }, id, name)]
+        }
+        ("service" | "node" | "secret" | "config", _, None) => {
+            vec![made(kind, action, &event.id, name)]
+        }
+        _ => Vec::new(),
+    }
+}
+
+impl Event {
+    fn scope(&self) -> &'static str {
+        if self.kind == "container" { "local" } else { "swarm" }
+    }
+
+    fn meets(&self, key: &str, value: &str) -> bool {
+        let attribute = |name: &str| self.attributes.get(name).map_or("", String::as_str);
+        match key {
+            "type" => self.kind == value,
+            "scope" => self.scope() == value,
+            "event" => self.action == value || self.action.split(':').next() == Some(value),
+            "label" => Filters::has_label(&self.attributes, value),
+            "image" => attribute("image")
+                .strip_prefix(value)
+                .is_some_and(|tag| tag.is_empty() || tag.starts_with(':')),
+            kind => self.kind == kind && (self.id.starts_with(value) || attribute("name") == value),
+        }
+    }
+
+    fn shown(&self, millis: u64) -> Value {
+        let mut shown = json!({
+            "Type": self.kind,
+            "Action": self.action,
+            "Actor": { "ID": self.id, "Attributes": self.attributes },
+            "scope": self.scope(),
+            "time": millis / 1000,
+            "timeNano": millis.saturating_mul(1_000_000),
+        });
+        if self.kind == "container" {
+            // Earlier versions have only these.
+            (shown["status"], shown["id"], shown["from"]) =
+                (json!(self.action), json!(self.id), json!(self.attributes.get("image")));
+        }
+        shown
+    }
+}
+
+/// One stream of events.
+struct Feed {
+    node: Node,
+    here: String,
+    filters: Filters,
+    /// The labels of containers, which their events have even after their removal.
+    labels: BTreeMap<String, Texts>,
+}
+
+impl Feed {
+    async fn lines(&mut self, native: &[u8]) -> Bytes {
+        let mut out = String::new();
+        for line in native.split(|byte| *byte == b'\n') {
+            let Ok(entry) = serde_json::from_slice::<EventEntry>(line) else { continue };
+            for mut event in translate(&entry, &self.here) {
+                if event.kind == "container" {
+                    self.label(&mut event).await;
+                }
+                if self.filters.all(&|key, value| event.meets(key, value)) {
+                    out.push_str(&format!("{}\n", event.shown(entry.time.as_millis())));
+                }
+            }
+        }
+        out.into()
+    }
+
+    async fn label(&mut self, event: &mut Event) {
+        let labels = match self.labels.remove(&event.id) {
+            Some(known) => known,
+            None => containers::find(&self.node, &event.id)
+                .await
+                .map(|it| shown::labels(&it))
+                .unwrap_or_default(),
+        };
+        event.attributes =
+            labels.clone().into_iter().chain(std::mem::take(&mut event.attributes)).collect();
+        if event.action != "destroy" && self.labels.len() < LABELLED_MAX {
+            self.labels.insert(event.id.clone(), labels);
+        }
+    }
+}
+
+/// Streams events.
+pub(crate) async fn stream(call: &Call) -> Result<Reply, Error> {
+    let (node, filters) = (call.node.clone(), Filters::of(&call.query)?);
+    filters.allow(&FILTERS)?;
+    let [since, until] = ["since", "until"].map(|name| moment(&call.query, name));
+    // `since=0` means all events.
+    let all = call.query.text("since").map(|_zero| "1970-01-01T00:00:00Z".to_owned());
+    let (since, until) = (since?.or(all).unwrap_or_default(), until?.unwrap_or_default());
+    let answer = node
+        .send(Method::GET, "/v1/events", &[("since", &since), ("until", &until)], Bytes::new())
+        .await?;
+    let here = node.get::<Info>("/v1/info", &[]).await?.node_id.to_string();
+    let known: Vec<ContainerEntry> = node.get("/v1/containers", &[]).await?;
+    let labels = known.iter().map(|entry| (entry.id.clone(), shown::labels(entry))).collect();
+    let native =
+        translated(answer.into_body(), |line, out| out.extend_from_slice(line.unwrap_or_default()))
+            .boxed();
+    let events = stream::unfold(
+        (native, Feed { node, here, filters, labels }),
+        |(mut native, mut feed)| async move {
+            let piece = native.next().await?.ok()?;
+            let lines = Box::pin(feed.lines(&piece)).await;
+            Some((Ok::<_, BodyError>(lines), (native, feed)))
+        },
+    );
+    Ok(reply::stream("application/json", events))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_program_starts_and_dies_on_its_own_node_only() {
+        let event = json!({
+            "Revision": 1, "Time": "2026-01-01T00:00:00Z", "Type": "task", "Action": "update",
+            "ID": "t", "Name": "web.run2.1",
+            "Attributes": {
+                "container_on": "a", "service": "s", "image": "app:1", "started": "true",
+                "exit_code": "3",
+            },
+        });
+        let event: EventEntry = serde_json::from_value(event).expect("is an event");
+        assert_eq!(translate(&event, "b"), []);
+        let [start, die] = &translate(&event, "a")[..] else { panic!("two events") };
+        assert!(
+            start.meets("event", "start")
+                && start.meets("container", "web")
+                && start.meets("image", "app")
+        );
+        assert!(
+            die.meets("label", "exitCode=3")
+                && die.meets("container", "s")
+                && !die.meets("service", "s")
+        );
+    }
+}

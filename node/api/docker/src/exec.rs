@@ -1,0 +1,124 @@
+//! `/containers/{id}/exec` and `/exec`: further programs in a running container.
+//!
+//! Docker's clients describe the program first, then start it on an upgraded connection, and finally ask for its
+//! exit code.
+
+use futures::{FutureExt as _, StreamExt as _};
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::json;
+use swarm_node::api::ExecSpec;
+use swarm_runtime::chunk::Size;
+use tokio::sync::watch;
+
+use super::call::Call;
+use super::containers;
+use super::detach::DetachKeys;
+use super::error::Error;
+use super::execs::{Config, Exec};
+use super::reply::{self, Reply};
+use super::session::{self, Feed, Streams};
+
+/// Describes a program for a container that runs.
+pub(crate) async fn create(call: &mut Call, container: &str) -> Result<Reply, Error> {
+    let config = call.body::<Config>().await?.value;
+    let entry = containers::find(&call.node, container).await?;
+    let task = containers::running(&entry)?;
+    if config.cmd.is_empty() {
+        return Err(Error::invalid("No exec command specified"));
+    }
+    if config.privileged {
+        return Err(Error::unsupported(
+            "exec --privileged",
+            ": programs have the rights of their container",
+        ));
+    }
+    let size = config.console_size.filter(|(rows, _)| *rows > 0);
+    let size = watch::Sender::new(
+        size.map_or_else(Size::default, |(rows, columns)| Size { rows, columns }),
+    );
+    let exec = Exec { container: entry.id, task, config, size, exit_code: None, is_started: false };
+    reply::json(StatusCode::CREATED, &json!({ "Id": call.execs.add(exec) }))
+}
+
+/// Shows whether a program runs, and its exit code.
+pub(crate) fn inspect(call: &Call, id: &str) -> Result<Reply, Error> {
+    let shown = call.execs.with(id, |exec| {
+        let config = &exec.config;
+        // A program is killed when its client is gone.
+        let killed = (exec.is_started && !exec.is_running()).then_some(137);
+        json!({
+            "ID": id,
+            "ContainerID": exec.container,
+            "Running": exec.is_running(),
+            "ExitCode": exec.exit_code.or(killed),
+            "Pid": 0,
+            "OpenStdin": config.attach_stdin,
+            "OpenStdout": config.attach_stdout,
+            "OpenStderr": config.attach_stderr,
+            "ProcessConfig": {
+                "tty": config.tty,
+                "user": config.user,
+                "privileged": false,
+                "entrypoint": config.cmd.first(),
+                "arguments": config.cmd.get(1..),
+            },
+        })
+    })?;
+    reply::ok(&shown)
+}
+
+/// Changes the size of a program's terminal.
+pub(crate) fn resize(call: &Call, id: &str) -> Result<Reply, Error> {
+    let size = call.query.size()?;
+    call.execs.with(id, |exec| exec.size.send_replace(size))?;
+    Ok(reply::empty(StatusCode::OK))
+}
+
+/// How a client starts a program.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Start {
+    detach: bool,
+    /// Whether it wants the output without frames.
+    tty: bool,
+}
+
+/// Starts a program, and connects it with the client.
+pub(crate) async fn start(call: &mut Call, id: &str) -> Result<Reply, Error> {
+    let Start { detach, tty } = call.body().await?.value;
+    let (was_started, task, config, sizes) = call.execs.with(id, |exec| {
+        let was_started = std::mem::replace(&mut exec.is_started, true);
+        (was_started, exec.task, exec.config.clone(), exec.size.subscribe())
+    })?;
+    if was_started {
+        return Err(Error::conflict(format!("exec {id} has already run")));
+    }
+    let keys = DetachKeys::parse(&config.detach_keys)?;
+    let streams = Streams {
+        stdin: config.attach_stdin && !detach,
+        stdout: config.attach_stdout,
+        stderr: config.attach_stderr,
+        has_terminal: config.tty,
+        has_frames: !tty,
+    };
+    let spec = ExecSpec {
+        command: config.cmd,
+        // A name alone is a variable that the client does not have either.
+        env: config.env.into_iter().filter(|text| text.contains('=')).collect(),
+        user: Some(config.user).filter(|user| !user.is_empty()),
+        work_dir: Some(config.working_dir).filter(|dir| !dir.is_empty()),
+        terminal: config.tty.then(|| *sizes.borrow()),
+        input: streams.stdin,
+    };
+    let (input, output) =
+        session::open(&call.node, &format!("/v1/tasks/{task}/exec"), &json!(spec)).await?;
+    let (execs, id, alive) = (call.execs.clone(), id.to_owned(), sizes.clone());
+    let ended = move |code| drop((execs.with(&id, |exec| exec.exit_code = Some(code)), alive));
+    let output = streams.output(output, Box::new(ended));
+    if detach {
+        call.node.0.spawn("docker exec", output.count().map(drop).boxed());
+        return Ok(reply::empty(StatusCode::OK));
+    }
+    Ok(streams.connect(call, Some(Feed { to: input, sizes, keys, outlasts_client: true }), output))
+}

@@ -1,0 +1,112 @@
+//! The programs that clients have described for running containers.
+//!
+//! This is the only state of the translator. Docker's API spreads one session over several requests, which an id
+//! connects. The ids end with the daemon, like the programs.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use serde::Deserialize;
+use swarm_model::id::TaskId;
+use swarm_runtime::chunk::Size;
+use tokio::sync::watch;
+
+use super::error::Error;
+
+/// Maximum number of programs that are known. It exceeds the number of sessions of a node.
+const KEPT: usize = 1024;
+
+/// What clients send.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(crate) struct Config {
+    pub(crate) attach_stdin: bool,
+    pub(crate) attach_stdout: bool,
+    pub(crate) attach_stderr: bool,
+    pub(crate) privileged: bool,
+    pub(crate) tty: bool,
+    pub(crate) console_size: Option<(u16, u16)>,
+    pub(crate) cmd: Vec<String>,
+    pub(crate) env: Vec<String>,
+    pub(crate) user: String,
+    pub(crate) detach_keys: String,
+    pub(crate) working_dir: String,
+}
+
+/// A program.
+#[derive(Debug)]
+pub(crate) struct Exec {
+    pub(crate) container: String,
+    pub(crate) task: TaskId,
+    pub(crate) config: Config,
+    /// The size of the client's terminal.
+    pub(crate) size: watch::Sender<Size>,
+    /// `None` until it has ended.
+    pub(crate) exit_code: Option<u8>,
+    pub(crate) is_started: bool,
+}
+
+impl Exec {
+    /// Whether its session lasts. The session holds the other end of `size`.
+    pub(crate) fn is_running(&self) -> bool {
+        self.exit_code.is_none() && !self.size.is_closed()
+    }
+}
+
+/// The programs with their ids, the oldest first.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Execs(Arc<Mutex<VecDeque<(String, Exec)>>>);
+
+impl Execs {
+    /// Adds a program, and returns its id. The oldest one that does not run may be forgotten.
+    pub(crate) fn add(&self, exec: Exec) -> String {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.len() >= KEPT {
+            let oldest = all.iter().position(|(_, exec)| !exec.is_running());
+            all.remove(oldest.unwrap_or_default());
+        }
+        let id = format!("{:032x}", rand::random::<u128>());
+        all.push_back((id.clone(), exec));
+        id
+    }
+
+    /// Reads or changes a program.
+    ///
+    /// # Errors
+    /// When there is none with this id.
+    pub(crate) fn with<T>(
+        &self,
+        id: &str,
+        change: impl FnOnce(&mut Exec) -> T,
+    ) -> Result<T, Error> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = all.iter_mut().rfind(|(own, _)| own == id).map(|(_, exec)| change(exec));
+        found.ok_or_else(|| Error::not_found(format!("No such exec instance: {id}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn exec() -> Exec {
+        Exec {
+            container: String::new(),
+            task: TaskId::from_raw(1),
+            config: Config::default(),
+            size: watch::Sender::new(Size::default()),
+            exit_code: None,
+            is_started: false,
+        }
+    }
+
+    #[test]
+    fn the_oldest_programs_are_forgotten_unless_they_run() {
+        let execs = Execs::default();
+        let [running, idle] = [execs.add(exec()), execs.add(exec())];
+        let _session = execs.with(&running, |exec| exec.size.subscribe());
+        (0..KEPT).for_each(|_| drop(execs.add(exec())));
+        assert!(execs.with(&idle, |_exec| ()).is_err_and(|error| error.is_not_found()));
+        assert_eq!(execs.with(&running, |exec| exec.is_running()), Ok(true));
+    }
+}

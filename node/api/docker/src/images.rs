@@ -1,0 +1,143 @@
+//! `/images`: the images of this node. `transfers` moves them.
+
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use serde_json::{Value, json};
+use swarm_node::api::types::{ImageDetails, ImageEntry, ImagesRemoved, TagRequest};
+
+use super::call::Call;
+use super::error::Error;
+use super::filters::Filters;
+use super::node::{Node, read};
+use super::reply::{self, Reply};
+
+/// Gives the error about a missing image the words that clients look for before they pull it.
+pub(crate) fn missing(name: &str) -> impl Fn(Error) -> Error {
+    move |error| match error.is_not_found() {
+        true => Error::not_found(format!("No such image: {name}")),
+        false => error,
+    }
+}
+
+/// Reads an image of this node.
+///
+/// # Errors
+/// When there is none with this name or id.
+pub(crate) async fn find(node: &Node, name: &str) -> Result<ImageDetails, Error> {
+    node.get("/v1/images/inspect", &[("name", name)]).await.map_err(missing(name))
+}
+
+/// The form for lists.
+pub(crate) fn shown(image: &ImageEntry) -> Value {
+    json!({
+        "Id": image.id,
+        "ParentId": "",
+        "RepoTags": image.repo_tags,
+        "RepoDigests": image.repo_digests,
+        "Created": image.created_at.map_or(0, |at| at.as_millis() / 1000),
+        "Size": image.size,
+        "SharedSize": -1,
+        "Labels": {},
+        "Containers": -1,
+    })
+}
+
+/// Lists images.
+pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
+    let mut filters = Filters::of(&call.query)?;
+    let labels = filters.take("label");
+    // Versions before 1.41 have a parameter for the name.
+    let filters = call.query.text("filter").map_or(filters, |name| Filters::one("reference", name));
+    let images: Vec<ImageEntry> =
+        call.node.get("/v1/images", &[("filters", &filters.to_text())]).await?;
+    let mut found = Vec::new();
+    for image in &images {
+        // An image may have been removed, or have no variant for this node.
+        let own = find(&call.node, &image.id).await.map(|it| it.config.labels).unwrap_or_default();
+        if labels.iter().all(|label| Filters::has_label(&own, label)) {
+            let mut shown = shown(image);
+            shown["Labels"] = json!(own);
+            found.push(shown);
+        }
+    }
+    found.sort_by_key(|image| std::cmp::Reverse(image["Created"].as_u64()));
+    reply::ok(&found)
+}
+
+/// Shows one image.
+pub(crate) async fn inspect(call: &Call, name: &str) -> Result<Reply, Error> {
+    let ImageDetails { image, config, layers } = find(&call.node, name).await?;
+    let own = format!("linux/{}", super::system::architecture());
+    let platform =
+        image.platforms.iter().find(|it| it.starts_with(&own)).or(image.platforms.first());
+    let mut platform = platform.map_or("", String::as_str).split('/');
+    let mut shown = json!({
+        "Cmd": null,
+        "Entrypoint": null,
+        "Env": null,
+        "Labels": null,
+        "Volumes": null,
+        "User": "",
+        "WorkingDir": "",
+    });
+    for (name, value) in json!(config).as_object().into_iter().flatten() {
+        shown[name] = value.clone();
+    }
+    reply::ok(&json!({
+        "Id": image.id,
+        "RepoTags": image.repo_tags,
+        "RepoDigests": image.repo_digests,
+        "Parent": "",
+        "Comment": "",
+        "Author": "",
+        "Created": image.created_at.unwrap_or_default(),
+        "Os": platform.next(),
+        "Architecture": platform.next(),
+        "Size": image.size,
+        "Config": shown,
+        "GraphDriver": { "Name": "swarm", "Data": null },
+        "RootFS": { "Type": "layers", "Layers": layers },
+        "Metadata": {},
+    }))
+}
+
+fn removals(removed: &ImagesRemoved) -> Vec<Value> {
+    let untagged = removed.untagged.iter().map(|name| json!({ "Untagged": name }));
+    untagged.chain(removed.deleted.iter().map(|id| json!({ "Deleted": id }))).collect()
+}
+
+/// Removes a name of an image, or the image. One that a container or service needs stays, also with `force`.
+pub(crate) async fn remove(call: &Call, name: &str) -> Result<Reply, Error> {
+    let answer =
+        call.node.send(Method::DELETE, "/v1/images", &[("name", name)], Bytes::new()).await;
+    reply::ok(&removals(&read(answer.map_err(missing(name))?).await?))
+}
+
+/// Removes unused images; by default only those without a name.
+pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
+    let mut filters = Filters::of(&call.query)?;
+    filters.allow(&["dangling"])?;
+    let all =
+        filters.take("dangling").iter().any(|it| matches!(it.as_str(), "false" | "0")).to_string();
+    let removed: ImagesRemoved = call.node.post("/v1/images/prune", &[("all", &all)], &()).await?;
+    reply::ok(
+        &json!({ "ImagesDeleted": removals(&removed), "SpaceReclaimed": removed.space_reclaimed }),
+    )
+}
+
+/// The name of an image from a repository and the parameter `tag`, in whose place a digest may stand.
+pub(crate) fn tagged(call: &Call, repository: &str) -> String {
+    match call.query.text("tag") {
+        None => repository.to_owned(),
+        Some(digest) if digest.contains(':') => format!("{repository}@{digest}"),
+        Some(tag) => format!("{repository}:{tag}"),
+    }
+}
+
+/// Gives an image a further name.
+pub(crate) async fn tag(call: &Call, source: &str) -> Result<Reply, Error> {
+    let name = tagged(call, call.query.text("repo").unwrap_or_default());
+    let request = TagRequest { source: source.to_owned(), name };
+    call.node.post::<Value>("/v1/images/tag", &[], &request).await.map_err(missing(source))?;
+    Ok(reply::empty(StatusCode::CREATED))
+}

@@ -1,0 +1,197 @@
+//! Sessions of the native API, and connecting one with a client of Docker's API.
+
+use bytes::{Bytes, BytesMut};
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt as _, StreamExt as _};
+use http::{HeaderValue, Request, StatusCode, header};
+use http_body_util::{BodyExt as _, Full};
+use hyper::client::conn::http1::handshake;
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use serde_json::Value;
+use swarm_node::api::PROTOCOL;
+use swarm_node::api::types::ErrorBody;
+use swarm_runtime::chunk::{Chunk, ChunkReader, ChunkWriter, DATA_MAX, Ended, Size};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
+use tokio::sync::watch;
+
+use super::call::Call;
+use super::detach::DetachKeys;
+use super::error::Error;
+use super::logs::{STDERR, STDOUT, content_type, frame};
+use super::node::Node;
+use super::reply::{self, Reply};
+
+type Io = TokioIo<Upgraded>;
+/// The side of a session that takes input.
+pub(crate) type Input = ChunkWriter<WriteHalf<Io>>;
+/// The side of a session that has output. The session lasts as long as one of its sides.
+pub(crate) type Output = ChunkReader<ReadHalf<Io>>;
+
+/// Opens a session.
+///
+/// # Errors
+/// When the node refuses.
+pub(crate) async fn open(node: &Node, path: &str, body: &Value) -> Result<(Input, Output), Error> {
+    let failed = |error: hyper::Error| Error::internal(error.to_string());
+    let stream = node.0.connect().map_err(|error| Error::internal(error.to_string()))?;
+    let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(failed)?;
+    node.0.spawn("inner api client", connection.with_upgrades().map(drop).boxed());
+    let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
+    let request = Request::post(path)
+        .header(header::HOST, "swarm")
+        .header(header::CONNECTION, "upgrade")
+        .header(header::UPGRADE, PROTOCOL)
+        .body(Full::new(body));
+    let request = request.map_err(|error| Error::internal(error.to_string()))?;
+    let answer = sender.send_request(request).await.map_err(failed)?;
+    let status = answer.status();
+    if status == StatusCode::SWITCHING_PROTOCOLS {
+        let (from, to) = split(TokioIo::new(hyper::upgrade::on(answer).await.map_err(failed)?));
+        return Ok((ChunkWriter::new(to), ChunkReader::new(from, &[])));
+    }
+    let body = answer.into_body().collect().await.map_err(failed)?.to_bytes();
+    let refusal = serde_json::from_slice::<ErrorBody>(&body);
+    Err(refusal.map_or_else(|it| Error::internal(it.to_string()), |it| Error::native(status, it)))
+}
+
+/// The next chunk. A broken session ends like one whose program has failed.
+pub(crate) async fn next(from: &mut Output) -> Chunk {
+    let lost = || Ended { code: 1, message: "the session with the container was lost".to_owned() };
+    from.next().await.ok().flatten().unwrap_or_else(|| Chunk::Ended(lost()))
+}
+
+/// The streams that a client wants.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Streams {
+    pub(crate) stdin: bool,
+    pub(crate) stdout: bool,
+    pub(crate) stderr: bool,
+    pub(crate) has_terminal: bool,
+    pub(crate) has_frames: bool,
+}
+
+impl Streams {
+    /// The output of a session in Docker's form. `ended` gets the exit code before the stream ends.
+    pub(crate) fn output(
+        self,
+        from: Output,
+        ended: Box<dyn FnOnce(u8) + Send>,
+    ) -> BoxStream<'static, Bytes> {
+        let pieces = stream::unfold(Some((from, ended)), move |state| async move {
+            let (mut from, ended) = state?;
+            let piece = match next(&mut from).await {
+                Chunk::Output(data) if self.stdout => self.framed(STDOUT, &data),
+                Chunk::Errors(data) if self.stderr => self.framed(STDERR, &data),
+                Chunk::Ended(Ended { code, message }) => {
+                    ended(code);
+                    let last = (!message.is_empty()).then(|| format!("{message}\r\n"));
+                    return last.map(|line| (self.framed(STDERR, line.as_bytes()), None));
+                }
+                _ => Bytes::new(),
+            };
+            Some((piece, Some((from, ended))))
+        });
+        pieces.boxed()
+    }
+
+    fn framed(self, stream: u8, data: &[u8]) -> Bytes {
+        let mut out = BytesMut::new();
+        match self.has_frames {
+            true => frame(stream, data, &mut out),
+            false => out.extend_from_slice(data),
+        }
+        out.freeze()
+    }
+
+    /// Answers with `output`. If the client upgrades its connection, its input goes to `input`.
+    pub(crate) fn connect(
+        self,
+        call: &mut Call,
+        input: Option<Feed>,
+        mut output: BoxStream<'static, Bytes>,
+    ) -> Reply {
+        let kind = content_type(call.version, !self.has_frames);
+        let Some(upgrade) = call.upgrade.take() else {
+            return reply::stream(kind, output.map(Ok));
+        };
+        let talk = async move {
+            let Ok(client) = upgrade.await else { return };
+            let (from, mut to) = split(TokioIo::new(client));
+            let show = async {
+                while let Some(piece) = output.next().await {
+                    to.write_all(&piece).await?;
+                }
+                to.shutdown().await
+            };
+            let outlasts = input.as_ref().is_some_and(|input| input.outlasts_client);
+            let detached = async {
+                let has_left = match input {
+                    Some(input) => input.carry(from, self).await,
+                    None => false,
+                };
+                if !has_left {
+                    std::future::pending::<()>().await;
+                }
+            };
+            let is_detached = tokio::select! {
+                _ended = show => false,
+                () = detached => true,
+            };
+            if is_detached && outlasts {
+                drop(to);
+                output.count().await;
+            }
+        };
+        call.node.0.spawn("docker session", talk.boxed());
+        let mut reply = reply::empty(StatusCode::SWITCHING_PROTOCOLS);
+        for (name, value) in [
+            (header::CONNECTION, "Upgrade"),
+            (header::UPGRADE, "tcp"),
+            (header::CONTENT_TYPE, kind),
+        ] {
+            reply.headers_mut().insert(name, HeaderValue::from_static(value));
+        }
+        reply
+    }
+}
+
+/// The way from a client to a program.
+#[derive(Debug)]
+pub(crate) struct Feed {
+    pub(crate) to: Input,
+    /// The sizes of the client's terminal.
+    pub(crate) sizes: watch::Receiver<Size>,
+    pub(crate) keys: DetachKeys,
+    /// Whether the session continues after the client has detached, because its program would end with it.
+    pub(crate) outlasts_client: bool,
+}
+
+impl Feed {
+    /// Forwards input, which a client ends by closing one direction. Returns whether the client has detached.
+    async fn carry(mut self, mut from: ReadHalf<Io>, streams: Streams) -> bool {
+        let (mut buffer, mut is_open, mut has_left) = (vec![0; DATA_MAX], streams.stdin, false);
+        let mut keys = if streams.has_terminal { self.keys } else { DetachKeys::default() };
+        while !has_left {
+            let chunk = tokio::select! {
+                read = from.read(&mut buffer), if is_open => match read {
+                    Ok(count @ 1..) => {
+                        let passed;
+                        (passed, has_left) = keys.pass(&buffer[..count]);
+                        Chunk::Input(passed.into())
+                    }
+                    Ok(0) | Err(_) => {
+                        is_open = false;
+                        Chunk::InputEnd
+                    }
+                },
+                Ok(()) = self.sizes.changed() => Chunk::Resize(*self.sizes.borrow_and_update()),
+                else => break,
+            };
+            if self.to.send(&chunk).await.is_err() {
+                break;
+            }
+        }
+        has_left
+    }
+}

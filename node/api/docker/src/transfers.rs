@@ -1,0 +1,197 @@
+//! Pulls, pushes, loads, imports and saves images.
+//!
+//! Logins that clients send are not used: the cluster has its own, for all nodes.
+
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use serde_json::{Value, json};
+use swarm_node::api::types::{ImageLine, ImageName};
+
+use super::call::Call;
+use super::error::Error;
+use super::images::{find, missing, tagged};
+use super::lines::{failure, translated};
+use super::node::read;
+use super::reply::{self, Reply};
+
+/// Pulls an image, or imports one from the body.
+pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
+    if call
+        .query
+        .text("platform")
+        .is_some_and(|it| !format!("linux/{}", super::system::architecture()).starts_with(it))
+    {
+        return Err(Error::unsupported(
+            "another platform",
+            ": a node has the images for its own processor",
+        ));
+    }
+    match (call.query.text("fromImage"), call.query.text("fromSrc")) {
+        (Some(name), _) => transfer(call, "pull", tagged(call, name)).await,
+        (None, Some("-")) => import(call).await,
+        (None, _) => Err(Error::unsupported(
+            "an import from a URL",
+            ": download the archive, and import that",
+        )),
+    }
+}
+
+/// Pushes an image.
+pub(crate) async fn push(call: &Call, repository: &str) -> Result<Reply, Error> {
+    let name = tagged(call, repository);
+    find(&call.node, &name).await?;
+    transfer(call, "push", name).await
+}
+
+async fn transfer(call: &Call, verb: &'static str, name: String) -> Result<Reply, Error> {
+    let body = Bytes::from(json!({ "Name": name }).to_string());
+    let answer = call.node.send(Method::POST, &format!("/v1/images/{verb}"), &[], body).await?;
+    let told = translated(answer.into_body(), move |line, out| {
+        let lines = line.map(|line| progress(line, verb == "pull")).unwrap_or_default();
+        lines.iter().for_each(|line| out.extend_from_slice(format!("{line}\r\n").as_bytes()));
+    });
+    Ok(reply::stream("application/json", told))
+}
+
+/// A line of a transfer in Docker's form.
+fn progress(line: &[u8], is_pull: bool) -> Vec<Value> {
+    match serde_json::from_slice::<ImageLine>(line) {
+        Ok(ImageLine::Progress(part)) => {
+            let id: String = part.part.trim_start_matches("sha256:").chars().take(12).collect();
+            vec![match (part.done < part.size, is_pull) {
+                (true, _) => json!({
+                    "status": if is_pull { "Downloading" } else { "Pushing" },
+                    "id": id,
+                    "progressDetail": { "current": part.done, "total": part.size },
+                }),
+                (false, true) => {
+                    json!({ "status": "Pull complete", "id": id, "progressDetail": {} })
+                }
+                (false, false) => json!({ "status": "Pushed", "id": id, "progressDetail": {} }),
+            }]
+        }
+        Ok(ImageLine::Done(ImageName { name, id })) => {
+            let (name, verb) =
+                (name.unwrap_or_default(), if is_pull { "Downloaded" } else { "Pushed" });
+            vec![
+                json!({ "status": format!("Digest: {id}") }),
+                json!({ "status": format!("Status: {verb} image {name}") }),
+            ]
+        }
+        Err(_no_line) => {
+            let message = failure(line);
+            vec![json!({ "errorDetail": { "message": message }, "error": message })]
+        }
+    }
+}
+
+/// The settings of an imported image, from instructions like `CMD ["sh"]`.
+fn changed(changes: &[&str]) -> Result<Value, Error> {
+    let mut config = json!({ "Env": [] });
+    for change in
+        changes.iter().flat_map(|text| text.lines()).filter(|line| !line.trim().is_empty())
+    {
+        let (word, rest) = change.trim().split_once(' ').unwrap_or((change, ""));
+        let rest = rest.trim();
+        let command = || {
+            serde_json::from_str::<Vec<String>>(rest)
+                .map_or_else(|_text| json!(["/bin/sh", "-c", rest]), |it| json!(it))
+        };
+        // Several values and quotes need the rules of Dockerfiles.
+        let is_plain = !rest.is_empty() && !rest.contains([' ', '"', '\'', '\\', '$']);
+        match (word.to_ascii_uppercase().as_str(), rest.split_once('=')) {
+            ("CMD", _) => config["Cmd"] = command(),
+            ("ENTRYPOINT", _) => config["Entrypoint"] = command(),
+            ("USER", _) if is_plain => config["User"] = json!(rest),
+            ("WORKDIR", _) if is_plain => config["WorkingDir"] = json!(rest),
+            ("VOLUME", _) if is_plain => config["Volumes"][rest] = json!({}),
+            ("EXPOSE", _) if is_plain => config["ExposedPorts"][rest] = json!({}),
+            ("LABEL", Some((key, value))) if is_plain => config["Labels"][key] = json!(value),
+            ("ENV", Some(_)) if is_plain => {
+                config["Env"].as_array_mut().into_iter().for_each(|all| all.push(json!(rest)))
+            }
+            _ => {
+                return Err(Error::unsupported(
+                    &format!("the change \"{change}\""),
+                    ": use a Dockerfile",
+                ));
+            }
+        }
+    }
+    Ok(config)
+}
+
+async fn import(call: &mut Call) -> Result<Reply, Error> {
+    let name = call.query.text("repo").map(|repository| tagged(call, repository));
+    let name = name
+        .ok_or_else(|| Error::unsupported("an import without a name", ": add REPOSITORY[:TAG]"))?;
+    let (config, archive) = (changed(&call.query.texts("changes"))?.to_string(), call.take_body());
+    let query = [("name", &*name), ("config", &*config)];
+    let image: ImageName =
+        read(call.node.stream(Method::POST, "/v1/images/import", &query, archive).await?).await?;
+    Ok(reply::with_body(
+        StatusCode::OK,
+        "application/json",
+        format!("{}\r\n", json!({ "status": image.id })),
+    ))
+}
+
+/// Loads the images of an archive.
+pub(crate) async fn load(call: &mut Call) -> Result<Reply, Error> {
+    let archive = call.take_body();
+    let images: Vec<ImageName> =
+        read(call.node.stream(Method::POST, "/v1/images/load", &[], archive).await?).await?;
+    let line = |image: ImageName| {
+        let text = image.name.map_or_else(
+            || format!("Loaded image ID: {}\n", image.id),
+            |name| format!("Loaded image: {name}\n"),
+        );
+        format!("{}\r\n", json!({ "stream": text }))
+    };
+    Ok(reply::with_body(
+        StatusCode::OK,
+        "application/json",
+        images.into_iter().map(line).collect::<String>(),
+    ))
+}
+
+/// Sends images as an archive.
+pub(crate) async fn save(call: &Call, names: &[&str]) -> Result<Reply, Error> {
+    let query: Vec<_> = names.iter().map(|name| ("name", *name)).collect();
+    call.node
+        .send(Method::GET, "/v1/images/save", &query, Bytes::new())
+        .await
+        .map_err(missing(&names.join(" or ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transfers_are_told_in_dockers_lines() {
+        let part = br#"{"Part":"sha256:0123456789abcdef","Done":1,"Size":2}"#;
+        let expected = json!({
+            "status": "Downloading",
+            "id": "0123456789ab",
+            "progressDetail": { "current": 1, "total": 2 },
+        });
+        assert_eq!(progress(part, true), [expected]);
+        let failed = &progress(br#"{"Message":"no such image","Code":"not_found"}"#, true)[0];
+        assert_eq!([&failed["errorDetail"]["message"], &failed["error"]], ["no such image"; 2]);
+        assert_eq!(
+            progress(br#"{"Name":"app:1","ID":"sha256:1"}"#, true)[0]["status"],
+            "Digest: sha256:1"
+        );
+    }
+
+    #[test]
+    fn an_import_takes_simple_instructions() {
+        let config = changed(&["CMD [\"sh\"]", "entrypoint run it\nENV A=1"]).expect("is valid");
+        assert_eq!(
+            config,
+            json!({ "Cmd": ["sh"], "Entrypoint": ["/bin/sh", "-c", "run it"], "Env": ["A=1"] })
+        );
+        assert!(changed(&["ENV A=\"1 2\""]).is_err() && changed(&["RUN true"]).is_err());
+    }
+}
