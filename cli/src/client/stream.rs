@@ -4,6 +4,7 @@ use bytes::BytesMut;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
+use swarm_node::api::json;
 use swarm_node::api::types::ErrorBody;
 
 use super::refusal;
@@ -40,7 +41,7 @@ impl From<StreamError> for Failure {
 
 /// Parses one line. A stream that failed ends with an error body.
 fn read<T: DeserializeOwned>(line: &[u8]) -> Result<T, StreamError> {
-    serde_json::from_slice(line).map_err(|error| match serde_json::from_slice::<ErrorBody>(line) {
+    json::from_slice(line).map_err(|error| match serde_json::from_slice::<ErrorBody>(line) {
         Ok(body) => StreamError::Refused(refusal::of_body(body)),
         Err(_no_error_body) => StreamError::Malformed(error.to_string()),
     })

@@ -6,6 +6,7 @@ use clap::Args;
 use serde_json::Value;
 use swarm_manifest::duration;
 use swarm_model::units::{Bytes, Timestamp};
+use swarm_node::api::json;
 use swarm_node::api::types::ClusterStatus;
 
 use crate::client::Client;
@@ -39,7 +40,7 @@ impl Status {
         match self.format {
             Some(format) if format != Format::Table => inspect::one(&object, &format),
             Some(_) | None => {
-                let status: ClusterStatus = serde_json::from_value(object).map_err(|error| {
+                let status: ClusterStatus = json::from_value(&object).map_err(|error| {
                     Failure::failed(format!("the node's answer is not understood: {error}"))
                 })?;
                 line(screen(&status, now()).trim_end())

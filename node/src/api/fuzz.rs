@@ -8,7 +8,7 @@ use swarm_model::node::NodeSpec;
 use swarm_model::service::{ServiceMode, ServiceSpec};
 
 use super::filters::Filters;
-use super::strict;
+use super::json::strict;
 use super::types::{
     BackupAnswer, LeaveRequest, NodeUpdate, RecoverRequest, RecoveryReport, TokenRequest,
 };
@@ -55,17 +55,17 @@ pub(crate) const FILTERS: Target = Target::new("node.filters", filters, || {
 });
 
 fn service(bytes: &[u8]) -> bool {
-    let Ok(spec) = strict::from_json::<ServiceSpec>(bytes) else { return false };
+    let Ok(spec) = strict::<ServiceSpec>(bytes) else { return false };
     spec.validate().is_ok() & json::<ServiceSpec>(bytes)
 }
 
 fn config(bytes: &[u8]) -> bool {
-    let Ok(spec) = strict::from_json::<ConfigSpec>(bytes) else { return false };
+    let Ok(spec) = strict::<ConfigSpec>(bytes) else { return false };
     spec.validate().is_ok() & json::<ConfigSpec>(bytes)
 }
 
 fn others(bytes: &[u8]) -> bool {
-    let cluster = strict::from_json::<ClusterSpec>(bytes);
+    let cluster = strict::<ClusterSpec>(bytes);
     cluster.is_ok_and(|spec| spec.validate().is_ok())
         | json::<NodeUpdate>(bytes)
         | json::<TokenRequest>(bytes)

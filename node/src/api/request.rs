@@ -16,8 +16,8 @@ use swarm_model::meta::{Revision, Version};
 use swarm_model::units::Timestamp;
 
 use super::errors::ApiError;
+use super::json;
 use super::state::{Api, write_deadline};
-use super::strict;
 
 /// Size limit of a request's body.
 pub(super) const BODY_MAX: usize = 2 << 20;
@@ -75,7 +75,7 @@ impl<T: DeserializeOwned, const MAX: usize> FromRequest<Api> for Json<T, MAX> {
         let announced = parts.headers.get(header::CONTENT_LENGTH);
         let announced = announced.and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
         let bytes = read(body, announced, MAX).await?;
-        strict::from_json(&bytes).map(Self).map_err(|error| {
+        json::strict(&bytes).map(Self).map_err(|error| {
             ApiError::invalid(match error.classify() {
                 serde_json::error::Category::Eof if bytes.is_empty() => {
                     "the request needs a JSON body".to_owned()

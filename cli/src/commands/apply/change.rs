@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use swarm_model::meta::Revision;
+use swarm_node::api::json;
 use swarm_node::api::types::{ApplyAnswer, ApplyRequest, ObjectChange};
 use tokio::time::{sleep, timeout};
 
@@ -159,6 +160,6 @@ fn ending(answer: &ApplyAnswer) -> Vec<String> {
 }
 
 fn understood(object: Value) -> Result<ApplyAnswer, Failure> {
-    serde_json::from_value(object)
+    json::from_value(&object)
         .map_err(|error| Failure::failed(format!("the node's answer is not understood: {error}")))
 }

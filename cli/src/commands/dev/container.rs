@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use swarm_model::service::ServiceSpec;
+use swarm_node::api::json;
 use swarm_node::api::types::ImageName;
 use swarm_runtime::archive;
 use tokio::time::sleep;
@@ -59,7 +60,7 @@ pub(super) async fn service(client: &Client, scratch: &Path) -> Result<ServiceSp
     let query = [("name", IMAGE)];
     let _made: ImageName = client.upload("/v1/images/import", &query, source, |_sent| ()).await?;
     fs::remove_file(&archive).ok();
-    serde_json::from_value(json!({
+    json::from_value(&json!({
         "Name": "hello-container",
         "Labels": { "example": "built-in" },
         "Mode": { "Replicated": { "Replicas": 1 } },

@@ -9,6 +9,7 @@ use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
 use serde_json::{Value, json};
 use swarm_model::config::Data;
 use swarm_model::kind::Declaration;
+use swarm_node::api::json;
 use swarm_node::api::types::{Field, Form};
 
 use crate::exit::Failure;
@@ -75,7 +76,7 @@ impl Fields {
         for (field, value) in self.values {
             spec[field] = value;
         }
-        let spec: S = serde_json::from_value(spec)
+        let spec: S = json::from_value(&spec)
             .map_err(|error| Failure::usage(format!("this is not a valid {}: {error}", S::KIND)))?;
         spec.validate().map_err(|error| Failure::usage(error.to_string()))?;
         Ok(spec)

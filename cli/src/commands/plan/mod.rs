@@ -8,6 +8,7 @@ mod show;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 use swarm_model::meta::Version;
+use swarm_node::api::json;
 pub(crate) use swarm_node::api::types::Forecast;
 use swarm_node::api::types::{PlanRequest, Planned};
 
@@ -173,7 +174,7 @@ impl PlanOptions {
     async fn ask(self, client: &Client, request: PlanRequest) -> Result<(), Failure> {
         let query = stale_query(self.stale);
         let mut object: Value = client.ask("/v1/plan", query, &request).await?;
-        let forecast: Forecast = serde_json::from_value(object.clone()).map_err(|error| {
+        let forecast: Forecast = json::from_value(&object).map_err(|error| {
             Failure::failed(format!("the node's answer is not understood: {error}"))
         })?;
         let name = request.changes.iter().find_map(|change| match change {

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde_json::Value;
+use swarm_node::api::json;
 use swarm_node::api::types::{Difference, SpecDiff};
 
 use super::path;
@@ -53,7 +54,7 @@ impl Diff {
         {
             return inspect::one(&object, format);
         }
-        let diff: SpecDiff = serde_json::from_value(object).map_err(|error| {
+        let diff: SpecDiff = json::from_value(&object).map_err(|error| {
             Failure::failed(format!("the node's answer is not understood: {error}"))
         })?;
         line(&text_of(&diff))

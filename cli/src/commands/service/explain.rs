@@ -5,6 +5,7 @@ use serde_json::Value;
 use swarm_manifest::{duration, quantity};
 use swarm_model::explanation::{Explanation, NodeVerdict, PreferenceScore, Waiting};
 use swarm_model::placement::Preference;
+use swarm_node::api::json;
 use swarm_node::api::types::ServiceEntry;
 
 use super::path;
@@ -51,7 +52,7 @@ impl Explain {
             return inspect::one(&object, format);
         }
         let entry: ServiceEntry = client.get(&path(&self.service), &[]).await?;
-        let explanation: Explanation = serde_json::from_value(object).map_err(|error| {
+        let explanation: Explanation = json::from_value(&object).map_err(|error| {
             Failure::failed(format!("the node's answer is not understood: {error}"))
         })?;
         let state = update_line(&entry).or_else(|| run_line(&entry));

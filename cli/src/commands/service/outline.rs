@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 
 use serde_json::{Value, json};
 use swarm_model::service::ServiceSpec;
+use swarm_node::api::json;
 
 /// Fields that repeat the spec or contain an earlier spec.
 const REPEATED: [&str; 2] = ["Template", "PreviousSpec"];
@@ -26,7 +27,7 @@ fn defaults() -> &'static Value {
         let least = |runtime: Value| {
             let template = json!({"Runtime": runtime});
             let least = json!({"Name": "x", "Mode": {"Global": {}}, "TaskTemplate": template});
-            let spec = serde_json::from_value::<ServiceSpec>(least);
+            let spec = json::from_value::<ServiceSpec>(&least);
             spec.ok().and_then(|spec| serde_json::to_value(spec).ok()).unwrap_or_default()
         };
         let mut both = least(json!({"Process": {"Command": ["x"]}}));

@@ -1,0 +1,71 @@
+//! Reads the JSON of the API: requests strictly, answers with tolerance for the fields of later versions.
+//!
+//! The API and all its clients use this one deserializer. Each further one compiles all specs again, which costs
+//! about a megabyte of the program.
+
+mod reader;
+#[cfg(test)]
+mod tests;
+mod tree;
+
+use serde::Deserialize as _;
+use serde::de::{DeserializeOwned, Error as _};
+use serde_json::{Error, Result, Value};
+
+use reader::{Notes, Reader};
+use tree::Tree;
+
+/// Parses what a person or a client wrote. An unknown field is an error.
+///
+/// # Errors
+/// The position of a syntax error, the path of a wrong value, or the unknown fields.
+pub fn strict<T: DeserializeOwned>(text: &[u8]) -> Result<T> {
+    // Windows programs put a byte order mark in front of a file.
+    let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
+    let (value, unknown) = read(parse(text)?)?;
+    refuse(&unknown).map(|()| value)
+}
+
+/// Parses an answer of a node, and ignores unknown fields.
+///
+/// # Errors
+/// The position of a syntax error, or the path of a wrong value.
+pub fn from_slice<T: DeserializeOwned>(text: &[u8]) -> Result<T> {
+    Ok(read(parse(text)?)?.0)
+}
+
+/// The same as [`from_slice`], for JSON that is parsed already.
+///
+/// # Errors
+/// The path of a wrong value.
+pub fn from_value<T: DeserializeOwned>(value: &Value) -> Result<T> {
+    Ok(read(convert(value)?)?.0)
+}
+
+fn parse(text: &[u8]) -> Result<Tree> {
+    serde_json::from_slice(text)
+}
+
+fn convert(value: &Value) -> Result<Tree> {
+    Tree::deserialize(value)
+}
+
+fn read<T: DeserializeOwned>(tree: Tree) -> Result<(T, Vec<String>)> {
+    let mut notes = Notes::default();
+    match T::deserialize(Reader::new(tree, &mut notes)) {
+        Ok(value) => Ok((value, notes.unknown)),
+        Err(error) => Err(at(&notes.path, error)),
+    }
+}
+
+fn at(path: &[String], error: Error) -> Error {
+    if path.is_empty() { error } else { Error::custom(format!("{}: {error}", path.join("."))) }
+}
+
+fn refuse(unknown: &[String]) -> Result<()> {
+    match unknown {
+        [] => Ok(()),
+        [one] => Err(Error::custom(format!("there is no field {one}"))),
+        several => Err(Error::custom(format!("there are no fields {}", several.join(", ")))),
+    }
+}
