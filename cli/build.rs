@@ -1,10 +1,14 @@
-//! Packs the program's relocations, which saves a megabyte and makes it start faster.
+//! Asks the linker for a smaller program: packed relocations save a megabyte and make it start faster, and folded
+//! functions save two more.
 
-use std::env;
+use std::path::Path;
 use std::process::Command;
+use std::{env, fs};
 
 /// The oldest glibc that supports packed relocations.
 const GLIBC: (u32, u32) = (2, 36);
+/// Keeps one copy of functions with the same code. Each crate has its own copy of generic functions.
+const FOLD: &str = "-Wl,--icf=all";
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
@@ -12,6 +16,9 @@ fn main() {
         env::var("HOST").is_ok_and(|host| env::var("TARGET").is_ok_and(|target| host == target));
     if is_native && glibc().is_some_and(|version| version >= GLIBC) {
         println!("cargo:rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
+    }
+    if env::var("PROFILE").is_ok_and(|it| it == "release") && links_with(FOLD) == Some(true) {
+        println!("cargo:rustc-link-arg-bins={FOLD}");
     }
 }
 
@@ -22,4 +29,17 @@ fn glibc() -> Option<(u32, u32)> {
     let (major, rest) = text.trim().strip_prefix("glibc ")?.split_once('.')?;
     let minor = rest.split('.').next()?;
     Some((major.parse().ok()?, minor.parse().ok()?))
+}
+
+/// Whether the linker of this build knows `option`. LLVM's does, and GNU's does not.
+fn links_with(option: &str) -> Option<bool> {
+    let out = env::var_os("OUT_DIR")?;
+    let source = Path::new(&out).join("probe.rs");
+    fs::write(&source, "fn main() {}").ok()?;
+    let mut rustc = Command::new(env::var_os("RUSTC")?);
+    rustc.arg(&source).arg("--out-dir").arg(&out).arg("--target").arg(env::var_os("TARGET")?);
+    rustc.args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
+    let flags = env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
+    rustc.args(flags.split('\x1f').filter(|flag| !flag.is_empty()));
+    Some(rustc.arg(format!("-Clink-arg={option}")).output().ok()?.status.success())
 }
