@@ -165,7 +165,9 @@ pub(crate) struct RestartPolicy {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Placement {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) constraints: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) preferences: Vec<Preference>,
     pub(crate) max_replicas: u32,
     /// The cluster finds out itself which nodes can run an image.
