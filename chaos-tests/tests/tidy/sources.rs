@@ -60,7 +60,7 @@ const PURE: [&str; 5] = [
     "node/build/src/plan/",
     "state/src/machine/",
 ];
-const IMPURE: [&str; 16] = [
+const IMPURE: [&str; 14] = [
     "async",
     "await",
     "tokio::",

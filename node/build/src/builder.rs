@@ -146,8 +146,8 @@ fn name(tag: &str) -> Result<Reference, Error> {
     }
 }
 
-/// Reads the Dockerfile in a context. Docker's clients send it and `.dockerignore` even if that excludes them; they
-/// are removed then.
+/// Reads the Dockerfile in a context. Docker's clients send it and `.dockerignore` even if that excludes them;
+/// they are removed then.
 fn take_dockerfile(context: &Path, name: &str) -> Result<Vec<u8>, Error> {
     let root = Node::of_directory(context)?;
     let text = root.read(name, TEXT_MAX + 1)?;

@@ -6,7 +6,7 @@ use super::NodeImages;
 use super::messages::Named;
 
 impl NodeImages {
-    /// The image `name`, if a build for `platform` can use it as it is. With `is_fresh`, one from a registry cannot.
+    /// The image `name`, if it is ready for a build for `platform`. With `is_fresh`, a pulled one is not.
     pub(crate) fn stored_base(
         &self,
         name: &Reference,
