@@ -62,6 +62,13 @@ pub(crate) struct Map {
     pub(crate) elements: BTreeMap<Vec<u8>, Value>,
 }
 
+impl Map {
+    /// The number of elements for which it is created. A map that grows by itself takes much longer to fill.
+    pub(super) fn room(&self) -> usize {
+        (4 * self.elements.len()).max(1024)
+    }
+}
+
 /// The whole content of a table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Firewall {
@@ -76,18 +83,22 @@ pub(crate) struct Table {
     name: String,
     /// `None` until the table was written once: an earlier process may have left another one.
     content: Option<Firewall>,
+    /// The most elements of each map. More need a new table.
+    rooms: Vec<usize>,
 }
 
 impl Table {
     pub(crate) fn here(name: String) -> io::Result<Self> {
-        Ok(Self { netlink: Netlink::firewall()?, name, content: None })
+        Ok(Self { netlink: Netlink::firewall()?, name, content: None, rooms: Vec::new() })
     }
 
     /// Gives the table this content. After an error it has the former one, or somebody else has changed it: the
     /// next call replaces the whole table.
     pub(crate) fn set(&mut self, new: Firewall) -> io::Result<()> {
         let mut all = Transaction::new(&self.name);
-        match self.content.take().filter(|now| now.is_like(&new)) {
+        let fits =
+            new.maps.values().zip(&self.rooms).all(|(map, room)| map.elements.len() <= *room);
+        match self.content.take().filter(|now| fits && now.is_like(&new)) {
             Some(now) => {
                 now.exchange(&now, &new, &mut all);
                 let unused = now.chains.iter().filter(|chain| !new.has(chain));
@@ -97,6 +108,7 @@ impl Table {
                 all.delete();
                 all.create();
                 new.write(&mut all);
+                self.rooms = new.maps.values().map(Map::room).collect();
             }
         }
         all.commit(&mut self.netlink)?;
@@ -105,7 +117,7 @@ impl Table {
     }
 
     /// Replaces the elements of `before` by those of `after`. Both are parts of the content, with all its maps.
-    /// Chains that are no longer used remain until the next [`Table::set`].
+    /// Chains that are no longer used remain until the next [`Table::set`]. It fails if a map is full.
     pub(crate) fn patch(&mut self, before: &Firewall, after: &Firewall) -> io::Result<()> {
         let mut content = self.content.take().ok_or(io::ErrorKind::NotFound)?;
         let mut all = Transaction::new(&self.name);

@@ -81,6 +81,9 @@ impl<'a> Transaction<'a> {
                     it.word(6, 0).word(7, length);
                 }
             }
+            it.nest(9, |description| {
+                description.word(1, u32::try_from(map.room()).unwrap_or(u32::MAX));
+            });
             it.word(10, number);
         });
     }

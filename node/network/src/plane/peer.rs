@@ -29,6 +29,8 @@ struct Sealers {
 pub(super) struct Peer {
     pub(super) node: NodeId,
     place: Mutex<SocketAddr>,
+    /// The address that the cluster knows.
+    expected: Mutex<SocketAddr>,
     sealers: Mutex<Sealers>,
     /// The counter of the next frame to it, with any key.
     pub(super) counter: Arc<AtomicU64>,
@@ -62,6 +64,7 @@ impl Peer {
         Self {
             node,
             place: Mutex::new(place),
+            expected: Mutex::new(place),
             sealers: Mutex::default(),
             counter: Arc::default(),
             confirms: AtomicU32::new(0),
@@ -82,10 +85,11 @@ impl Peer {
         *lock(&self.place)
     }
 
-    /// Sets the address that the cluster knows. It is ignored while the node is heard at another one: then the
-    /// node has moved, and the cluster learns that later.
+    /// Sets the address that the cluster knows. Unless it is new, it is ignored while the node is heard at another
+    /// one: then the node has moved, and the cluster learns that later.
     pub(super) fn expect_at(&self, place: SocketAddr) {
-        if self.heard.load(Ordering::Relaxed) == 0 || self.is_silent() {
+        let is_new = std::mem::replace(&mut *lock(&self.expected), place) != place;
+        if is_new || self.is_silent() {
             self.move_to(place);
         }
         lock(&self.path).hurry(now());
@@ -221,5 +225,22 @@ impl Peer {
             received_bytes: load(&self.received),
             refused_frames: load(&self.refused),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_followed_whether_its_frames_or_the_cluster_tell_first() {
+        let [old, heard, told] = [1, 2, 3].map(|last| SocketAddr::from(([10, 0, 0, last], 4789)));
+        let peer = Peer::new(NodeId::from_raw(1), old);
+        peer.move_to(heard);
+        peer.heard(1, 100);
+        peer.expect_at(old);
+        assert_eq!(peer.place(), heard);
+        peer.expect_at(told);
+        assert_eq!(peer.place(), told, "it is not silent yet, and no other news may follow");
     }
 }
