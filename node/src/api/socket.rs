@@ -3,10 +3,10 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileTypeExt, PermissionsExt};
-use std::os::unix::net::{UnixListener as StdListener, UnixStream as StdStream};
+use std::os::unix::net::UnixStream as StdStream;
 use std::path::{Path, PathBuf};
 
-use tokio::net::UnixListener;
+use tokio::net::{UnixListener, UnixSocket};
 
 use crate::disk::memory_dir;
 
@@ -14,6 +14,8 @@ use crate::disk::memory_dir;
 pub const SOCKET_NAME: &str = "swarm.sock";
 /// Owner and group have access.
 const MODE: u32 = 0o660;
+/// The number of connections that may wait; the default of Linux.
+const BACKLOG: u32 = 4096;
 /// The longest path of a socket (`sun_path` without its terminator).
 const PATH_MAX: usize = 107;
 
@@ -83,11 +85,19 @@ pub(super) fn bind(path: &Path) -> Result<UnixListener, BindError> {
         Err(source) if source.kind() != io::ErrorKind::NotFound => return Err(failed(source)),
         _ => {}
     }
-    let listener = StdListener::bind(&temporary).map_err(failed)?;
-    fs::set_permissions(&temporary, fs::Permissions::from_mode(MODE)).map_err(failed)?;
+    let listener =
+        restricted(&temporary).and_then(|socket| socket.listen(BACKLOG)).map_err(failed)?;
     fs::rename(&temporary, path).map_err(failed)?;
-    listener.set_nonblocking(true).map_err(failed)?;
-    UnixListener::from_std(listener).map_err(failed)
+    Ok(listener)
+}
+
+/// A socket with its mode. It does not listen yet: under a generous umask, anybody could connect before it has the
+/// mode, and the connection would be served.
+fn restricted(path: &Path) -> io::Result<UnixSocket> {
+    let socket = UnixSocket::new_stream()?;
+    socket.bind(path)?;
+    fs::set_permissions(path, fs::Permissions::from_mode(MODE))?;
+    Ok(socket)
 }
 
 fn refuse_if_in_use(path: &Path) -> Result<(), BindError> {
@@ -136,5 +146,15 @@ mod tests {
     async fn a_path_that_is_too_long_is_named() {
         let path = Path::new("/tmp").join("x".repeat(120)).join(SOCKET_NAME);
         assert!(matches!(bind(&path), Err(BindError::PathTooLong { .. })));
+    }
+
+    #[tokio::test]
+    async fn nobody_connects_before_the_socket_has_its_mode() {
+        let home = tempfile::tempdir().expect("a directory");
+        let path = home.path().join(SOCKET_NAME);
+        let _socket = restricted(&path).expect("the path is free");
+        assert_eq!(fs::metadata(&path).expect("is there").permissions().mode() & 0o777, MODE);
+        let refused = StdStream::connect(&path).expect_err("it does not listen");
+        assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
     }
 }
