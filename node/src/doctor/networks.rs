@@ -30,6 +30,7 @@ pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
     if let (Some(node), Some(status)) = (node, status(data_dir)) {
         let interface = swarm_network::interface(&node);
         findings.push(firewall(closed_firewalls(&interface), &interface));
+        findings.push(frames(&status));
         let routes = fs::read_to_string("/proc/net/route").unwrap_or_default();
         findings.push(subnets(&status.networks, &read(&routes)));
     }
@@ -92,6 +93,25 @@ fn firewall(closed: io::Result<Vec<HostFirewall>>, interface: &str) -> Finding {
             Finding::warn(CHECK, found, "run doctor as the user of the daemon")
         }
     }
+}
+
+/// Nodes that have agreed on keys with this one were reached by the mesh. If they are silent, the usual reason is
+/// that only the port of the mesh is open.
+fn frames(status: &Status) -> Finding {
+    const CHECK: &str = "frames";
+    let silent = status.peers.values().filter(|peer| peer.is_silent);
+    let silent: Vec<String> = silent.filter_map(|peer| Some(peer.address?.to_string())).collect();
+    let port = status.port;
+    if silent.is_empty() {
+        return Finding::ok(CHECK, format!("no node is silent; this one has UDP port {port}"));
+    }
+    let found =
+        format!("no answer from {}, so containers there cannot be reached", silent.join(", "));
+    let fix = format!(
+        "if these nodes run, open UDP port {port} here and their ports there, like `ufw allow {port}/udp` or \
+         `firewall-cmd --add-port={port}/udp`"
+    );
+    Finding::warn(CHECK, found, fix)
 }
 
 fn subnets(networks: &BTreeMap<String, Subnet>, routes: &[Route]) -> Finding {
@@ -177,5 +197,17 @@ mod tests {
         assert_eq!(finding.verdict, Verdict::Warn);
         assert!(finding.found.contains("shop and vpn0 have common addresses"), "{finding:?}");
         assert_eq!(judge("10.9.0.0/24").verdict, Verdict::Ok);
+    }
+
+    #[test]
+    fn silent_nodes_are_named_with_the_port_to_open() {
+        let mut status = Status { port: 4789, ..Status::default() };
+        let node = status.peers.entry(swarm_model::id::NodeId::from_raw(1)).or_default();
+        node.address = "10.0.0.2:4789".parse().ok();
+        assert_eq!(frames(&status).verdict, Verdict::Ok);
+        status.peers.values_mut().for_each(|peer| peer.is_silent = true);
+        let finding = frames(&status);
+        assert!(finding.found.starts_with("no answer from 10.0.0.2:4789"), "{finding:?}");
+        assert!(finding.fix.contains("ufw allow 4789/udp"), "{finding:?}");
     }
 }
