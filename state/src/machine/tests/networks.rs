@@ -15,7 +15,7 @@ fn subnets_do_not_contain_the_addresses_of_nodes() {
         let (labels, driver, internal) = Default::default();
         let (name, subnet) = ("shop".parse().unwrap(), subnet.map(|it| it.parse().unwrap()));
         let spec = NetworkSpec { name, labels, driver, subnet, internal };
-        Op::CreateObject { id, spec: spec.into(), key: None }
+        Op::CreateObject { id, spec: Box::new(spec.into()), key: None }
     };
     let refused = format!("{:?}", log.apply(create(Some("10.128.0.0/24"))));
     assert!(refused.contains("contains 10.128.0.7, the address of node n1"), "{refused}");
