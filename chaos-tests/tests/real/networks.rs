@@ -95,10 +95,10 @@ async fn services_reach_each_other_by_name_on_all_nodes_and_only_in_their_networ
     // Tasks have host names, by which the others find them.
     prints(&dir, "exec client hostname", "client-1").await?;
     prints(&dir, "exec client busybox wget -qO- http://web-2/", "web 2").await?;
-    let outside = Swarm::at(&dir, &["exec", "stranger", "busybox", "wget", "-qO-", "http://web/"])
-        .run()
-        .await?;
-    ensure!(outside.code != 0, "another network resolves the name: {outside:?}");
+    // The servers of this machine are not asked for names in this domain.
+    let stranger = ["exec", "stranger", "busybox", "wget", "-qO-", "http://web.swarm.internal/"];
+    let outside = Swarm::at(&dir, &stranger).run().await?;
+    ensure!(outside.stderr.contains("bad address"), "another network has the name: {outside:?}");
     fails(&Swarm::at(&dir, &["network", "rm", "shop"]).run().await?, 4, "in use by service")?;
 
     programs_of_the_host_are_in_networks(&dir).await?;

@@ -17,9 +17,15 @@ const SERVER: &str = r#"use IO::Socket::INET; my $l = IO::Socket::INET->new(Loca
     LocalPort => $ENV{PORT}, Listen => 9, ReuseAddr => 1) or die $!;
     while (my $c = $l->accept) { syswrite $c, "$ARGV[0] $ENV{SWARM_PORT_80}"; close $c }"#;
 
-/// A port that is not in use.
-async fn free_port() -> Result<u16> {
-    Ok(TcpListener::bind("127.0.0.1:0").await?.local_addr()?.port())
+/// Takes a port from `first` on. These are below those that the kernel gives to connections of other tests.
+async fn take_port(first: u16) -> Result<TcpListener> {
+    let own = u16::try_from(std::process::id() % 2000)?;
+    for port in (first + own..).take(100) {
+        if let Ok(listener) = TcpListener::bind(("127.0.0.1", port)).await {
+            return Ok(listener);
+        }
+    }
+    anyhow::bail!("no port from {first} on is free")
 }
 
 async fn who_answers(port: u16) -> Option<String> {
@@ -32,7 +38,8 @@ async fn who_answers(port: u16) -> Option<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_service_with_a_fixed_port_can_be_updated_and_blocks_others_on_it() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
-    let (dir, port) = (cluster.nodes()[0].dir.clone(), free_port().await?);
+    let (dir, port) =
+        (cluster.nodes()[0].dir.clone(), take_port(12_000).await?.local_addr()?.port());
     let publish = format!("mode=host,published={port},target=80");
     let run = async |line: &str, program: &[&str]| {
         let words = line.split(' ').chain(program.iter().copied()).collect::<Vec<_>>();
@@ -73,7 +80,7 @@ async fn a_service_with_a_fixed_port_can_be_updated_and_blocks_others_on_it() ->
 async fn a_port_that_another_program_has_is_named_and_used_when_it_is_free() -> Result<()> {
     let cluster = Cluster::start(1, 0).await?;
     let dir = &cluster.nodes()[0].dir;
-    let foreign = TcpListener::bind("127.0.0.1:0").await?;
+    let foreign = take_port(15_000).await?;
     let port = foreign.local_addr()?.port();
     let publish = format!("mode=host,published={port},target=80");
     // On a busy machine, it takes a while until the program tries to listen.
@@ -141,11 +148,10 @@ async fn each_task_gets_a_free_port_and_keeps_it() -> Result<()> {
     cluster.converged(0, "web", SOON).await?;
     ensure!(endpoints(&dir, "web").await? == first, "a restart changed the ports");
 
-    let crash = async || {
+    let process = async || {
         let pids = run("service ps web --filter name=web.1 --format {{.PID}}", &[]).await?;
         let pid = pids.lines().next().context("web.1 has no process")?.trim().parse()?;
-        signal(pid, Signal::KILL)?;
-        anyhow::Ok(pid)
+        anyhow::Ok::<i32>(pid)
     };
     let runs_again = async |pid: i32| {
         wait_until("web.1 runs again", SOON, async || {
@@ -155,16 +161,21 @@ async fn each_task_gets_a_free_port_and_keeps_it() -> Result<()> {
         })
         .await
     };
-    let crashed = runs_again(crash().await?).await?;
+    let pid = process().await?;
+    signal(pid, Signal::KILL)?;
+    let crashed = runs_again(pid).await?;
     ensure!(crashed == first, "a crash changed the ports: {crashed:?}, {first:?}");
     all_answer(&first).await?;
 
-    // Another program takes the port while the task waits for its restart.
-    crash().await?;
+    // Another program takes the port while the task waits for its restart, which needs the daemon.
+    let pid = process().await?;
+    cluster.node(0).freeze()?;
+    signal(pid, Signal::KILL)?;
     let foreign = wait_until("the port is free", SOON, async || {
         TcpListener::bind(("127.0.0.1", first["web.1"])).await.ok()
     });
     let foreign = foreign.await?;
+    cluster.node(0).thaw()?;
     let moved = wait_until("web.1 has another port", SOON, async || {
         let found = endpoints(&dir, "web").await.ok()?;
         (found.get("web.1").is_some_and(|port| *port != first["web.1"])).then_some(found)
