@@ -73,6 +73,7 @@ pub(crate) enum Command {
     Info(commands::info::Info),
     Doctor(commands::doctor::Doctor),
     DockerEnv(commands::docker_env::DockerEnv),
+    Kubeconfig(commands::kubeconfig::Kubeconfig),
     Version(commands::version::Version),
     Daemon(commands::daemon::Daemon),
     Dev(commands::dev::Dev),

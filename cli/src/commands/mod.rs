@@ -19,6 +19,7 @@ pub(crate) mod info;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod join_token;
+pub(crate) mod kubeconfig;
 pub(crate) mod leave;
 pub(crate) mod man;
 pub(crate) mod node;
@@ -133,6 +134,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::Info(command) => command.run(&global.client()?).await,
         Command::Doctor(command) => command.run(global).await,
         Command::DockerEnv(command) => command.run(global),
+        Command::Kubeconfig(command) => Box::pin(command.run(global)).await,
         Command::Version(command) => command.run(&global.client()?).await,
     }
 }

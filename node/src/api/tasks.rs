@@ -7,6 +7,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 
 use swarm_control::{Summaries, TaskSummary, task_name};
+use swarm_model::address::Holder;
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
@@ -36,7 +37,10 @@ pub(super) fn end(task: &Task) -> String {
     }
 }
 
-fn entry(summary: TaskSummary) -> TaskEntry {
+fn entry(view: &View, summary: TaskSummary) -> TaskEntry {
+    let networks = summary.task.template.runtime.program().networks.iter().map(|it| it.network);
+    let addresses = view.addresses_of(Holder::Task(summary.task.id), networks);
+    let addresses = addresses.map(|(_network, address)| address).collect();
     let (outlook, next_attempt_at) = match summary.outlook {
         swarm_control::Outlook::Open => (Outlook::Open, None),
         swarm_control::Outlook::Waits { until, .. } => (Outlook::Waits, Some(until)),
@@ -56,6 +60,7 @@ fn entry(summary: TaskSummary) -> TaskEntry {
         next_attempt_at,
         current: summary.current,
         rejected_everywhere: summary.rejected_everywhere,
+        addresses,
     }
 }
 
@@ -122,7 +127,7 @@ pub(super) async fn list(
     };
     let mut summaries = Summaries::new(view, api.backend.now());
     let found = candidates.iter().filter(wanted);
-    let found = found.map(|task| entry(summaries.of(task)));
+    let found = found.map(|task| entry(view, summaries.of(task)));
     let mut found: Vec<_> = found.filter(|entry| states.admit(&entry.task.desired)).collect();
     found.sort_by(|a, b| {
         let place = |entry: &TaskEntry| (entry.task.service, entry.task.slot);
@@ -153,5 +158,5 @@ pub(super) async fn inspect(
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
     let task = read.found(resolve::task(&read.view, &reference))?;
-    Ok(read.answer(&entry(Summaries::new(&read.view, api.backend.now()).of(task))))
+    Ok(read.answer(&entry(&read.view, Summaries::new(&read.view, api.backend.now()).of(task))))
 }

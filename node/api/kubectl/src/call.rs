@@ -1,0 +1,88 @@
+//! A request, with its query and its body.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use http::{Method, Request, StatusCode, header};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
+
+use crate::node::Node;
+use crate::reply::Error;
+
+/// Size limit of a body, as in Kubernetes.
+const BODY_MAX: usize = 3 << 20;
+
+/// A request.
+#[derive(Debug)]
+pub(crate) struct Call {
+    pub(crate) node: Node,
+    pub(crate) method: Method,
+    /// The parts of the path.
+    pub(crate) path: Vec<String>,
+    query: BTreeMap<String, String>,
+    /// The media type of the body.
+    pub(crate) media: String,
+    /// Whether the client asks for the columns of `kubectl get`.
+    pub(crate) wants_table: bool,
+    pub(crate) body: Bytes,
+}
+
+impl Call {
+    /// Reads a request.
+    ///
+    /// # Errors
+    /// When its body is too large, or the client acts as another user.
+    pub(crate) async fn read(node: Node, request: Request<Incoming>) -> Result<Self, Error> {
+        let (head, body) = request.into_parts();
+        if head.headers.contains_key("impersonate-user") {
+            return Err(Error::new(
+                StatusCode::FORBIDDEN,
+                "there are no other users than the administrator",
+            ));
+        }
+        let too_large =
+            |_error| Error::new(StatusCode::PAYLOAD_TOO_LARGE, "a request has at most 3 MiB");
+        let body = Limited::new(body, BODY_MAX).collect().await.map_err(too_large)?.to_bytes();
+        let text =
+            |name| head.headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();
+        let pairs =
+            head.uri.query().unwrap_or_default().split('&').filter_map(|it| it.split_once('='));
+        Ok(Self {
+            node,
+            path: head.uri.path().split('/').filter(|it| !it.is_empty()).map(decode).collect(),
+            query: pairs
+                .map(|(name, value)| (name.to_owned(), decode(&value.replace('+', " "))))
+                .collect(),
+            media: text(header::CONTENT_TYPE).split(';').next().unwrap_or_default().to_owned(),
+            wants_table: text(header::ACCEPT).contains("as=Table"),
+            method: head.method,
+            body,
+        })
+    }
+
+    /// A parameter of the query; empty if it is missing.
+    pub(crate) fn get(&self, name: &str) -> &str {
+        self.query.get(name).map_or("", String::as_str)
+    }
+
+    pub(crate) fn is(&self, name: &str) -> bool {
+        matches!(self.get(name), "true" | "True" | "1")
+    }
+}
+
+/// Replaces escapes like `%2F`.
+fn decode(text: &str) -> String {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        match part
+            .split_at_checked(2)
+            .and_then(|(code, rest)| Some((u8::from_str_radix(code, 16).ok()?, rest)))
+        {
+            Some((byte, rest)) => bytes.extend([byte].iter().chain(rest.as_bytes())),
+            None => bytes.extend(b"%".iter().chain(part.as_bytes())),
+        }
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}

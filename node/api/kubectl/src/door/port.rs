@@ -1,0 +1,76 @@
+//! Serves the API on a TCP port, with mutual TLS.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use http::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use swarm_node::api::Native;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use crate::reply::Reply;
+use crate::routes;
+
+/// Maximum number of connections; more wait in the system's queue.
+const CONNECTIONS_MAX: usize = 256;
+/// Time limit for a client to show its certificate.
+const HANDSHAKE: Duration = Duration::from_secs(10);
+/// Time limit for the head of the next request.
+const IDLE: Duration = Duration::from_secs(120);
+/// Pause when the system has no free file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Serves clients. Dropping the future closes the port and all its connections.
+pub(super) async fn serve(
+    listener: TcpListener,
+    tls: TlsAcceptor,
+    native: Native,
+    turn: Arc<Semaphore>,
+) {
+    let mut connections = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            Some(()) = connections.next() => {}
+            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
+                Ok((stream, _peer)) => connections.push(connection(stream, &tls, &native, &turn).boxed()),
+                Err(_exhausted) => sleep(ACCEPT_PAUSE).await,
+            },
+        }
+    }
+}
+
+async fn connection(stream: TcpStream, tls: &TlsAcceptor, native: &Native, turn: &Arc<Semaphore>) {
+    stream.set_nodelay(true).ok();
+    let stream = match timeout(HANDSHAKE, tls.accept(stream)).await {
+        Ok(Ok(stream)) => stream,
+        Ok(Err(error)) => return tracing::debug!(%error, "a client of kubectl's port is refused"),
+        Err(_elapsed) => return,
+    };
+    if let Err(error) = requests(stream, native.clone(), turn.clone()).await {
+        tracing::debug!(%error, "a connection of kubectl broke");
+    }
+}
+
+fn requests(
+    stream: TlsStream<TcpStream>,
+    native: Native,
+    turn: Arc<Semaphore>,
+) -> BoxFuture<'static, hyper::Result<()>> {
+    let answer = move |request: Request<Incoming>| {
+        routes::answer(native.clone(), turn.clone(), request).map(Ok::<Reply, Infallible>).boxed()
+    };
+    let mut server = http1::Builder::new();
+    server.timer(TokioTimer::new()).header_read_timeout(IDLE);
+    server.serve_connection(TokioIo::new(stream), service_fn(answer)).boxed()
+}

@@ -1,0 +1,103 @@
+//! Which objects a request is about: its namespace, and its selectors for labels and fields.
+
+use serde_json::Value;
+
+use crate::call::Call;
+use crate::reply::Error;
+use crate::resource::Target;
+
+/// One condition of a selector.
+#[derive(Debug)]
+struct Rule {
+    /// The JSON pointer of the label or field.
+    pointer: String,
+    /// The values that match; `None` for any.
+    values: Option<Vec<String>>,
+    is_negated: bool,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Filter(Vec<Rule>);
+
+impl Filter {
+    /// The filter of a request.
+    ///
+    /// # Errors
+    /// When a selector cannot be read.
+    pub(crate) fn of(call: &Call, target: &Target) -> Result<Self, Error> {
+        let label = |key: &str| format!("/metadata/labels/{}", key.replace('/', "~1"));
+        let mut rules = parse(call.get("labelSelector"), &label)?;
+        rules.extend(parse(call.get("fieldSelector"), &|key| {
+            format!("/{}", key.replace('.', "/"))
+        })?);
+        for (pointer, value) in
+            [("/metadata/namespace", &target.namespace), ("/metadata/name", &target.name)]
+        {
+            let values = Some(vec![value.clone()]);
+            rules.extend((!value.is_empty()).then(|| Rule {
+                pointer: pointer.to_owned(),
+                values,
+                is_negated: false,
+            }));
+        }
+        Ok(Self(rules))
+    }
+
+    pub(crate) fn allows(&self, object: &Value) -> bool {
+        self.0.iter().all(|rule| {
+            let value = object.pointer(&rule.pointer).and_then(Value::as_str);
+            let is_in = |value: &str| {
+                rule.values.as_ref().is_none_or(|all| all.iter().any(|it| it == value))
+            };
+            value.is_some_and(is_in) != rule.is_negated
+        })
+    }
+}
+
+/// The rules of a selector like `a=1,b notin (2,3),!c`.
+fn parse(selector: &str, pointer: &dyn Fn(&str) -> String) -> Result<Vec<Rule>, Error> {
+    let mut is_in_list = false;
+    let separates = move |c: char| {
+        is_in_list = c == '(' || is_in_list && c != ')';
+        c == ',' && !is_in_list
+    };
+    let rule = |text: &str| {
+        let signs = [("!=", true), ("==", false), ("=", false), (" notin ", true), (" in ", false)];
+        let found =
+            signs.iter().find_map(|(sign, is_negated)| Some((text.split_once(sign)?, *is_negated)));
+        let (key, values, is_negated) = match found {
+            Some(((key, values), is_negated)) => {
+                let values = values.trim().trim_matches(['(', ')']).split(',');
+                (key.trim(), Some(values.map(|it| it.trim().to_owned()).collect()), is_negated)
+            }
+            None => (text.trim_start_matches('!'), None, text.starts_with('!')),
+        };
+        match !key.is_empty()
+            && key.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c))
+        {
+            true => Ok(Rule { pointer: pointer(key), values, is_negated }),
+            false => Err(Error::bad(format!("{text:?} is not a selector like app=web"))),
+        }
+    };
+    selector.split(separates).map(str::trim).filter(|it| !it.is_empty()).map(rule).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn selectors_compare_with_values_and_lists() {
+        let object = serde_json::json!({"a": "1", "b": "2"});
+        let allows =
+            |text| parse(text, &|key| format!("/{key}")).map(|it| Filter(it).allows(&object)).ok();
+        for text in ["", "a=1,b==2", "a in (0, 1),b notin (1,3)", "a,!c", "c!=1"] {
+            assert_eq!(allows(text), Some(true), "{text}");
+        }
+        for text in ["a=2", "a=1,c", "!a", "b notin (2)", "c in (1)"] {
+            assert_eq!(allows(text), Some(false), "{text}");
+        }
+        assert_eq!(allows("a>1"), None);
+    }
+}

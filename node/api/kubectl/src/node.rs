@@ -1,0 +1,83 @@
+//! Requests to the native API.
+
+use bytes::{Bytes, BytesMut};
+use futures::Stream;
+use http::{Method, Request, StatusCode};
+use http_body_util::{BodyExt as _, Full};
+use serde::de::DeserializeOwned;
+use swarm_node::api::types::ErrorBody;
+use swarm_node::api::{Body, Native, json};
+
+use crate::reply::{Error, Reply};
+
+/// The node that answers.
+#[derive(Debug, Clone)]
+pub(crate) struct Node(pub(crate) Native);
+
+impl Node {
+    /// Sends a request; returns the answer if it is a success.
+    ///
+    /// # Errors
+    /// When the node refuses.
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        target: &str,
+        body: Bytes,
+    ) -> Result<Reply, Error> {
+        let body = Full::new(body).map_err(|never| match never {}).boxed_unsync();
+        let request = Request::builder().method(method).uri(target).body(body);
+        let answer = self.0.call(request.map_err(Error::internal)?).await;
+        let code = match answer.status() {
+            code if code.is_success() => return Ok(answer),
+            // To kubectl this would mean that the object of its request is missing. It may be an image.
+            StatusCode::NOT_FOUND => StatusCode::BAD_REQUEST,
+            code => code,
+        };
+        Err(Error::new(code, parse::<ErrorBody>(&bytes(answer).await?)?.message))
+    }
+
+    /// Sends a request without a body.
+    ///
+    /// # Errors
+    /// When the node refuses.
+    pub(crate) async fn open(&self, target: &str) -> Result<Reply, Error> {
+        self.send(Method::GET, target, Bytes::new()).await
+    }
+
+    /// Reads a document.
+    ///
+    /// # Errors
+    /// When the node refuses.
+    pub(crate) async fn get(&self, target: &str) -> Result<Bytes, Error> {
+        bytes(self.open(target).await?).await
+    }
+}
+
+/// The body of an answer.
+///
+/// # Errors
+/// When it ends early.
+pub(crate) async fn bytes(answer: Reply) -> Result<Bytes, Error> {
+    Ok(answer.into_body().collect().await.map_err(Error::internal)?.to_bytes())
+}
+
+/// Parses an answer of the native API.
+///
+/// # Errors
+/// When it has another form.
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
+    json::from_slice(body).map_err(Error::internal)
+}
+
+/// The lines of a body as they arrive.
+pub(crate) fn lines(body: Body) -> impl Stream<Item = BytesMut> + Send {
+    futures::stream::unfold((body, BytesMut::new()), async |(mut body, mut buffer)| {
+        loop {
+            if let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
+                return Some((buffer.split_to(end + 1), (body, buffer)));
+            }
+            buffer.extend(body.frame().await?.ok()?.into_data());
+        }
+    })
+}

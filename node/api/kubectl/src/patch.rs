@@ -1,0 +1,168 @@
+//! The three kinds of patches: merge (RFC 7386), strategic merge, and JSON (RFC 6902).
+
+use serde_json::{Map, Value};
+
+/// The lists that a strategic patch merges, and the fields that can identify their items.
+const MERGED: [(&str, &[&str]); 9] = [
+    ("containers", &["name"]),
+    ("initContainers", &["name"]),
+    ("env", &["name"]),
+    ("volumes", &["name"]),
+    ("imagePullSecrets", &["name"]),
+    ("volumeMounts", &["mountPath"]),
+    ("ports", &["containerPort", "port"]),
+    ("hostAliases", &["ip"]),
+    ("topologySpreadConstraints", &["topologyKey"]),
+];
+const ORDER: &str = "$setElementOrder/";
+
+/// Merges `patch` into `value`. Unless it `is_strategic`, lists are replaced.
+pub(crate) fn merge(value: &mut Value, patch: &Value, is_strategic: bool) {
+    let Value::Object(changes) = patch else { return value.clone_from(patch) };
+    let directive = |name| changes.get(name).filter(|_| is_strategic);
+    let mut fields = match value.take() {
+        Value::Object(fields) if directive("$patch").is_none() => fields,
+        _ => Map::new(),
+    };
+    if let Some(Value::Array(kept)) = directive("$retainKeys") {
+        fields.retain(|name, _| kept.iter().any(|it| it == name));
+    }
+    let keys = |name: &str| {
+        MERGED.iter().find(|(it, _)| is_strategic && *it == name).map(|(_, keys)| *keys)
+    };
+    for (name, change) in changes.iter().filter(|(name, _)| !is_strategic || !name.starts_with('$'))
+    {
+        match (change, keys(name)) {
+            (Value::Null, _) => drop(fields.remove(name)),
+            (Value::Array(items), Some(keys)) => {
+                list(fields.entry(name).or_insert(Value::Null), items, keys)
+            }
+            _ => merge(fields.entry(name).or_insert(Value::Null), change, is_strategic),
+        }
+    }
+    for (name, order) in
+        changes.iter().filter_map(|(name, it)| Some((name.strip_prefix(ORDER)?, it.as_array()?)))
+    {
+        if let (Some(Value::Array(items)), Some(keys)) = (fields.get_mut(name), keys(name)) {
+            items.sort_by_key(|item| {
+                order.iter().position(|it| is_same(it, item, keys)).unwrap_or(usize::MAX)
+            });
+        }
+    }
+    *value = fields.into();
+}
+
+fn is_same(one: &Value, other: &Value, keys: &[&str]) -> bool {
+    keys.iter().all(|key| one[key] == other[key])
+}
+
+fn list(value: &mut Value, changes: &[Value], keys: &[&str]) {
+    let replaces = |it: &Value| it["$patch"] == "replace";
+    let mut items = match value.take() {
+        Value::Array(items) if !changes.iter().any(replaces) => items,
+        _ => Vec::new(),
+    };
+    // Ports with two protocols have the same key, so only items from before the patch are merged.
+    let mut added = Vec::new();
+    for change in changes.iter().filter(|it| !replaces(it)) {
+        let protocol =
+            |it: &Value| change["protocol"].is_null() || it["protocol"] == change["protocol"];
+        let same = |it: &Value| is_same(it, change, keys);
+        let place =
+            items.iter().position(|it| same(it) && protocol(it)).or(items.iter().position(same));
+        match place {
+            _ if change["$patch"] == "delete" => items.retain(|it| !same(it)),
+            Some(place) => merge(&mut items[place], change, true),
+            None => merge(added.push_mut(Value::Null), change, true),
+        }
+    }
+    items.extend(added);
+    *value = items.into();
+}
+
+/// Applies the operations of a JSON patch.
+///
+/// # Errors
+/// The first operation that is not possible.
+pub(crate) fn operations(value: &mut Value, patch: &Value) -> Result<(), String> {
+    for step in patch.as_array().ok_or("a JSON patch is a list")? {
+        let [op, path, from] =
+            ["op", "path", "from"].map(|name| step[name].as_str().unwrap_or_default());
+        let given = || step["value"].clone();
+        let done = match op {
+            "add" => add(value, path, given()),
+            "remove" => remove(value, path).map(drop),
+            "replace" => value.pointer_mut(path).map(|it| *it = given()),
+            "move" => remove(value, from).and_then(|it| add(value, path, it)),
+            "test" => value.pointer(path).filter(|it| **it == step["value"]).map(drop),
+            // Copies of copies could fill the memory.
+            _ => return Err(format!("the operation {op:?} is not supported")),
+        };
+        done.ok_or_else(|| format!("the operation {op} fails at {path}"))?;
+    }
+    Ok(())
+}
+
+fn parent<'a>(value: &'a mut Value, path: &str) -> Option<(&'a mut Value, String)> {
+    let (above, name) = path.rsplit_once('/').filter(|_| path.matches('/').count() <= 32)?;
+    Some((value.pointer_mut(above)?, name.replace("~1", "/").replace("~0", "~")))
+}
+
+fn add(value: &mut Value, path: &str, new: Value) -> Option<()> {
+    match parent(value, path)? {
+        (Value::Object(fields), name) => drop(fields.insert(name, new)),
+        (Value::Array(items), place) if place == "-" => items.push(new),
+        (Value::Array(items), place) => {
+            items.insert(place.parse().ok().filter(|it| *it <= items.len())?, new)
+        }
+        _ => return None,
+    }
+    Some(())
+}
+
+fn remove(value: &mut Value, path: &str) -> Option<Value> {
+    match parent(value, path)? {
+        (Value::Object(fields), name) => fields.remove(&name),
+        (Value::Array(items), place) => {
+            Some(items.remove(place.parse().ok().filter(|it| *it < items.len())?))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_strategic_patch_merges_removes_and_orders_items() {
+        let before = json!({
+            "args": [1], "old": 1, "env": [{"name": "a", "value": "1"}, {"name": "b"}, {"name": "c"}],
+        });
+        let patch = json!({
+            "args": [2], "old": null, "$setElementOrder/env": [{"name": "d"}, {"name": "a"}],
+            "env": [{"name": "a", "value": "2"}, {"name": "b", "$patch": "delete"}, {"name": "d"}],
+        });
+        let mut value = before.clone();
+        merge(&mut value, &patch, true);
+        assert_eq!(
+            value,
+            json!({"args": [2], "env": [{"name": "d"}, {"name": "a", "value": "2"}, {"name": "c"}]})
+        );
+        merge(&mut value, &json!({"env": []}), false);
+        assert_eq!(value["env"], json!([]));
+    }
+
+    #[test]
+    fn a_json_patch_stops_at_the_first_operation_that_fails() {
+        let mut value = json!({"a/b": [1]});
+        let steps = json!([{"op": "add", "path": "/a~1b/-", "value": 2}, {"op": "move", "from": "/a~1b/0", "path": "/c"}]);
+        assert_eq!(
+            (operations(&mut value, &steps), &value),
+            (Ok(()), &json!({"a/b": [2], "c": 1}))
+        );
+        assert!(operations(&mut value, &json!([{"op": "remove", "path": "/a~1b/1"}])).is_err());
+    }
+}

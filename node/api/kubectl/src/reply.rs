@@ -1,0 +1,93 @@
+//! Answers: JSON documents, streams, and refusals as objects of the kind `Status`.
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
+use http::{HeaderValue, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Full, StreamBody};
+use hyper::body::Frame;
+use serde_json::{Value, json};
+use swarm_node::api::Body;
+
+/// The answer to a request.
+pub(crate) type Reply = Response<Body>;
+
+/// Why a request is refused.
+#[derive(Debug)]
+pub(crate) struct Error {
+    pub(crate) code: StatusCode,
+    pub(crate) message: String,
+    /// The object and its invalid fields.
+    pub(crate) details: Value,
+}
+
+impl Error {
+    pub(crate) fn new(code: StatusCode, message: impl Into<String>) -> Self {
+        Self { code, message: message.into(), details: json!({}) }
+    }
+
+    pub(crate) fn bad(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub(crate) fn internal(error: impl std::fmt::Display) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+    }
+
+    /// For what Kubernetes can do, but this server cannot.
+    pub(crate) fn unsupported(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::METHOD_NOT_ALLOWED, message)
+    }
+
+    /// The object that tells a client about it.
+    pub(crate) fn status(&self) -> Value {
+        let reason = match self.code.as_u16() {
+            409 if self.message.ends_with("already exists") => "AlreadyExists".to_owned(),
+            422 => "Invalid".to_owned(),
+            500 => "InternalError".to_owned(),
+            _ => self.code.canonical_reason().unwrap_or_default().replace(' ', ""),
+        };
+        json!({
+            "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
+            "message": self.message, "reason": reason, "details": self.details, "code": self.code.as_u16(),
+        })
+    }
+}
+
+fn typed(kind: &'static str, body: Body) -> Reply {
+    let mut reply = Response::new(body);
+    reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+    reply
+}
+
+/// A JSON document.
+pub(crate) fn json(code: StatusCode, value: &Value) -> Reply {
+    let body = Full::from(value.to_string()).map_err(|never| match never {});
+    let mut reply = typed("application/json", body.boxed_unsync());
+    *reply.status_mut() = code;
+    reply
+}
+
+/// The answer to a successful request.
+pub(crate) fn ok(value: &Value) -> Reply {
+    json(StatusCode::OK, value)
+}
+
+/// A body that arrives piece by piece.
+pub(crate) fn stream(
+    kind: &'static str,
+    pieces: impl Stream<Item = String> + Send + 'static,
+) -> Reply {
+    let frames = pieces.map(|piece| Ok(Frame::data(Bytes::from(piece))));
+    typed(kind, StreamBody::new(frames).boxed_unsync())
+}
+
+/// Adds warnings, which kubectl prints.
+pub(crate) fn warned(mut reply: Reply, warnings: &[String]) -> Reply {
+    for warning in warnings {
+        let plain = warning.replace(|c: char| !matches!(c, ' '..='~'), "?");
+        if let Ok(value) = format!("299 - {plain:?}").parse() {
+            reply.headers_mut().append(header::WARNING, value);
+        }
+    }
+    reply
+}

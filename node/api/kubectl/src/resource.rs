@@ -1,0 +1,101 @@
+//! The resources of the API, and the objects that a path refers to.
+
+use http::StatusCode;
+use swarm_kube::{has_namespace, recorded_kinds};
+
+use crate::reply::Error;
+
+/// Kinds whose objects only the cluster creates.
+const DERIVED: [(&str, &str); 4] = [
+    ("Node", "v1"),
+    ("Event", "v1"),
+    ("Endpoints", "v1"),
+    ("EndpointSlice", "discovery.k8s.io/v1"),
+];
+
+/// A kind in one API version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Resource {
+    pub(crate) kind: &'static str,
+    /// Like `apps/v1`.
+    pub(crate) version: &'static str,
+}
+
+impl Resource {
+    /// All resources. Objects are not converted, so each kind has one version.
+    pub(crate) fn all() -> Vec<Self> {
+        let all = recorded_kinds().chain(DERIVED).map(|(kind, version)| Self { kind, version });
+        let mut all: Vec<Self> = all.collect();
+        all.dedup_by_key(|it| it.kind);
+        all
+    }
+
+    /// Its name in paths.
+    pub(crate) fn plural(self) -> String {
+        let name = self.kind.to_lowercase();
+        match self.kind {
+            "Endpoints" => name,
+            _ if name.ends_with('s') => name + "es",
+            _ => name + "s",
+        }
+    }
+
+    /// Its group and the version in it.
+    pub(crate) fn group(self) -> (&'static str, &'static str) {
+        self.version.split_once('/').unwrap_or(("", self.version))
+    }
+
+    pub(crate) fn is_derived(self) -> bool {
+        DERIVED.contains(&(self.kind, self.version))
+    }
+
+    pub(crate) fn has_replicas(self) -> bool {
+        matches!(self.kind, "Deployment" | "StatefulSet" | "ReplicaSet" | "ReplicationController")
+    }
+}
+
+/// What a path refers to. Missing parts are empty.
+#[derive(Debug, Clone)]
+pub(crate) struct Target {
+    pub(crate) resource: Resource,
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    /// Like `scale` or `log`.
+    pub(crate) part: String,
+}
+
+impl Target {
+    /// The target of the path behind an API version.
+    pub(crate) fn of(version: &str, path: &[&str]) -> Option<Self> {
+        let (namespace, path) = match path {
+            ["namespaces", namespace, rest @ ..] if !rest.is_empty() => (*namespace, rest),
+            path => ("", path),
+        };
+        let part = |at: usize| path.get(at).copied().unwrap_or_default().to_owned();
+        let resource = Resource::all()
+            .into_iter()
+            .find(|it| it.version == version && it.plural() == part(0))?;
+        let is_placed = match has_namespace(resource.kind) {
+            true => !namespace.is_empty() || path.len() == 1,
+            false => namespace.is_empty(),
+        };
+        let target =
+            Self { resource, namespace: namespace.to_owned(), name: part(1), part: part(2) };
+        (is_placed && path.len() <= 3).then_some(target)
+    }
+
+    /// A refusal that begins with its object.
+    pub(crate) fn error(&self, code: StatusCode, what: &str) -> Error {
+        let (plural, (group, _)) = (self.resource.plural(), self.resource.group());
+        let dot = if group.is_empty() { "" } else { "." };
+        let details = serde_json::json!({"name": self.name, "group": group, "kind": plural});
+        Error {
+            details,
+            ..Error::new(code, format!("{plural}{dot}{group} {:?} {what}", self.name))
+        }
+    }
+
+    pub(crate) fn not_found(&self) -> Error {
+        self.error(StatusCode::NOT_FOUND, "not found")
+    }
+}

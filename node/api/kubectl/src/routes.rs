@@ -1,0 +1,57 @@
+//! Finds the handler of a request.
+
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use http::{Method, Request, StatusCode};
+use hyper::body::Incoming;
+use swarm_node::api::Native;
+use tokio::sync::Semaphore;
+
+use crate::call::Call;
+use crate::node::Node;
+use crate::reply::{self, Error, Reply};
+use crate::resource::Target;
+use crate::{discovery, logs, read, write};
+
+/// Answers a request. A change waits for its `turn`.
+pub(crate) fn answer(
+    native: Native,
+    turn: Arc<Semaphore>,
+    request: Request<Incoming>,
+) -> BoxFuture<'static, Reply> {
+    let answer = async move { route(Call::read(Node(native), request).await?, &turn).await };
+    answer.map(|it| it.unwrap_or_else(|error| reply::json(error.code, &error.status()))).boxed()
+}
+
+async fn route(call: Call, turn: &Semaphore) -> Result<Reply, Error> {
+    let path: Vec<&str> = call.path.iter().map(String::as_str).collect();
+    if let Some(document) = discovery::document(&path).filter(|_| call.method == Method::GET) {
+        return Ok(reply::ok(&document));
+    }
+    let target = match &path[..] {
+        ["api", version, rest @ ..] => Target::of(version, rest),
+        ["apis", group, version, rest @ ..] => Target::of(&format!("{group}/{version}"), rest),
+        _ => None,
+    };
+    let unknown =
+        || Error::new(StatusCode::NOT_FOUND, "the server could not find the requested resource");
+    let target = target.ok_or_else(unknown)?;
+    let is_read = call.method == Method::GET;
+    match (target.resource.kind, target.part.as_str()) {
+        ("Pod", "log") if is_read => return logs::of_pod(&call, &target).boxed().await,
+        ("Pod", "exec" | "attach") => {
+            return Err(Error::unsupported("use `swarm exec` or `swarm cp`"));
+        }
+        ("Pod", "portforward") => return Err(Error::unsupported("use `swarm forward`")),
+        (_, "scale") if target.resource.has_replicas() => {}
+        (_, "") => {}
+        _ => return Err(unknown()),
+    }
+    if is_read {
+        return read::answer(call, target).boxed().await;
+    }
+    let _turn = turn.acquire().await.map_err(Error::internal)?;
+    write::answer(&call, target).boxed().await
+}

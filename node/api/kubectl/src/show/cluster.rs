@@ -1,0 +1,76 @@
+//! Nodes and namespaces, and the parts that many objects have.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use swarm_model::meta::Meta;
+use swarm_model::node::{Availability, Reachability, Role};
+use swarm_model::units::Timestamp;
+use swarm_node::api::types::NodeEntry;
+
+use crate::snapshot::Snapshot;
+
+/// The fields of the metadata that the cluster sets.
+pub(super) fn metadata(uid: impl ToString, meta: &Meta) -> Value {
+    json!({
+        "uid": uid.to_string(), "resourceVersion": meta.version.0.to_string(),
+        "creationTimestamp": meta.created_at.to_string(),
+    })
+}
+
+pub(super) fn condition(kind: &str, holds: bool, reason: &str, since: Timestamp) -> Value {
+    let status = if holds { "True" } else { "False" };
+    json!({"type": kind, "status": status, "reason": reason, "lastTransitionTime": since.to_string()})
+}
+
+pub(super) fn node(entry: &NodeEntry) -> Value {
+    let (node, about) = (&entry.node, &entry.node.description);
+    let arch = match about.arch.as_str() {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    };
+    let mut labels = json!(node.spec.labels);
+    for (name, value) in [("hostname", about.hostname.as_str()), ("os", &about.os), ("arch", arch)]
+    {
+        labels[format!("kubernetes.io/{name}")] = value.into();
+    }
+    if node.spec.role == Role::Manager {
+        labels["node-role.kubernetes.io/control-plane"] = "".into();
+    }
+    let mut metadata = metadata(node.id, &node.meta);
+    (metadata["name"], metadata["labels"]) = (about.hostname.as_str().into(), labels);
+    let capacity = json!({
+        "cpu": format!("{}m", about.resources.cpu.0), "memory": about.resources.memory.0.to_string(),
+    });
+    let address = node.status.addr.rsplit_once(':').map(|(ip, _port)| ip.trim_matches(['[', ']']));
+    let is_ready = node.status.reachability == Reachability::Ready;
+    json!({
+        "kind": "Node", "apiVersion": "v1", "metadata": metadata,
+        "spec": {"unschedulable": node.spec.availability != Availability::Active},
+        "status": {
+            "capacity": capacity, "allocatable": capacity,
+            "addresses": [{"type": "InternalIP", "address": address}],
+            "conditions": [condition("Ready", is_ready, "", node.status.since)],
+            "nodeInfo": {
+                "architecture": arch, "operatingSystem": about.os,
+                "kubeletVersion": format!("swarm-{}", about.version),
+            },
+        },
+    })
+}
+
+/// The namespaces that have objects, or are `default`, and were not declared.
+pub(super) fn implied_namespaces(snapshot: &Snapshot) -> Vec<Value> {
+    let mut names: BTreeSet<&str> =
+        snapshot.records.iter().map(|it| it.namespace()).chain(["default"]).collect();
+    let declared = snapshot.records.iter().filter(|it| it.kind() == "Namespace");
+    for name in declared.map(|it| it.name()).chain([""]) {
+        names.remove(name);
+    }
+    let namespace = |name| {
+        let metadata = json!({"name": name, "uid": name, "resourceVersion": "1"});
+        json!({"kind": "Namespace", "apiVersion": "v1", "metadata": metadata, "status": {"phase": "Active"}})
+    };
+    names.into_iter().map(namespace).collect()
+}

@@ -1,0 +1,146 @@
+//! The columns of `kubectl get`.
+
+use serde_json::{Value, json};
+use swarm_model::clock::Clock as _;
+use swarm_model::units::Timestamp;
+use swarm_node::clock::SystemClock;
+
+/// The names of a kind's columns, which are cells of [`cell`]. Those behind `Age` are only for `-o wide`.
+fn columns(kind: &str) -> &'static str {
+    match kind {
+        "Pod" => "Name Ready Status Restarts Age IP Node",
+        "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet" | "ReplicationController" => {
+            "Name Ready Up-to-date Available Age Images"
+        }
+        "Service" => "Name Type Port(s) Age Selector",
+        "Job" => "Name Status Completions Age Images",
+        "CronJob" => "Name Schedule Age",
+        "ConfigMap" => "Name Data Age",
+        "Secret" => "Name Type Data Age",
+        "Namespace" | "PersistentVolumeClaim" => "Name Status Age",
+        "Node" => "Name Status Roles Version Age IP",
+        _ => "Name Age",
+    }
+}
+
+/// The table of some objects of a kind.
+pub(crate) fn table(kind: &str, objects: Vec<Value>, metadata: Value) -> Value {
+    let names: Vec<&str> = columns(kind).split(' ').collect();
+    let age = names.iter().position(|name| *name == "Age");
+    let column = |(at, name): (usize, &&str)| {
+        let format = if at == 0 { "name" } else { "" };
+        json!({
+            "name": name, "type": "string", "format": format, "description": "",
+            "priority": u8::from(Some(at) > age),
+        })
+    };
+    let row = |object: Value| {
+        let cells: Value = names.iter().map(|name| cell(kind, name, &object)).collect();
+        json!({"cells": cells, "object": object})
+    };
+    let (columns, rows): (Value, Value) =
+        (names.iter().enumerate().map(column).collect(), objects.into_iter().map(row).collect());
+    let mut table = json!({
+        "kind": "Table", "apiVersion": "meta.k8s.io/v1", "columnDefinitions": columns, "rows": rows,
+    });
+    table["metadata"] = metadata;
+    table
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().map_or_else(
+        || if value.is_null() { String::new() } else { value.to_string() },
+        str::to_owned,
+    )
+}
+
+fn cell(kind: &str, column: &str, object: &Value) -> String {
+    // The first of these fields that the object has.
+    let field = |pointers: &str| {
+        pointers.split(' ').find_map(|it| object.pointer(it)).unwrap_or(&Value::Null)
+    };
+    let number = |pointers| field(pointers).as_u64().unwrap_or_default();
+    let items = |pointer| field(pointer).as_array().into_iter().flatten();
+    let entries = |pointer| field(pointer).as_object().into_iter().flatten();
+    let joined = |texts: Vec<String>| texts.join(",");
+    let shown = match (column, kind) {
+        ("Name", _) => text(field("/metadata/name")),
+        ("Age", _) => age(field("/metadata/creationTimestamp")),
+        ("Ready", "Pod") => {
+            let ready = items("/status/containerStatuses").filter(|it| it["ready"] == true);
+            format!("{}/{}", ready.count(), items("/spec/containers").count())
+        }
+        ("Ready", _) => {
+            let ready = number("/status/readyReplicas /status/numberReady");
+            format!("{ready}/{}", number("/spec/replicas /status/desiredNumberScheduled"))
+        }
+        ("Status", "Pod") if !field("/metadata/deletionTimestamp").is_null() => {
+            "Terminating".to_owned()
+        }
+        ("Status", "Node") => node_status(object),
+        ("Status", "Job") => {
+            field("/status/conditions/0/type").as_str().unwrap_or("Running").to_owned()
+        }
+        ("Status", _) => {
+            let state = &field("/status/containerStatuses/0")["state"];
+            text(
+                [&state["waiting"]["reason"], &state["terminated"]["reason"]]
+                    .into_iter()
+                    .find(|it| !it.is_null())
+                    .unwrap_or(field("/status/phase")),
+            )
+        }
+        ("Restarts", _) => number("/status/containerStatuses/0/restartCount").to_string(),
+        ("IP", _) => text(field("/status/podIP /status/addresses/0/address")),
+        ("Node", _) => text(field("/spec/nodeName")),
+        ("Up-to-date", _) => {
+            number("/status/updatedReplicas /status/updatedNumberScheduled").to_string()
+        }
+        ("Available", _) => number("/status/availableReplicas /status/numberAvailable").to_string(),
+        ("Images", _) => {
+            joined(items("/spec/template/spec/containers").map(|it| text(&it["image"])).collect())
+        }
+        ("Type", _) => text(field("/spec/type /type")),
+        ("Port(s)", _) => joined(items("/spec/ports").map(port).collect()),
+        ("Selector", _) => joined(
+            entries("/spec/selector").map(|(key, it)| format!("{key}={}", text(it))).collect(),
+        ),
+        ("Completions", _) => format!(
+            "{}/{}",
+            number("/status/succeeded"),
+            number("/spec/completions /spec/parallelism")
+        ),
+        ("Schedule", _) => text(field("/spec/schedule")),
+        ("Data", _) => entries("/data").chain(entries("/binaryData")).count().to_string(),
+        ("Roles", _) => joined(
+            entries("/metadata/labels")
+                .filter_map(|(key, _)| {
+                    key.strip_prefix("node-role.kubernetes.io/").map(str::to_owned)
+                })
+                .collect(),
+        ),
+        _ => text(field("/status/nodeInfo/kubeletVersion")),
+    };
+    if shown.is_empty() { "<none>".to_owned() } else { shown }
+}
+
+fn node_status(node: &Value) -> String {
+    let is_ready = node["status"]["conditions"][0]["status"] == "True";
+    let more = if node["spec"]["unschedulable"] == true { ",SchedulingDisabled" } else { "" };
+    format!("{}{more}", if is_ready { "Ready" } else { "NotReady" })
+}
+
+fn port(port: &Value) -> String {
+    let published = port.get("nodePort").map(|it| format!(":{it}")).unwrap_or_default();
+    format!("{}{published}/{}", port["port"], text(&port["protocol"]))
+}
+
+fn age(created: &Value) -> String {
+    let Ok(created) = Timestamp::parse_rfc3339(&text(created)) else { return String::new() };
+    match SystemClock.now().since(created).as_secs() {
+        seconds @ ..120 => format!("{seconds}s"),
+        seconds @ ..10_800 => format!("{}m", seconds / 60),
+        seconds @ ..172_800 => format!("{}h", seconds / 3600),
+        seconds => format!("{}d", seconds / 86_400),
+    }
+}
