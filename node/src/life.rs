@@ -98,6 +98,10 @@ pub(crate) async fn live(
 pub(crate) async fn clean_up(dir: &Path) -> Result<(), DaemonError> {
     let dir = fs::canonicalize(dir).map_err(io_error(format!("use {}", dir.display())))?;
     end_tasks(&dir).await;
+    // A killed daemon leaves the containers of its builds.
+    if dir.join(images::BUILDS).exists() {
+        end_tasks(&dir.join(images::BUILDS)).await;
+    }
     let networks = dir.clone();
     Work::Threads.run(move || network::clean_up(&networks)).await;
     // Most nodes have no files in memory.

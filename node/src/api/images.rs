@@ -171,7 +171,9 @@ pub(super) async fn remove(State(api): State<Api>, params: Params) -> Result<Res
 pub(super) async fn prune(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
     let all = params.allow(&["all"])?.switch("all")?.unwrap_or(false);
     let needed = needed(&api.backend.view());
+    let all_images = super::image_names::images(&api)?;
     let prune = move |images: &swarm_images::Images| {
+        all_images.builder().prune();
         images.pin(&needed).map_err(failed)?;
         images.prune(all).map_err(failed)
     };
