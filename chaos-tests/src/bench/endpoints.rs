@@ -1,4 +1,5 @@
-//! What the clients of a service in a network notice when its tasks start, are replaced, or die with their machine.
+//! What the clients of a service in a network notice when its tasks start, are replaced, or die with their
+//! machine.
 
 use std::time::Duration;
 

@@ -62,7 +62,8 @@ fn none_failed(sheet: &mut Sheet, tally: &Tally) {
     sheet.figure("failed requests", tally.summary(), "none".to_owned(), is_met);
 }
 
-/// Connections to each task of `web` from a task on each machine, and through the published port of these machines.
+/// Connections to each task of `web` from a task on each machine, and through the published port of these
+/// machines.
 fn lines(shop: &Shop, entries: usize) -> Result<Vec<Line>> {
     let mut lines = Vec::new();
     for machine in 0..MACHINES {

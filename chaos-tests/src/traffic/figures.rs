@@ -15,8 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long clients go on after its death.
 const AFTERWARDS: Duration = Duration::from_secs(6);
 
-/// Starts tasks one by one. Returns for each the time from the start of its process until tasks on all machines have
-/// found its name, and have reached it by the virtual address.
+/// Starts tasks one by one. Returns for each the time from the start of its process until tasks on all machines
+/// have found its name, and have reached it by the virtual address.
 pub(crate) async fn new_task(shop: &Shop, count: usize) -> Result<Vec<Duration>> {
     shop.create("fresh").await?;
     let mut times = Vec::new();
@@ -59,8 +59,8 @@ pub(crate) async fn updates(shop: &Shop, requests: u64) -> Result<(Tally, u64)> 
     Ok((clients.stop()?, count))
 }
 
-/// Lets the machine with half of the tasks die without a word. Returns the time until the last failed request through
-/// the first machine has ended. Afterwards, the machine is back and has its share of the tasks.
+/// Lets the machine with half of the tasks die without a word. Returns the time until the last failed request
+/// through the first machine has ended. Afterwards, the machine is back and has its share of the tasks.
 pub(crate) async fn machine_dies(shop: &mut Shop, machine: usize) -> Result<Duration> {
     let ways = shop.ways(0)?;
     let clients = Clients::start(&[&ways[..]; 4].concat(), Duration::from_millis(10), TIMEOUT);

@@ -1,4 +1,5 @@
-//! Three managers on machines of their own, with the network `shop`, a service in it, and clients inside and outside.
+//! Three managers on machines of their own, with the network `shop`, a service in it, and clients inside and
+//! outside.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;

@@ -3,7 +3,8 @@
 //! `data_plane run DIR TASK NETWORK=ADDRESS… -- COMMAND…` runs a command as a container does: with the addresses
 //! of the task in the network namespace of this process, which must be new. `data_plane serve PORT TEXT` answers
 //! each connection and each datagram with the text and the address of the client. `data_plane ask ADDRESS:PORT`
-//! and `data_plane ask-udp ADDRESS:PORT` print such an answer; the latter sends a datagram for each line of its input.
+//! and `data_plane ask-udp ADDRESS:PORT` print such an answer; the latter sends a datagram for each line of its
+//! input.
 #![expect(clippy::panic, clippy::unwrap_used, reason = "it serves tests only, which see it fail")]
 
 use std::io::{Read as _, Write as _};

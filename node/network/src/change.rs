@@ -53,8 +53,8 @@ fn with(network: &Network, services: Vec<Service>) -> Network {
 }
 
 impl Change {
-    /// The change from `old` to `new`; `None` if they differ in their networks, nodes or ports, or in the number of
-    /// services.
+    /// The change from `old` to `new`; `None` if they differ in their networks, nodes or ports, or in the number
+    /// of services.
     pub fn between(old: &Topology, new: &Topology) -> Option<Self> {
         let Topology { networks, tasks, remote, peers, ports, forwards, closed } = new;
         let on_host = |it: &PublishedPort| (it.protocol, it.published, it.is_reserved);

@@ -1,4 +1,5 @@
-//! Two hosts in network namespaces, connected by a pair of interfaces, by VXLAN, and by the networks of containers.
+//! Two hosts in network namespaces, connected by a pair of interfaces, by VXLAN, and by the networks of
+//! containers.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;

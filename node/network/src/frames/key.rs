@@ -21,7 +21,8 @@ impl Keys {
         Self { secret: Salt::new(HKDF_SHA256, salt).extract(secret), algorithm, newest: None }
     }
 
-    /// Calls `work` with the key for a counter. Only a success begins a new epoch, so forged frames change nothing.
+    /// Calls `work` with the key for a counter. Only a success begins a new epoch, so forged frames change
+    /// nothing.
     pub(super) fn with<T>(
         &mut self,
         counter: u64,

@@ -2,8 +2,8 @@
 //!
 //! A receiver draws a ticket for each sender: a secret, and the number by which the receiver recognizes the
 //! sender's frames. It sends the ticket over the mesh. Sender and receiver derive the key from the secret and the
-//! sender's start. The frames to a node have one counter for all its tickets. A counter is therefore never used twice
-//! with a key, even if a ticket is delivered again, before or after the sender has restarted.
+//! sender's start. The frames to a node have one counter for all its tickets. A counter is therefore never used
+//! twice with a key, even if a ticket is delivered again, before or after the sender has restarted.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,5 @@
-//! Forgets connections of UDP that lead to the wrong place: the kernel would send the client's packets there as long
-//! as the client sends any.
+//! Forgets connections of UDP that lead to the wrong place: the kernel would send the client's packets there as
+//! long as the client sends any.
 
 use std::io;
 use std::net::SocketAddrV4;

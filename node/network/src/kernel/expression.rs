@@ -67,8 +67,9 @@ pub(crate) enum Expression {
     Mark { at: u32 },
     /// Marks its connection.
     MarkConnection { at: u32 },
-    /// Looks for its connection among those with the same first two bytes of the register. Answers find all of them,
-    /// because the kernel changes the source port of a connection that would have the same answers as another one.
+    /// Looks for its connection among those with the same first two bytes of the register. Answers find all of
+    /// them, because the kernel changes the source port of a connection that would have the same answers as
+    /// another one.
     Zone { at: u32 },
     /// Keeps the bits of a mask.
     Mask { at: u32, mask: Ipv4Addr },

@@ -1,7 +1,7 @@
 //! The names of one network, and their records. Pure.
 //!
-//! Several services may have the same name or task. Each key ends with the position of its service in the network, so
-//! the entries of one service can be replaced.
+//! Several services may have the same name or task. Each key ends with the position of its service in the
+//! network, so the entries of one service can be replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

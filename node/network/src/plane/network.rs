@@ -183,8 +183,8 @@ impl ContainerNetwork {
         Ok(())
     }
 
-    /// Changes the routes and rules of containers for a topology, which may be the same as before. [`Self::set_host`]
-    /// and [`Self::forget_ended`] have to follow.
+    /// Changes the routes and rules of containers for a topology, which may be the same as before.
+    /// [`Self::set_host`] and [`Self::forget_ended`] have to follow.
     pub(super) fn set_inside(&mut self, topology: &Topology, note: Note<'_>) {
         note("set the routes to other nodes", self.set_routes(topology));
         note("set the ways back to other nodes", self.set_detours(topology));

@@ -18,8 +18,8 @@ use crate::topology::Topology;
 
 /// The number of tickets for one node that are valid at the same time.
 const TICKETS_MAX: usize = 4;
-/// How long a replaced ticket stays valid. Tickets that were drawn within this time do not replace each other: if two
-/// nodes ask each other at once, either of them may be the last to arrive.
+/// How long a replaced ticket stays valid. Tickets that were drawn within this time do not replace each other: if
+/// two nodes ask each other at once, either of them may be the last to arrive.
 const OVERLAP: Duration = Duration::from_secs(30);
 
 /// A ticket that this node drew.

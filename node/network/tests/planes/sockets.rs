@@ -1,6 +1,7 @@
 //! Sockets of the test in the networks of hosts and containers.
 //!
-//! To show that a datagram does not arrive, a test sends another one after it, which has to be the first to arrive.
+//! To show that a datagram does not arrive, a test sends another one after it, which has to be the first to
+//! arrive.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
