@@ -107,6 +107,13 @@ async fn endpoints(dir: &Path, service: &str) -> Result<BTreeMap<String, u16>> {
     told.lines().map(pair).collect()
 }
 
+/// The process of `web.1`.
+async fn first_process(dir: &Path) -> Result<i32> {
+    let words = ["service", "ps", "web", "--filter", "name=web.1", "--format", "{{.PID}}"];
+    let pids = Swarm::at(dir, &words).run().await?.ok()?;
+    Ok(pids.lines().next().context("web.1 has no process")?.trim().parse()?)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn each_task_gets_a_free_port_and_keeps_it() -> Result<()> {
     let mut cluster = Cluster::start(1, 0).await?;
@@ -148,11 +155,6 @@ async fn each_task_gets_a_free_port_and_keeps_it() -> Result<()> {
     cluster.converged(0, "web", SOON).await?;
     ensure!(endpoints(&dir, "web").await? == first, "a restart changed the ports");
 
-    let process = async || {
-        let pids = run("service ps web --filter name=web.1 --format {{.PID}}", &[]).await?;
-        let pid = pids.lines().next().context("web.1 has no process")?.trim().parse()?;
-        anyhow::Ok::<i32>(pid)
-    };
     let runs_again = async |pid: i32| {
         wait_until("web.1 runs again", SOON, async || {
             let found = endpoints(&dir, "web").await.ok().filter(|found| found.len() == 3)?;
@@ -161,14 +163,14 @@ async fn each_task_gets_a_free_port_and_keeps_it() -> Result<()> {
         })
         .await
     };
-    let pid = process().await?;
+    let pid = first_process(&dir).await?;
     signal(pid, Signal::KILL)?;
     let crashed = runs_again(pid).await?;
     ensure!(crashed == first, "a crash changed the ports: {crashed:?}, {first:?}");
     all_answer(&first).await?;
 
     // Another program takes the port while the task waits for its restart, which needs the daemon.
-    let pid = process().await?;
+    let pid = first_process(&dir).await?;
     cluster.node(0).freeze()?;
     signal(pid, Signal::KILL)?;
     let foreign = wait_until("the port is free", SOON, async || {
