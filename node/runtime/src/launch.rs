@@ -117,8 +117,8 @@ pub struct Companion {
     pub user: Option<String>,
     /// Working directory.
     pub workdir: Option<String>,
-    /// Its own isolation, without layers and mounts. It then shares no files with the task's container, and has the
-    /// task's mounts below [`swarm_model::companion::directory`] instead.
+    /// Its own isolation, without layers and mounts. It then shares no files with the task's container, and has
+    /// the task's mounts below [`swarm_model::companion::directory`] instead.
     pub own: Option<Box<Container>>,
 }
 

@@ -59,6 +59,9 @@ pub(crate) fn of(object: &Object) -> ConfigSpec {
     ConfigSpec { name: key.record(), labels, data: json.to_string().into_bytes().into() }
 }
 
+/// Parts of the names of annotations in which tools keep a copy of an object, or the command that changed it.
+const COPIES: [&str; 3] = ["original", "applied", "change-cause"];
+
 /// Replaces the values of a Secret, and reduces kubectl's copy of it to its keys. All keys end up in `data`.
 fn hide(secret: &mut Json) {
     let Some(fields) = secret.as_object_mut() else { return };
@@ -67,8 +70,12 @@ fn hide(secret: &mut Json) {
     let hidden = |value: Json| if value.as_str().is_some_and(str::is_empty) { "" } else { HIDDEN };
     let keys: Map<_, _> = values.map(|(key, value)| (key, hidden(value).into())).collect();
     fields.insert("data".to_owned(), keys.clone().into());
-    let annotations = secret.pointer_mut("/metadata/annotations");
-    if let Some(copy) = annotations.and_then(|it| it.get_mut(LAST_APPLIED)) {
+    let Some(Json::Object(annotations)) = secret.pointer_mut("/metadata/annotations") else {
+        return;
+    };
+    annotations
+        .retain(|name, _| name == LAST_APPLIED || !COPIES.iter().any(|it| name.contains(it)));
+    if let Some(copy) = annotations.get_mut(LAST_APPLIED) {
         *copy = serde_json::json!({ "data": keys }).to_string().into();
     }
 }

@@ -118,7 +118,8 @@ fn a_later_config_map_changes_its_users_but_not_their_scale() {
 
 #[test]
 fn values_of_secrets_are_only_in_secrets() {
-    let meta = "db, annotations: {kubectl.kubernetes.io/last-applied-configuration: swordfish}";
+    let meta = "db, annotations: {kubectl.kubernetes.io/last-applied-configuration: swordfish, \
+        kapp.k14s.io/original: swordfish}";
     let secret =
         object("Secret", meta, "stringData: {pass: swordfish, old: x}, data: {key: c3dvcmRmaXNo}");
     let pods = web(

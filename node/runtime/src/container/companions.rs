@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use rustix::fs::ResolveFlags;
 use swarm_model::companion::{COMPANIONS, VARIABLES};
 
 use super::contents;
@@ -47,8 +48,7 @@ pub(crate) fn with_variables(
     let files = mounts.iter().filter(|mount| matches!(mount.source, Source::File { .. }));
     let read = |mount: &Mount| {
         let name = mount.target.strip_prefix(VARIABLES)?.to_owned();
-        let value = contents::read(&mount.target).unwrap_or_default();
-        Some((name, String::from_utf8_lossy(&value).into_owned()))
+        Some((name, value(&mount.target)))
     };
     let variables: Vec<(String, String)> = files.filter_map(read).collect();
     let others = env.iter().filter(|(name, _)| variables.iter().all(|(own, _)| own != name));
@@ -57,6 +57,14 @@ pub(crate) fn with_variables(
     let arguments = arguments.iter().map(|text| replaced(text, &variables)).collect();
     env.extend(variables);
     (arguments, env)
+}
+
+/// The content of a variable's file. This process still has all privileges, and the container may have put a link
+/// to
+/// `/proc` in the path, so links are refused.
+fn value(path: &str) -> String {
+    let value = contents::read(path, ResolveFlags::NO_SYMLINKS).unwrap_or_default();
+    String::from_utf8_lossy(&value).into_owned()
 }
 
 /// The text with the value of each variable in place of `$(NAME)`. Values are not searched again.
@@ -81,6 +89,16 @@ mod tests {
         let variables =
             [("A", "$(B)"), ("B", "b")].map(|(name, value)| (name.into(), value.into()));
         assert_eq!(replaced("$(A) $(B)$(AB) $(date) $(", &variables), "$(B) b$(AB) $(date) $(");
+    }
+
+    #[test]
+    fn a_variable_is_not_read_through_a_link() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path().canonicalize().unwrap();
+        std::fs::write(dir.join("file"), "value").unwrap();
+        std::os::unix::fs::symlink("file", dir.join("link")).unwrap();
+        let read = |name: &str| value(dir.join(name).to_str().unwrap());
+        assert_eq!([read("file"), read("link")], ["value", ""]);
     }
 
     #[test]

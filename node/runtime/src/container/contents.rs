@@ -67,9 +67,10 @@ pub(crate) fn unpack(mounts: &mut [Mount], from: impl Read) -> io::Result<()> {
 }
 
 /// Reads a small file of an image. A pipe without a writer or an endless device does not block the reader.
-pub(super) fn read(path: &str) -> io::Result<Vec<u8>> {
+/// `links` says which links in the path are refused.
+pub(super) fn read(path: &str, links: ResolveFlags) -> io::Result<Vec<u8>> {
     let root = open("/", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
-    let how = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
+    let how = ResolveFlags::IN_ROOT | links;
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
     let file = place::open(root, Path::new(path), flags, how)?;
     if FileType::from_raw_mode(fstat(&file)?.st_mode) != FileType::RegularFile {

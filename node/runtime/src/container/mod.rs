@@ -175,5 +175,5 @@ pub(crate) fn is_inside(program: &Path) -> Result {
 
 /// The content of a small file of the container; empty if it is not a regular file.
 pub(crate) fn read(path: &str) -> Vec<u8> {
-    contents::read(path).unwrap_or_default()
+    contents::read(path, ResolveFlags::NO_MAGICLINKS).unwrap_or_default()
 }

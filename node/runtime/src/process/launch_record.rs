@@ -313,8 +313,13 @@ impl Apart {
                 tty: false,
                 ..base.clone()
             };
+            // The cgroup of a privileged task allows all devices, so its other containers must get no device
+            // nodes.
+            let has_device_rules =
+                inside.has_device_rules && (spec.privileged || !inside.spec.privileged);
             Inside {
                 spec,
+                has_device_rules,
                 user: self.user.clone(),
                 groups,
                 dir: inside.dir.join(&self.dir),

@@ -44,7 +44,12 @@ impl Target {
             deadline: write_deadline(),
             if_revision: None,
         };
-        let applied = self.api.propose(&write, op).await?;
+        let applied = self.api.propose(&write, op).await.inspect_err(|error| {
+            // Otherwise a later stop would use the signal of a user who may not stop the container.
+            if error.status == StatusCode::FORBIDDEN {
+                running.into_iter().for_each(|task| local.set_stop(task, Stop::default()));
+            }
+        })?;
         if let Some(task) = running.filter(|_task| stop.signal == Some(Signal::KILL)) {
             // An earlier stop may be waiting for its grace period. The task may also have ended.
             drop(local.signal(task, Signal::KILL).await);

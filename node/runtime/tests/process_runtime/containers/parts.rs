@@ -180,6 +180,27 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_share_network_memory_and_
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
+/// The cgroup of such a task allows all devices.
+#[tokio::test]
+async fn an_unprivileged_container_in_a_privileged_task_cannot_create_devices() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    let own = Some(Box::new(swarm_runtime::Container::new([image.layer()])));
+    let companion = Companion { layers: vec![image.layer()], own, ..Companion::default() };
+    let name: swarm_model::name::Name = "first".parse().unwrap();
+    // Bit 27 is CAP_MKNOD.
+    let may = "$((0x$(grep CapBnd /proc/self/status | cut -f2) >> 27 & 1))";
+    let launch = Launch {
+        inits: vec![Sidecar::new(name.clone(), words(&format!("[ {may} = 0 ]")))],
+        companions: BTreeMap::from([(Beside::Sidecar(name), companion)]),
+        ..image.with(&format!("[ {may} = 1 ]"), |it| it.privileged = true)
+    };
+    let exit = bench.run(launch).await;
+    assert_eq!(exit.code, Some(0), "{exit:?}");
+}
+
 #[tokio::test]
 async fn hooks_and_sidecars_with_an_image_of_their_own_have_the_task_s_configs_and_secrets() {
     if !can_run() {
