@@ -29,7 +29,6 @@ const STATUS: &str = "status";
 #[command(after_help = "Examples:\n  swarm KIND ls\n  swarm KIND inspect my-KIND")]
 enum Verb {
     /// Create a KIND
-    #[command(after_help = "Example:\n  swarm KIND create --label team=a my-KIND")]
     Create(Create),
     /// Show KINDs as JSON
     #[command(after_help = "Examples:\n  \
@@ -99,7 +98,11 @@ impl SpecVisitor for Describe {
         let command = command
             .mut_subcommand("create", |create| {
                 let create = Fields::add_options::<S>(create, true);
-                if has_content::<S>() { create.after_help(CONTENT_EXAMPLES) } else { create }
+                let examples = match has_content::<S>() {
+                    true => CONTENT_EXAMPLES.to_owned(),
+                    false => example(&create),
+                };
+                create.after_help(examples)
             })
             .mut_subcommand("update", |update| {
                 let update = Fields::add_options::<S>(update, false);
@@ -115,6 +118,15 @@ impl SpecVisitor for Describe {
             _ => command,
         }
     }
+}
+
+/// An example of `create` without a content, with the options that the kind requires.
+fn example(create: &Command) -> String {
+    let required = create.get_arguments().filter(|option| option.is_required_set());
+    let written = required.filter_map(|option| {
+        Some(format!("--{} {} ", option.get_long()?, option.get_value_names()?.first()?))
+    });
+    format!("Example:\n  swarm KIND create {}--label team=a my-KIND", written.collect::<String>())
 }
 
 type Run = for<'a> fn(Verb, &'a Client) -> LocalBoxFuture<'a, Result<(), Failure>>;
