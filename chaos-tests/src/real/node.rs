@@ -226,6 +226,8 @@ impl NodeProcess {
 
 impl Drop for NodeProcess {
     fn drop(&mut self) {
+        // A daemon would start its data plane again. An error shows again below.
+        self.kill().ok();
         // Most nodes have no networks of containers.
         Networks::new(&self.dir.join(DATA_PLANE)).ask(&Ask::Remove, STOPS_WITHIN).ok();
         if let Err(error) = self.lose_machine() {
