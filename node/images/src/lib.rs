@@ -55,5 +55,7 @@ pub use tasks::{InUse, Tasks};
 
 /// Files in tar archives with their metadata, for other crates.
 pub mod files {
-    pub use crate::layer::{Attributes, DEPTH_MAX, EXTENTS_MAX, Extents, inflate, unpack_files as unpack};
+    pub use crate::layer::{
+        Attributes, DEPTH_MAX, EXTENTS_MAX, Extents, inflate, unpack_files as unpack,
+    };
 }

@@ -211,8 +211,8 @@ fn candidate(leader: &Leader, group: &Status, node: &Node) -> Candidate {
     }
 }
 
-/// The change to `voters`, if a majority of them answers. Without one, the change would stop the cluster, and could
-/// be neither completed nor undone.
+/// The change to `voters`, if a majority of them answers. Without one, the change would stop the cluster, and
+/// could be neither completed nor undone.
 fn vote(leader: &Leader, voters: BTreeSet<NodeId>) -> Step {
     let answering = voters.intersection(&leader.answering).count();
     if 2 * answering > voters.len() { Step::Vote(voters) } else { Step::Wait }

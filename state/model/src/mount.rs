@@ -102,8 +102,8 @@ pub struct VolumeSource {
     pub labels: BTreeMap<String, String>,
     /// Whether all users may write to the volume if it is empty. A missing subpath is then created.
     pub writable_by_all: bool,
-    /// For a volume without a name: mounts of a task with the same key share one directory. It starts empty, and all
-    /// users may write to it.
+    /// For a volume without a name: mounts of a task with the same key share one directory. It starts empty, and
+    /// all users may write to it.
     pub key: Option<Name>,
 }
 

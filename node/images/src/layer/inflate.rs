@@ -21,9 +21,7 @@ const BUFFER: usize = 64 << 10;
 ///
 /// # Errors
 /// When it cannot be read, or is compressed in another way.
-pub fn inflate<'a>(
-    mut input: impl Read + Send + 'a,
-) -> io::Result<Box<dyn Read + Send + 'a>> {
+pub fn inflate<'a>(mut input: impl Read + Send + 'a) -> io::Result<Box<dyn Read + Send + 'a>> {
     let mut head = Vec::with_capacity(HEAD);
     input.by_ref().take(HEAD as u64).read_to_end(&mut head)?;
     let is_zstd =
