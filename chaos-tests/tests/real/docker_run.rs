@@ -1,6 +1,7 @@
 //! Standalone containers and images with Docker's client.
 
 use std::fs::{self, File};
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
@@ -172,4 +173,24 @@ async fn restart_policies_survive_a_reboot() -> Result<()> {
     cluster.node(0).restart()?;
     docker.shows("exec always cat /starts", &["x", "x"]).await?;
     docker.shows(&format!("{STATE} once stopped"), &["exited:255", "exited:137"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_a_whole_container_has_the_files_behind_pipes_and_devices() -> Result<()> {
+    let Some((cluster, docker)) = node().await? else { return skip(NEEDS) };
+    docker.run("run -d --name a --network none app:1 sleep 1000").await?;
+    let long = "z.".repeat(60);
+    docker
+        .run(&format!(
+            "exec a sh -c busybox mkfifo /m; echo last >/{long}; busybox ln -s {long} /link"
+        ))
+        .await?;
+    for (from, to) in [("/.", "contents"), ("/", "root")] {
+        let copy = cluster.scratch().join(to);
+        docker.run(&format!("cp a:{from} {}", copy.display())).await?;
+        ensure!(fs::read_to_string(copy.join("link")).context(from)? == "last\n");
+        ensure!(fs::symlink_metadata(copy.join("m"))?.file_type().is_fifo());
+        ensure!(fs::read_dir(copy.join("proc"))?.next().is_none(), "/proc was copied");
+    }
+    Ok(())
 }

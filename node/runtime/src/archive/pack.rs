@@ -7,7 +7,10 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, fstat, openat, readlinkat, statat};
+use rustix::fs::{
+    AtFlags, Dir, FileType, Mode, OFlags, PROC_SUPER_MAGIC, Stat, fstat, fstatfs, major, minor,
+    openat, readlinkat, statat,
+};
 use tar::{Builder, EntryType, Header};
 
 use super::error::plain;
@@ -15,6 +18,8 @@ use super::{ArchiveError, LeftOut, place};
 
 /// Maximum depth of nested directories: each level needs an open file.
 const DEPTH_MAX: usize = 200;
+/// The type of `/sys` in `statfs`.
+const SYSFS_MAGIC: rustix::fs::FsWord = 0x6265_6572;
 
 /// Writes `path`, which is relative to `root`, as a tar stream to `out`. The names in the archive begin with the
 /// last part of the path, or with `.` if the path ends with `/.` or is `root` itself.
@@ -45,7 +50,7 @@ pub fn pack_as(
     let failed = |error| ArchiveError::at("open", shown, error);
     let looked = place::open(&root, path, OFlags::PATH).map_err(failed)?;
     let stat = fstat(&looked).map_err(failed)?;
-    let mut packer = Packer { builder: Builder::new(out), left_out: LeftOut::default() };
+    let mut packer = Packer::new(out, Style::Plain);
     let kind = FileType::from_raw_mode(stat.st_mode);
     let flags = match kind {
         FileType::RegularFile => OFlags::RDONLY | OFlags::NONBLOCK,
@@ -53,9 +58,8 @@ pub fn pack_as(
         other => return Err(ArchiveError::refused(shown, word(other))),
     };
     let opened = place::open(&root, path, flags).map_err(failed)?;
-    packer.all(opened, name)?;
-    packer.builder.into_inner().and_then(|mut out| out.flush()).map_err(ArchiveError::Unread)?;
-    Ok(packer.left_out)
+    let packed = packer.opened(opened, name).and_then(|first| packer.below(first));
+    packer.finish(packed)
 }
 
 /// Packs `path` below the working directory `root`, like [`pack`]. If it is a link, the link itself is packed.
@@ -69,20 +73,27 @@ pub(crate) fn pack_entry(
 ) -> Result<LeftOut, ArchiveError> {
     let found = super::look::place(path)?;
     let name = Path::new(path).file_name().filter(|_name| !path.ends_with("/."));
-    let name = Path::new(name.unwrap_or(".".as_ref()));
-    let Some((above, inner)) = found.parent().zip(found.file_name()) else {
-        return pack_as(root, &found, name, out);
-    };
+    let name = Path::new(name.unwrap_or(if path == "/" { "/" } else { "." }.as_ref()));
+    let (above, inner) = found.parent().zip(found.file_name()).unwrap_or((&found, ".".as_ref()));
     let dir = place::open_dir(root, above).map_err(|it| ArchiveError::at("open", above, it))?;
-    let mut packer = Packer { builder: Builder::new(out), left_out: LeftOut::default() };
-    let first = packer.entry(&dir, inner, name)?;
-    packer.below(first)?;
-    packer.builder.into_inner().and_then(|mut out| out.flush()).map_err(ArchiveError::Unread)?;
-    Ok(packer.left_out)
+    let mut packer = Packer::new(out, Style::Docker);
+    let packed = packer.entry(&dir, inner, name).and_then(|first| packer.below(first));
+    packer.finish(packed)
 }
 
-struct Packer<W: Write> {
-    builder: Builder<W>,
+/// The rules of an archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Style {
+    /// Pipes and devices are refused.
+    Plain,
+    /// Pipes and devices get an entry, and `/proc` and `/sys` are empty. Names keep a leading `./` or `/`, because
+    /// Docker's client replaces it with the name of the copy.
+    Docker,
+}
+
+struct Packer<'a> {
+    builder: Builder<Box<dyn Write + 'a>>,
+    style: Style,
     left_out: LeftOut,
 }
 
@@ -94,14 +105,56 @@ struct Level {
     names: std::vec::IntoIter<OsString>,
 }
 
-impl<W: Write> Packer<W> {
-    /// Packs an open file, or a directory with everything in it. Not recursive: the stack may be small.
-    fn all(&mut self, file: OwnedFd, name: &Path) -> Result<(), ArchiveError> {
-        let first = self.opened(file, name)?;
-        self.below(first)
+impl<'a> Packer<'a> {
+    fn new(out: impl Write + 'a, style: Style) -> Self {
+        Self { builder: Builder::new(Box::new(out)), style, left_out: LeftOut::default() }
     }
 
-    /// Packs everything in a directory.
+    /// Ends the archive. After an error it gets no end marker, with which it would look complete.
+    fn finish(mut self, packed: Result<(), ArchiveError>) -> Result<LeftOut, ArchiveError> {
+        if packed.is_err() {
+            *self.builder.get_mut() = Box::new(io::sink());
+        }
+        packed?;
+        self.builder.into_inner().and_then(|mut out| out.flush()).map_err(ArchiveError::Unread)?;
+        Ok(self.left_out)
+    }
+
+    fn append(
+        &mut self,
+        mut header: Header,
+        name: &Path,
+        link: Option<&Path>,
+        content: &mut dyn Read,
+    ) -> io::Result<()> {
+        match (self.style, link) {
+            (Style::Plain, None) => self.builder.append_data(&mut header, name, content),
+            (Style::Plain, Some(link)) => self.builder.append_link(&mut header, name, link),
+            (Style::Docker, link) => {
+                let (fields, link) = (header.as_old_mut(), link.unwrap_or(Path::new("")));
+                self.literally(name, &mut fields.name, EntryType::GNULongName)?;
+                self.literally(link, &mut fields.linkname, EntryType::GNULongLink)?;
+                header.set_cksum();
+                self.builder.append(&header, content)
+            }
+        }
+    }
+
+    /// Puts `path` into a field of the next header as it is, or into an entry of the kind `long` before it.
+    fn literally(&mut self, path: &Path, field: &mut [u8], long: EntryType) -> io::Result<()> {
+        let path = path.as_os_str().as_bytes();
+        field.iter_mut().zip(path).for_each(|(place, byte)| *place = *byte);
+        if path.len() <= field.len() {
+            return Ok(());
+        }
+        let mut header = Header::new_gnu();
+        header.set_entry_type(long);
+        header.set_mode(0o644);
+        header.set_size(path.len() as u64 + 1);
+        self.builder.append_data(&mut header, "LongLink", path.chain(&[0][..]))
+    }
+
+    /// Packs everything in a directory. Not recursive: the stack may be small.
     fn below(&mut self, first: Option<Level>) -> Result<(), ArchiveError> {
         let mut open = Vec::from_iter(first);
         while let Some(level) = open.last_mut() {
@@ -134,9 +187,9 @@ impl<W: Write> Packer<W> {
 
     fn file(&mut self, file: OwnedFd, name: &Path, stat: &Stat) -> Result<(), ArchiveError> {
         let size = u64::try_from(stat.st_size).unwrap_or_default();
-        let mut header = header(stat, EntryType::Regular, size);
+        let header = header(stat, EntryType::Regular, size);
         let mut exactly = Exactly { file: File::from(file), left: size, lost: None };
-        let added = self.builder.append_data(&mut header, name, &mut exactly);
+        let added = self.append(header, name, None, &mut exactly);
         match (exactly.lost, added) {
             (Some(source), _) => Err(ArchiveError::Io { what: "read", path: plain(name), source }),
             (None, added) => added.map_err(ArchiveError::Unread),
@@ -144,10 +197,15 @@ impl<W: Write> Packer<W> {
     }
 
     fn directory(&mut self, dir: OwnedFd, name: &Path, stat: &Stat) -> Result<Level, ArchiveError> {
-        let mut header = header(stat, EntryType::Directory, 0);
-        self.builder.append_data(&mut header, name, io::empty()).map_err(ArchiveError::Unread)?;
+        let header = header(stat, EntryType::Directory, 0);
+        self.append(header, name, None, &mut io::empty()).map_err(ArchiveError::Unread)?;
         let failed = |error| ArchiveError::at("list", name, error);
         let mut names = Vec::new();
+        let is_of_kernel =
+            |it: rustix::fs::StatFs| [PROC_SUPER_MAGIC, SYSFS_MAGIC].contains(&it.f_type);
+        if self.style == Style::Docker && fstatfs(&dir).is_ok_and(is_of_kernel) {
+            return Ok(Level { dir, name: name.to_owned(), names: names.into_iter() });
+        }
         for entry in Dir::read_from(&dir).map_err(failed)? {
             let entry = entry.map_err(failed)?;
             let bytes = entry.file_name().to_bytes();
@@ -177,15 +235,30 @@ impl<W: Write> Packer<W> {
             }
             FileType::Symlink => {
                 let target = readlinkat(dir, inner, Vec::new()).map_err(failed)?;
-                let mut header = header(&stat, EntryType::Symlink, 0);
+                let header = header(&stat, EntryType::Symlink, 0);
                 let target = Path::new(OsStr::from_bytes(target.to_bytes()));
-                let added = self.builder.append_link(&mut header, name, target);
+                let added = self.append(header, name, Some(target), &mut io::empty());
                 added.map_err(ArchiveError::Unread)?;
             }
             FileType::Socket => self.left_out.add(name),
-            other => return Err(ArchiveError::refused(name, word(other))),
+            FileType::Fifo => self.special(name, &stat, EntryType::Fifo)?,
+            FileType::CharacterDevice => self.special(name, &stat, EntryType::Char)?,
+            FileType::BlockDevice => self.special(name, &stat, EntryType::Block)?,
+            other @ FileType::Unknown => return Err(ArchiveError::refused(name, word(other))),
         }
         Ok(None)
+    }
+
+    fn special(&mut self, name: &Path, stat: &Stat, kind: EntryType) -> Result<(), ArchiveError> {
+        if self.style == Style::Plain {
+            return Err(ArchiveError::refused(name, word(FileType::from_raw_mode(stat.st_mode))));
+        }
+        let mut header = header(stat, kind, 0);
+        header
+            .set_device_major(major(stat.st_rdev))
+            .and_then(|()| header.set_device_minor(minor(stat.st_rdev)))
+            .and_then(|()| self.append(header, name, None, &mut io::empty()))
+            .map_err(ArchiveError::Unread)
     }
 }
 

@@ -161,3 +161,15 @@ fn a_deep_tree_is_packed_on_a_small_stack_and_a_deeper_one_is_refused() {
     let refused = packed().unwrap_err();
     assert!(refused.contains("more than 200 directories"), "{refused}");
 }
+
+#[test]
+fn an_archive_that_failed_does_not_look_complete() {
+    let (home, root) = dir();
+    fs::write(home.path().join("a"), "a").unwrap();
+    let (pipe, mode) = (rustix::fs::FileType::Fifo, rustix::fs::Mode::RUSR);
+    rustix::fs::mknodat(&root, "b", pipe, mode, 0).unwrap();
+    let mut out = Vec::new();
+    let refused = pack(&root, ".", &mut out).unwrap_err();
+    assert!(refused.to_string().contains("named pipe"), "{refused}");
+    assert_eq!(out.len(), 3 * 512, "two headers and one block of content");
+}
