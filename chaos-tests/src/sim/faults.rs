@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use swarm_model::command::Op;
-use swarm_model::node::Availability;
+use swarm_model::node::{Availability, NodeSpec, Role};
 use swarm_net::sim::Link;
 use swarm_node::api::backend::Backend;
 use swarm_state::store::disk::{Fault, FaultKind};
@@ -123,12 +123,16 @@ impl Faults {
                 self.spoil_links(cluster);
                 Ok(())
             }
-            66..80 => {
+            66..74 => {
                 self.crash_tasks(cluster);
                 Ok(())
             }
-            80..88 => {
-                self.drain_or_not(cluster);
+            74..81 => {
+                self.update_node(cluster, "fault: promoted or demoted", change_role);
+                Ok(())
+            }
+            81..88 => {
+                self.update_node(cluster, "fault: drained or made active", change_availability);
                 Ok(())
             }
             88..94 => self.spoil_disk(cluster),
@@ -196,8 +200,8 @@ impl Faults {
         }
     }
 
-    /// Drains a node or activates it again, without waiting for the answer.
-    fn drain_or_not(&mut self, cluster: &Cluster) {
+    /// Changes the spec of a node, without waiting for the answer.
+    fn update_node(&mut self, cluster: &Cluster, fault: &'static str, change: fn(&mut NodeSpec)) {
         let Some(number) = self.somebody(cluster) else { return };
         let Ok(node) = cluster.node(number) else { return };
         let view = node.view();
@@ -207,12 +211,10 @@ impl Faults {
             return;
         };
         let mut spec = member.spec.clone();
-        spec.availability = match spec.availability {
-            Availability::Active => Availability::Drain,
-            Availability::Pause | Availability::Drain => Availability::Active,
-        };
+        change(&mut spec);
         let op = Op::UpdateNode { id: member.id, version: None, spec, drain_deadline: None };
-        set_availability(cluster, op, self.chance.word());
+        cluster.world.count(fault);
+        request(cluster, op, self.chance.word());
     }
 
     fn spoil_disk(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
@@ -277,18 +279,31 @@ async fn until_trusted(cluster: &mut Cluster) -> anyhow::Result<()> {
     }
 }
 
-/// Changes the availability of a node in the background.
-fn set_availability(cluster: &Cluster, op: Op, seed: u64) {
+fn change_availability(spec: &mut NodeSpec) {
+    spec.availability = match spec.availability {
+        Availability::Active => Availability::Drain,
+        Availability::Pause | Availability::Drain => Availability::Active,
+    };
+}
+
+fn change_role(spec: &mut NodeSpec) {
+    spec.role = match spec.role {
+        Role::Manager => Role::Worker,
+        Role::Worker => Role::Manager,
+    };
+}
+
+/// Requests a change of a node in the background.
+fn request(cluster: &Cluster, op: Op, seed: u64) {
     let world = cluster.world.clone();
-    world.count("fault: drained or made active");
     world.note(&format!("{op:?}"));
-    let mut chance = Chance::new(seed, "availability");
+    let mut chance = Chance::new(seed, "node update");
     let managers = world.up();
     // The request belongs to a node that may be killed. It is not repeated then, as if the operator's machine had
     // failed.
     if let Some((_, up)) = managers.first() {
         let keeper = up.node.core().tasks.clone();
-        keeper.spawn("sim availability", async move {
+        keeper.spawn("sim node update", async move {
             drop(workload::propose(&world, &mut chance, op).await);
         });
     }

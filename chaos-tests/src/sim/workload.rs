@@ -327,6 +327,12 @@ async fn propose_within(world: &World, chance: &mut Chance, op: Op, patience: Du
         match timeout(ATTEMPT.min(patience), up.ended.run_until_cancelled(proposed)).await {
             Ok(Some(Ok(applied))) => return Settled::Applied(applied.revision, applied.done),
             Ok(Some(Err(ProposeError::Rejected(why)))) => return Settled::Rejected(why),
+            // The node may have been demoted without knowing it yet.
+            Ok(Some(Err(ProposeError::Forbidden { .. })))
+                if matches!(op, Op::UpdateNode { .. }) =>
+            {
+                world.count("load: attempts on a demoted node");
+            }
             Ok(Some(Err(
                 error @ (ProposeError::Forbidden { .. }
                 | ProposeError::TooLarge { .. }
