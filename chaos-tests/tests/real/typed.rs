@@ -59,11 +59,12 @@ async fn a_nodes_files_are_private_and_it_inherits_no_open_files() -> Result<()>
         .output()
         .await?;
     ensure!(ended.status.success(), "{ended:?}");
+    let sockets = ["swarm.sock", "docker.sock", "kube.sock"];
     for entry in fs::read_dir(&place.dir)? {
         let entry = entry?;
         let mode = entry.metadata()?.permissions().mode();
         let most = match entry.file_type()? {
-            _ if entry.file_name() == "swarm.sock" || entry.file_name() == "docker.sock" => 0o660,
+            _ if sockets.iter().any(|name| entry.file_name() == *name) => 0o660,
             kind if kind.is_dir() => 0o700,
             _ => 0o600,
         };

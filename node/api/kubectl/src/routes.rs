@@ -42,7 +42,9 @@ async fn route(call: Call, turn: &Semaphore) -> Result<Reply, Error> {
     match (target.resource.kind, target.part.as_str()) {
         ("Pod", "log") if is_read => return logs::of_pod(&call, &target).boxed().await,
         ("Pod", "exec" | "attach") => {
-            return Err(Error::unsupported("use `swarm exec` or `swarm cp`"));
+            return Err(Error::unsupported(
+                "use `swarm exec` or `swarm cp` with the id at the end of the pod's name",
+            ));
         }
         ("Pod", "portforward") => return Err(Error::unsupported("use `swarm forward`")),
         (_, "scale") if target.resource.has_replicas() => {}
