@@ -11,6 +11,7 @@ use std::time::Duration;
 use swarm_model::actor::Actor;
 use swarm_model::id::{NodeId, RequestId};
 use swarm_model::node::{Node, NodeSpec, Role};
+use swarm_model::outcome::Rejection;
 use swarm_model::view::View;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
@@ -134,6 +135,14 @@ enum Kept {
     Because(String),
 }
 
+impl Kept {
+    /// The leader may know before `node` that the other managers have left.
+    fn refused(node: NodeId, reason: String) -> Self {
+        let is_last = reason == Rejection::LastManager { node }.to_string();
+        if is_last { Self::LastManager } else { Self::Because(reason) }
+    }
+}
+
 /// Asks the leader to remove this node. The leader may change in the meantime, and this node may become the
 /// leader.
 async fn depart(core: &Core, actor: Actor) -> Result<(), Kept> {
@@ -165,7 +174,7 @@ async fn depart(core: &Core, actor: Actor) -> Result<(), Kept> {
         };
         let reason = match answer {
             Answer::LetGo => return Ok(()),
-            Answer::Refused(reason) => return Err(Kept::Because(reason)),
+            Answer::Refused(reason) => return Err(Kept::refused(core.id, reason)),
             Answer::Again(reason) => reason,
         };
         if trouble_since.get_or_insert_with(Instant::now).elapsed() > FIND_LEADER {
