@@ -1,5 +1,5 @@
-//! Asks the linker for a smaller program: packed relocations save a megabyte and make it start faster, and folded
-//! functions save two more.
+//! Asks the linker for a smaller program: packed relocations save a megabyte and make it start faster, and
+//! identical code folding removes duplicate functions.
 
 use std::path::Path;
 use std::process::Command;
@@ -31,7 +31,7 @@ fn glibc() -> Option<(u32, u32)> {
     Some((major.parse().ok()?, minor.parse().ok()?))
 }
 
-/// Whether the linker of this build knows `option`. LLVM's does, and GNU's does not.
+/// Whether the linker of this build accepts `option`. LLVM's linker accepts `--icf`, and GNU ld does not.
 fn links_with(option: &str) -> Option<bool> {
     let out = env::var_os("OUT_DIR")?;
     let source = Path::new(&out).join("probe.rs");

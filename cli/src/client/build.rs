@@ -1,4 +1,4 @@
-//! A request whose body a thread writes, and whose answer arrives as lines: the context of a build.
+//! Streams the context of a build to the node. A thread writes the request body, and the answer arrives as lines.
 
 use std::io::{self, BufWriter, Write};
 
@@ -47,7 +47,7 @@ impl Client {
                 && !chunks.is_closed()
             {
                 fail.send(failure).ok();
-                // This breaks the connection, so the node does not take the body for complete.
+                // This breaks the connection, so the node does not treat the body as complete.
                 chunks.blocking_send(Err(io::ErrorKind::Other.into())).ok();
             }
         };

@@ -1,4 +1,4 @@
-//! Passes the body of another server's request on to the node.
+//! Forwards requests that this program receives as a server to the node, and streams their bodies.
 
 use bytes::Bytes;
 use http::{Method, Response, StatusCode, header};

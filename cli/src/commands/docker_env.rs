@@ -26,7 +26,7 @@ impl DockerEnv {
         let socket = global.endpoint()?.socket().with_file_name(SOCKET_NAME);
         let path = socket.display().to_string().replace('\'', r"'\''");
         line(&format!("export DOCKER_HOST='unix://{path}'"))?;
-        // The node has the interface of the old builder, and no BuildKit.
+        // The node serves the API of Docker's classic builder, not BuildKit.
         line("export DOCKER_BUILDKIT=0")?;
         // These would take precedence, or make the client use TLS on the socket.
         line("unset DOCKER_CONTEXT DOCKER_TLS_VERIFY DOCKER_CERT_PATH")

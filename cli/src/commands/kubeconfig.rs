@@ -1,4 +1,4 @@
-//! `swarm kubeconfig`: opens the port for kubectl, and prints the file with which kubectl connects.
+//! `swarm kubeconfig`: opens the port for kubectl, and prints a kubeconfig for it.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -14,9 +14,9 @@ use crate::output;
 
 /// Open this node's port for kubectl, and print the kubeconfig for it
 ///
-/// The port is closed until this command opens it, and then stays open across restarts. The output has a private
-/// key with all rights in the cluster, so only root and the daemon's user get it. It is the same key each time.
-/// --off closes the port and makes the key void.
+/// The port is closed until this command opens it, and then stays open across restarts. The output contains a
+/// private key with all rights in the cluster, so only root and the daemon's user get it. It is the same key each
+/// time. --off closes the port and revokes the key.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     (umask 077; swarm kubeconfig > ~/.kube/config)\n  \
@@ -24,10 +24,10 @@ use crate::output;
     swarm kubeconfig --listen 192.0.2.10:6443     # for other machines\n  \
     swarm kubeconfig --off")]
 pub(crate) struct Kubeconfig {
-    /// Address of the port [default: the present one, at first 127.0.0.1:6443]
+    /// Address of the port [default: the current address, initially 127.0.0.1:6443]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
-    /// Close the port, and make all its kubeconfigs void
+    /// Close the port, and revoke all its kubeconfigs
     #[arg(long, conflicts_with = "listen")]
     off: bool,
 }

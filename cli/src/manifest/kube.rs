@@ -1,4 +1,4 @@
-//! Reads files and directories with objects of Kubernetes, and translates them for the state of the cluster.
+//! Reads Kubernetes manifests from files and directories, and translates them into changes of the cluster.
 
 use std::path::{Path, PathBuf};
 
@@ -18,9 +18,9 @@ use crate::commands::object::Entry;
 use crate::exit::Failure;
 use crate::output::{self, list::filters_json};
 
-/// The files of a directory that are read.
+/// In a directory, only files with these extensions are read.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
-/// The most mistakes that are shown.
+/// Maximum number of mistakes that are shown.
 const MISTAKES_MAX: usize = 100;
 
 /// The file at `path`, or the files of the directory in the order of their names.
@@ -53,7 +53,7 @@ pub(crate) fn files(path: &Path, is_recursive: bool) -> Result<Vec<PathBuf>, Fai
 /// The objects in the texts of files.
 ///
 /// # Errors
-/// The first mistake of each file, or that there are no objects.
+/// The first mistake of each file. Files without any object are an error, too.
 pub(crate) fn objects(
     texts: &[(PathBuf, String)],
     namespace: &str,
@@ -107,7 +107,7 @@ where
     Ok(entries.into_iter().map(|entry| entry.spec.into()).collect())
 }
 
-/// The change for a request. Prints the warnings.
+/// Translates a request for the native API, and prints the warnings.
 ///
 /// # Errors
 /// The mistakes in the objects, with their lines.

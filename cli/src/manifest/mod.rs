@@ -78,7 +78,7 @@ pub(crate) fn read(path: &Path) -> Result<ApplyRequest, Failure> {
     of_text(path, &text_file::read(path)?)
 }
 
-/// The same for a file that has been read.
+/// Like [`read`], for the content `text` of the file at `path`.
 ///
 /// # Errors
 /// The same as for [`read`].

@@ -1,4 +1,4 @@
-//! The key `build` of a service: what has to be built before the stack is deployed.
+//! The key `build` of a service: the image to build before the stack is deployed.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -19,11 +19,11 @@ use super::section::Section;
 pub struct Build {
     /// The service whose image it is.
     pub service: Name,
-    /// Whether it is built without being asked for: the service names no image, or has `pull_policy: build`.
+    /// Whether it is built even without `--build`: the service names no image, or has `pull_policy: build`.
     pub is_needed: bool,
-    /// The directory with its files, or an address.
+    /// The build context: a directory or a URL.
     pub context: PathBuf,
-    /// The Dockerfile; the usual one in the context when `None`.
+    /// The Dockerfile; the default one in the context when `None`.
     pub file: Option<PathBuf>,
     /// The content of the Dockerfile, if the Compose file has it.
     pub text: Option<String>,
@@ -45,12 +45,13 @@ pub struct Build {
     pub no_network: bool,
     /// Additional lines of `/etc/hosts`.
     pub hosts: Vec<(String, IpAddr)>,
-    /// The secrets by their ids, or why one cannot be read. That only matters if the image is built.
+    /// The content of each secret by its id, or why it cannot be read. The error counts only if the image is
+    /// built.
     pub secrets: BTreeMap<String, Result<Data, String>>,
 }
 
 impl Scope<'_> {
-    /// The build of the service `field` of `file`, if it has one. `folder` is that of the project.
+    /// The build of the service `field` of `file`, if it has one. `folder` is the project directory.
     pub(super) fn build(
         &self,
         field: &Field,
@@ -76,7 +77,7 @@ impl Scope<'_> {
         let args = build.pairs("args", notes).into_iter();
         let network = build.parsed("network", notes, |name| match name {
             "host" | "default" | "none" => Ok(name == "none"),
-            _ => Err("a build has the network host or none"),
+            _ => Err("the network of a build must be host or none"),
         });
         let mut platforms = build.texts("platforms", notes);
         if platforms.len() > 1 {

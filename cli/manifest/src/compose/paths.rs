@@ -74,7 +74,7 @@ impl Folders {
         }
     }
 
-    /// Completes the context of a build, unless it is an address.
+    /// Makes the context of a build absolute, unless it is a URL.
     fn context(&self, build: &mut Item) {
         if let Value::Word(text) | Value::Text(text) = &mut build.value {
             if !text.contains("://") && !text.starts_with("git@") {

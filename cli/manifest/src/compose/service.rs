@@ -87,7 +87,7 @@ impl Scope<'_> {
         Some(spec)
     }
 
-    /// The image of a service. One that is only built has the name that Docker Compose gives to such images.
+    /// The image of a service. With `build` and without `image`, it is `STACK-SERVICE`, as in Docker Compose.
     fn image(&self, key: &str, service: &Section<'_>, notes: &mut Notes) -> Option<String> {
         let given = service.text("image", notes).filter(|image| !image.is_empty());
         let built = service.item("build").map(|_| format!("{}-{key}", self.stack).to_lowercase());

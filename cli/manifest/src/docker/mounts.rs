@@ -16,8 +16,7 @@ pub fn file_mode(text: &str) -> Result<u32, String> {
     mode.ok_or_else(|| format!("\"{text}\" is not a file mode: write it like 0755"))
 }
 
-/// Reads `PATH[:OPTIONS]`, like `/run:rw,noexec,nosuid,size=64m`. Of two options that contradict each other, the
-/// last one counts.
+/// Reads `PATH[:OPTIONS]`, like `/run:rw,noexec,nosuid,size=64m`. If two options conflict, the last one wins.
 ///
 /// # Errors
 /// The message names the invalid option.
@@ -25,19 +24,19 @@ pub fn tmpfs(text: &str) -> Result<Mount, String> {
     let (target, options) = text.split_once(':').unwrap_or((text, ""));
     let mut source = TmpfsSource::default();
     for option in options.split(',').filter(|option| !option.is_empty()) {
-        let id = |text: &str| text.parse().map_err(|_text| format!("{option}: it is a number"));
+        let id = |text: &str| text.parse().map_err(|_text| format!("{option}: expected a number"));
         match option.split_once('=').unwrap_or((option, "")) {
             ("size", size) => source.size = Some(quantity::bytes(size)?),
             ("mode", mode) => source.mode = Some(file_mode(mode)?),
             ("uid", uid) => source.uid = id(uid)?,
             ("gid", gid) => source.gid = id(gid)?,
             ("exec" | "noexec", "") => source.no_exec = option == "noexec",
-            // Memory is always mounted like this.
+            // A tmpfs is always mounted with these options.
             ("rw" | "nosuid" | "nodev" | "relatime" | "defaults", "") => {}
             _ => {
                 return Err(format!(
-                    "the option {option} is not supported: there are size, mode, uid, gid, exec, noexec, rw, \
-                     nosuid and nodev"
+                    "the option {option} is not supported: use size, mode, uid, gid, exec, noexec, rw, \
+                     nosuid or nodev"
                 ));
             }
         }
@@ -45,7 +44,7 @@ pub fn tmpfs(text: &str) -> Result<Mount, String> {
     Ok(Mount { target: target.to_owned(), source: MountSource::Tmpfs(source) })
 }
 
-/// The options behind `SOURCE:TARGET:`.
+/// The options after `SOURCE:TARGET:`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Options {
     /// `ro`.
@@ -57,7 +56,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Reads lists of options with commas. Also returns the unknown ones.
+    /// Parses comma-separated lists of options. Also returns the unknown options.
     pub fn parse<'a>(lists: impl Iterator<Item = &'a str>) -> (Self, Vec<&'a str>) {
         let (mut options, mut unknown) = (Self::default(), Vec::new());
         for option in lists.flat_map(|list| list.split(',')) {
@@ -113,7 +112,7 @@ pub fn volume(text: &str) -> Result<Mount, String> {
 /// Checks the name of a volume. Without a name, each task gets a new volume.
 ///
 /// # Errors
-/// When it is a path, or no valid name.
+/// When it is a path, or not a valid name.
 pub fn volume_name(name: String) -> Result<String, String> {
     if name.starts_with(['/', '.', '~']) {
         return Err(format!(

@@ -34,8 +34,8 @@ pub(crate) use change::Change;
 /// in Spec. The content of a config is in File (a path relative to FILE), Content or Data (base64), that of a
 /// secret in File.
 ///
-/// It also takes manifests of Kubernetes. Fields that are not supported are refused with their lines, and fields
-/// without effect get a warning.
+/// It also takes Kubernetes manifests. Unsupported fields are refused with their line numbers, and fields without
+/// effect get a warning.
 ///
 /// JSON fields: Revision Objects Warnings Plan.
 #[derive(Debug, Args)]
@@ -62,7 +62,7 @@ pub(crate) struct Apply {
     /// Remove the objects of the set that FILE no longer declares, except volumes
     #[arg(long, requires = "set")]
     prune: bool,
-    /// Remove the objects of Kubernetes that the files have, except volumes
+    /// Remove the Kubernetes objects that the files declare, except volumes
     #[arg(long, conflicts_with_all = ["prune", "set", "pull"])]
     delete: bool,
     /// Print what the files declare as JSON, without secrets; needs no node, and changes nothing
@@ -119,7 +119,7 @@ impl Apply {
     fn request(&self, content: Content, state: &State) -> Result<ApplyRequest, Failure> {
         match content {
             Content::Native(_) if self.delete => Err(Failure::usage(
-                "--delete takes objects of Kubernetes: remove others with --set and --prune",
+                "--delete needs Kubernetes manifests: remove other objects with --set and --prune",
             )),
             Content::Native(request) => Ok(*request),
             Content::Kubernetes(objects) => {

@@ -1,4 +1,4 @@
-//! The files of `swarm apply`: one with the objects of swarm, or any number with those of Kubernetes.
+//! The files of `swarm apply`: one file in the native format, or any number of Kubernetes manifests.
 
 use std::path::PathBuf;
 
@@ -16,13 +16,13 @@ pub(super) struct Sources {
     /// The file; - is stdin
     #[arg(required_unless_present = "filenames")]
     file: Option<PathBuf>,
-    /// A file or directory with objects of Kubernetes; may be repeated
+    /// A file or directory with Kubernetes manifests; may be repeated
     #[arg(short, long = "filename", value_name = "PATH")]
     filenames: Vec<PathBuf>,
-    /// Also read the directories in a directory
+    /// Also read subdirectories
     #[arg(short = 'R', long)]
     recursive: bool,
-    /// Namespace of the objects of Kubernetes that name none [default: default]
+    /// Namespace for Kubernetes objects that have none [default: default]
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<String>,
 }

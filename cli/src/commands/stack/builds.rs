@@ -48,7 +48,7 @@ impl Builds {
                 output::note(&format!("service {name} uses the image {image}; --build builds it"));
             } else if is_plan {
                 output::warning(&format!(
-                    "a plan builds nothing: it uses {image} as it was built last"
+                    "a plan builds nothing: it uses the last build of {image}"
                 ));
             } else {
                 output::note(&format!("building {image}"));

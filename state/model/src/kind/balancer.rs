@@ -1,4 +1,4 @@
-//! Balancers: names and virtual addresses that lead to the containers with certain labels, in any services.
+//! Balancers: names and virtual addresses for the containers that match a label selector, across services.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::name::Name;
 use crate::port::{PORTS_MAX, Port, Protocol, PublishMode};
 use crate::spec_error::SpecError;
 
-/// The longest host name: it leaves room for the names of a task and of the network.
+/// Maximum length of a host name. It leaves room for the names of a task and of the network.
 const HOSTNAME_MAX: usize = 160;
 
 /// The spec of a balancer.
@@ -26,7 +26,7 @@ pub struct BalancerSpec {
     pub labels: BTreeMap<String, String>,
     /// The name of its network.
     pub network: String,
-    /// Its name in the network; its own name when unset.
+    /// Its DNS name in the network; the balancer's name when unset.
     #[serde(default)]
     pub hostname: Option<String>,
     /// The labels that a container must have, like {"app": "web"}.
@@ -37,7 +37,7 @@ pub struct BalancerSpec {
     /// Whether its name has one virtual address (vip) or the addresses of the tasks (dnsrr).
     #[serde(default)]
     pub mode: EndpointMode,
-    /// How a connection gets a task: random, client or near.
+    /// How a task is chosen for a connection: random, client or near.
     #[serde(default)]
     pub balance: Balance,
     /// Whether tasks that are not ready get connections, too.

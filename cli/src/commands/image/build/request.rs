@@ -19,7 +19,7 @@ const KEPT: usize = 50;
 /// A build.
 #[derive(Debug)]
 pub(crate) struct Request {
-    /// With a text, no Dockerfile is read.
+    /// If `options.text` is set, no Dockerfile is read.
     pub(crate) options: Options,
     /// A directory; `-` is stdin.
     pub(crate) context: PathBuf,
@@ -50,7 +50,7 @@ impl Request {
         let context =
             if is_stdin(&self.context) { self.read_stdin()? } else { self.read_directory()? };
         if let Some(text) = &self.options.text {
-            // A mistake is then shown before the context is sent.
+            // Parsing here reports a mistake before the context is sent.
             Dockerfile::parse(&self.options.file, text).map_err(failure)?;
         }
         let head = self.options.to_line();
@@ -82,7 +82,7 @@ impl Request {
                 dir.to_str().is_some_and(|it| it.contains("://") || it.starts_with("git@"));
             let hint = if is_remote { ": clone or download it first" } else { "" };
             return Err(Failure::usage(format!(
-                "the context {} is no directory{hint}",
+                "the context {} is not a directory{hint}",
                 dir.display()
             )));
         }
@@ -104,7 +104,8 @@ impl Request {
         Ok(Box::new(move |out| pack_context(&dir, &ignore, out).map_err(failure)))
     }
 
-    /// The same for stdin, which has an archive with the Dockerfile, or only a Dockerfile.
+    /// Like `read_directory`, for stdin. The input is an archive that contains the Dockerfile, or only a
+    /// Dockerfile.
     fn read_stdin(&mut self) -> Result<Producer, Failure> {
         let mut start = Vec::new();
         io::stdin().take(TEXT_MAX as u64 + 1).read_to_end(&mut start)?;
@@ -115,7 +116,7 @@ impl Request {
             (Some(file), true) if !is_stdin(file) => self.options.file = file.display().to_string(),
             (Some(_), _) => {
                 return Err(Failure::usage(
-                    "with the context -, -f names a file in the archive on stdin",
+                    "if the context is stdin, -f must name a file in its archive",
                 ));
             }
             (None, true) => {}

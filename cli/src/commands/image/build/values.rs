@@ -9,7 +9,7 @@ use swarm_build::{SECRET_MAX, Secret};
 use crate::commands::text_file;
 use crate::exit::Failure;
 
-/// Where a secret comes from. With neither a file nor a variable, its id names a variable, or else a file.
+/// Where a secret comes from. If only the id is given, it names a variable, or else a file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct SecretSource {
     id: String,

@@ -40,7 +40,7 @@ const PASSWORD_LEAST: usize = 16;
 /// `docker push` and other clients store images on this node, and `docker pull` reads them. An image that was
 /// pushed to a manager can run on all nodes, with or without the address of this registry in its name.
 ///
-/// Clients log in with any user name and the password. It lets them replace every image that has a name.
+/// Clients log in with any user name and the password. A client with the password can replace any tagged image.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm registry serve --password-file registry.password\n  \
@@ -53,7 +53,7 @@ pub(crate) struct Serve {
     /// File whose first line is the password; - is stdin [default: a random password, which is shown]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// Allow other addresses than loopback ones, although the password and the images are not encrypted
+    /// Allow an address other than loopback. The password and the images are sent unencrypted
     #[arg(long)]
     insecure: bool,
     /// Refuse pushes

@@ -1,4 +1,4 @@
-//! Answers in the form of the distribution protocol.
+//! Responses and errors of the OCI distribution protocol.
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode};

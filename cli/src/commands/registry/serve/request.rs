@@ -15,7 +15,7 @@ pub(super) enum Target<'a> {
         reference: &'a str,
     },
     Blob(Digest),
-    /// An upload. Once it has its content, its path ends with the digest, so the server needs no state.
+    /// An upload. After its content is stored, its path ends with the digest, so the server keeps no state.
     Upload {
         repository: &'a str,
         stored: Option<Digest>,

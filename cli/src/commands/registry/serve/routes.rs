@@ -82,7 +82,7 @@ impl Registry<'_> {
             _ => Err(Refusal(
                 StatusCode::NOT_FOUND,
                 "UNSUPPORTED",
-                "the registry only has push and pull".to_owned(),
+                "only push and pull are supported".to_owned(),
             )),
         }
     }
@@ -114,7 +114,7 @@ impl Registry<'_> {
         let whole: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         let kind = match (whole["mediaType"].as_str(), whole["manifests"].is_array()) {
             _ if whole["schemaVersion"] != 2 => {
-                return Err(invalid(UNKNOWN, format!("{id} is no manifest")));
+                return Err(invalid(UNKNOWN, format!("{id} is not a manifest")));
             }
             (Some(kind), _) => kind,
             (None, true) => "application/vnd.oci.image.index.v1+json",
@@ -123,7 +123,7 @@ impl Registry<'_> {
         Ok(reply(StatusCode::OK, &[(DIGEST, &id), ("content-type", kind)], bytes))
     }
 
-    /// Stores a manifest. With a tag, the image gets its name with and without the address `host`.
+    /// Stores a manifest. With a tag, the image gets two names: with and without the registry's address `host`.
     async fn push(
         &self,
         host: &str,
