@@ -28,7 +28,7 @@ pub enum Holder {
 }
 
 impl BalancerSpec {
-    /// Whether it leads to the tasks of `template`, if they are in its network.
+    /// Whether its selector matches the tasks of `template`. The network is not checked.
     pub fn selects(&self, template: &TaskTemplate) -> bool {
         template.runtime.container().is_some_and(|container| {
             self.selector.iter().all(|(key, value)| container.labels.get(key) == Some(value))

@@ -1,4 +1,4 @@
-//! Companions: further containers of a task, each with its own image, environment, user and mounts.
+//! Companions: additional containers of a task, each with its own image, environment, user and mounts.
 //!
 //! Their mounts, configs and secrets are in the lists of the task's program, so that the cluster tracks them in
 //! one place. A target below [`directory`] belongs to that companion alone.
@@ -15,20 +15,20 @@ use crate::seccomp::Seccomp;
 use crate::spec_error::SpecError;
 use crate::template;
 
-/// The most companions of one task.
+/// Maximum number of companions of one task.
 pub const COMPANIONS_MAX: usize = 16;
-/// The start of the targets that belong to companions.
+/// The prefix of the targets that belong to companions.
 pub const COMPANIONS: &str = "/.swarm/containers/";
 /// A config or secret with a target like `/.swarm/env/NAME` is also the environment variable `NAME`, and replaces
-/// `$(NAME)` in the command and the other variables. So the value is never written to a disk.
+/// `$(NAME)` in the command and the other variables. The value is therefore never written to a disk.
 pub const VARIABLES: &str = "/.swarm/env/";
 
-/// The start of the targets that belong to the companion `name`: `/data` follows it without a further slash.
+/// The prefix of the targets that belong to the companion `name`, without a trailing slash.
 pub fn directory(name: &str) -> String {
     format!("{COMPANIONS}{name}")
 }
 
-/// A further container. It shares the task's network, IPC namespace, host name, groups and resource limits.
+/// An additional container. It shares the task's network, IPC namespace, host name, groups and resource limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]

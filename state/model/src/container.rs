@@ -71,7 +71,7 @@ pub struct ContainerSpec {
     pub no_healthcheck: bool,
     /// Labels of the containers, for other programs. Those of the service are separate.
     pub labels: BTreeMap<String, String>,
-    /// Further containers with settings of their own.
+    /// Additional containers with their own settings.
     pub companions: Vec<CompanionSpec>,
     /// Set if it is a standalone container.
     pub standalone: Option<StandaloneSpec>,

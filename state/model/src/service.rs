@@ -208,7 +208,7 @@ impl ServiceSpec {
         {
             "a standalone container has no hooks, sidecars or companions"
         } else if standalone.auto_remove && restarts {
-            "a container that is removed at its end cannot have a restart policy"
+            "a container that is removed when it exits cannot have a restart policy"
         } else {
             return Ok(());
         };

@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::NodeId;
 
-/// What makes the container of a job a standalone one.
+/// The settings of a standalone container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StandaloneSpec {
-    /// The node that has its files. That node sets it.
+    /// The node that has its files. The node sets this field when it creates the container.
     #[serde(rename = "NodeID")]
     pub node: NodeId,
     /// The standard input of its program.

@@ -33,7 +33,7 @@ pub struct ExitStatus {
 }
 
 impl ExitStatus {
-    /// The exit code as a shell shows it. A program whose end is unknown has 255.
+    /// The exit code as a shell shows it. It is 255 if neither a code nor a signal is known.
     pub fn shell_code(self) -> i32 {
         self.code.or(self.signal.map(|signal| 128 + signal)).unwrap_or(255)
     }

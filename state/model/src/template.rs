@@ -39,7 +39,7 @@ pub struct Context {
     pub task_name: String,
     /// `.Task.Slot`; `.Task.Index` is one less.
     pub task_slot: String,
-    /// `.Task.Address`: that in its first network.
+    /// `.Task.Address`: the task's address in its first network.
     pub task_address: String,
     /// `.Node.ID`
     pub node_id: String,

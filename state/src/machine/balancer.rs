@@ -12,7 +12,7 @@ use swarm_model::spec_error::SpecError;
 use super::Change;
 
 impl Change<'_> {
-    /// Checks a new or changed balancer, and gives it an address. Other objects need nothing.
+    /// Checks a new or changed balancer, and gives it an address. Does nothing for other kinds of objects.
     pub(super) fn place_balancer(
         &mut self,
         id: ObjectId,
@@ -33,7 +33,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Refuses ports of an object of this kind that a balancer other than `own` has published.
+    /// Refuses `ports` if a balancer other than `own` has published one of them. The rejection names `kind`.
     pub(super) fn check_ports_of_balancers(
         &self,
         own: Option<ObjectId>,
@@ -54,7 +54,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// The balancers in an object, if it is a network, for messages.
+    /// The balancers in the network `spec`, as messages name them. Empty for other kinds of objects.
     pub(super) fn balancers_in(&self, spec: &ObjectSpec) -> Vec<String> {
         let is_in =
             |it: &BalancerSpec| spec.kind() == Kind::Network && it.network == spec.name().as_str();

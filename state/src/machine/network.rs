@@ -18,7 +18,7 @@ use swarm_model::task_template::TaskTemplate;
 
 use super::Change;
 
-/// Subnets that the cluster chooses stay out of the one with this prefix around each node.
+/// When the cluster chooses a subnet, it avoids the subnet with this prefix length around each node's address.
 const SITE_PREFIX: u8 = 16;
 
 fn invalid(reason: String) -> Rejection {
@@ -114,7 +114,7 @@ impl Change<'_> {
         self.forget_addresses(Holder::Service(id));
     }
 
-    /// Takes the addresses of `holder` back, in all networks.
+    /// Releases the addresses of `holder` in all networks.
     pub(super) fn forget_addresses(&mut self, holder: Holder) {
         let networks: Vec<ObjectId> = self.view.networks().map(|(id, _)| id).collect();
         for network in networks {

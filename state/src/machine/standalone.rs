@@ -15,7 +15,7 @@ use super::Change;
 /// Attributes of an event.
 type Attributes = Vec<(&'static str, String)>;
 
-/// The attributes by which the events of a standalone container are recognised, also after its removal.
+/// The attributes that identify the events of a standalone container, even after its removal.
 pub(super) fn marks(template: &TaskTemplate) -> Attributes {
     let Some(standalone) = template.standalone() else { return Vec::new() };
     vec![("container_on", standalone.node.to_string()), ("image", template.runtime.image())]
@@ -34,7 +34,8 @@ impl Change<'_> {
         };
         let node = |template: &TaskTemplate| template.standalone().map(|it| it.node);
         if node(&old.template) != node(&new.task_template) {
-            let reason = "a standalone container stays one, on its node, and other services cannot become one";
+            let reason =
+                "this setting cannot be added or removed later, and its node cannot change";
             return invalid("TaskTemplate.Runtime.Container.Standalone", reason);
         }
         if old.spec.name == new.name {
@@ -48,7 +49,8 @@ impl Change<'_> {
         }
     }
 
-    /// What has happened to a standalone container, for the event of its task. Call it before `task` is stored.
+    /// The event attributes for a task of a standalone container: start, exit code, and health. Call it before
+    /// `task` is stored.
     pub(super) fn container_news(&self, task: &Task) -> Attributes {
         let mut news = marks(&task.template);
         let Some(old) = self.view.tasks.get(&task.id).filter(|_old| !news.is_empty()) else {
