@@ -60,7 +60,7 @@ pub enum Error {
         node: NodeId,
     },
     /// No suitable voter answers. This node continues to lead: retry later.
-    #[error("no voter that could lead answers")]
+    #[error("no reachable voter can take over the leadership")]
     NoSuccessor,
     /// The leader cannot replicate to more learners. Nothing changed.
     #[error("the leader already sends records to the maximum of {limit} learners")]

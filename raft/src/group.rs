@@ -112,7 +112,7 @@ impl Consensus {
         self.change(ChangeMembers::RemoveNodes(BTreeSet::from([Id(node)]))).await.map(drop)
     }
 
-    /// On the leader: this node, and the members that have answered it lately and in this term.
+    /// On the leader: this node, and the members that have answered it recently and in this term.
     ///
     /// Only these can be relied on. The recorded reachability of a node is seconds behind, and cannot change while
     /// the group waits for that node.

@@ -45,12 +45,12 @@ impl Candidate {
 
 /// The nodes that should vote: an odd number of managers, at most `max` (and [`MAX_VOTERS`]).
 ///
-/// A manager that leads keeps its seat.
-/// Voters keep their seats until they have been unreachable for [`REPLACE_AFTER`] and a reachable manager can take
-/// over. An unreachable manager never becomes a voter. Free seats go to the zone with the fewest voters. When all
-/// voters are reachable, one seat at a time moves for a better spread ([`exchange`]). Unreachable voters do not
-/// reduce the number of voters: a smaller set would survive fewer failures. The result is empty only if no manager
-/// can vote. The caller then keeps the current voters.
+/// A manager that is the leader keeps its seat. Voters keep their seats until they have been unreachable for
+/// [`REPLACE_AFTER`] and a reachable manager can take over. An unreachable manager never becomes a voter. Free
+/// seats go to the zone with the fewest voters. When all voters are reachable, one seat at a time moves for a
+/// better spread ([`exchange`]). Unreachable voters do not reduce the number of voters: a smaller set would
+/// survive fewer failures. The result is empty only if no manager can vote. The caller then keeps the current
+/// voters.
 pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
     let managers = candidates.iter().filter(|candidate| match candidate.role {
         Role::Manager => true,
