@@ -145,10 +145,10 @@ impl Images {
         self.registries().check(registry, login).await
     }
 
-    /// The content at an address with HTTP or HTTPS. No login is sent.
+    /// Downloads the content at an HTTP or HTTPS URL. No login is sent.
     ///
     /// # Errors
-    /// Why the server has not provided it.
+    /// When the URL is invalid, or the request fails.
     pub async fn download(&self, url: &str) -> std::io::Result<crate::Chunks> {
         self.registries().download(url).await
     }

@@ -1,4 +1,4 @@
-//! The results of the steps of builds: `steps/KEY` names a layer, and has the time of its last use.
+//! The build cache. The file `steps/KEY` names the layer of a step, and its modification time is the last use.
 //!
 //! The files are not synced. One that is damaged or missing only causes its step to be performed again.
 
@@ -26,7 +26,7 @@ impl Images {
     pub(super) fn cached_step(&self, key: Digest, now: SystemTime) -> Option<Made> {
         let path = self.steps().join(key.hex());
         let made = read(&path)?;
-        // With its old time, the step is only removed earlier.
+        // If this fails, the step only expires earlier.
         File::open(&path).and_then(|file| file.set_modified(now)).ok();
         Some(made)
     }
@@ -37,7 +37,8 @@ impl Images {
         fs::write(self.steps().join(key.hex()), swarm_file::with_checksum(&text))
     }
 
-    /// Forgets the steps that were last used before `before`, or all. Returns the blobs and layers of the others.
+    /// Removes the steps that were last used before `before`; all steps if it is `None`. Returns the blobs and
+    /// layers of the remaining steps.
     pub(crate) fn forget_steps(&self, before: Option<SystemTime>) -> Vec<Digest> {
         let mut kept = Vec::new();
         for entry in fs::read_dir(self.steps()).into_iter().flatten().flatten() {
@@ -46,7 +47,7 @@ impl Images {
                 let layer = read(&entry.path()).and_then(|made| made.layer);
                 kept.extend(layer.iter().flat_map(|layer| [layer.diff_id, layer.blob.digest]));
             } else if let Err(error) = fs::remove_file(entry.path()) {
-                tracing::warn!(path = %entry.path().display(), %error, "a cached step not removed yet");
+                tracing::warn!(path = %entry.path().display(), %error, "cannot remove a cached step");
             }
         }
         kept

@@ -35,7 +35,7 @@ pub struct Made {
     pub created: String,
 }
 
-/// An image that is being built. The default is an image without anything.
+/// An image that is being built. The default is the empty image.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Draft {
     /// Its platform.
@@ -44,7 +44,7 @@ pub struct Draft {
     pub config: ImageConfig,
     /// The text of `MAINTAINER`.
     pub author: Option<String>,
-    /// The lowest one first.
+    /// Its layers, the lowest one first.
     pub layers: Vec<Layer>,
     /// The time of its newest step. A build from the cache therefore gives the same image again.
     created: Option<String>,
@@ -58,7 +58,7 @@ impl Draft {
         let file: ConfigFile = serde_json::from_slice(config).map_err(unread)?;
         let whole: Value = serde_json::from_slice(config).map_err(unread)?;
         if file.rootfs.diff_ids.len() != manifest.layers.len() {
-            return Err("it has other layers than the manifest".to_owned());
+            return Err("its layers do not match the manifest".to_owned());
         }
         let layer = |(blob, diff_id): (&Descriptor, Digest)| {
             // The new manifest has the format of OCI, whose layers have other media types than Docker's.
@@ -100,7 +100,7 @@ impl Draft {
         platform.suits(&self.platform).is_some()
     }
 
-    /// Adds the result of `instruction`; `None` if it only changes settings.
+    /// Adds the result of `instruction`. `made` is `None` if the instruction only changes settings.
     pub fn add(&mut self, instruction: &str, made: Option<Made>) {
         let mut step = json!({ "created_by": instruction });
         let layer = made.and_then(|made| {

@@ -19,7 +19,7 @@ use crate::manifest::{Descriptor, Manifest, OCI_CONFIG, OCI_MANIFEST};
 use crate::store::{Lease, Way};
 use crate::{Digest, Error, Images, Platform, Reference, Root};
 
-/// The access of one build to the store. Everything that it returns stays until it is dropped.
+/// The access of one build to the store. It holds a lease on all images and layers that it returns.
 #[derive(Debug)]
 pub struct Workspace {
     images: Images,
@@ -47,7 +47,7 @@ impl Workspace {
         self.images.settings().platform.clone()
     }
 
-    /// The stored image `digest`. Of an index, the image for `platform` is taken.
+    /// The stored image `digest`. If `digest` is an index, returns its image for `platform`.
     ///
     /// # Errors
     /// When a part of it is missing or damaged.

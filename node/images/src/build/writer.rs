@@ -12,7 +12,7 @@ use crate::digest::Hasher;
 use crate::manifest::{Descriptor, OCI_LAYER};
 use crate::store::{BlobWriter, Blobs, Lease};
 
-/// A layer that is being written. Nothing is left of it unless it is finished.
+/// A layer that is being written. It is discarded unless it is finished.
 #[derive(Debug)]
 pub struct LayerWriter<'a> {
     packer: GzEncoder<BlobWriter<'a>>,
@@ -22,7 +22,7 @@ pub struct LayerWriter<'a> {
 
 impl<'a> LayerWriter<'a> {
     pub(super) fn new(blobs: &'a Blobs, lease: &'a Mutex<Lease>) -> Result<Self, Error> {
-        // The usual level takes several times as long, and saves about a tenth.
+        // The default level is much slower, and makes the layer only slightly smaller.
         let packer = GzEncoder::new(blobs.writer()?, Compression::fast());
         Ok(Self { packer, hasher: Hasher::new(), lease })
     }

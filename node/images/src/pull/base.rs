@@ -1,5 +1,5 @@
-//! Downloads what a build needs of a base image. Unlike a container, it needs the compressed layers, which become
-//! layers of the new image, and it may need them for another platform.
+//! Downloads the base image of a build. Unlike a container, a build needs the compressed layers, because they
+//! become layers of the new image. It may also need them for another platform.
 
 use super::documents::Kind;
 use super::{Pull, blocking};
@@ -20,7 +20,7 @@ impl Images {
         })
     }
 
-    /// The stored manifest of the image `digest`; of an index, the one for `platform`.
+    /// The stored manifest of the image `digest`. If `digest` is an index, returns its manifest for `platform`.
     pub(crate) fn manifest_for(
         &self,
         digest: Digest,
@@ -70,8 +70,8 @@ impl Images {
         Ok(())
     }
 
-    /// Gives a downloaded base image its name, as a pull does. One for another platform gets none: no container
-    /// could start from it.
+    /// Gives a downloaded base image its name, as a pull does. An image for another platform gets no name, because
+    /// no container could start from it.
     ///
     /// # Errors
     /// Errors of the disk.

@@ -1,4 +1,5 @@
-//! Downloads a file for a build, with the proxies and certificate authorities for registries, and without logins.
+//! Downloads a file for a build. It uses the same proxies and certificate authorities as pulls, and sends no
+//! login.
 
 use std::io;
 
