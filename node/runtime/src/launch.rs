@@ -57,7 +57,7 @@ pub struct Launch {
     pub secrets: Vec<ConfigFile>,
     /// Identifies the versions of the configs and secrets. The runtime only compares it.
     pub files_version: String,
-    /// Containers that run one after the other, before the pre hook. Each has to succeed.
+    /// Init containers. They run one after the other, before the pre hook. Each has to succeed.
     pub inits: Vec<Sidecar>,
     /// Runs before the program.
     pub pre: Option<Hook>,
@@ -117,8 +117,8 @@ pub struct Companion {
     pub user: Option<String>,
     /// Working directory.
     pub workdir: Option<String>,
-    /// Its own isolation, without layers and mounts. It then shares no files with the task's container, and has
-    /// the task's mounts below [`swarm_model::companion::directory`] instead.
+    /// Its own isolation, without layers and mounts. If set, the companion shares no files with the task's
+    /// container. It gets the task's mounts below [`swarm_model::companion::directory`] instead.
     pub own: Option<Box<Container>>,
 }
 

@@ -1,5 +1,5 @@
-//! Looks at one file. Unlike the other transfers, this follows absolute links, as long as they lead to a place in
-//! the directory: in a container, all of them do.
+//! Reads the metadata of one file. Unlike the other transfers, it follows absolute links whose targets are inside
+//! the working directory. In a container, that is true of all links.
 
 use std::fs;
 use std::io;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ArchiveError;
 
-/// The facts about a file.
+/// The metadata of a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct FileFacts {
@@ -39,8 +39,8 @@ fn resolved(path: &Path) -> Result<PathBuf, ArchiveError> {
     inside.map_err(|_outside| ArchiveError::at("look at", path, Errno::XDEV))
 }
 
-/// The place of `path` relative to the working directory. Only its last part may still be a link, and not even
-/// that if the path ends with `/` or `/.`.
+/// Resolves the links in `path`, and returns it relative to the working directory. A link in the last component is
+/// followed only if the path ends with `/` or `/.`.
 pub(super) fn place(path: &str) -> Result<PathBuf, ArchiveError> {
     let whole = PathBuf::from(format!("./{}", path.trim_start_matches('/')));
     let is_followed = path.ends_with('/') || path.ends_with("/.");
@@ -50,10 +50,10 @@ pub(super) fn place(path: &str) -> Result<PathBuf, ArchiveError> {
     }
 }
 
-/// The facts about `path`, which is relative to the working directory.
+/// The metadata of `path`, which is relative to the working directory.
 ///
 /// # Errors
-/// When it does not exist, or is outside.
+/// When the file does not exist, or is outside of the working directory.
 pub(crate) fn look(path: &str) -> Result<FileFacts, ArchiveError> {
     let place = place(path)?;
     let here = Path::new(".").join(&place);

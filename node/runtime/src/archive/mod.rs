@@ -44,7 +44,7 @@ pub enum Transfer {
         /// Whether `path` is a directory or a new name.
         naming: Naming,
     },
-    /// Reads the facts about a file, as JSON.
+    /// Reads the metadata of a file, as JSON.
     Look {
         /// A file, a directory or a link.
         path: String,

@@ -110,7 +110,7 @@ impl<'a> Packer<'a> {
         Self { builder: Builder::new(Box::new(out)), style, left_out: LeftOut::default() }
     }
 
-    /// Ends the archive. After an error it gets no end marker, with which it would look complete.
+    /// Ends the archive. After an error, the end marker is left out, so that the archive does not look complete.
     fn finish(mut self, packed: Result<(), ArchiveError>) -> Result<LeftOut, ArchiveError> {
         if packed.is_err() {
             *self.builder.get_mut() = Box::new(io::sink());
@@ -140,7 +140,8 @@ impl<'a> Packer<'a> {
         }
     }
 
-    /// Puts `path` into a field of the next header as it is, or into an entry of the kind `long` before it.
+    /// Writes `path` unchanged into `field` of the next header. If it does not fit, an entry of the kind `long`
+    /// precedes the header.
     fn literally(&mut self, path: &Path, field: &mut [u8], long: EntryType) -> io::Result<()> {
         let path = path.as_os_str().as_bytes();
         field.iter_mut().zip(path).for_each(|(place, byte)| *place = *byte);

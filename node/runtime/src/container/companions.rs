@@ -1,4 +1,4 @@
-//! Mounts with a special meaning: those of companions, directories that they share, and environment variables.
+//! Mounts with a special meaning: mounts of companions, shared directories, and environment variables.
 
 use std::path::Path;
 
@@ -8,22 +8,22 @@ use swarm_model::companion::{COMPANIONS, VARIABLES};
 use super::contents;
 use super::spec::{Mount, Source};
 
-/// A relative source of a bind mount that starts with this is an empty directory that all containers of the task
-/// share. It is removed with the task.
+/// The prefix of a relative bind source that names a directory shared by all containers of the task. The directory
+/// starts empty, and is removed with the task.
 pub const SHARED: &str = "shared-";
 
-/// Whether the source of a bind mount is a directory of [`SHARED`], relative to that of the container.
+/// Whether a bind source names a [`SHARED`] directory. Such a path is relative to the container's directory.
 pub(super) fn is_shared(path: &Path) -> bool {
     let name = path.strip_prefix("..").unwrap_or(path).to_str();
     name.is_some_and(|name| name.starts_with(SHARED) && !name.contains('/'))
 }
 
-/// Whether a mount is only listed here for a companion.
+/// Whether a mount belongs to a companion. The task's container lists it, but does not mount it.
 pub(super) fn is_foreign(mount: &Mount) -> bool {
     mount.target.starts_with(COMPANIONS)
 }
 
-/// The mounts of the companion whose targets have this start, as it sees them.
+/// The mounts of the companion whose targets have the prefix `start`, with that prefix removed.
 pub(crate) fn mounts_below(mounts: &[Mount], start: &str) -> Vec<Mount> {
     let own = |mount: &Mount| {
         let target = mount.target.strip_prefix(start).filter(|rest| rest.starts_with('/'))?;
@@ -31,7 +31,7 @@ pub(crate) fn mounts_below(mounts: &[Mount], start: &str) -> Vec<Mount> {
         if let Source::Bind { path, .. } = &mut source
             && is_shared(path)
         {
-            // The directory of a companion is in that of its task.
+            // A companion's directory is a subdirectory of its task's directory.
             *path = Path::new("..").join(&path);
         }
         Some(Mount { target: target.to_owned(), source })
@@ -39,7 +39,8 @@ pub(crate) fn mounts_below(mounts: &[Mount], start: &str) -> Vec<Mount> {
     mounts.iter().filter_map(own).collect()
 }
 
-/// Arguments and environment with the variables that are files. This process must be in the container.
+/// Adds the variables from files below [`VARIABLES`] to the environment, and expands `$(NAME)` in the arguments
+/// and the other variables. This process must be in the container.
 pub(crate) fn with_variables(
     mounts: &[Mount],
     arguments: &[String],
@@ -59,9 +60,8 @@ pub(crate) fn with_variables(
     (arguments, env)
 }
 
-/// The content of a variable's file. This process still has all privileges, and the container may have put a link
-/// to
-/// `/proc` in the path, so links are refused.
+/// The content of a variable's file. Links are refused: this process still has all privileges, and the container
+/// may have put a link to `/proc` in the path.
 fn value(path: &str) -> String {
     let value = contents::read(path, ResolveFlags::NO_SYMLINKS).unwrap_or_default();
     String::from_utf8_lossy(&value).into_owned()

@@ -27,11 +27,11 @@ pub(super) fn writable<'a>(dir: &'a Path, container: &'a Container) -> &'a Path 
     container.kept.as_ref().map_or(dir, |kept| &kept.dir)
 }
 
-/// Creates the writable layer of a standalone container, unless an earlier task has. The caller holds its lock.
+/// Creates the writable layer of a standalone container, unless it exists. The caller holds the lock on `dir`.
 pub(crate) fn prepare_kept(dir: &Path, container: &Container) -> io::Result<()> {
     let work = dir.join(WORK);
     if work.exists() {
-        // The kernel refuses a layer that was mounted without syncs, as long as it finds its mark here.
+        // A `volatile` mount leaves a marker here, and the kernel refuses to mount a layer with that marker.
         return remove(&work.join("work/incompat"));
     }
     // `work` is created last, so an interrupted attempt has left nothing but an empty layer.

@@ -1,4 +1,4 @@
-//! The supervisor's side of attached clients: gives them the output of a standalone container, and gives their
+//! The supervisor's side of attached clients: sends them the output of a standalone container, and forwards their
 //! input to its program.
 //!
 //! Nothing here blocks; `pump` polls. A client that does not read slows the program down, so no output is lost.
@@ -31,9 +31,9 @@ const LAST_OUTPUT: usize = 4 << 20;
 pub(super) struct Console {
     listener: UnixListener,
     clients: Vec<Client>,
-    /// Leads to the program's standard input.
+    /// The write end of the program's standard input.
     input: Option<File>,
-    /// Whether the input ends with that of a client.
+    /// Whether the program's input is closed when the input of a client ends.
     is_once: bool,
     terminal: Option<OwnedFd>,
     /// Input that the program has not taken yet.
@@ -67,7 +67,7 @@ impl Console {
         };
         input.iter().try_for_each(|input| ioctl_fionbio(input, true))?;
         let dir = KeptDir::open(&kept.dir)?;
-        // The previous task has left it.
+        // The previous task may have left its socket.
         fs::remove_file(dir.path(CONSOLE)).ok();
         let listener = UnixListener::bind(dir.path(CONSOLE))?;
         listener.set_nonblocking(true)?;
@@ -127,7 +127,8 @@ impl Console {
         self.clients = clients;
     }
 
-    /// Handles the chunks of a client, up to input that has to wait. Returns whether the client is still there.
+    /// Handles the chunks of a client until the program's input is full. Returns whether the client is still
+    /// connected.
     fn listen(&mut self, client: &mut Client) -> bool {
         let mut has_read = false;
         while self.pending.is_empty() {

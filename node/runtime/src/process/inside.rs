@@ -82,7 +82,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
     })
 }
 
-/// The programs of a task besides its own.
+/// The init containers, hooks and sidecars of a task.
 struct Others {
     inits: Vec<HookRecord>,
     pre: Option<HookRecord>,
@@ -287,7 +287,8 @@ impl Inside {
         Failure::Container { why }
     }
 
-    /// Drops contents that must not stay in memory. Those of companions are needed for each of their starts.
+    /// Drops contents that must not stay in memory. The contents for companions stay, because each start of a
+    /// companion needs them.
     pub(super) fn forget(&mut self) {
         for mount in self.spec.mounts.iter_mut().filter(|it| !it.target.starts_with(COMPANIONS)) {
             if let Source::File { content, .. } = &mut mount.source {

@@ -57,7 +57,7 @@ impl KeptDir {
 pub struct KeptFiles(PathBuf);
 
 impl KeptFiles {
-    /// Those of the node in `data_dir`.
+    /// The files of the node in `data_dir`.
     pub fn of(data_dir: &Path) -> Self {
         Self(data_dir.join(CONTAINERS))
     }
@@ -79,7 +79,8 @@ impl KeptFiles {
         container::remove(&path)
     }
 
-    /// Attaches to the program of a container. If it does not run, the next one is meant, from its first byte on.
+    /// Attaches to the program of a container. If none runs, attaches to the next one, from its first byte of
+    /// output.
     ///
     /// # Errors
     /// When the disk refuses.
@@ -87,7 +88,7 @@ impl KeptFiles {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let dir = KeptDir::open(&self.0.join(service.to_string()))?;
         let name = format!("{WAITING}/{}", NEXT.fetch_add(1, Relaxed));
-        // An earlier daemon may have left it.
+        // An earlier daemon may have left a socket with this name.
         fs::remove_file(dir.path(&name)).ok();
         // A supervisor listens before it looks for waiting clients. With the same order here, one of the two
         // always notices the other.
@@ -105,7 +106,8 @@ pub struct Attachment {
 }
 
 impl Attachment {
-    /// Waits until the program runs. The session ends with it; dropping the session does not affect the program.
+    /// Waits until the program runs. The session ends with the program; dropping the session does not affect the
+    /// program.
     ///
     /// # Errors
     /// When the system has no free file descriptors.

@@ -55,7 +55,7 @@ pub(super) struct LaunchRecord {
     /// The pre hook. This and the following fields are missing in records of older daemons.
     #[serde(default)]
     pub(super) pre: Option<HookRecord>,
-    /// The containers that run before the pre hook.
+    /// The init containers, which run before the pre hook.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) inits: Vec<HookRecord>,
     #[serde(default)]
@@ -269,7 +269,7 @@ pub(super) struct Apart {
     pub(super) workdir: PathBuf,
     /// Its directory, relative to the task's run directory.
     pub(super) dir: String,
-    /// Its own isolation, and the start of the targets of its mounts.
+    /// Its own isolation, and the prefix of its mount targets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) own: Option<(Box<Container>, String)>,
 }

@@ -37,9 +37,9 @@ pub(super) enum NotStarted {
     PreHook(StartError),
     /// The pre hook failed.
     PreFailed(HookEnd),
-    /// The container at this place before the pre hook could not be started.
+    /// The init container with this index could not be started.
     Init(usize, StartError),
-    /// That container has failed.
+    /// The init container with this index has failed.
     InitFailed(usize, HookEnd),
     /// The task was stopped before its program started.
     Stopped,
@@ -100,7 +100,7 @@ pub(super) enum Step {
     Secrets,
     /// Connecting the task to networks of the cluster.
     Network,
-    /// Taking the files and the console of a standalone container.
+    /// Locking the files and opening the console of a standalone container.
     Kept,
 }
 
@@ -135,7 +135,7 @@ impl Step {
 }
 
 impl NotStarted {
-    /// The same reason, if the hook was the one at this place of [`LaunchRecord::inits`].
+    /// Turns a failure of the pre hook into one of the init container at index `place` of [`LaunchRecord::inits`].
     pub(super) fn of_init(self, place: usize) -> Self {
         match self {
             Self::PreHook(error) => Self::Init(place, error),
@@ -241,7 +241,7 @@ impl StartError {
             Step::Refuge => "join the supervisors' cgroup".to_owned(),
             Step::Log => format!("open log {}", launch.log_dir.display()),
             Step::Kept => {
-                "take the files of the container, which one task at a time can use".to_owned()
+                "lock the files of the container, which only one task at a time can use".to_owned()
             }
             Step::Launch => "read the launch record".to_owned(),
             Step::Record => "write the start record".to_owned(),

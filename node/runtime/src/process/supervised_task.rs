@@ -64,7 +64,7 @@ impl SupervisedTask {
 }
 
 /// Locks the files of a standalone container until this process ends, because a layer must not be mounted twice.
-/// Waits a moment for a copy of files that is just ending.
+/// Waits up to 5 s for the lock, because a file copy may still hold it.
 fn take_kept(path: &std::path::Path, spec: &crate::Container) -> io::Result<()> {
     const PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 10_000_000 };
     const TRIES: u32 = 500;
