@@ -1,5 +1,4 @@
-//! What this node does for its standalone containers besides running their tasks: signals, attached clients,
-//! and access to their files.
+//! Operations on the standalone containers of this node: signals, attached clients, and access to their files.
 //!
 //! The cluster's state says which containers exist and run; `api/containers` changes it.
 
@@ -45,7 +44,7 @@ impl LocalContainers {
         self.runtime()?.signal(task, signal).await.map_err(|failure| failure.to_line())
     }
 
-    /// Whether no program of this node has `port`.
+    /// Whether `port` is free on this node.
     pub(crate) fn is_free(&self, port: HostPort) -> bool {
         self.runtime().is_ok_and(|runtime| runtime.can_listen(port))
     }
@@ -99,7 +98,7 @@ impl LocalContainers {
                 Ok(session) => relay(&core, SILENCE, session, theirs.split()).await,
                 Err(message) => refuse(theirs.split().0, Ended { code: 1, message }).await,
             }
-            // It has not started if this fails.
+            // This fails if the task has not started.
             drop(runtime.stop(task, Signal::KILL, Duration::ZERO).await);
             if let Err(error) = runtime.remove(task).await {
                 tracing::warn!(task_id = %task, %error, "cannot remove the task of a copy");

@@ -61,7 +61,7 @@ pub struct Declared {
     pub set: Option<Set>,
     /// Whether objects of the set that are not declared are removed. Volumes stay.
     pub prune: bool,
-    /// Objects that are removed if they exist, in whichever set. Volumes stay.
+    /// Objects that are removed if they exist, regardless of their set. Volumes stay.
     pub removed: BTreeSet<(Kind, Name)>,
 }
 
@@ -285,7 +285,7 @@ impl Work<'_> {
             self.step(Kind::Service, &service.spec.name, id.to_string(), edit);
         }
         let mut objects: Vec<_> = self.view.objects.values().cloned().collect();
-        // Balancers go before their networks.
+        // Balancers are removed before their networks.
         objects.sort_by_key(|object| object.spec.kind() != Kind::Balancer);
         for object in objects {
             let (kind, name) = (object.spec.kind(), object.spec.name().clone());

@@ -35,7 +35,7 @@ struct Inner {
     stops: BTreeMap<TaskId, Stop>,
 }
 
-/// How a user wants a task to be stopped. What is not set is as in its template.
+/// How a user wants a task to be stopped. Unset fields default to the task's template.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Stop {
     /// The stop signal.
@@ -70,7 +70,7 @@ impl Board {
         self.lock().ports.insert(task, ports);
     }
 
-    /// Sets how `task` is stopped when the leader asks for that. It is not stored.
+    /// Sets how `task` is stopped when the leader requests its shutdown. The setting is only kept in memory.
     pub fn set_stop(&self, task: TaskId, stop: Stop) {
         let mut inner = self.lock();
         if inner.newest.contains_key(&task) {

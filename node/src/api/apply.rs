@@ -261,7 +261,7 @@ fn reference(text: &str) -> Result<(Kind, Name), ApiError> {
         let mut kinds = Kind::NAMED.iter().chain(&[Kind::Service]);
         Some((*kinds.find(|it| it.to_string() == kind)?, name.parse().ok()?))
     });
-    read.ok_or_else(|| ApiError::invalid(format!("Removed: {text:?} is not like config/web.conf")))
+    read.ok_or_else(|| ApiError::invalid(format!("Removed: {text:?} must be like config/web.conf")))
 }
 
 /// Converts a declared service to its stored form, except for the ids of its configs and secrets.

@@ -1,4 +1,4 @@
-//! `/v1/images/blobs`: the parts of images one by one, as a registry needs them.
+//! `/v1/images/blobs`: reads and stores single blobs of images, for `swarm registry serve`.
 
 use axum::body::Body;
 use axum::extract::{Path, State};

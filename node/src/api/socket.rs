@@ -91,8 +91,8 @@ pub(super) fn bind(path: &Path) -> Result<UnixListener, BindError> {
     Ok(listener)
 }
 
-/// A socket with its mode. It does not listen yet: under a generous umask, anybody could connect before it has the
-/// mode, and the connection would be served.
+/// Binds a socket and sets its mode, without listening. With a permissive umask, any user could otherwise connect
+/// before the mode is set.
 fn restricted(path: &Path) -> io::Result<UnixSocket> {
     let socket = UnixSocket::new_stream()?;
     socket.bind(path)?;

@@ -40,7 +40,7 @@ pub trait Translator: Debug + Send + Sync + 'static {
         request: Request<Incoming>,
     ) -> BoxFuture<'static, Response<Body>>;
 
-    /// Work that it does while the node runs. `native` has the rights of the daemon's user.
+    /// The translator's background work while the node runs. `native` has the rights of the daemon's user.
     fn run(&self, _native: Native, _facts: Facts) -> BoxFuture<'static, ()> {
         Box::pin(async {})
     }

@@ -95,20 +95,20 @@ fn firewall(closed: io::Result<Vec<HostFirewall>>, interface: &str) -> Finding {
     }
 }
 
-/// Nodes that have agreed on keys with this one were reached by the mesh. If they are silent, the usual reason is
-/// that only the port of the mesh is open.
+/// Checks that peers answer on the port for frames. A peer has exchanged keys over the mesh, so if it is silent, a
+/// firewall usually allows only the port of the mesh.
 fn frames(status: &Status) -> Finding {
     const CHECK: &str = "frames";
     let silent = status.peers.values().filter(|peer| peer.is_silent);
     let silent: Vec<String> = silent.filter_map(|peer| Some(peer.address?.to_string())).collect();
     let port = status.port;
     if silent.is_empty() {
-        return Finding::ok(CHECK, format!("no node is silent; this one has UDP port {port}"));
+        return Finding::ok(CHECK, format!("no node is silent; this node uses UDP port {port}"));
     }
     let found =
         format!("no answer from {}, so containers there cannot be reached", silent.join(", "));
     let fix = format!(
-        "if these nodes run, open UDP port {port} here and their ports there, like `ufw allow {port}/udp` or \
+        "if these nodes run, open the UDP port on each node ({port} here), like `ufw allow {port}/udp` or \
          `firewall-cmd --add-port={port}/udp`"
     );
     Finding::warn(CHECK, found, fix)

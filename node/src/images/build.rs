@@ -1,4 +1,4 @@
-//! Brings the base images of builds to this node.
+//! Finds or pulls the base images of builds.
 
 use swarm_images::{Digest, Error, Platform, Pull, Reference};
 
@@ -6,7 +6,8 @@ use super::NodeImages;
 use super::messages::Named;
 
 impl NodeImages {
-    /// The image `name`, if it is ready for a build for `platform`. With `is_fresh`, a pulled one is not.
+    /// The digest of the image `name`, if all its blobs for `platform` are stored. With `is_fresh`, pulled images
+    /// do not count.
     pub(crate) fn stored_base(
         &self,
         name: &Reference,
@@ -17,7 +18,7 @@ impl NodeImages {
         (!(is_fresh && is_pulled) && self.here().has_base(digest, platform)).then_some(digest)
     }
 
-    /// Brings the image `name` for `platform`. Names are resolved as for services.
+    /// Pulls the image `name` for `platform`. Names are resolved as for services.
     pub(crate) async fn base(
         &self,
         name: &Reference,

@@ -38,7 +38,7 @@ enum Step {
     HandOver,
     /// Remove a node from the group, because it was removed from the cluster or has to make room for a manager.
     Drop(NodeId),
-    /// Check again shortly, because the next voters have no majority that answers.
+    /// Check again shortly, because no majority of the new voters answers.
     Wait,
 }
 

@@ -34,7 +34,7 @@ pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task)
             topology.forwards.extend(address.map(|address| (address, forward)));
         }
         for port in spec.published() {
-            // Tasks that end may still have a port that their service has given up.
+            // Tasks that are stopping may still hold a port that their service no longer publishes.
             topology
                 .ports
                 .retain(|it| (it.protocol, it.published) != (port.protocol, port.published));
@@ -48,7 +48,7 @@ pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task)
         names.entry(network).or_default().extend(names_of(spec, address, tasks));
     }
     for (id, network) in &mut topology.networks {
-        // The name of a task's address is that from the last entry, which is its service.
+        // Balancers come first: a task's address gets its name from the last entry, which must be its service.
         network.services.splice(..0, names.remove(id).unwrap_or_default());
     }
 }
@@ -74,7 +74,7 @@ fn members(
     tasks.filter_map(|task| member(task)).collect()
 }
 
-/// The name of a balancer. Without a virtual address, each task that has a host name gets one below it.
+/// The DNS names of a balancer. Without a virtual address, each task with a host name also gets `HOST.BALANCER`.
 fn names_of(
     spec: &BalancerSpec,
     address: Option<std::net::Ipv4Addr>,
@@ -93,7 +93,7 @@ fn names_of(
         ports: spec.ports.iter().map(port).collect(),
     };
     if address.is_some() {
-        // Only its ports lead to tasks.
+        // The virtual address forwards only the balancer's ports, so the entry has no tasks.
         return vec![entry(host.to_owned(), Vec::new())];
     }
     let own = |task: &Endpoint| {

@@ -152,7 +152,8 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
     }
 }
 
-/// Tells the data plane its new state. It has `last` so far. Returns whether it answers.
+/// Sends the new topology to the data plane, as a change to `last` if possible. Returns whether the data plane
+/// answers.
 async fn set(core: &Core, last: Option<&Topology>, topology: &Topology) -> bool {
     let request = match last.and_then(|last| Change::between(last, topology)) {
         Some(change) => Ask::Change(Box::new(change)),

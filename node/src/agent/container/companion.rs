@@ -63,7 +63,7 @@ pub(super) fn add_companion(
     Ok(lease)
 }
 
-/// Adds a container with settings of its own to the launch of `task`. Returns the lease of its image.
+/// Adds the companion `spec` to the launch of `task`. Returns the lease of its image.
 ///
 /// # Errors
 /// When neither the service nor the image names a program.

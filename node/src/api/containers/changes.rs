@@ -1,4 +1,4 @@
-//! Proposes the start or the stop of a container, and follows it until it has happened.
+//! Proposes the start or the stop of a container, and waits until it takes effect.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,8 @@ use crate::api::errors::ApiError;
 use crate::api::request::Write;
 use crate::api::state::write_deadline;
 
-/// How often, and with which pause, a port is checked. The network frees that of an ended task a moment later.
+/// The number of checks of a port, and the pause between them. The data plane frees the port of an ended task with
+/// a short delay.
 const PORT_CHECKS: (u32, Duration) = (40, Duration::from_millis(25));
 
 /// An attribute of an event.
@@ -26,7 +27,8 @@ pub(super) fn attribute<'a>(event: &'a Event, name: &str) -> Option<&'a str> {
 }
 
 impl Target {
-    /// Proposes a change, after which running tasks are stopped as `stop` says. Waits until the view has it.
+    /// Proposes a change, after which running tasks are stopped as `stop` says. Waits until the view includes the
+    /// change.
     pub(super) async fn change(
         &mut self,
         write: &Write,
@@ -77,7 +79,7 @@ impl Target {
             }
             other => drop(other?),
         }
-        // Another client may start it again at once, so only the present tasks count.
+        // Another client may start it again at once, so only the current tasks count.
         let tasks: Vec<_> = self.found.tasks.iter().map(|task| task.id).collect();
         while tasks.iter().filter_map(|id| self.view.tasks.get(id)).any(|task| task.takes_slot()) {
             self.advance().await?;
@@ -85,7 +87,7 @@ impl Target {
         Ok(())
     }
 
-    /// Refuses ports that another program of this node has.
+    /// Refuses ports that another program on this node uses.
     pub(super) async fn check_ports(&self) -> Result<(), ApiError> {
         let (local, (mut checks, pause)) = (self.local()?, PORT_CHECKS);
         let ports = self.found.service.template.ports.iter().filter(|port| !port.is_free());
@@ -101,7 +103,7 @@ impl Target {
         Ok(())
     }
 
-    /// Starts a new run, and waits for its program. Returns the reason if that does not start.
+    /// Starts a new run, and waits for its program. Returns the reason if the program does not start.
     pub(super) async fn launch(
         &mut self,
         write: &Write,

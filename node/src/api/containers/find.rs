@@ -31,7 +31,7 @@ pub(super) fn all(view: &View, node: NodeId) -> impl Iterator<Item = Found> {
     own.chain(view.tasks_on(node).filter_map(move |task| of_task(view, node, task)))
 }
 
-/// The standalone container that `service` is, if it is one of `node`.
+/// The container of `service`, if that is a standalone container on `node`.
 pub(super) fn standalone(view: &View, node: NodeId, service: &Arc<Service>) -> Option<Found> {
     service.template.standalone().filter(|it| it.node == node)?;
     let mut tasks: Vec<_> = view.tasks_of(service.id).cloned().collect();
@@ -94,7 +94,7 @@ impl Found {
         }
     }
 
-    /// Refuses what only standalone containers allow.
+    /// Refuses the action `verb` unless this is a standalone container.
     pub(super) fn check_standalone(&self, verb: &str) -> Result<(), ApiError> {
         let Some(task) = self.of_service() else { return Ok(()) };
         Err(ApiError::conflict(format!(

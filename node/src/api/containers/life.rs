@@ -1,4 +1,4 @@
-//! The routes that start, stop and remove containers. Each answer comes when that has happened.
+//! The routes that start, stop and remove containers. Each route answers when the change has taken effect.
 
 use std::time::Duration;
 
@@ -133,7 +133,7 @@ pub(in crate::api) async fn remove(
     changed(true)
 }
 
-/// Waits for a container. The head of the answer comes at once, and no end after it is missed.
+/// Waits for a container. The response headers are sent at once, and no exit after them is missed.
 #[utoipa::path(get, path = "/v1/containers/{ref}/wait", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("condition" = Option<String>, Query, description = "not-running (default), next-exit or removed")),

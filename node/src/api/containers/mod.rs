@@ -1,7 +1,8 @@
-//! `/v1/containers`: the containers of the node that answers. They are standalone ones, and those of tasks.
+//! `/v1/containers`: the containers of the node that answers. These are its standalone containers and the
+//! containers of its tasks.
 //!
-//! A standalone container is a job (see [`swarm_model::standalone`]), so `/v1/services` changes its spec. `life`
-//! starts and stops containers, and `access` has their output, input and files.
+//! A standalone container is a job (see [`swarm_model::standalone`]), so `/v1/services` changes its spec.
+//! `lifecycle` starts and stops containers, and `access` has their output, input and files.
 
 pub(super) mod access;
 mod changes;
@@ -71,7 +72,7 @@ fn job(id: ServiceId, node: NodeId, request: ContainerRequest) -> Result<Service
     let numbered = || format!("container-{}", id.short()).parse().expect("ids are valid in names");
     let mode = ServiceMode::ReplicatedJob { completions: 1, max_concurrent: 0 };
     let mut spec = ServiceSpec::new(name.unwrap_or_else(numbered), mode, template);
-    // Its name leads to its own address.
+    // Its name resolves to its own address, not to a virtual one.
     spec.endpoint.mode = EndpointMode::Dnsrr;
     Ok(spec)
 }

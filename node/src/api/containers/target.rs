@@ -1,4 +1,4 @@
-//! The container in the path of a request, and waiting for its changes.
+//! Finds the container that the path of a request names, and follows its changes.
 
 use std::sync::Arc;
 
@@ -52,8 +52,8 @@ impl Target {
             .ok_or_else(|| ApiError::unavailable("this node runs no tasks"))
     }
 
-    /// Waits for a newer view. Returns the events of the container's tasks since the previous one: a container
-    /// may have ended and been removed between two views.
+    /// Waits for a newer view. Returns the events of the container's tasks since the previous view, because a
+    /// container may have ended and been removed between two views.
     pub(super) async fn advance(&mut self) -> Result<Vec<Arc<Event>>, ApiError> {
         let (mut views, before) = (self.api.backend.views(), self.view.revision);
         let newer = views.wait_for(|view| view.revision > before).await.map(|view| view.clone());

@@ -1,7 +1,7 @@
 //! Reads the JSON of the API: requests strictly, answers with tolerance for the fields of later versions.
 //!
-//! The API and all its clients use this one deserializer. Each further one compiles all specs again, which costs
-//! about a megabyte of the program.
+//! The API and all its clients use this one deserializer. Each additional one would compile the code for all specs
+//! again, and make the program larger.
 
 mod reader;
 #[cfg(test)]

@@ -12,10 +12,10 @@ use serde_json::{Error, Result};
 
 use super::tree::Tree;
 
-/// What a reading leaves besides its value.
+/// What the reader collects besides the value.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
-    /// The fields that lead to the present value; after an error, to the wrong value.
+    /// The path of the current value. After an error, it is the path of the wrong value.
     pub(super) path: Vec<String>,
     /// The paths of the fields that were not read.
     pub(super) unknown: Vec<String>,
@@ -25,7 +25,7 @@ pub(super) struct Notes {
 #[derive(Debug)]
 pub(super) struct Reader<'a> {
     tree: Tree,
-    /// The name of a field is a text, even if it stands for a number.
+    /// Whether the value is the key of an object. A key is a string, even if it stands for a number.
     is_key: bool,
     notes: &'a mut Notes,
 }
@@ -98,7 +98,8 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         items.end().map(|()| value)
     }
 
-    /// Also reads structs. Serde would accept a list with their fields by position, and `[]` for the defaults.
+    /// Also reads structs. Lists are refused: `serde_json` would read their items as fields by position, and `[]`
+    /// as the defaults.
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         let Tree::Object(fields) = self.tree else { return Err(wrong(&self.tree, &visitor)) };
         visitor.visit_map(Fields { rest: fields.into_iter(), next: None, notes: self.notes })

@@ -18,7 +18,7 @@ pub struct ContainerEntry {
     /// The id of a standalone container's job; otherwise that of the task.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Its name. That of a task ends with its id: `web.1.ID`.
+    /// Its name. The name of a task's container ends with the task's id: `web.1.ID`.
     pub name: String,
     /// Its service.
     #[serde(rename = "ServiceID")]
@@ -91,6 +91,6 @@ pub struct ContainerRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ContainerEnd {
-    /// As a shell shows it.
+    /// The exit code, as a shell shows it.
     pub exit_code: i32,
 }
