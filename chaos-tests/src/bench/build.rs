@@ -1,4 +1,5 @@
-//! Measures builds of a Dockerfile with 20 steps: the first one beside buildah, and one without any change.
+//! Measures builds of a Dockerfile with 20 steps: a first build, compared with buildah, and a rebuild without
+//! changes.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,4 @@
-//! What the clients of a service in a network notice when its tasks start, are replaced, or die with their
-//! machine.
+//! Measures the effect on the clients of a service when its tasks start, are replaced, or die with their machine.
 
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use crate::traffic::{Shop, can_run, machine_dies, new_task, updates};
 const REQUESTS: u64 = 100_000;
 const REACHED_WITHIN: Duration = Duration::from_millis(500);
 const FAILS_FOR: Duration = Duration::from_secs(3);
-/// A death and the return of its machine take a quarter of a minute.
+/// Maximum number of machine failures, because each failure and recovery is slow.
 const DEATHS_MAX: usize = 3;
 
 /// Adds the rows to the report.

@@ -41,7 +41,7 @@ fn main() -> Result<ExitCode> {
     if let Some(code) = process::run_if_asked(std::env::args_os()) {
         return Ok(code);
     }
-    // So are the tasks in networks.
+    // The tasks in networks are this program, too.
     if let Some(done) = swarm_chaos::traffic::run_if_asked(std::env::args()) {
         return done.map(|()| ExitCode::SUCCESS);
     }

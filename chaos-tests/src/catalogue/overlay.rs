@@ -26,7 +26,7 @@ pub(super) const ALL: [Scenario; 5] = [
     Scenario {
         number: 77,
         name: "overlay-machine-dies",
-        injects: "the machine with half of the tasks of a service dies without a word, ×6",
+        injects: "the machine with half of the tasks of a service dies suddenly, ×6",
         figure: "the last failed request ends ≤ 3 s later",
         needs: &[Need::Networks],
         run: Run::Real(|ask| Box::pin(machine_dies(ask))),
@@ -62,8 +62,8 @@ fn none_failed(sheet: &mut Sheet, tally: &Tally) {
     sheet.figure("failed requests", tally.summary(), "none".to_owned(), is_met);
 }
 
-/// Connections to each task of `web` from a task on each machine, and through the published port of these
-/// machines.
+/// Opens connections from a task on each machine to each task of `web`, and from outside to the published port of
+/// the first `entries` machines.
 fn lines(shop: &Shop, entries: usize) -> Result<Vec<Line>> {
     let mut lines = Vec::new();
     for machine in 0..MACHINES {

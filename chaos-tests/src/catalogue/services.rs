@@ -1,4 +1,4 @@
-//! Services in networks that come and go: what clients keep, and what is left in the kernel.
+//! Scenarios for services in networks: client affinity while tasks are added, and leftovers in the kernel.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -73,7 +73,7 @@ async fn affinity() -> Result<Sheet> {
     Ok(sheet)
 }
 
-/// What the kernel has for each machine and for its containers' network: sorted words, by command.
+/// The network state of each machine and of its data plane: the sorted words in the output of each command.
 async fn state(shop: &Shop) -> Result<BTreeMap<String, Vec<String>>> {
     const COMMANDS: [&str; 6] = [
         "ip -br link",
@@ -132,7 +132,7 @@ async fn leftovers(ask: Ask) -> Result<Sheet> {
     let mut differing = None;
     let clean = wait_until("nothing is left", PATIENCE, async || {
         let after = state(&shop).await.ok()?;
-        // Chains for numbers of tasks may have been there before, and be gone now.
+        // Only additions count: the chain for a certain number of tasks may have been removed in the meantime.
         let additional = |(what, mut words): (String, Vec<String>)| {
             for known in before.get(&what).into_iter().flatten() {
                 words.binary_search(known).map(|at| words.remove(at)).ok();

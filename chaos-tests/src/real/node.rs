@@ -226,7 +226,7 @@ impl NodeProcess {
 
 impl Drop for NodeProcess {
     fn drop(&mut self) {
-        // A daemon would start its data plane again. An error shows again below.
+        // The daemon ends first, because it would restart its data plane. If this fails, the error recurs below.
         self.kill().ok();
         // Most nodes have no networks of containers.
         Networks::new(&self.dir.join(DATA_PLANE)).ask(&Ask::Remove, STOPS_WITHIN).ok();

@@ -15,7 +15,7 @@ use crate::real::Stopwatch;
 /// How long an open connection may be without an answer.
 const STALL: Duration = Duration::from_secs(60);
 
-/// What a task says.
+/// The answer of a task.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Answer {
     pub(crate) slot: u32,
@@ -35,7 +35,7 @@ fn parse(line: &str) -> Result<Answer> {
     })
 }
 
-/// One question on a connection of its own.
+/// Sends one request on a new connection.
 pub(crate) fn request(to: SocketAddr, patience: Duration) -> Result<Answer> {
     let mut stream = TcpStream::connect_timeout(&to, patience).context("connect")?;
     stream.set_read_timeout(Some(patience))?;
@@ -45,7 +45,7 @@ pub(crate) fn request(to: SocketAddr, patience: Duration) -> Result<Answer> {
     parse(&line)
 }
 
-/// A DNS question for the addresses of a name.
+/// A DNS query for the addresses of a name.
 pub(crate) fn question(name: &str) -> Vec<u8> {
     let mut message = vec![7, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
@@ -103,7 +103,8 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    /// Starts a thread for each way. It waits for `pause` between its requests, which fail after `patience`.
+    /// Starts a thread for each namespace and address in `ways`. A thread waits for `pause` between requests, and
+    /// a request fails after `patience`.
     pub(crate) fn start(ways: &[(Place, SocketAddr)], pause: Duration, patience: Duration) -> Self {
         let (began, answered, stops) =
             (Stopwatch::start(), Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
@@ -148,7 +149,7 @@ impl Drop for Clients {
 }
 
 impl Tally {
-    /// The number of failed requests and of all, and the first and last failure.
+    /// The numbers of failed and total requests, with the first and the last failure.
     pub(crate) fn summary(&self) -> String {
         let failed = u64::try_from(self.failed.len()).unwrap_or(u64::MAX);
         let both = self.failed.first().zip(self.failed.last());

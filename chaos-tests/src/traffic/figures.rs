@@ -1,4 +1,4 @@
-//! What clients notice when tasks start, are replaced, or die with their machine.
+//! Measures the effect on clients when tasks start, are replaced, or die with their machine.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::real::Stopwatch;
 
 /// How long a request may take while a machine dies.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// How long clients go on after its death.
+/// How long clients continue after a machine has died.
 const AFTERWARDS: Duration = Duration::from_secs(6);
 
 /// Starts tasks one by one. Returns for each the time from the start of its process until tasks on all machines
@@ -59,7 +59,7 @@ pub(crate) async fn updates(shop: &Shop, requests: u64) -> Result<(Tally, u64)> 
     Ok((clients.stop()?, count))
 }
 
-/// Lets the machine with half of the tasks die without a word. Returns the time until the last failed request
+/// Disconnects and kills the machine with half of the tasks. Returns the time until the last failed request
 /// through the first machine has ended. Afterwards, the machine is back and has its share of the tasks.
 pub(crate) async fn machine_dies(shop: &mut Shop, machine: usize) -> Result<Duration> {
     let ways = shop.ways(0)?;

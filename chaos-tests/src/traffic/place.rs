@@ -17,12 +17,12 @@ pub(crate) struct Place(Arc<File>);
 pub(crate) struct Work<T>(JoinHandle<Result<T>>);
 
 impl Place {
-    /// The one that `ip netns` shows with this name.
+    /// The namespace that `ip netns` shows with this name.
     pub(crate) fn named(name: &str) -> Result<Self> {
         Self::open(&format!("/run/netns/{name}"))
     }
 
-    /// The one of a process.
+    /// The namespace of a process.
     pub(crate) fn of(process: u32) -> Result<Self> {
         Self::open(&format!("/proc/{process}/ns/net"))
     }
@@ -31,7 +31,7 @@ impl Place {
         Ok(Self(Arc::new(File::open(path).with_context(|| format!("open {path}"))?)))
     }
 
-    /// Starts a thread there.
+    /// Starts a thread in the namespace.
     pub(crate) fn start<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
@@ -43,7 +43,7 @@ impl Place {
         }))
     }
 
-    /// Works there, and blocks meanwhile. Sockets that `work` opens stay there.
+    /// Runs `work` in the namespace, and blocks until it ends. Sockets that it opens stay in the namespace.
     pub(crate) fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,

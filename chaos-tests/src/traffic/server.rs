@@ -1,4 +1,4 @@
-//! This program as a task.
+//! The server that this program runs when it is started as a task.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
@@ -14,7 +14,7 @@ use crate::real::Stopwatch;
 pub(crate) const ARGUMENT: &str = "network-task";
 /// The port of its server.
 pub(super) const PORT: u16 = 8080;
-/// The questions: after the answer to the first one, the server closes the connection.
+/// The requests. The server closes the connection after `LAST`, and keeps it open after `MORE`.
 pub(super) const LAST: u8 = b'.';
 pub(super) const MORE: u8 = b',';
 
@@ -26,7 +26,7 @@ pub fn run_if_asked(mut arguments: impl Iterator<Item = String>) -> Option<Resul
     let is_asked = arguments.nth(1).is_some_and(|first| first == ARGUMENT);
     is_asked.then(|| match &arguments.collect::<Vec<_>>()[..] {
         [] => serve(),
-        // Without a cluster: it gets the interface of a task, says so, and stays until its input ends.
+        // Without a cluster: attaches to the data plane, prints an empty line, and waits until its input ends.
         [dir, task, network, address] => {
             let addresses = BTreeMap::from([(network.parse()?, address.parse()?)]);
             Client::new(Path::new(dir)).attach(task.parse()?, addresses)?;

@@ -20,19 +20,19 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// The tasks of `web`: two on the second machine, and two on the third one.
 const REPLICAS: u32 = 4;
 
-/// Whether this machine has what a shop needs.
+/// Whether this machine can run a [`Shop`].
 pub(crate) fn can_run() -> bool {
     can_build() && Path::new("/dev/net/tun").exists()
 }
 
-/// See the module. The cluster ends before its machines.
+/// The cluster with its machines and clients. `cluster` is declared first, so it is dropped before `site`.
 #[derive(Debug)]
 pub(crate) struct Shop {
     pub(crate) cluster: Cluster,
     pub(crate) site: Site,
     /// The network of a task on each machine.
     pub(crate) inside: Vec<Place>,
-    /// A client beside the machines.
+    /// The namespace of the switch, for clients outside of the cluster.
     pub(crate) outside: Place,
 }
 
@@ -100,7 +100,8 @@ impl Shop {
         Ok((self.inside[machine].run(move || look_up(&name))?, PORT).into())
     }
 
-    /// The ways to `web` through a machine: by its virtual address, and by its published port.
+    /// The client namespaces and addresses that reach `web` through a machine: the virtual address, and the
+    /// published port.
     pub(crate) fn ways(&self, machine: usize) -> Result<[(Place, SocketAddr); 2]> {
         let inside = (self.inside[machine].clone(), self.find(machine, "web")?);
         Ok([inside, (self.outside.clone(), Self::published(machine))])

@@ -60,7 +60,7 @@ impl Docker {
         std::env::split_paths(&path).any(|dir| dir.join("docker").is_file())
     }
 
-    /// A command. Its words are separated by blanks, but all behind `sh -c` is one.
+    /// A command. `line` is split at blanks, but everything after `sh -c` is one argument.
     pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = Command::new("docker");
         match line.split_once(" sh -c ") {

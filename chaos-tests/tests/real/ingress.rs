@@ -168,7 +168,7 @@ impl Outside {
 
 impl Drop for Outside {
     fn drop(&mut self) {
-        // The kernel removes the interfaces of a namespace later, and the next door has the same name.
+        // The kernel removes the interfaces of a namespace later, and the next test uses the name `door` again.
         ip(&format!("-n {} link del door", self.0)).ok();
         ip(&format!("netns del {}", self.0)).ok();
     }

@@ -17,7 +17,7 @@ const SERVER: &str = r#"use IO::Socket::INET; my $l = IO::Socket::INET->new(Loca
     LocalPort => $ENV{PORT}, Listen => 9, ReuseAddr => 1) or die $!;
     while (my $c = $l->accept) { syswrite $c, "$ARGV[0] $ENV{SWARM_PORT_80}"; close $c }"#;
 
-/// Takes a port from `first` on. These are below those that the kernel gives to connections of other tests.
+/// Binds a free port at or above `first`. These ports are below the ephemeral range, which other tests use.
 async fn take_port(first: u16) -> Result<TcpListener> {
     let own = u16::try_from(std::process::id() % 2000)?;
     for port in (first + own..).take(100) {

@@ -1,4 +1,4 @@
-//! Data and small datagrams between two hosts, with the CPU time that they take.
+//! Measures throughput, CPU time and round trips between two hosts.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -86,7 +86,7 @@ pub(super) fn echo(from: &Place, there: &Place, address: std::net::Ipv4Addr) -> 
     server.result().map(|()| times)
 }
 
-/// Sends a datagram, waits for the answer, and so on.
+/// The round trips of `datagram`, which is sent again after each answer.
 pub(super) fn ping(from: &Place, to: SocketAddr, datagram: Vec<u8>) -> Result<Samples> {
     from.run(move || {
         let socket = UdpSocket::bind("0.0.0.0:0")?;

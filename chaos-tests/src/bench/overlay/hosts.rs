@@ -1,5 +1,4 @@
-//! Two hosts in network namespaces, connected by a pair of interfaces, by VXLAN, and by the networks of
-//! containers.
+//! Two hosts in network namespaces, connected by a veth pair, by VXLAN, and by the data plane.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -82,7 +81,7 @@ impl Host {
         TaskId::from_raw(self.number.into())
     }
 
-    /// Performs a request completely.
+    /// Sends a request to its data plane. Any reported problem is an error.
     pub(super) fn ask(&self, ask: &Ask) -> Result<Told> {
         match self.client.ask(ask, PATIENCE)? {
             Told::Done(problems) if !problems.is_empty() => bail!("{}", problems.join("; ")),
@@ -99,7 +98,7 @@ impl Host {
         Ipv4Addr::new(10, way as u8, 0, self.number)
     }
 
-    /// Where its programs for a way run.
+    /// The network namespace for programs that use `way`.
     pub(super) fn place(&self, way: Way) -> Result<Place> {
         match way {
             Way::Veth | Way::Vxlan => Place::named(&self.name),

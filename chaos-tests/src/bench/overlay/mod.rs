@@ -1,5 +1,5 @@
-//! The data plane between two hosts on this machine. The pair of interfaces below it and VXLAN, which does not
-//! encrypt, are measured in the same rounds.
+//! Measures the data plane between two hosts on this machine. The same rounds measure two baselines: the veth pair
+//! below it, and VXLAN, which does not encrypt.
 
 mod flows;
 mod hosts;
@@ -77,7 +77,7 @@ pub(super) fn run(runs: usize, report: &mut Report) -> Result<()> {
         met: Some(own <= veth + ROUND_TRIP),
         ..Row::default()
     });
-    // Data planes on one machine make each other's changes slower: see `Watch::listen` there.
+    // Data planes on one machine slow down each other's changes: see `Watch::listen` in `node/network`.
     b.ask(&Ask::Remove)?;
     balancing([a, b], runs, report)?;
     names(a, report)
@@ -87,7 +87,7 @@ fn micros(time: Duration) -> String {
     format!("{} µs", time.as_micros())
 }
 
-/// Loads many services, and then replaces their tasks one by one. The times are those that the daemon waits.
+/// Loads many services, and then replaces their tasks one by one. Measures how long the daemon waits.
 fn balancing([a, b]: [&Host; 2], runs: usize, report: &mut Report) -> Result<()> {
     let (mut loads, mut changes) = (Samples::new(), Samples::new());
     let timed = |ask: Ask| {
@@ -121,7 +121,7 @@ fn balancing([a, b]: [&Host; 2], runs: usize, report: &mut Report) -> Result<()>
     Ok(())
 }
 
-/// Asks for one of these services.
+/// Measures DNS queries for one of the services that `balancing` has loaded.
 fn names(host: &Host, report: &mut Report) -> Result<()> {
     const NAME: &str = "service-500";
     let task = host.place(Way::Overlay)?;

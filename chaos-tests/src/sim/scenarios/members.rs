@@ -85,8 +85,8 @@ pub(super) fn promoted_and_alone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
     .boxed()
 }
 
-/// The leader dies with as many other voters as the cluster survives, and a manager leaves while the dead are still
-/// recorded as ready. Neither the leadership nor the majority may go to them.
+/// As many voters die as the cluster tolerates, including the leader. A manager then leaves while they are still
+/// recorded as ready. Dead nodes must get neither the leadership nor a majority of the votes.
 pub(super) fn leaves_after_deaths(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
