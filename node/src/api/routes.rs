@@ -39,16 +39,16 @@ fn of_images() -> Vec<Route> {
 
 /// The routes for the containers of this node.
 fn of_containers() -> Vec<Route> {
-    use containers::{access, life};
+    use containers::{access, lifecycle};
     vec![
         route("get", "/v1/containers", get(containers::list)),
         route("post", "/v1/containers/create", post(containers::create)),
         route("get", "/v1/containers/{ref}", get(containers::inspect)),
-        route("delete", "/v1/containers/{ref}", delete(life::remove)),
-        route("post", "/v1/containers/{ref}/start", post(life::start)),
-        route("post", "/v1/containers/{ref}/stop", post(life::stop)),
-        route("post", "/v1/containers/{ref}/signal", post(life::signal)),
-        route("get", "/v1/containers/{ref}/wait", get(life::wait)),
+        route("delete", "/v1/containers/{ref}", delete(lifecycle::remove)),
+        route("post", "/v1/containers/{ref}/start", post(lifecycle::start)),
+        route("post", "/v1/containers/{ref}/stop", post(lifecycle::stop)),
+        route("post", "/v1/containers/{ref}/signal", post(lifecycle::signal)),
+        route("get", "/v1/containers/{ref}/wait", get(lifecycle::wait)),
         route("get", "/v1/containers/{ref}/logs", get(access::output)),
         route("post", "/v1/containers/{ref}/attach", post(access::attach)),
         route("post", "/v1/containers/{ref}/files", post(access::files)),

@@ -19,38 +19,38 @@ pub(super) const NOT_STARTED: i32 = 128;
 
 /// A container.
 #[derive(Debug, Clone)]
-pub(super) struct Found {
+pub(super) struct Container {
     pub(super) service: Arc<Service>,
     /// Its tasks, the oldest first. The container of a service's task has only that one.
     pub(super) tasks: Vec<Arc<Task>>,
 }
 
 /// All containers of `node`.
-pub(super) fn all(view: &View, node: NodeId) -> impl Iterator<Item = Found> {
+pub(super) fn all(view: &View, node: NodeId) -> impl Iterator<Item = Container> {
     let own = view.services.values().filter_map(move |it| standalone(view, node, it));
     own.chain(view.tasks_on(node).filter_map(move |task| of_task(view, node, task)))
 }
 
 /// The container of `service`, if that is a standalone container on `node`.
-pub(super) fn standalone(view: &View, node: NodeId, service: &Arc<Service>) -> Option<Found> {
+pub(super) fn standalone(view: &View, node: NodeId, service: &Arc<Service>) -> Option<Container> {
     service.template.standalone().filter(|it| it.node == node)?;
     let mut tasks: Vec<_> = view.tasks_of(service.id).cloned().collect();
     tasks.sort_by_key(|task| (task.slot.run(), task.restart.attempts, task.meta.created_at));
-    Some(Found { service: service.clone(), tasks })
+    Some(Container { service: service.clone(), tasks })
 }
 
-fn of_task(view: &View, node: NodeId, task: &Arc<Task>) -> Option<Found> {
+fn of_task(view: &View, node: NodeId, task: &Arc<Task>) -> Option<Container> {
     let container = task.template.runtime.container()?;
     let service = view.services.get(&task.service)?.clone();
     let is_own = task.node == Some(node) && container.standalone.is_none();
-    is_own.then(|| Found { service, tasks: vec![task.clone()] })
+    is_own.then(|| Container { service, tasks: vec![task.clone()] })
 }
 
 /// Finds a container of `node` by its id, its name, or a unique prefix of its id.
 ///
 /// # Errors
 /// When there is none, or several.
-pub(super) fn one(view: &View, node: NodeId, reference: &str) -> Result<Found, ApiError> {
+pub(super) fn one(view: &View, node: NodeId, reference: &str) -> Result<Container, ApiError> {
     let name = reference.trim_start_matches('/');
     let exact = name.parse().ok().and_then(|id: ServiceId| view.services.get(&id));
     let named = exact.or_else(|| view.service_named(&name.parse().ok()?));
@@ -58,7 +58,7 @@ pub(super) fn one(view: &View, node: NodeId, reference: &str) -> Result<Found, A
         return Ok(found);
     }
     let is_meant =
-        |it: &Found| !name.is_empty() && (it.id().starts_with(name) || it.name() == name);
+        |it: &Container| !name.is_empty() && (it.id().starts_with(name) || it.name() == name);
     let mut found: Vec<_> = all(view, node).filter(is_meant).take(2).collect();
     if found.len() > 1 {
         return Err(ApiError::ambiguous(format!(
@@ -70,7 +70,7 @@ pub(super) fn one(view: &View, node: NodeId, reference: &str) -> Result<Found, A
     found.pop().or_else(in_slot).ok_or_else(missing)
 }
 
-impl Found {
+impl Container {
     /// The task, if this is the container of a service's task.
     fn of_service(&self) -> Option<&Arc<Task>> {
         self.tasks.first().filter(|_task| self.service.template.standalone().is_none())

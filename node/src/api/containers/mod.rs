@@ -7,7 +7,7 @@
 pub(super) mod access;
 mod changes;
 mod find;
-pub(super) mod life;
+pub(super) mod lifecycle;
 mod target;
 
 use axum::extract::State;

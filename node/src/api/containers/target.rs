@@ -8,7 +8,7 @@ use swarm_model::event::{Event, Subject};
 use swarm_model::id::NodeId;
 use swarm_model::view::View;
 
-use super::find::{self, Found};
+use super::find::{self, Container};
 use crate::api::consistency::Read;
 use crate::api::errors::ApiError;
 use crate::api::state::Api;
@@ -21,7 +21,7 @@ pub(in crate::api) struct Target {
     pub(super) api: Api,
     pub(super) node: NodeId,
     pub(super) view: Arc<View>,
-    pub(super) found: Found,
+    pub(super) found: Container,
     /// Whether it was removed since the request began. `found` then has its last known state.
     pub(super) is_gone: bool,
 }
