@@ -139,7 +139,7 @@ impl Change<'_> {
         {
             attributes.push(("reason", scaling.reason.clone()));
         }
-        attributes.extend(super::standalone::marks(&service.template));
+        attributes.extend(super::standalone::event_attributes(&service.template));
         self.address_service(service.id, &service.template);
         self.emit(Subject::Service(service.id), action, &name, &attributes);
         let done = Done::Service(service.id, service.meta.version);

@@ -16,7 +16,7 @@ use super::Change;
 type Attributes = Vec<(&'static str, String)>;
 
 /// The attributes that identify the events of a standalone container, even after its removal.
-pub(super) fn marks(template: &TaskTemplate) -> Attributes {
+pub(super) fn event_attributes(template: &TaskTemplate) -> Attributes {
     let Some(standalone) = template.standalone() else { return Vec::new() };
     vec![("container_on", standalone.node.to_string()), ("image", template.runtime.image())]
 }
@@ -51,27 +51,27 @@ impl Change<'_> {
 
     /// The event attributes for a task of a standalone container: start, exit code, and health. Call it before
     /// `task` is stored.
-    pub(super) fn container_news(&self, task: &Task) -> Attributes {
-        let mut news = marks(&task.template);
-        let Some(old) = self.view.tasks.get(&task.id).filter(|_old| !news.is_empty()) else {
-            return news;
+    pub(super) fn container_attributes(&self, task: &Task) -> Attributes {
+        let mut attributes = event_attributes(&task.template);
+        let Some(old) = self.view.tasks.get(&task.id).filter(|_old| !attributes.is_empty()) else {
+            return attributes;
         };
         let (old, new) = (&old.status, &task.status);
         // A short program may never be reported as running.
         let has_run = new.state == ObservedState::Running || new.exit.is_some();
         if old.state < ObservedState::Running && has_run {
-            news.push(("started", "true".to_owned()));
+            attributes.push(("started", "true".to_owned()));
         }
         if let Some(exit) = new.exit.filter(|_exit| !old.state.is_terminal()) {
-            news.push(("exit_code", exit.shell_code().to_string()));
+            attributes.push(("exit_code", exit.shell_code().to_string()));
         }
         let [before, now] = [old, new].map(|status| status.health.as_ref().map(|it| it.status));
         match now.filter(|_now| before != now) {
-            Some(HealthState::Healthy) => news.push(("health", "healthy".to_owned())),
-            Some(HealthState::Unhealthy) => news.push(("health", "unhealthy".to_owned())),
+            Some(HealthState::Healthy) => attributes.push(("health", "healthy".to_owned())),
+            Some(HealthState::Unhealthy) => attributes.push(("health", "unhealthy".to_owned())),
             Some(HealthState::None | HealthState::Starting) | None => {}
         }
-        news
+        attributes
     }
 
     /// Removes a container with `auto_remove` after the end of `task`, unless it was started again.
