@@ -71,7 +71,7 @@ pub(crate) fn pack_entry(
     path: &str,
     out: impl Write,
 ) -> Result<LeftOut, ArchiveError> {
-    let found = super::look::place(path)?;
+    let found = super::metadata::place(path)?;
     let name = Path::new(path).file_name().filter(|_name| !path.ends_with("/."));
     let name = Path::new(name.unwrap_or(if path == "/" { "/" } else { "." }.as_ref()));
     let (above, inner) = found.parent().zip(found.file_name()).unwrap_or((&found, ".".as_ref()));
@@ -132,8 +132,8 @@ impl<'a> Packer<'a> {
             (Style::Plain, Some(link)) => self.builder.append_link(&mut header, name, link),
             (Style::Docker, link) => {
                 let (fields, link) = (header.as_old_mut(), link.unwrap_or(Path::new("")));
-                self.literally(name, &mut fields.name, EntryType::GNULongName)?;
-                self.literally(link, &mut fields.linkname, EntryType::GNULongLink)?;
+                self.put_path(name, &mut fields.name, EntryType::GNULongName)?;
+                self.put_path(link, &mut fields.linkname, EntryType::GNULongLink)?;
                 header.set_cksum();
                 self.builder.append(&header, content)
             }
@@ -142,7 +142,7 @@ impl<'a> Packer<'a> {
 
     /// Writes `path` unchanged into `field` of the next header. If it does not fit, an entry of the kind `long`
     /// precedes the header.
-    fn literally(&mut self, path: &Path, field: &mut [u8], long: EntryType) -> io::Result<()> {
+    fn put_path(&mut self, path: &Path, field: &mut [u8], long: EntryType) -> io::Result<()> {
         let path = path.as_os_str().as_bytes();
         field.iter_mut().zip(path).for_each(|(place, byte)| *place = *byte);
         if path.len() <= field.len() {

@@ -55,7 +55,7 @@ impl SupervisedTask {
             secrets.place(launch.account.as_ref()).map_err(at(Step::Secrets))?;
         }
         if let Some((inside, kept)) = launch.inside.as_ref().zip(launch.kept()) {
-            take_kept(&kept.dir, &inside.spec).map_err(at(Step::Kept))?;
+            lock_kept(&kept.dir, &inside.spec).map_err(at(Step::Kept))?;
         }
         let log = open_log(&launch).map_err(at(Step::Log))?;
         let exit_file = dir.reserve_exit().map_err(at(Step::Record))?;
@@ -65,7 +65,7 @@ impl SupervisedTask {
 
 /// Locks the files of a standalone container until this process ends, because a layer must not be mounted twice.
 /// Waits up to 5 s for the lock, because a file copy may still hold it.
-fn take_kept(path: &std::path::Path, spec: &crate::Container) -> io::Result<()> {
+fn lock_kept(path: &std::path::Path, spec: &crate::Container) -> io::Result<()> {
     const PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 10_000_000 };
     const TRIES: u32 = 500;
     let KeptDir(dir) = KeptDir::open(path)?;
