@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::{Ask, Need, Run, Scenario, Sheet};
 use crate::real::Stopwatch;
-use crate::traffic::{self, Clients, Line, MACHINES, PATIENCE, Shop, Tally};
+use crate::traffic::{self, Clients, Connection, MACHINES, PATIENCE, Shop, Tally};
 
 /// Pause between the requests of a client.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -64,37 +64,37 @@ fn none_failed(sheet: &mut Sheet, tally: &Tally) {
 
 /// Opens connections from a task on each machine to each task of `web`, and from outside to the published port of
 /// the first `entries` machines.
-fn lines(shop: &Shop, entries: usize) -> Result<Vec<Line>> {
-    let mut lines = Vec::new();
+fn connections(shop: &Shop, entries: usize) -> Result<Vec<Connection>> {
+    let mut connections = Vec::new();
     for machine in 0..MACHINES {
         for slot in 1..=4 {
-            lines.push(Line::open(
+            connections.push(Connection::open(
                 &shop.inside[machine],
                 shop.find(machine, &format!("web.{slot}"))?,
             )?);
             if machine < entries {
-                lines.push(Line::open(&shop.outside, Shop::published(machine))?);
+                connections.push(Connection::open(&shop.outside, Shop::published(machine))?);
             }
         }
     }
-    all_answer(&mut lines)?;
-    Ok(lines)
+    all_answer(&mut connections)?;
+    Ok(connections)
 }
 
 /// Returns the time until all have answered.
-fn all_answer(lines: &mut [Line]) -> Result<Duration> {
+fn all_answer(connections: &mut [Connection]) -> Result<Duration> {
     let began = Stopwatch::start();
-    for (number, line) in lines.iter_mut().enumerate() {
-        line.ask().with_context(|| format!("connection {number}"))?;
+    for (number, connection) in connections.iter_mut().enumerate() {
+        connection.ask().with_context(|| format!("connection {number}"))?;
     }
     Ok(began.elapsed())
 }
 
 /// Uses the connections and names for some time.
-async fn go_on(shop: &Shop, lines: &mut [Line], time: Duration) -> Result<()> {
+async fn keep_using(shop: &Shop, connections: &mut [Connection], time: Duration) -> Result<()> {
     let began = Stopwatch::start();
     while began.elapsed() < time {
-        all_answer(lines)?;
+        all_answer(connections)?;
         (0..MACHINES).try_for_each(|machine| shop.find(machine, "tasks.web").map(drop))?;
         sleep(PAUSE).await;
     }
@@ -122,7 +122,7 @@ async fn machine_dies(ask: Ask) -> Result<Sheet> {
 
 async fn no_daemons(ask: Ask) -> Result<Sheet> {
     let (mut sheet, mut shop) = (Sheet::default(), Shop::start().await?);
-    let mut lines = lines(&shop, MACHINES)?;
+    let mut connections = connections(&shop, MACHINES)?;
     let ways: Vec<_> = (0..MACHINES).map(|machine| shop.ways(machine)).collect::<Result<_>>()?;
     let clients = Clients::start(&ways.concat(), PAUSE, PATIENCE);
     // The first node has no tasks of `web`, and gossip tells it that the other nodes are down.
@@ -131,21 +131,23 @@ async fn no_daemons(ask: Ask) -> Result<Sheet> {
             shop.cluster.node(*machine).kill()?;
             sheet.injected("daemon killed", 1);
         }
-        go_on(&shop, &mut lines, ask.seconds(120, 8)).await.context(what)?;
+        keep_using(&shop, &mut connections, ask.seconds(120, 8)).await.context(what)?;
     }
     for machine in 0..MACHINES {
         shop.cluster.node(machine).restart()?;
     }
-    go_on(&shop, &mut lines, Duration::from_secs(8)).await.context("the daemons start")?;
+    keep_using(&shop, &mut connections, Duration::from_secs(8))
+        .await
+        .context("the daemons start")?;
     shop.cluster.settled().await?;
-    all_answer(&mut lines)?;
+    all_answer(&mut connections)?;
     none_failed(&mut sheet, &clients.stop()?);
     Ok(sheet)
 }
 
 async fn upgrade(ask: Ask) -> Result<Sheet> {
     let (mut sheet, mut shop) = (Sheet::default(), Shop::start().await?);
-    let mut lines = lines(&shop, MACHINES)?;
+    let mut connections = connections(&shop, MACHINES)?;
     for round in 0..ask.rounds(9, 3) {
         let node = shop.cluster.node(round % MACHINES);
         node.stop().await?;
@@ -153,8 +155,12 @@ async fn upgrade(ask: Ask) -> Result<Sheet> {
         Client::new(&node.dir.join(DATA_PLANE)).ask(&Request::End, PATIENCE)?;
         node.restart()?;
         sheet.injected("daemon and data plane replaced", 1);
-        sheet.at_most("pause of connections", all_answer(&mut lines)?, Duration::from_secs(5));
-        go_on(&shop, &mut lines, Duration::from_secs(2)).await?;
+        sheet.at_most(
+            "pause of connections",
+            all_answer(&mut connections)?,
+            Duration::from_secs(5),
+        );
+        keep_using(&shop, &mut connections, Duration::from_secs(2)).await?;
         shop.cluster.settled().await?;
     }
     shop.serves().await?;
@@ -164,12 +170,14 @@ async fn upgrade(ask: Ask) -> Result<Sheet> {
 async fn paths(_ask: Ask) -> Result<Sheet> {
     let (mut sheet, shop) = (Sheet::default(), Shop::start().await?);
     // The clients outside know the address of the last machine, which changes.
-    let (last, mut lines) = (MACHINES - 1, lines(&shop, MACHINES - 1)?);
+    let (last, mut connections) = (MACHINES - 1, connections(&shop, MACHINES - 1)?);
     let mut continues = async |what: &str| {
         sheet.injected(what, 1);
-        let pause = all_answer(&mut lines).with_context(|| what.to_owned())?;
+        let pause = all_answer(&mut connections).with_context(|| what.to_owned())?;
         sheet.fact(&format!("{what}: pause of connections"), format!("{} ms", pause.as_millis()));
-        go_on(&shop, &mut lines, Duration::from_secs(4)).await.with_context(|| what.to_owned())
+        keep_using(&shop, &mut connections, Duration::from_secs(4))
+            .await
+            .with_context(|| what.to_owned())
     };
     shop.plug(last, "down")?;
     sleep(Duration::from_secs(1)).await;

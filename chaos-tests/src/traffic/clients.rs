@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use super::place::{Place, Work};
+use super::namespace::{Namespace, Thread};
 use super::server::{LAST, MORE};
 use crate::real::Stopwatch;
 
@@ -68,10 +68,10 @@ pub(crate) fn look_up(name: &str) -> Result<Ipv4Addr> {
 
 /// A connection that stays open.
 #[derive(Debug)]
-pub(crate) struct Line(BufReader<TcpStream>);
+pub(crate) struct Connection(BufReader<TcpStream>);
 
-impl Line {
-    pub(crate) fn open(from: &Place, to: SocketAddr) -> Result<Self> {
+impl Connection {
+    pub(crate) fn open(from: &Namespace, to: SocketAddr) -> Result<Self> {
         let stream = from.run(move || Ok(TcpStream::connect_timeout(&to, STALL)?))?;
         stream.set_read_timeout(Some(STALL))?;
         Ok(Self(BufReader::new(stream)))
@@ -99,18 +99,22 @@ pub(crate) struct Clients {
     pub(crate) began: Stopwatch,
     answered: Arc<AtomicU64>,
     stops: Arc<AtomicBool>,
-    threads: Vec<Work<Vec<(Duration, String)>>>,
+    threads: Vec<Thread<Vec<(Duration, String)>>>,
 }
 
 impl Clients {
     /// Starts a thread for each namespace and address in `ways`. A thread waits for `pause` between requests, and
     /// a request fails after `patience`.
-    pub(crate) fn start(ways: &[(Place, SocketAddr)], pause: Duration, patience: Duration) -> Self {
+    pub(crate) fn start(
+        ways: &[(Namespace, SocketAddr)],
+        pause: Duration,
+        patience: Duration,
+    ) -> Self {
         let (began, answered, stops) =
             (Stopwatch::start(), Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
-        let start = |(place, to): &(Place, SocketAddr)| {
+        let start = |(namespace, to): &(Namespace, SocketAddr)| {
             let (answered, stops, to) = (answered.clone(), stops.clone(), *to);
-            place.start(move || {
+            namespace.start(move || {
                 let mut failed = Vec::new();
                 while !stops.load(Ordering::Relaxed) {
                     match request(to, patience) {

@@ -36,7 +36,7 @@ pub(crate) async fn new_task(shop: &Shop, count: usize) -> Result<Vec<Duration>>
                 std::thread::park_timeout(Duration::from_millis(1));
             }
         };
-        let clients: Vec<_> = shop.inside.iter().map(|place| place.start(wait)).collect();
+        let clients: Vec<_> = shop.inside.iter().map(|namespace| namespace.start(wait)).collect();
         shop.run(&format!("service scale --detach fresh={slot}")).await?;
         let ages: Vec<_> = clients.into_iter().map(|it| it.result()).collect::<Result<_>>()?;
         times.extend(ages.into_iter().max());

@@ -4,13 +4,13 @@
 
 mod clients;
 mod figures;
-mod place;
+mod namespace;
 mod server;
 mod shop;
 
-pub(crate) use clients::{Clients, Line, Tally, look_up, question, request};
+pub(crate) use clients::{Clients, Connection, Tally, look_up, question, request};
 pub(crate) use figures::{machine_dies, new_task, updates};
-pub(crate) use place::Place;
+pub(crate) use namespace::Namespace;
 pub(crate) use server::ARGUMENT;
 pub use server::run_if_asked;
 pub(crate) use shop::{MACHINES, PATIENCE, Shop, can_run};

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use swarm_model::node::Role;
 
 use super::clients::{look_up, request};
-use super::place::Place;
+use super::namespace::Namespace;
 use super::server::{ARGUMENT, PORT};
 use crate::real::site::{Site, can_build, ip};
 use crate::real::{Cluster, Swarm, wait_until};
@@ -31,9 +31,9 @@ pub(crate) struct Shop {
     pub(crate) cluster: Cluster,
     pub(crate) site: Site,
     /// The network of a task on each machine.
-    pub(crate) inside: Vec<Place>,
+    pub(crate) inside: Vec<Namespace>,
     /// The namespace of the switch, for clients outside of the cluster.
-    pub(crate) outside: Place,
+    pub(crate) outside: Namespace,
 }
 
 impl Shop {
@@ -42,7 +42,7 @@ impl Shop {
         let site = Site::build(MACHINES)?;
         let switch = site.network("switch");
         ip(&format!("-n {switch} address add 10.66.0.99/24 dev br0"))?;
-        let outside = Place::named(&switch)?;
+        let outside = Namespace::named(&switch)?;
         let mut shop = Self { cluster: Cluster::empty()?, site, inside: Vec::new(), outside };
         for role in [None, Some(Role::Manager), Some(Role::Manager)] {
             shop.site.start(&mut shop.cluster, role).await?;
@@ -64,13 +64,16 @@ impl Shop {
     }
 
     /// Waits until the client on a machine runs, and returns its network.
-    pub(super) async fn client(&self, machine: usize) -> Result<Place> {
+    pub(super) async fn client(&self, machine: usize) -> Result<Namespace> {
         let line = format!(
             "service ps client{machine} --filter desired-state=running --format {{{{.PID}}}}"
         );
         wait_until("the client runs", PATIENCE, async || {
-            let place = Place::of(self.run(&line).await.ok()?.trim().parse().ok()?).ok()?;
-            place.run(move || look_up(&format!("client{machine}"))).ok().map(|_address| place)
+            let namespace = Namespace::of(self.run(&line).await.ok()?.trim().parse().ok()?).ok()?;
+            namespace
+                .run(move || look_up(&format!("client{machine}")))
+                .ok()
+                .map(|_address| namespace)
         })
         .await
     }
@@ -102,7 +105,7 @@ impl Shop {
 
     /// The client namespaces and addresses that reach `web` through a machine: the virtual address, and the
     /// published port.
-    pub(crate) fn ways(&self, machine: usize) -> Result<[(Place, SocketAddr); 2]> {
+    pub(crate) fn ways(&self, machine: usize) -> Result<[(Namespace, SocketAddr); 2]> {
         let inside = (self.inside[machine].clone(), self.find(machine, "web")?);
         Ok([inside, (self.outside.clone(), Self::published(machine))])
     }
@@ -112,10 +115,10 @@ impl Shop {
         for machine in 0..MACHINES {
             let ways =
                 wait_until("web has a name", PATIENCE, async || self.ways(machine).ok()).await?;
-            for (place, to) in ways {
+            for (namespace, to) in ways {
                 let mut missing: Vec<u32> = (1..=REPLICAS).collect();
                 let all = wait_until("all tasks answer", PATIENCE, async || {
-                    let answer = place.run(move || request(to, Duration::from_secs(1))).ok()?;
+                    let answer = namespace.run(move || request(to, Duration::from_secs(1))).ok()?;
                     missing.retain(|slot| *slot != answer.slot);
                     missing.is_empty().then_some(())
                 });

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use super::hosts::{Host, Way};
 use crate::bench::Samples;
 use crate::real::Stopwatch;
-use crate::traffic::{PATIENCE, Place};
+use crate::traffic::{Namespace, PATIENCE};
 
 /// How long data flows, and the bytes of each call that reads or writes.
 const FLOW: Duration = Duration::from_millis(1500);
@@ -44,7 +44,7 @@ fn helpers_cpu(hosts: [&Host; 2]) -> Result<Duration> {
 
 /// Sends data through one connection. Returns gigabits per second, and the seconds of CPU time for a gigabit.
 pub(super) fn flow([a, b]: [&Host; 2], way: Way) -> Result<(f64, f64)> {
-    let (address, there) = (b.address(way), b.place(way)?);
+    let (address, there) = (b.address(way), b.namespace(way)?);
     let listener = there.run(move || Ok(TcpListener::bind((address, 0))?))?;
     let (to, before) = (listener.local_addr()?, helpers_cpu([a, b])?);
     let receiver = there.start(move || {
@@ -52,7 +52,7 @@ pub(super) fn flow([a, b]: [&Host; 2], way: Way) -> Result<(f64, f64)> {
         while stream.read(&mut part)? > 0 {}
         own_cpu()
     });
-    let (parts, time, sender) = a.place(way)?.run(move || {
+    let (parts, time, sender) = a.namespace(way)?.run(move || {
         let mut stream = TcpStream::connect_timeout(&to, PATIENCE)?;
         let (part, began, mut parts) = (vec![7; PART], Stopwatch::start(), 0_u32);
         while began.elapsed() < FLOW {
@@ -70,7 +70,11 @@ pub(super) fn flow([a, b]: [&Host; 2], way: Way) -> Result<(f64, f64)> {
 }
 
 /// The round trips of 64 bytes to a program at `address`, which returns them.
-pub(super) fn echo(from: &Place, there: &Place, address: std::net::Ipv4Addr) -> Result<Samples> {
+pub(super) fn echo(
+    from: &Namespace,
+    there: &Namespace,
+    address: std::net::Ipv4Addr,
+) -> Result<Samples> {
     let socket = there.run(move || Ok(UdpSocket::bind((address, 0))?))?;
     let to = socket.local_addr()?;
     let server = there.start(move || {
@@ -87,7 +91,7 @@ pub(super) fn echo(from: &Place, there: &Place, address: std::net::Ipv4Addr) -> 
 }
 
 /// The round trips of `datagram`, which is sent again after each answer.
-pub(super) fn ping(from: &Place, to: SocketAddr, datagram: Vec<u8>) -> Result<Samples> {
+pub(super) fn ping(from: &Namespace, to: SocketAddr, datagram: Vec<u8>) -> Result<Samples> {
     from.run(move || {
         let socket = UdpSocket::bind("0.0.0.0:0")?;
         socket.connect(to)?;

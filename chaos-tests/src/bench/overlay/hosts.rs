@@ -14,7 +14,7 @@ use swarm_network::topology::{Endpoint, LocalTask, Network, Service, Topology};
 
 use crate::real::site::ip;
 use crate::real::{Stopwatch, swarm};
-use crate::traffic::{ARGUMENT, PATIENCE, Place};
+use crate::traffic::{ARGUMENT, Namespace, PATIENCE};
 
 const NETWORK: ObjectId = ObjectId::from_raw(1);
 /// The port for frames.
@@ -99,10 +99,10 @@ impl Host {
     }
 
     /// The network namespace for programs that use `way`.
-    pub(super) fn place(&self, way: Way) -> Result<Place> {
+    pub(super) fn namespace(&self, way: Way) -> Result<Namespace> {
         match way {
-            Way::Veth | Way::Vxlan => Place::named(&self.name),
-            Way::Overlay => Place::of(self.children[1].id()),
+            Way::Veth | Way::Vxlan => Namespace::named(&self.name),
+            Way::Overlay => Namespace::of(self.children[1].id()),
         }
     }
 

@@ -44,7 +44,7 @@ pub(super) fn run(runs: usize, report: &mut Report) -> Result<()> {
     let mut figures: [(Vec<f64>, Vec<f64>, Samples); 3] = Default::default();
     for _ in 0..runs {
         for (way, (speeds, costs, trips)) in WAYS.into_iter().zip(&mut figures) {
-            trips.extend(echo(&a.place(way)?, &b.place(way)?, b.address(way))?);
+            trips.extend(echo(&a.namespace(way)?, &b.namespace(way)?, b.address(way))?);
             let (speed, cost) = flow([a, b], way).with_context(|| format!("{way:?}"))?;
             speeds.push(speed);
             costs.push(cost);
@@ -124,7 +124,7 @@ fn balancing([a, b]: [&Host; 2], runs: usize, report: &mut Report) -> Result<()>
 /// Measures DNS queries for one of the services that `balancing` has loaded.
 fn names(host: &Host, report: &mut Report) -> Result<()> {
     const NAME: &str = "service-500";
-    let task = host.place(Way::Overlay)?;
+    let task = host.namespace(Way::Overlay)?;
     task.run(|| look_up(NAME))?;
     let answers = ping(&task, (DNS_SERVER, 53).into(), question(NAME))?;
     let bare = echo(&task, &task, Ipv4Addr::LOCALHOST)?;

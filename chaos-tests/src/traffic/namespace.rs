@@ -10,13 +10,13 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// A network namespace.
 #[derive(Debug, Clone)]
-pub(crate) struct Place(Arc<File>);
+pub(crate) struct Namespace(Arc<File>);
 
 /// A thread in a network namespace.
 #[derive(Debug)]
-pub(crate) struct Work<T>(JoinHandle<Result<T>>);
+pub(crate) struct Thread<T>(JoinHandle<Result<T>>);
 
-impl Place {
+impl Namespace {
     /// The namespace that `ip netns` shows with this name.
     pub(crate) fn named(name: &str) -> Result<Self> {
         Self::open(&format!("/run/netns/{name}"))
@@ -35,9 +35,9 @@ impl Place {
     pub(crate) fn start<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
-    ) -> Work<T> {
+    ) -> Thread<T> {
         let network = self.0.clone();
-        Work(thread::spawn(move || {
+        Thread(thread::spawn(move || {
             move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?;
             work()
         }))
@@ -52,7 +52,7 @@ impl Place {
     }
 }
 
-impl<T> Work<T> {
+impl<T> Thread<T> {
     /// Blocks until the thread ends.
     pub(crate) fn result(self) -> Result<T> {
         self.0.join().unwrap_or_else(|_panic| Err(anyhow!("a thread has panicked")))
