@@ -14,7 +14,7 @@ use super::error::Error;
 /// Size limit of a body. The native API has the same.
 const BODY_MAX: usize = 2 << 20;
 /// Time limit for receiving a body.
-const PATIENCE: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why some fields have no effect, by the end of their paths.
 const REASONS: [(&str, &str); 8] = [
@@ -30,7 +30,7 @@ const REASONS: [(&str, &str); 8] = [
 
 /// A body, with a warning for each field that has a value but no effect.
 #[derive(Debug)]
-pub(crate) struct Given<T> {
+pub(crate) struct Parsed<T> {
     pub(crate) value: T,
     pub(crate) warnings: Vec<String>,
 }
@@ -39,14 +39,14 @@ pub(crate) struct Given<T> {
 ///
 /// # Errors
 /// When it is too large, incomplete, or not what the request needs.
-pub(crate) async fn read<T: DeserializeOwned>(body: Body) -> Result<Given<T>, Error> {
-    let whole = timeout(PATIENCE, collected(body)).await;
+pub(crate) async fn read<T: DeserializeOwned>(body: Body) -> Result<Parsed<T>, Error> {
+    let whole = timeout(BODY_TIMEOUT, collect_body(body)).await;
     let whole = whole.map_err(|_elapsed| Error::invalid("the body did not arrive in time"))?;
     let whole = whole.map_err(|error| Error::invalid(format!("the body: {error}")))?;
     parse(&whole)
 }
 
-async fn collected(mut body: Body) -> Result<Vec<u8>, String> {
+async fn collect_body(mut body: Body) -> Result<Vec<u8>, String> {
     let mut whole = Vec::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| error.to_string())?;
@@ -62,7 +62,7 @@ async fn collected(mut body: Body) -> Result<Vec<u8>, String> {
 ///
 /// # Errors
 /// When it is not what the request needs.
-pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Given<T>, Error> {
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Parsed<T>, Error> {
     let body = if body.is_empty() { b"{}" } else { body };
     let invalid = |error: serde_json::Error| Error::invalid(format!("the body: {error}"));
     let mut whole: Value = serde_json::from_slice(body).map_err(invalid)?;
@@ -73,7 +73,7 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Given<T>, Error>
             warnings.push(warning(&path.to_string().replace(".?", "")));
         }
     });
-    Ok(Given { value: value.map_err(invalid)?, warnings })
+    Ok(Parsed { value: value.map_err(invalid)?, warnings })
 }
 
 fn warning(path: &str) -> String {

@@ -7,7 +7,7 @@ use hyper::upgrade::OnUpgrade;
 use serde::de::DeserializeOwned;
 use swarm_node::api::{Body, BodyError, Native};
 
-use super::body::{self, Given};
+use super::body::{self, Parsed};
 use super::encoding::decode;
 use super::error::Error;
 use super::execs::Execs;
@@ -67,7 +67,7 @@ impl Call {
     ///
     /// # Errors
     /// When it is not what the request needs.
-    pub(crate) async fn body<T: DeserializeOwned>(&mut self) -> Result<Given<T>, Error> {
+    pub(crate) async fn body<T: DeserializeOwned>(&mut self) -> Result<Parsed<T>, Error> {
         body::read(self.take_body()).await
     }
 

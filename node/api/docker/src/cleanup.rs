@@ -9,7 +9,7 @@ use swarm_node::api::types::{ContainerEntry, ImageEntry, Info};
 use swarm_node::clock::SystemClock;
 
 use super::call::Call;
-use super::containers::shown;
+use super::containers::summary;
 use super::error::Error;
 use super::filters::Filters;
 use super::networks::BRIDGE;
@@ -20,7 +20,7 @@ use super::version::Version;
 use super::{images, volumes};
 
 /// The first version that prunes only anonymous volumes by default.
-const SPARES_NAMED: Version = Version(1, 42);
+const KEEPS_NAMED_VOLUMES: Version = Version(1, 42);
 
 /// Lists what takes space on this node. Only the sizes of images are known.
 pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
@@ -28,14 +28,14 @@ pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
     let containers: Vec<ContainerEntry> = call.node.get("/v1/containers", &[]).await?;
     let volumes: Vec<Object> = call.node.get("/v1/volumes", &[]).await?;
     let image = |image: &ImageEntry| {
-        let mut it = images::shown(image);
+        let mut it = images::to_docker(image);
         it["SharedSize"] = json!(0);
         it["Containers"] =
-            json!(containers.iter().filter(|it| shown::image(it).1 == image.id).count());
+            json!(containers.iter().filter(|it| summary::image(it).1 == image.id).count());
         it
     };
     let volume = |volume: &Object| {
-        let mut it = volumes::shown(volume);
+        let mut it = volumes::to_docker(volume);
         it["UsageData"] = json!({
             "Size": -1,
             "RefCount": volume.status["Services"].as_array().map_or(0, Vec::len),
@@ -46,7 +46,7 @@ pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
     reply::ok(&json!({
         "LayersSize": images.iter().map(|image| image.size).sum::<u64>(),
         "Images": images.iter().map(image).collect::<Vec<_>>(),
-        "Containers": containers.iter().map(|it| shown::short(it, now)).collect::<Vec<_>>(),
+        "Containers": containers.iter().map(|it| summary::to_docker(it, now)).collect::<Vec<_>>(),
         "Volumes": volumes.iter().filter(|it| it.status["Removing"] != true).map(volume).collect::<Vec<_>>(),
         "BuildCache": [],
     }))
@@ -89,7 +89,7 @@ pub(crate) async fn networks(call: &Call) -> Result<Reply, Error> {
 pub(crate) async fn volumes(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
     let all = filters.take("all").iter().any(|it| matches!(it.as_str(), "true" | "1"))
-        || call.version < SPARES_NAMED;
+        || call.version < KEEPS_NAMED_VOLUMES;
     let here = json!(call.node.get::<Info>("/v1/info", &[]).await?.node_id);
     let wanted = |volume: &Object| {
         let is_local =

@@ -34,8 +34,8 @@ impl Error {
 
     /// Docker has this request, and swarm has not. Clients that try several kinds of objects look for the words
     /// "not supported".
-    pub(crate) fn unsupported(what: &str, instead: &str) -> Self {
-        Self::new(StatusCode::NOT_IMPLEMENTED, format!("{what} is not supported by swarm{instead}"))
+    pub(crate) fn unsupported(what: &str, hint: &str) -> Self {
+        Self::new(StatusCode::NOT_IMPLEMENTED, format!("{what} is not supported by swarm{hint}"))
     }
 
     /// An answer of the node that cannot be read.

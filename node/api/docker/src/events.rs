@@ -10,11 +10,11 @@ use swarm_node::api::BodyError;
 use swarm_node::api::types::{ContainerEntry, EventEntry, Info};
 
 use super::call::Call;
-use super::containers::{self, shown};
+use super::containers::{self, summary};
 use super::error::Error;
 use super::filters::Filters;
 use super::lines::translated;
-use super::logs::moment;
+use super::logs::time_parameter;
 use super::node::Node;
 use super::reply::{self, Reply};
 
@@ -33,9 +33,9 @@ const FILTERS: [&str; 12] = [
     "volume",
 ];
 /// Maximum number of containers whose labels one stream remembers.
-const LABELLED_MAX: usize = 4096;
+const LABEL_CACHE_MAX: usize = 4096;
 
-type Texts = BTreeMap<String, String>;
+type Attributes = BTreeMap<String, String>;
 
 /// An event in Docker's terms.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ struct Event {
     kind: String,
     action: String,
     id: String,
-    attributes: Texts,
+    attributes: Attributes,
 }
 
 /// Docker's events for a native one, as node `here` has them.
@@ -94,7 +94,7 @@ impl Event {
         if self.kind == "container" { "local" } else { "swarm" }
     }
 
-    fn meets(&self, key: &str, value: &str) -> bool {
+    fn matches(&self, key: &str, value: &str) -> bool {
         let attribute = |name: &str| self.attributes.get(name).map_or("", String::as_str);
         match key {
             "type" => self.kind == value,
@@ -108,7 +108,7 @@ impl Event {
         }
     }
 
-    fn shown(&self, millis: u64) -> Value {
+    fn to_docker(&self, millis: u64) -> Value {
         let mut shown = json!({
             "Type": self.kind,
             "Action": self.action,
@@ -127,15 +127,15 @@ impl Event {
 }
 
 /// One stream of events.
-struct Feed {
+struct EventStream {
     node: Node,
     here: String,
     filters: Filters,
     /// The labels of containers, which their events have even after their removal.
-    labels: BTreeMap<String, Texts>,
+    labels: BTreeMap<String, Attributes>,
 }
 
-impl Feed {
+impl EventStream {
     async fn lines(&mut self, native: &[u8]) -> Bytes {
         let mut out = String::new();
         for line in native.split(|byte| *byte == b'\n') {
@@ -144,8 +144,8 @@ impl Feed {
                 if event.kind == "container" {
                     self.label(&mut event).await;
                 }
-                if self.filters.all(&|key, value| event.meets(key, value)) {
-                    out.push_str(&format!("{}\n", event.shown(entry.time.as_millis())));
+                if self.filters.all(&|key, value| event.matches(key, value)) {
+                    out.push_str(&format!("{}\n", event.to_docker(entry.time.as_millis())));
                 }
             }
         }
@@ -157,12 +157,12 @@ impl Feed {
             Some(known) => known,
             None => containers::find(&self.node, &event.id)
                 .await
-                .map(|it| shown::labels(&it))
+                .map(|it| summary::labels(&it))
                 .unwrap_or_default(),
         };
         event.attributes =
             labels.clone().into_iter().chain(std::mem::take(&mut event.attributes)).collect();
-        if event.action != "destroy" && self.labels.len() < LABELLED_MAX {
+        if event.action != "destroy" && self.labels.len() < LABEL_CACHE_MAX {
             self.labels.insert(event.id.clone(), labels);
         }
     }
@@ -172,7 +172,7 @@ impl Feed {
 pub(crate) async fn stream(call: &Call) -> Result<Reply, Error> {
     let (node, filters) = (call.node.clone(), Filters::of(&call.query)?);
     filters.allow(&FILTERS)?;
-    let [since, until] = ["since", "until"].map(|name| moment(&call.query, name));
+    let [since, until] = ["since", "until"].map(|name| time_parameter(&call.query, name));
     // `since=0` means all events.
     let all = call.query.text("since").map(|_zero| "1970-01-01T00:00:00Z".to_owned());
     let (since, until) = (since?.or(all).unwrap_or_default(), until?.unwrap_or_default());
@@ -181,12 +181,12 @@ pub(crate) async fn stream(call: &Call) -> Result<Reply, Error> {
         .await?;
     let here = node.get::<Info>("/v1/info", &[]).await?.node_id.to_string();
     let known: Vec<ContainerEntry> = node.get("/v1/containers", &[]).await?;
-    let labels = known.iter().map(|entry| (entry.id.clone(), shown::labels(entry))).collect();
+    let labels = known.iter().map(|entry| (entry.id.clone(), summary::labels(entry))).collect();
     let native =
         translated(answer.into_body(), |line, out| out.extend_from_slice(line.unwrap_or_default()))
             .boxed();
     let events = stream::unfold(
-        (native, Feed { node, here, filters, labels }),
+        (native, EventStream { node, here, filters, labels }),
         |(mut native, mut feed)| async move {
             let piece = native.next().await?.ok()?;
             let lines = Box::pin(feed.lines(&piece)).await;
@@ -214,14 +214,14 @@ mod tests {
         assert_eq!(translate(&event, "b"), []);
         let [start, die] = &translate(&event, "a")[..] else { panic!("two events") };
         assert!(
-            start.meets("event", "start")
-                && start.meets("container", "web")
-                && start.meets("image", "app")
+            start.matches("event", "start")
+                && start.matches("container", "web")
+                && start.matches("image", "app")
         );
         assert!(
-            die.meets("label", "exitCode=3")
-                && die.meets("container", "s")
-                && !die.meets("service", "s")
+            die.matches("label", "exitCode=3")
+                && die.matches("container", "s")
+                && !die.matches("service", "s")
         );
     }
 }

@@ -17,7 +17,7 @@ use super::detach::DetachKeys;
 use super::error::Error;
 use super::execs::{Config, Exec};
 use super::reply::{self, Reply};
-use super::session::{self, Feed, Streams};
+use super::session::{self, InputRelay, Streams};
 
 /// Describes a program for a container that runs.
 pub(crate) async fn create(call: &mut Call, container: &str) -> Result<Reply, Error> {
@@ -120,5 +120,9 @@ pub(crate) async fn start(call: &mut Call, id: &str) -> Result<Reply, Error> {
         call.node.0.spawn("docker exec", output.count().map(drop).boxed());
         return Ok(reply::empty(StatusCode::OK));
     }
-    Ok(streams.connect(call, Some(Feed { to: input, sizes, keys, outlasts_client: true }), output))
+    Ok(streams.connect(
+        call,
+        Some(InputRelay { to: input, sizes, keys, outlasts_client: true }),
+        output,
+    ))
 }

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::error::Error;
 
 /// Maximum number of programs that are known. It exceeds the number of sessions of a node.
-const KEPT: usize = 1024;
+const EXECS_MAX: usize = 1024;
 
 /// What clients send.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -61,7 +61,7 @@ impl Execs {
     /// Adds a program, and returns its id. The oldest one that does not run may be forgotten.
     pub(crate) fn add(&self, exec: Exec) -> String {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if all.len() >= KEPT {
+        if all.len() >= EXECS_MAX {
             let oldest = all.iter().position(|(_, exec)| !exec.is_running());
             all.remove(oldest.unwrap_or_default());
         }
@@ -105,7 +105,7 @@ mod tests {
         let execs = Execs::default();
         let [running, idle] = [execs.add(exec()), execs.add(exec())];
         let _session = execs.with(&running, |exec| exec.size.subscribe());
-        (0..KEPT).for_each(|_| drop(execs.add(exec())));
+        (0..EXECS_MAX).for_each(|_| drop(execs.add(exec())));
         assert!(execs.with(&idle, |_exec| ()).is_err_and(|error| error.is_not_found()));
         assert_eq!(execs.with(&running, |exec| exec.is_running()), Ok(true));
     }

@@ -66,11 +66,11 @@ impl Filters {
         })
     }
 
-    /// Whether an object `meets` a value of every key, and all labels.
-    pub(crate) fn all(&self, meets: &dyn Fn(&str, &str) -> bool) -> bool {
+    /// Whether an object `matches` a value of every key, and all labels.
+    pub(crate) fn all(&self, matches: &dyn Fn(&str, &str) -> bool) -> bool {
         self.0.iter().all(|(key, values)| match key.starts_with("label") {
-            true => values.iter().all(|value| meets(key, value)),
-            false => values.is_empty() || values.iter().any(|value| meets(key, value)),
+            true => values.iter().all(|value| matches(key, value)),
+            false => values.is_empty() || values.iter().any(|value| matches(key, value)),
         })
     }
 

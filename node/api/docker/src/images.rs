@@ -28,7 +28,7 @@ pub(crate) async fn find(node: &Node, name: &str) -> Result<ImageDetails, Error>
 }
 
 /// The form for lists.
-pub(crate) fn shown(image: &ImageEntry) -> Value {
+pub(crate) fn to_docker(image: &ImageEntry) -> Value {
     json!({
         "Id": image.id,
         "ParentId": "",
@@ -55,7 +55,7 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
         // An image may have been removed, or have no variant for this node.
         let own = find(&call.node, &image.id).await.map(|it| it.config.labels).unwrap_or_default();
         if labels.iter().all(|label| Filters::has_label(&own, label)) {
-            let mut shown = shown(image);
+            let mut shown = to_docker(image);
             shown["Labels"] = json!(own);
             found.push(shown);
         }

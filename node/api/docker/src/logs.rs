@@ -39,7 +39,7 @@ pub(crate) struct Source {
 
 /// How a client wants the lines.
 #[derive(Debug, Clone, Copy)]
-struct Form {
+struct Format {
     service: ServiceId,
     has_frames: bool,
     stdout: bool,
@@ -50,7 +50,7 @@ struct Form {
 }
 
 /// A time in seconds with decimals, or in RFC 3339. 0 is no time.
-pub(crate) fn moment(query: &Query, name: &str) -> Result<Option<String>, Error> {
+pub(crate) fn time_parameter(query: &Query, name: &str) -> Result<Option<String>, Error> {
     let Some(text) = query.text(name).filter(|text| *text != "0") else { return Ok(None) };
     let (seconds, decimals) = text.split_once('.').unwrap_or((text, ""));
     let millis = format!("{decimals:0<3}").get(..3).and_then(|digits| digits.parse::<u64>().ok());
@@ -75,7 +75,7 @@ pub(crate) fn content_type(version: Version, has_terminal: bool) -> &'static str
 /// When the query is invalid, or the node refuses.
 pub(crate) async fn stream(call: &Call, source: Source) -> Result<Reply, Error> {
     let query = &call.query;
-    let form = Form {
+    let form = Format {
         service: source.service,
         has_frames: !source.has_terminal,
         stdout: query.flag("stdout"),
@@ -86,7 +86,7 @@ pub(crate) async fn stream(call: &Call, source: Source) -> Result<Reply, Error> 
     if !form.stdout && !form.stderr {
         return Err(Error::invalid("Bad parameters: you must choose at least one stream"));
     }
-    let (since, until) = (moment(query, "since")?, moment(query, "until")?);
+    let (since, until) = (time_parameter(query, "since")?, time_parameter(query, "until")?);
     // Negative numbers mean all lines.
     let tail = query.text("tail").filter(|tail| !tail.starts_with('-')).unwrap_or("all");
     let follow = query.flag("follow").to_string();
@@ -99,7 +99,7 @@ pub(crate) async fn stream(call: &Call, source: Source) -> Result<Reply, Error> 
 }
 
 /// Docker's form of the native stream of JSON lines. If lines are missing, it ends with an error.
-fn pieces(body: Body, form: Form) -> impl Stream<Item = Result<Bytes, BodyError>> + Send {
+fn pieces(body: Body, form: Format) -> impl Stream<Item = Result<Bytes, BodyError>> + Send {
     let mut gaps: Vec<String> = Vec::new();
     translated(body, move |line, out| {
         let Some(line) = line else {
@@ -121,7 +121,7 @@ fn pieces(body: Body, form: Form) -> impl Stream<Item = Result<Bytes, BodyError>
     })
 }
 
-impl Form {
+impl Format {
     fn put(&self, entry: &LogEntry, out: &mut BytesMut) {
         let is_error = entry.stream == "stderr";
         if !(if is_error { self.stderr } else { self.stdout }) {
@@ -168,8 +168,8 @@ mod tests {
     use http_body_util::{BodyExt as _, Full};
     use serde_json::json;
 
-    fn form() -> Form {
-        Form {
+    fn form() -> Format {
+        Format {
             service: ServiceId::from_raw(1),
             has_frames: true,
             stdout: true,
@@ -188,7 +188,7 @@ mod tests {
         format!("{entry}\n")
     }
 
-    async fn read(lines: &[String], form: Form) -> Vec<u8> {
+    async fn read(lines: &[String], form: Format) -> Vec<u8> {
         let body = Full::new(Bytes::from(lines.concat())).map_err(|never| match never {});
         let pieces = pieces(body.boxed_unsync(), form).map(|piece| piece.expect("no error"));
         pieces.collect::<Vec<_>>().await.concat()
@@ -198,13 +198,13 @@ mod tests {
     async fn lines_are_framed_and_missing_ones_end_the_stream_with_an_error() {
         let lines = [line("stdout", "hi", None), line("stderr", "oh", None)];
         assert_eq!(read(&lines, form()).await, b"\x01\0\0\0\0\0\0\x03hi\n\x02\0\0\0\0\0\0\x03oh\n");
-        let raw = Form { has_frames: false, stderr: false, timestamps: true, ..form() };
+        let raw = Format { has_frames: false, stderr: false, timestamps: true, ..form() };
         assert_eq!(read(&lines, raw).await, b"2026-01-31T12:00:00.000Z hi\n");
         let lost = [line("", "", Some("it is down"))];
         let read_lost = read(&lost, form()).await;
         assert_eq!(read_lost.first(), Some(&FAILURE));
         assert!(String::from_utf8_lossy(&read_lost).ends_with("alpha: it is down"));
-        let details = read(&lines[..1], Form { details: true, ..form() }).await;
+        let details = read(&lines[..1], Format { details: true, ..form() }).await;
         let text = String::from_utf8_lossy(&details[8..]).into_owned();
         let (ids, rest) = text.split_once(' ').expect("a blank");
         assert_eq!(rest, "hi\n");
@@ -213,7 +213,8 @@ mod tests {
 
     #[test]
     fn times_have_the_forms_of_clients() {
-        let read = |text: &str| moment(&Query::parse(Some(&format!("since={text}"))), "since");
+        let read =
+            |text: &str| time_parameter(&Query::parse(Some(&format!("since={text}"))), "since");
         let time = |text: &str| Ok(Some(text.to_owned()));
         assert_eq!(read("1.5"), time("1970-01-01T00:00:01.500Z"));
         assert_eq!(read("61.000000001"), time("1970-01-01T00:01:01.000Z"));

@@ -10,7 +10,7 @@ use swarm_model::id::ObjectId;
 use swarm_node::api::types::{ContainerEntry, ServiceEntry, Written};
 use tokio::time::{Instant, sleep};
 
-use super::body::Given;
+use super::body::Parsed;
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
@@ -23,9 +23,9 @@ pub(crate) const BRIDGE: &str = "bridge";
 /// Names and drivers of the networks that always exist for clients.
 const PREDEFINED: [(&str, &str); 3] = [(BRIDGE, "overlay"), ("host", "host"), ("none", "null")];
 /// How long a removal waits for tasks that are being stopped. Their services are gone already.
-const STOPPING: Duration = Duration::from_secs(60);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause between two attempts.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What clients send.
 #[derive(Debug, Default, Deserialize)]
@@ -63,7 +63,7 @@ struct Pool {
 }
 
 /// A network with its driver. Fields that never have a value are there, too, because some clients need them.
-fn described(id: &str, name: &str, driver: &str) -> Value {
+fn with_defaults(id: &str, name: &str, driver: &str) -> Value {
     json!({
         "Id": id,
         "Name": name,
@@ -84,9 +84,9 @@ fn described(id: &str, name: &str, driver: &str) -> Value {
     })
 }
 
-fn shown(object: &Object) -> Value {
+fn to_docker(object: &Object) -> Value {
     let spec = &object.spec;
-    let mut shown = described(&object.id, spec["Name"].as_str().unwrap_or_default(), "overlay");
+    let mut shown = with_defaults(&object.id, spec["Name"].as_str().unwrap_or_default(), "overlay");
     shown["Created"] = json!(object.meta.created_at);
     shown["Labels"] = spec["Labels"].clone();
     shown["Internal"] = spec["Internal"].clone();
@@ -112,8 +112,8 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let is_new = |name: &str| own.iter().all(|network| network.spec["Name"] != name);
     let predefined = PREDEFINED.iter().filter(|(name, _)| !is_filtered && is_new(name));
     let kind = |network: &Value| if network["Name"] == BRIDGE { "builtin" } else { "custom" };
-    let own = own.iter().map(shown).filter(|network| admits(network, kind(network)));
-    let predefined = predefined.map(|(name, driver)| described(name, name, driver));
+    let own = own.iter().map(to_docker).filter(|network| admits(network, kind(network)));
+    let predefined = predefined.map(|(name, driver)| with_defaults(name, name, driver));
     let predefined = predefined.filter(|network| admits(network, "builtin"));
     reply::ok(&own.chain(predefined).collect::<Vec<_>>())
 }
@@ -123,9 +123,9 @@ pub(crate) async fn inspect(call: &Call, network: &str) -> Result<Reply, Error> 
     let predefined = PREDEFINED.iter().find(|(name, _)| *name == network);
     let mut shown =
         match (call.node.get::<Object>(&path("networks", network), &[]).await, predefined) {
-            (Ok(object), _) => shown(&object),
+            (Ok(object), _) => to_docker(&object),
             (Err(error), Some((name, driver))) if error.is_not_found() => {
-                described(name, name, driver)
+                with_defaults(name, name, driver)
             }
             (Err(error), _) => return Err(error),
         };
@@ -165,7 +165,7 @@ pub(crate) async fn find(node: &Node, network: &str) -> Result<(ObjectId, String
 
 /// Creates a network.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
-    let Given { value: spec, mut warnings } = call.body::<Spec>().await?;
+    let Parsed { value: spec, mut warnings } = call.body::<Spec>().await?;
     if !matches!(&*spec.driver, "" | "default" | "bridge" | "overlay") {
         let driver = format!("the network driver {}", spec.driver);
         return Err(Error::unsupported(&driver, ": networks connect the containers of all nodes"));
@@ -192,7 +192,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
 /// Removes a network. Docker's client removes those of a stack right after its services, whose tasks still use
 /// them while they are being stopped.
 pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
-    let (target, end) = (path("networks", network), Instant::now() + STOPPING);
+    let (target, end) = (path("networks", network), Instant::now() + REMOVE_TIMEOUT);
     loop {
         let Err(error) = call.node.delete(&target, &[]).await else {
             return Ok(reply::empty(StatusCode::NO_CONTENT));
@@ -201,7 +201,7 @@ pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
         if !is_stopping || Instant::now() > end {
             return Err(error);
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 

@@ -24,7 +24,7 @@ struct NodeSpec {
     availability: Availability,
 }
 
-fn shown(entry: &NodeEntry) -> Value {
+fn to_docker(entry: &NodeEntry) -> Value {
     let (node, status) = (&entry.node, &entry.node.status);
     let resources = &node.description.resources;
     let generic = resources
@@ -84,13 +84,13 @@ fn shown(entry: &NodeEntry) -> Value {
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let filters = Filters::of(&call.query)?.to_text();
     let nodes: Vec<NodeEntry> = call.node.get("/v1/nodes", &[("filters", &filters)]).await?;
-    reply::ok(&nodes.iter().map(shown).collect::<Vec<_>>())
+    reply::ok(&nodes.iter().map(to_docker).collect::<Vec<_>>())
 }
 
 /// Shows one node.
 pub(crate) async fn inspect(call: &Call, node: &str) -> Result<Reply, Error> {
     let entry: NodeEntry = call.node.get(&path("nodes", node), &[]).await?;
-    reply::ok(&shown(&entry))
+    reply::ok(&to_docker(&entry))
 }
 
 /// Changes role, availability and labels.

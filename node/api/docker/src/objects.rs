@@ -62,7 +62,7 @@ impl Spec {
     }
 }
 
-fn shown(object: &Object) -> Value {
+fn to_docker(object: &Object) -> Value {
     json!({
         "ID": object.id,
         "Version": { "Index": object.meta.version },
@@ -77,13 +77,13 @@ pub(crate) async fn list(call: &Call, kind: &str) -> Result<Reply, Error> {
     let filters = Filters::of(&call.query)?.to_text();
     let target = format!("/v1/{kind}");
     let objects: Vec<Object> = call.node.get(&target, &[("filters", &filters)]).await?;
-    reply::ok(&objects.iter().map(shown).collect::<Vec<_>>())
+    reply::ok(&objects.iter().map(to_docker).collect::<Vec<_>>())
 }
 
 /// Shows one of them.
 pub(crate) async fn inspect(call: &Call, kind: &str, name: &str) -> Result<Reply, Error> {
     let object: Object = call.node.get(&path(kind, name), &[]).await?;
-    reply::ok(&shown(&object))
+    reply::ok(&to_docker(&object))
 }
 
 /// Stores one.

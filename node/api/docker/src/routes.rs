@@ -7,7 +7,7 @@ use hyper::body::Incoming;
 use swarm_node::api::Native;
 
 use super::call::Call;
-use super::containers::{archive, create, life, list, streams, update, usage};
+use super::containers::{archive, create, lifecycle, list, streams, update, usage};
 use super::error::Error;
 use super::execs::Execs;
 use super::reply::{self, Reply};
@@ -15,7 +15,7 @@ use super::{cleanup, events, exec, images, transfers};
 use super::{networks, nodes, objects, services, system, tasks, volumes};
 
 /// What to use instead of routes that do not exist, by the start of their paths.
-const INSTEAD: &[(&str, &str)] = &[
+const HINTS: &[(&str, &str)] = &[
     ("auth", ": use `swarm registry login`, once for all nodes"),
     ("commit", ": use `docker build`"),
     ("grpc", ": set DOCKER_BUILDKIT=0"),
@@ -78,15 +78,15 @@ async fn route(mut call: Call) -> Result<Reply, Error> {
         ("POST", ["volumes", "create"]) => volumes::create(call).await,
         ("GET", ["volumes", volume]) => volumes::inspect(call, volume).await,
         ("DELETE", ["volumes", volume]) => volumes::remove(call, volume).await,
-        (method, ["containers" | "exec", ..]) => of_containers(call, method, &path)?.await,
-        (method, path) => of_node(call, method, path)?.await,
+        (method, ["containers" | "exec", ..]) => container_route(call, method, &path)?.await,
+        (method, path) => node_route(call, method, path)?.await,
     }
 }
 
 type Answer<'a> = BoxFuture<'a, Result<Reply, Error>>;
 
 /// The routes about the containers of this node.
-fn of_containers<'a>(
+fn container_route<'a>(
     call: &'a mut Call,
     method: &str,
     path: &[&'a str],
@@ -98,14 +98,14 @@ fn of_containers<'a>(
         ("GET", ["containers", "json"]) => list::list(call).boxed(),
         ("POST", ["containers", "create"]) => create::create(call).boxed(),
         ("POST", ["containers", "prune"]) => list::prune(call).boxed(),
-        ("DELETE", ["containers", name]) => life::remove(call, name).boxed(),
+        ("DELETE", ["containers", name]) => lifecycle::remove(call, name).boxed(),
         (_, ["containers", name, action]) => match (method, *action) {
             ("GET", "json") => list::inspect(call, name).boxed(),
-            ("POST", "start") => life::start(call, name).boxed(),
-            ("POST", "stop") => life::stop(call, name, false).boxed(),
-            ("POST", "restart") => life::stop(call, name, true).boxed(),
-            ("POST", "kill") => life::kill(call, name).boxed(),
-            ("POST", "wait") => life::wait(call, name).boxed(),
+            ("POST", "start") => lifecycle::start(call, name).boxed(),
+            ("POST", "stop") => lifecycle::stop(call, name, false).boxed(),
+            ("POST", "restart") => lifecycle::stop(call, name, true).boxed(),
+            ("POST", "kill") => lifecycle::kill(call, name).boxed(),
+            ("POST", "wait") => lifecycle::wait(call, name).boxed(),
             ("POST", "rename") => update::rename(call, name).boxed(),
             ("POST", "update") => update::update(call, name).boxed(),
             ("GET", "logs") => streams::logs(call, name).boxed(),
@@ -127,7 +127,11 @@ fn of_containers<'a>(
 }
 
 /// The other routes about this node. Names of images contain slashes.
-fn of_node<'a>(call: &'a mut Call, method: &str, path: &'a [&'a str]) -> Result<Answer<'a>, Error> {
+fn node_route<'a>(
+    call: &'a mut Call,
+    method: &str,
+    path: &'a [&'a str],
+) -> Result<Answer<'a>, Error> {
     Ok(match (method, path) {
         ("GET", ["events"]) => events::stream(call).boxed(),
         ("GET", ["system", "df"]) => cleanup::usage(call).boxed(),
@@ -168,9 +172,9 @@ fn of_node<'a>(call: &'a mut Call, method: &str, path: &'a [&'a str]) -> Result<
 /// The refusal of a route that does not exist.
 fn unknown(method: &str, path: &[&str]) -> Error {
     let first = path.first().copied().unwrap_or_default();
-    let instead = INSTEAD.iter().find(|(start, _)| *start == first);
-    let instead = instead.map_or("", |(_, instead)| *instead);
-    Error::unsupported(&format!("{method} /{}", path.join("/")), instead)
+    let hint = HINTS.iter().find(|(start, _)| *start == first);
+    let hint = hint.map_or("", |(_, hint)| *hint);
+    Error::unsupported(&format!("{method} /{}", path.join("/")), hint)
 }
 
 #[cfg(test)]

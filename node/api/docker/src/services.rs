@@ -6,7 +6,7 @@ use swarm_model::id::ObjectId;
 use swarm_model::service;
 use swarm_node::api::types::{ServiceEntry, Written};
 
-use super::body::Given;
+use super::body::Parsed;
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
@@ -16,7 +16,7 @@ use super::reply::{self, Reply};
 use super::spec::{self, Client, Networks, ServiceSpec};
 
 /// A service. `JobStatus` exists for jobs only: clients recognise them by it.
-fn shown(entry: &ServiceEntry) -> Value {
+fn to_docker(entry: &ServiceEntry) -> Value {
     let (service, status) = (&entry.service, &entry.service_status);
     let spec = ServiceSpec::of(&service.spec);
     let published = if entry.chosen_ports.is_empty() {
@@ -69,18 +69,18 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let services: Vec<ServiceEntry> =
         call.node.get("/v1/services", &[("filters", &filters)]).await?;
     let services = services.iter().filter(|entry| entry.service.template.standalone().is_none());
-    reply::ok(&services.map(shown).collect::<Vec<_>>())
+    reply::ok(&services.map(to_docker).collect::<Vec<_>>())
 }
 
 /// Shows one service.
 pub(crate) async fn inspect(call: &Call, service: &str) -> Result<Reply, Error> {
     let entry: ServiceEntry = call.node.get(&path("services", service), &[]).await?;
-    reply::ok(&shown(&entry))
+    reply::ok(&to_docker(&entry))
 }
 
 /// What a client wants, with the networks that it names.
 async fn client(call: &mut Call) -> Result<(ServiceSpec, Client), Error> {
-    let Given { value, warnings } = call.body::<ServiceSpec>().await?;
+    let Parsed { value, warnings } = call.body::<ServiceSpec>().await?;
     let networks = networks(&call.node, &value).await?;
     Ok((value, Client { version: call.version, networks, warnings }))
 }

@@ -108,14 +108,14 @@ impl Streams {
     pub(crate) fn connect(
         self,
         call: &mut Call,
-        input: Option<Feed>,
+        input: Option<InputRelay>,
         mut output: BoxStream<'static, Bytes>,
     ) -> Reply {
         let kind = content_type(call.version, !self.has_frames);
         let Some(upgrade) = call.upgrade.take() else {
             return reply::stream(kind, output.map(Ok));
         };
-        let talk = async move {
+        let relay = async move {
             let Ok(client) = upgrade.await else { return };
             let (from, mut to) = split(TokioIo::new(client));
             let show = async {
@@ -127,7 +127,7 @@ impl Streams {
             let outlasts = input.as_ref().is_some_and(|input| input.outlasts_client);
             let detached = async {
                 let has_left = match input {
-                    Some(input) => input.carry(from, self).await,
+                    Some(input) => input.forward(from, self).await,
                     None => false,
                 };
                 if !has_left {
@@ -143,7 +143,7 @@ impl Streams {
                 output.count().await;
             }
         };
-        call.node.0.spawn("docker session", talk.boxed());
+        call.node.0.spawn("docker session", relay.boxed());
         let mut reply = reply::empty(StatusCode::SWITCHING_PROTOCOLS);
         for (name, value) in [
             (header::CONNECTION, "Upgrade"),
@@ -158,7 +158,7 @@ impl Streams {
 
 /// The way from a client to a program.
 #[derive(Debug)]
-pub(crate) struct Feed {
+pub(crate) struct InputRelay {
     pub(crate) to: Input,
     /// The sizes of the client's terminal.
     pub(crate) sizes: watch::Receiver<Size>,
@@ -167,9 +167,9 @@ pub(crate) struct Feed {
     pub(crate) outlasts_client: bool,
 }
 
-impl Feed {
+impl InputRelay {
     /// Forwards input, which a client ends by closing one direction. Returns whether the client has detached.
-    async fn carry(mut self, mut from: ReadHalf<Io>, streams: Streams) -> bool {
+    async fn forward(mut self, mut from: ReadHalf<Io>, streams: Streams) -> bool {
         let (mut buffer, mut is_open, mut has_left) = (vec![0; DATA_MAX], streams.stdin, false);
         let mut keys = if streams.has_terminal { self.keys } else { DetachKeys::default() };
         while !has_left {

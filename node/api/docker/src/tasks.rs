@@ -27,7 +27,7 @@ fn exit_code(exit: ExitStatus) -> i32 {
     exit.code.or(exit.signal.map(|signal| 128 + signal)).unwrap_or_default()
 }
 
-fn shown(entry: &TaskEntry) -> Value {
+fn to_docker(entry: &TaskEntry) -> Value {
     let task = &entry.task;
     let status = &task.status;
     let mut shown = json!({
@@ -69,13 +69,13 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let tasks: Vec<TaskEntry> = call.node.get("/v1/tasks", &[("filters", &filters)]).await?;
     let wanted = tasks.iter().filter(|entry| entry.current || !current);
     let wanted = wanted.filter(|entry| entry.task.template.standalone().is_none());
-    reply::ok(&wanted.map(shown).collect::<Vec<_>>())
+    reply::ok(&wanted.map(to_docker).collect::<Vec<_>>())
 }
 
 /// Shows one task.
 pub(crate) async fn inspect(call: &Call, task: &str) -> Result<Reply, Error> {
     let entry: TaskEntry = call.node.get(&path("tasks", task), &[]).await?;
-    reply::ok(&shown(&entry))
+    reply::ok(&to_docker(&entry))
 }
 
 /// Streams the output of a task.

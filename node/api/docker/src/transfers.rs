@@ -46,11 +46,11 @@ pub(crate) async fn push(call: &Call, repository: &str) -> Result<Reply, Error> 
 async fn transfer(call: &Call, verb: &'static str, name: String) -> Result<Reply, Error> {
     let body = Bytes::from(json!({ "Name": name }).to_string());
     let answer = call.node.send(Method::POST, &format!("/v1/images/{verb}"), &[], body).await?;
-    let told = translated(answer.into_body(), move |line, out| {
+    let messages = translated(answer.into_body(), move |line, out| {
         let lines = line.map(|line| progress(line, verb == "pull")).unwrap_or_default();
         lines.iter().for_each(|line| out.extend_from_slice(format!("{line}\r\n").as_bytes()));
     });
-    Ok(reply::stream("application/json", told))
+    Ok(reply::stream("application/json", messages))
 }
 
 /// A line of a transfer in Docker's form.
@@ -86,7 +86,7 @@ fn progress(line: &[u8], is_pull: bool) -> Vec<Value> {
 }
 
 /// The settings of an imported image, from instructions like `CMD ["sh"]`.
-fn changed(changes: &[&str]) -> Result<Value, Error> {
+fn import_config(changes: &[&str]) -> Result<Value, Error> {
     let mut config = json!({ "Env": [] });
     for change in
         changes.iter().flat_map(|text| text.lines()).filter(|line| !line.trim().is_empty())
@@ -125,7 +125,8 @@ async fn import(call: &mut Call) -> Result<Reply, Error> {
     let name = call.query.text("repo").map(|repository| tagged(call, repository));
     let name = name
         .ok_or_else(|| Error::unsupported("an import without a name", ": add REPOSITORY[:TAG]"))?;
-    let (config, archive) = (changed(&call.query.texts("changes"))?.to_string(), call.take_body());
+    let (config, archive) =
+        (import_config(&call.query.texts("changes"))?.to_string(), call.take_body());
     let query = [("name", &*name), ("config", &*config)];
     let image: ImageName =
         read(call.node.stream(Method::POST, "/v1/images/import", &query, archive).await?).await?;
@@ -187,11 +188,14 @@ mod tests {
 
     #[test]
     fn an_import_takes_simple_instructions() {
-        let config = changed(&["CMD [\"sh\"]", "entrypoint run it\nENV A=1"]).expect("is valid");
+        let config =
+            import_config(&["CMD [\"sh\"]", "entrypoint run it\nENV A=1"]).expect("is valid");
         assert_eq!(
             config,
             json!({ "Cmd": ["sh"], "Entrypoint": ["/bin/sh", "-c", "run it"], "Env": ["A=1"] })
         );
-        assert!(changed(&["ENV A=\"1 2\""]).is_err() && changed(&["RUN true"]).is_err());
+        assert!(
+            import_config(&["ENV A=\"1 2\""]).is_err() && import_config(&["RUN true"]).is_err()
+        );
     }
 }

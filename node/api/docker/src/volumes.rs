@@ -28,7 +28,7 @@ struct Spec {
 }
 
 /// A volume. Its nodes have its files in places of their own, so there is no mount point.
-pub(crate) fn shown(object: &Object) -> Value {
+pub(crate) fn to_docker(object: &Object) -> Value {
     json!({
         "Name": object.spec["Name"],
         "Driver": "local",
@@ -54,13 +54,13 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
             && Filters::admits(&drivers, "local")
             && (dangling.is_empty() || dangling.iter().any(|wanted| free.contains(wanted)))
     });
-    reply::ok(&json!({ "Volumes": wanted.map(shown).collect::<Vec<_>>(), "Warnings": null }))
+    reply::ok(&json!({ "Volumes": wanted.map(to_docker).collect::<Vec<_>>(), "Warnings": null }))
 }
 
 /// Shows one volume.
 pub(crate) async fn inspect(call: &Call, volume: &str) -> Result<Reply, Error> {
     let object: Object = call.node.get(&path("volumes", volume), &[]).await?;
-    reply::ok(&shown(&object))
+    reply::ok(&to_docker(&object))
 }
 
 /// Creates a volume, unless it exists already.
@@ -81,7 +81,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         _created => {}
     }
     let object: Object = call.node.get(&path("volumes", &spec.name), &[]).await?;
-    reply::json(StatusCode::CREATED, &shown(&object))
+    reply::json(StatusCode::CREATED, &to_docker(&object))
 }
 
 /// Removes a volume. With `force`, it need not exist.

@@ -43,16 +43,16 @@ async fn open(node: &Node, container: &str, transfer: Transfer) -> Result<(Input
 }
 
 /// The next piece of the output of a transfer; `None` at its successful end.
-async fn piece(from: &mut Output) -> Result<Option<Bytes>, Error> {
-    let mut said = String::new();
+async fn next_output(from: &mut Output) -> Result<Option<Bytes>, Error> {
+    let mut stderr = String::new();
     loop {
         match session::next(from).await {
             Chunk::Output(data) => return Ok(Some(data)),
-            Chunk::Errors(text) => said.push_str(&String::from_utf8_lossy(&text)),
+            Chunk::Errors(text) => stderr.push_str(&String::from_utf8_lossy(&text)),
             Chunk::Ended(ended) if ended.code == 0 => return Ok(None),
             Chunk::Ended(ended) => {
-                let message = format!("{}{}", said.trim_end(), ended.message);
-                let is_missing = said.contains("no such file or directory");
+                let message = format!("{}{}", stderr.trim_end(), ended.message);
+                let is_missing = stderr.contains("no such file or directory");
                 return Err(if is_missing {
                     Error::not_found(message)
                 } else {
@@ -65,7 +65,11 @@ async fn piece(from: &mut Output) -> Result<Option<Bytes>, Error> {
 }
 
 /// The path that a client asks for, and the facts about it.
-async fn look(call: &Call, container: &str, slash: &str) -> Result<(String, FileFacts), Error> {
+async fn stat_path(
+    call: &Call,
+    container: &str,
+    slash: &str,
+) -> Result<(String, FileFacts), Error> {
     let path = call.query.text("path").ok_or_else(|| Error::invalid("path cannot be empty"))?;
     let look = Transfer::Look { path: format!("{path}{slash}") };
     let (mut output, mut text) = (open(&call.node, container, look).await?.1, Vec::new());
@@ -75,7 +79,7 @@ async fn look(call: &Call, container: &str, slash: &str) -> Result<(String, File
         }
         false => error,
     };
-    while let Some(data) = piece(&mut output).await.map_err(absent)? {
+    while let Some(data) = next_output(&mut output).await.map_err(absent)? {
         text.extend_from_slice(&data);
     }
     let facts =
@@ -99,19 +103,19 @@ fn with_stat(mut reply: Reply, path: &str, facts: &FileFacts) -> Result<Reply, E
 
 /// Describes a file.
 pub(crate) async fn stat(call: &Call, container: &str) -> Result<Reply, Error> {
-    let (path, facts) = look(call, container, "").await?;
+    let (path, facts) = stat_path(call, container, "").await?;
     with_stat(reply::empty(StatusCode::OK), &path, &facts)
 }
 
 /// Sends a file or a directory.
 pub(crate) async fn get(call: &Call, container: &str) -> Result<Reply, Error> {
-    let (path, facts) = look(call, container, "").await?;
+    let (path, facts) = stat_path(call, container, "").await?;
     let (_input, mut output) =
         open(&call.node, container, Transfer::PackEntry { path: path.clone() }).await?;
     // An early error can still be the status of the answer.
-    let first = piece(&mut output).await?;
+    let first = next_output(&mut output).await?;
     let rest = stream::try_unfold(output, |mut output| async move {
-        let piece = piece(&mut output).await.map_err(|error| error.message)?;
+        let piece = next_output(&mut output).await.map_err(|error| error.message)?;
         Ok(piece.map(|piece| (piece, output)))
     });
     with_stat(
@@ -126,7 +130,7 @@ pub(crate) async fn put(call: &mut Call, container: &str) -> Result<Reply, Error
     if call.query.flag("copyUIDGID") {
         return Err(Error::unsupported("cp --archive", ": copied files belong to root"));
     }
-    let (path, facts) = look(call, container, "/").await?;
+    let (path, facts) = stat_path(call, container, "/").await?;
     if facts.mode & TYPE != DIRECTORY {
         return Err(Error::invalid(format!("extraction point {path} is not a directory")));
     }
@@ -143,6 +147,6 @@ pub(crate) async fn put(call: &mut Call, container: &str) -> Result<Reply, Error
         }
         let _unread = input.send(&Chunk::InputEnd).await;
     };
-    let ((), ended) = futures::future::join(feed, piece(&mut output)).await;
+    let ((), ended) = futures::future::join(feed, next_output(&mut output)).await;
     ended.map(|_end| reply::empty(StatusCode::OK))
 }

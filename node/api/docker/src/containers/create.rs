@@ -9,8 +9,8 @@ use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_node::api::types::{ContainerRequest, Written};
 
 use super::request::{Endpoint, Request};
-use super::{find, given};
-use crate::body::Given;
+use super::{find, template};
+use crate::body::Parsed;
 use crate::call::Call;
 use crate::error::Error;
 use crate::node::Node;
@@ -25,7 +25,7 @@ pub(super) fn name(text: &str) -> Result<Name, Error> {
 }
 
 /// Gives the error about a taken name the words that clients look for.
-pub(super) fn taken(name: &str) -> impl Fn(Error) -> Error {
+pub(super) fn name_conflict(name: &str) -> impl Fn(Error) -> Error {
     move |error| match error.code.as_str() {
         "name_taken" => Error::conflict(format!(
             "Conflict. The container name \"/{}\" is already in use by a container or service of the cluster",
@@ -37,11 +37,11 @@ pub(super) fn taken(name: &str) -> impl Fn(Error) -> Error {
 
 /// Creates a container.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
-    let Given { value: request, mut warnings } = call.body::<Box<Request>>().await?;
+    let Parsed { value: request, mut warnings } = call.body::<Box<Request>>().await?;
     let (node, given_name) = (&call.node, call.query.text("name"));
     let name = given_name.map(name).transpose()?;
     let image = images::find(node, &request.image).await?;
-    let mut task_template = given::template(&request, &image, &mut warnings)?;
+    let mut task_template = template::from_request(&request, &image, &mut warnings)?;
     if let RuntimeSpec::Container(container) = &mut task_template.runtime {
         inherit(node, &request.host_config.volumes_from, &mut container.program.mounts).await?;
         add_volumes(container, request.volumes.keys().chain(&image.config.volumes));
@@ -52,7 +52,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     }
     let wanted = ContainerRequest { name, task_template };
     let done = node.post::<Written>("/v1/containers/create", &[], &wanted).await;
-    let done = done.map_err(taken(given_name.unwrap_or_default()))?;
+    let done = done.map_err(name_conflict(given_name.unwrap_or_default()))?;
     warnings.extend(done.warnings);
     reply::json(StatusCode::CREATED, &json!({ "Id": done.id, "Warnings": warnings }))
 }
@@ -109,7 +109,7 @@ pub(super) fn add_volumes<'a>(
 }
 
 /// The place of a container in a network.
-pub(super) async fn member(
+pub(super) async fn network_reference(
     node: &Node,
     network: &str,
     endpoint: &Endpoint,
@@ -159,7 +159,7 @@ async fn connect(
         .chain(endpoints.iter().map(|(name, it)| (name.as_str(), it)))
         .collect::<Vec<_>>()
     {
-        let member = member(node, network, endpoint).await?;
+        let member = network_reference(node, network, endpoint).await?;
         match joined.iter_mut().find(|known| known.network == member.network) {
             Some(known) => *known = member,
             None => joined.push(member),

@@ -11,9 +11,9 @@ use swarm_model::standalone::Input;
 use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
 
-use super::shown::{
-    command, container, health, image, labels, mount, network_mode, networks, note, published,
-    state, words,
+use super::summary::{
+    annotation, command, container, health, image, labels, mount, network_mode, networks,
+    published, state, words,
 };
 use crate::spec;
 
@@ -62,7 +62,7 @@ fn detailed_state(entry: &ContainerEntry) -> Value {
 fn config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
     let (template, program) = (&entry.task_template, &container.program);
     let input = container.standalone.as_ref().map_or(Input::Closed, |it| it.input);
-    let filled = |words: Vec<String>| Some(words).filter(|words| !words.is_empty());
+    let non_empty = |words: Vec<String>| Some(words).filter(|words| !words.is_empty());
     json!({
         "Hostname": program.hostname.as_deref().map(plain).unwrap_or_default(),
         "Domainname": "",
@@ -72,8 +72,8 @@ fn config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
         "OpenStdin": input != Input::Closed,
         "StdinOnce": input == Input::Once,
         "Env": program.env.iter().map(|(name, value)| format!("{name}={}", plain(value))).collect::<Vec<_>>(),
-        "Cmd": filled(words(&program.command)),
-        "Entrypoint": filled(words(container.entrypoint.as_deref().unwrap_or_default())),
+        "Cmd": non_empty(words(&program.command)),
+        "Entrypoint": non_empty(words(container.entrypoint.as_deref().unwrap_or_default())),
         "Healthcheck": spec::template(template).container_spec.healthcheck,
         "Image": image(entry).0,
         "Volumes": null,
@@ -132,12 +132,12 @@ fn host_config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
 }
 
 /// The form for `inspect`.
-pub(super) fn long(entry: &ContainerEntry) -> Value {
+pub(super) fn to_docker(entry: &ContainerEntry) -> Value {
     let container = container(entry);
     let command = command(&container);
     let mut ports = bindings(published(entry), "0.0.0.0");
-    let exposed =
-        note(entry, "Config.ExposedPorts").filter(|_ports| entry.state == ContainerState::Running);
+    let exposed = annotation(entry, "Config.ExposedPorts")
+        .filter(|_ports| entry.state == ContainerState::Running);
     for port in exposed.iter().filter_map(Value::as_object).flat_map(|ports| ports.keys()) {
         ports.entry(port.clone()).or_default();
     }
@@ -169,7 +169,7 @@ pub(super) fn long(entry: &ContainerEntry) -> Value {
         let above = shown
             .pointer_mut(&format!("/{}", above.replace('.', "/")))
             .and_then(Value::as_object_mut);
-        if let Some((above, value)) = above.zip(note(entry, key)) {
+        if let Some((above, value)) = above.zip(annotation(entry, key)) {
             above.insert(name.to_owned(), value);
         }
     }

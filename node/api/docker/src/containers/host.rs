@@ -62,9 +62,10 @@ pub(super) fn isolate(
     container.shm_size = (host.shm_size > 0).then_some(Bytes(host.shm_size));
     let devices = host.devices.iter().map(|device| DeviceMapping {
         path: device.path_on_host.clone(),
-        target: spec::filled(&device.path_in_container)
+        target: spec::non_empty(&device.path_in_container)
             .unwrap_or_else(|| device.path_on_host.clone()),
-        permissions: spec::filled(&device.cgroup_permissions).unwrap_or_else(|| "rwm".to_owned()),
+        permissions: spec::non_empty(&device.cgroup_permissions)
+            .unwrap_or_else(|| "rwm".to_owned()),
     });
     container.devices = devices.collect();
     let no_address = |text: &String| Error::invalid(format!("\"{text}\" has no valid address"));
@@ -76,11 +77,11 @@ pub(super) fn isolate(
     let servers = servers.collect::<Result<_, _>>()?;
     let dns = Dns { servers, search: host.dns_search.clone(), options: host.dns_options.clone() };
     container.dns = (dns != Dns::default()).then_some(dns);
-    container.program.mounts = mounted(host)?;
+    container.program.mounts = all_mounts(host)?;
     Ok(())
 }
 
-fn mounted(host: &Host) -> Result<Vec<Mount>, Error> {
+fn all_mounts(host: &Host) -> Result<Vec<Mount>, Error> {
     let mut all = host.mounts.iter().map(spec::mount).collect::<Result<Vec<_>, _>>()?;
     for mount in &mut all {
         if let MountSource::Tmpfs(tmpfs) = &mut mount.source {

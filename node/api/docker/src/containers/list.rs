@@ -5,7 +5,7 @@ use swarm_model::clock::Clock as _;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
 use swarm_node::clock::SystemClock;
 
-use super::{details, find, route, shown};
+use super::{details, find, route, summary};
 use crate::call::Call;
 use crate::error::Error;
 use crate::filters::Filters;
@@ -24,24 +24,24 @@ fn is_named(name: &str, pattern: &str) -> bool {
 }
 
 /// Whether a container meets one value of a filter; `None` if there is no such filter.
-pub(super) fn meets(entry: &ContainerEntry, key: &str, value: &str) -> Option<bool> {
+pub(super) fn matches(entry: &ContainerEntry, key: &str, value: &str) -> Option<bool> {
     let mounts = &entry.task_template.runtime.program().mounts;
     Some(match key {
         "id" => entry.id.starts_with(value),
         "name" => is_named(&entry.name, value),
-        "label" => Filters::has_label(&shown::labels(entry), value),
-        "label!" => !Filters::has_label(&shown::labels(entry), value),
-        "status" => shown::state(entry) == value,
+        "label" => Filters::has_label(&summary::labels(entry), value),
+        "label!" => !Filters::has_label(&summary::labels(entry), value),
+        "status" => summary::state(entry) == value,
         "exited" => entry.state == ContainerState::Exited && entry.exit_code.to_string() == value,
-        "health" => shown::health(entry).unwrap_or("none") == value,
+        "health" => summary::health(entry).unwrap_or("none") == value,
         "is-task" => entry.task_template.standalone().is_none().to_string() == value,
         "ancestor" => {
-            let (name, id) = shown::image(entry);
+            let (name, id) = summary::image(entry);
             let plain = |name: &str| name.trim_end_matches(":latest").to_owned();
             plain(&name) == plain(value)
                 || id.trim_start_matches("sha256:").starts_with(value.trim_start_matches("sha256:"))
         }
-        "network" => shown::networks(entry)
+        "network" => summary::networks(entry)
             .iter()
             .any(|(name, it)| name == value || it["NetworkID"] == value),
         "volume" => mounts
@@ -60,7 +60,7 @@ async fn filtered(call: &Call) -> Result<Vec<ContainerEntry>, Error> {
     ];
     filters.allow(&known)?;
     let mut all: Vec<ContainerEntry> = call.node.get("/v1/containers", &[]).await?;
-    all.retain(|entry| filters.all(&|key, value| meets(entry, key, value) == Some(true)));
+    all.retain(|entry| filters.all(&|key, value| matches(entry, key, value) == Some(true)));
     Ok(all)
 }
 
@@ -75,13 +75,13 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
         all || matches!(it.state, ContainerState::Running | ContainerState::Restarting)
     });
     let found: Vec<Value> =
-        found.take(most.unwrap_or(usize::MAX)).map(|it| shown::short(it, now)).collect();
+        found.take(most.unwrap_or(usize::MAX)).map(|it| summary::to_docker(it, now)).collect();
     reply::ok(&found)
 }
 
 /// Shows one container.
 pub(crate) async fn inspect(call: &Call, container: &str) -> Result<Reply, Error> {
-    reply::ok(&details::long(&find(&call.node, container).await?))
+    reply::ok(&details::to_docker(&find(&call.node, container).await?))
 }
 
 /// Removes the standalone containers that do not run.

@@ -1,18 +1,18 @@
 //! `/containers`: the standalone containers of this node, and those of its tasks.
 //!
-//! `request` has the body of `create`, `given` makes a task template of it, and `shown` and `details` are the
-//! other direction.
+//! `request` has the body of `create`, `template` makes a task template of it, and `summary` and `details` are
+//! the other direction.
 
 pub(crate) mod archive;
 pub(crate) mod create;
 mod details;
-mod given;
 mod host;
-pub(crate) mod life;
+pub(crate) mod lifecycle;
 pub(crate) mod list;
 mod request;
-pub(crate) mod shown;
 pub(crate) mod streams;
+pub(crate) mod summary;
+mod template;
 #[cfg(test)]
 mod tests;
 pub(crate) mod update;

@@ -14,7 +14,7 @@ use crate::detach::DetachKeys;
 use crate::error::Error;
 use crate::logs::{self, Source};
 use crate::reply::{self, Reply};
-use crate::session::{self, Feed, Streams};
+use crate::session::{self, InputRelay, Streams};
 
 /// How long the session of a resize stays open.
 const LINGER: std::time::Duration = std::time::Duration::from_secs(1);
@@ -45,7 +45,7 @@ pub(crate) async fn attach(call: &mut Call, container: &str) -> Result<Reply, Er
         let keys = DetachKeys::parse(call.query.text("detachKeys").unwrap_or_default())?;
         let session = session::open(&call.node, &route(&entry.id, "attach"), &Value::Null).await?;
         let sizes = watch::channel(Size::default()).1;
-        input = Some(Feed { to: session.0, sizes, keys, outlasts_client: false });
+        input = Some(InputRelay { to: session.0, sizes, keys, outlasts_client: false });
         output = streams.output(session.1, Box::new(drop));
     }
     if past && (stdout || stderr) && entry.task.is_some() {

@@ -5,7 +5,7 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_node::api::types::{ContainerEntry, ImageDetails};
 
 use super::request::Request;
-use super::{details, given, list};
+use super::{details, list, template};
 use crate::body;
 
 fn made(mut request: Value) -> Result<(TaskTemplate, Vec<String>), String> {
@@ -22,7 +22,7 @@ fn made(mut request: Value) -> Result<(TaskTemplate, Vec<String>), String> {
     });
     let image: ImageDetails = serde_json::from_value(image).expect("is an image");
     let mut request = body::parse::<Request>(request.to_string().as_bytes()).expect("is a request");
-    let template = given::template(&request.value, &image, &mut request.warnings);
+    let template = template::from_request(&request.value, &image, &mut request.warnings);
     Ok((template.map_err(|error| error.message)?, request.warnings))
 }
 
@@ -74,7 +74,7 @@ fn the_image_completes_the_request_as_in_docker() {
         ),
     ] {
         assert_eq!(
-            details::long(&entry(request.clone())).pointer(pointer),
+            details::to_docker(&entry(request.clone())).pointer(pointer),
             Some(&expected),
             "{request}"
         );
@@ -130,7 +130,7 @@ fn filters_select_by_name_label_and_image() {
         ("status", "created", "exited"),
     ] {
         assert_eq!(
-            [yes, no].map(|value| list::meets(&entry, key, value)),
+            [yes, no].map(|value| list::matches(&entry, key, value)),
             [Some(true), Some(false)],
             "{key}"
         );

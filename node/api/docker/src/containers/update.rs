@@ -10,7 +10,7 @@ use swarm_node::api::types::{ServiceEntry, Written};
 
 use super::request::{Endpoint, Host};
 use super::{create, find, host};
-use crate::body::Given;
+use crate::body::Parsed;
 use crate::call::Call;
 use crate::error::Error;
 use crate::node::Node;
@@ -50,13 +50,13 @@ pub(crate) async fn rename(call: &Call, container: &str) -> Result<Reply, Error>
     let name = call.query.text("name").unwrap_or_default();
     let mut draft = Draft::of(&call.node, container).await?;
     draft.spec.name = create::name(name)?;
-    draft.store(&call.node).await.map_err(create::taken(name))?;
+    draft.store(&call.node).await.map_err(create::name_conflict(name))?;
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
 /// Changes limits and the restart policy.
 pub(crate) async fn update(call: &mut Call, container: &str) -> Result<Reply, Error> {
-    let Given { value: wanted, mut warnings } = call.body::<Box<Host>>().await?;
+    let Parsed { value: wanted, mut warnings } = call.body::<Box<Host>>().await?;
     let mut draft = Draft::of(&call.node, container).await?;
     let template = &mut draft.spec.task_template;
     let before = template.resources.clone();
@@ -90,12 +90,12 @@ struct Connection {
 
 /// Adds a container that does not run to a network, or takes it out.
 pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Result<Reply, Error> {
-    let Given { value: wanted, warnings } = call.body::<Connection>().await?;
+    let Parsed { value: wanted, warnings } = call.body::<Connection>().await?;
     // The answer has no place for warnings.
     if let Some(warning) = warnings.into_iter().next() {
         return Err(Error::invalid(warning));
     }
-    let member = create::member(&call.node, network, &wanted.endpoint_config).await?;
+    let member = create::network_reference(&call.node, network, &wanted.endpoint_config).await?;
     let mut draft = Draft::of(&call.node, &wanted.container).await?;
     if draft.is_active {
         return Err(Error::unsupported(

@@ -10,10 +10,10 @@ use swarm_model::probe::Probe;
 use swarm_model::runtime::{ConfigReference, Program, RuntimeSpec, SecretReference, Signal};
 use swarm_model::task_template::{DEFAULT_STOP_GRACE_MS, TaskTemplate};
 
+use super::merge::merge_list;
 use super::mounts;
-use super::renewed::renewed;
 use super::types::{ContainerSpec, File, Healthcheck, Privileges, Seccomp, Ulimit};
-use super::units::{filled, millis};
+use super::units::{millis, non_empty};
 use crate::error::Error;
 use crate::version::Version;
 
@@ -58,7 +58,7 @@ pub(super) fn change(
         ));
     };
     if wanted.stop_signal != shown.stop_signal {
-        let signal = filled(&wanted.stop_signal).map(|signal| signal.parse::<Signal>());
+        let signal = non_empty(&wanted.stop_signal).map(|signal| signal.parse::<Signal>());
         let signal = signal.transpose().map_err(|error| Error::invalid(error.to_string()))?;
         template.stop_signal = signal.unwrap_or_default();
     }
@@ -67,7 +67,7 @@ pub(super) fn change(
         template.stop_grace_ms = grace.unwrap_or(DEFAULT_STOP_GRACE_MS);
     }
     if wanted.healthcheck != shown.healthcheck {
-        let checked = check(wanted.healthcheck.as_ref(), warnings)?;
+        let checked = health_probe(wanted.healthcheck.as_ref(), warnings)?;
         (template.health, container.no_healthcheck) = checked;
     }
     change_program(&mut container.program, shown, &wanted, warnings)?;
@@ -75,7 +75,7 @@ pub(super) fn change(
 }
 
 /// The probe, and whether the image's own check is disabled.
-pub(crate) fn check(
+pub(crate) fn health_probe(
     wanted: Option<&Healthcheck>,
     warnings: &mut Vec<String>,
 ) -> Result<(Option<Probe>, bool), Error> {
@@ -112,24 +112,26 @@ fn change_program(
         program.env = environment(&wanted.env, warnings)?;
     }
     if wanted.hostname != shown.hostname {
-        let name = filled(&wanted.hostname).map(|name| expanded(&name)).transpose();
+        let name = non_empty(&wanted.hostname).map(|name| expanded(&name)).transpose();
         program.hostname = name.map_err(|reason| Error::invalid(format!("Hostname: {reason}")))?;
     }
-    program.workdir = filled(&wanted.dir);
-    program.user = filled(&wanted.user);
+    program.workdir = non_empty(&wanted.dir);
+    program.user = non_empty(&wanted.user);
     program.groups.clone_from(&wanted.groups);
     program.mounts =
-        renewed((&shown.mounts[..], &program.mounts[..]), &wanted.mounts, mounts::given)?;
-    program.secrets = renewed((&shown.secrets[..], &program.secrets[..]), &wanted.secrets, |it| {
-        let (target, uid, gid, mode) = file(&it.file, &it.name)?;
-        let (secret, name) = (it.id.parse().unwrap_or_default(), it.name.clone());
-        Ok(SecretReference { secret, name, target, uid, gid, mode, version: None })
-    })?;
-    program.configs = renewed((&shown.configs[..], &program.configs[..]), &wanted.configs, |it| {
-        let (target, uid, gid, mode) = file(&it.file, &it.name)?;
-        let (config, name) = (it.id.parse().unwrap_or_default(), it.name.clone());
-        Ok(ConfigReference { config, name, target, uid, gid, mode, version: None })
-    })?;
+        merge_list((&shown.mounts[..], &program.mounts[..]), &wanted.mounts, mounts::from_docker)?;
+    program.secrets =
+        merge_list((&shown.secrets[..], &program.secrets[..]), &wanted.secrets, |it| {
+            let (target, uid, gid, mode) = file(&it.file, &it.name)?;
+            let (secret, name) = (it.id.parse().unwrap_or_default(), it.name.clone());
+            Ok(SecretReference { secret, name, target, uid, gid, mode, version: None })
+        })?;
+    program.configs =
+        merge_list((&shown.configs[..], &program.configs[..]), &wanted.configs, |it| {
+            let (target, uid, gid, mode) = file(&it.file, &it.name)?;
+            let (config, name) = (it.id.parse().unwrap_or_default(), it.name.clone());
+            Ok(ConfigReference { config, name, target, uid, gid, mode, version: None })
+        })?;
     Ok(())
 }
 
@@ -157,16 +159,16 @@ fn environment(
 }
 
 /// Path, owner, group and permissions of a secret's or config's file. Root owns it by default.
-type Place = (String, Option<u32>, Option<u32>, u32);
+type FileSettings = (String, Option<u32>, Option<u32>, u32);
 
-fn file(file: &File, name: &str) -> Result<Place, Error> {
+fn file(file: &File, name: &str) -> Result<FileSettings, Error> {
     let id = |text: &str| match text {
         "" | "0" => Ok(None),
         text => text.parse().map(Some).map_err(|_text| {
             Error::invalid(format!("{name}: \"{text}\" is not the number of a user or group"))
         }),
     };
-    let target = filled(&file.name).unwrap_or_else(|| name.to_owned());
+    let target = non_empty(&file.name).unwrap_or_else(|| name.to_owned());
     Ok((target, id(&file.uid)?, id(&file.gid)?, file.mode))
 }
 
@@ -183,7 +185,7 @@ fn isolate(
     if wanted.privileges != shown.privileges {
         let Privileges { no_new_privileges, seccomp } = wanted.privileges;
         container.new_privileges = !no_new_privileges;
-        container.seccomp = seccomp.map(filter).transpose()?.flatten();
+        container.seccomp = seccomp.map(seccomp_filter).transpose()?.flatten();
     }
     if wanted.hosts != shown.hosts {
         container.hosts = hosts(&wanted.hosts)?;
@@ -214,7 +216,7 @@ fn isolate(
 }
 
 /// The filter of system calls; `None` for the default one.
-fn filter(wanted: Seccomp) -> Result<Option<container::Seccomp>, Error> {
+fn seccomp_filter(wanted: Seccomp) -> Result<Option<container::Seccomp>, Error> {
     match wanted.mode.as_str() {
         "" | "default" => Ok(None),
         "unconfined" => Ok(Some(container::Seccomp::Unconfined {})),

@@ -7,7 +7,7 @@ use swarm_model::template::written;
 use swarm_model::units::Bytes;
 
 use super::types::{BindOptions, Driver, Mount, TmpfsOptions, VolumeOptions};
-use super::units::filled;
+use super::units::non_empty;
 use crate::error::Error;
 
 fn propagation(propagation: Propagation) -> &'static str {
@@ -19,7 +19,7 @@ fn propagation(propagation: Propagation) -> &'static str {
 }
 
 /// Docker's form of a mount.
-pub(super) fn shown(mount: &mount::Mount) -> Mount {
+pub(super) fn to_docker(mount: &mount::Mount) -> Mount {
     let shown = Mount { target: mount.target.clone(), ..Mount::default() };
     match &mount.source {
         MountSource::Bind(bind) => Mount {
@@ -59,7 +59,7 @@ pub(super) fn shown(mount: &mount::Mount) -> Mount {
 ///
 /// # Errors
 /// When swarm has no such mount.
-pub(crate) fn given(mount: &Mount) -> Result<mount::Mount, Error> {
+pub(crate) fn from_docker(mount: &Mount) -> Result<mount::Mount, Error> {
     let refuse = |reason: String| Error::invalid(format!("mount {}: {reason}", mount.target));
     let source = match mount.kind.as_str() {
         "bind" => MountSource::Bind(bind(mount).map_err(refuse)?),
@@ -81,7 +81,7 @@ pub(crate) fn given(mount: &Mount) -> Result<mount::Mount, Error> {
 
 fn bind(mount: &Mount) -> Result<BindSource, String> {
     let options = mount.bind_options.clone().unwrap_or_default();
-    let propagation = filled(&options.propagation).map(|text| parse_propagation(&text));
+    let propagation = non_empty(&options.propagation).map(|text| parse_propagation(&text));
     Ok(BindSource {
         path: expanded(&mount.source)?,
         read_only: mount.read_only,
@@ -104,7 +104,7 @@ fn volume(mount: &Mount) -> Result<VolumeSource, String> {
         name: mount.source.clone(),
         read_only: mount.read_only,
         no_copy: options.no_copy,
-        subpath: filled(&options.subpath),
+        subpath: non_empty(&options.subpath),
         labels: options.labels,
         ..VolumeSource::default()
     })

@@ -14,7 +14,7 @@ use swarm_model::share::Share;
 use swarm_model::update::{FailureAction, Order};
 
 use super::{Client, ServiceSpec, changed, empty};
-use crate::body::{Given, parse};
+use crate::body::{Parsed, parse};
 use crate::error::Error;
 use crate::version::{NEWEST, Version};
 
@@ -47,7 +47,7 @@ fn sent(
     body: &str,
     version: Version,
 ) -> Result<(service::ServiceSpec, Vec<String>), Error> {
-    let Given { value, warnings } = parse::<ServiceSpec>(body.as_bytes())?;
+    let Parsed { value, warnings } = parse::<ServiceSpec>(body.as_bytes())?;
     let mut client = client(version, warnings);
     let spec = changed(before, value, &mut client)?;
     Ok((spec, client.warnings))

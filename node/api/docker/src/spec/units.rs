@@ -26,6 +26,6 @@ pub(crate) fn milli_cpus(nano: u64) -> u64 {
 }
 
 /// The text, if there is one.
-pub(crate) fn filled(text: &str) -> Option<String> {
+pub(crate) fn non_empty(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
 }

@@ -81,7 +81,7 @@ pub(crate) fn labels(entry: &ContainerEntry) -> BTreeMap<String, String> {
 }
 
 /// A setting as the client has written it.
-pub(super) fn note(entry: &ContainerEntry, key: &str) -> Option<Value> {
+pub(super) fn annotation(entry: &ContainerEntry, key: &str) -> Option<Value> {
     serde_json::from_str(entry.task_template.standalone()?.annotations.get(key)?).ok()
 }
 
@@ -89,7 +89,7 @@ pub(super) fn note(entry: &ContainerEntry, key: &str) -> Option<Value> {
 pub(crate) fn image(entry: &ContainerEntry) -> (String, String) {
     let pinned = container(entry).image;
     let (name, id) = pinned.split_once('@').unwrap_or((&pinned, ""));
-    let given = note(entry, "Config.Image");
+    let given = annotation(entry, "Config.Image");
     (given.as_ref().and_then(Value::as_str).unwrap_or(name).to_owned(), id.to_owned())
 }
 
@@ -143,7 +143,8 @@ pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
 }
 
 pub(super) fn network_mode(entry: &ContainerEntry) -> Value {
-    note(entry, "HostConfig.NetworkMode").unwrap_or_else(|| json!(networks(entry).keys().next()))
+    annotation(entry, "HostConfig.NetworkMode")
+        .unwrap_or_else(|| json!(networks(entry).keys().next()))
 }
 
 pub(super) fn mount(mount: &Mount) -> Value {
@@ -165,7 +166,7 @@ pub(super) fn mount(mount: &Mount) -> Value {
 }
 
 /// The form for lists.
-pub(crate) fn short(entry: &ContainerEntry, now: Timestamp) -> Value {
+pub(crate) fn to_docker(entry: &ContainerEntry, now: Timestamp) -> Value {
     let (container, (image, image_id)) = (container(entry), image(entry));
     let port = |port: &Port| {
         json!({

@@ -178,7 +178,7 @@ fn container(template: &TaskTemplate) -> ContainerSpec {
             true => String::new(),
             false => stop_signal.to_string(),
         },
-        mounts: program.mounts.iter().map(mounts::shown).collect(),
+        mounts: program.mounts.iter().map(mounts::to_docker).collect(),
         stop_grace_period: Some(nanos(template.stop_grace_ms)),
         healthcheck: template.health.as_ref().and_then(healthcheck),
         secrets: secrets(program),

@@ -6,7 +6,7 @@ use serde_json::json;
 use swarm_model::runtime::Signal;
 use swarm_node::api::types::{ContainerEnd, ContainerEntry};
 
-use super::given::grace_ms;
+use super::template::grace_ms;
 use super::{find, missing, route, running};
 use crate::call::Call;
 use crate::error::Error;

@@ -18,12 +18,12 @@ use swarm_model::units::{Bytes, MilliCpu};
 use swarm_model::update::{FailureAction, Order, UpdatePolicy};
 
 use super::container;
-use super::renewed::renewed;
+use super::merge::merge_list;
 use super::types::{
     Attachment, Mode, Placement, Port, Replicated, ReplicatedJob, Resources, RestartPolicy,
     ServiceSpec, TaskSpec, UpdateConfig,
 };
-use super::units::{filled, milli_cpus, millis};
+use super::units::{milli_cpus, millis, non_empty};
 use crate::error::Error;
 use crate::version::Version;
 
@@ -97,13 +97,13 @@ pub(crate) fn changed(
         }
     }
     if wanted.endpoint_spec.mode != shown.endpoint_spec.mode {
-        let mode = filled(&wanted.endpoint_spec.mode).map(|it| it.parse::<EndpointMode>());
+        let mode = non_empty(&wanted.endpoint_spec.mode).map(|it| it.parse::<EndpointMode>());
         spec.endpoint.mode = mode.transpose().map_err(invalid)?.unwrap_or_default();
     }
     if wanted.endpoint_spec.ports != shown.endpoint_spec.ports {
-        let have = (&shown.endpoint_spec.ports[..], &before.task_template.ports[..]);
+        let current = (&shown.endpoint_spec.ports[..], &before.task_template.ports[..]);
         let new = |port: &Port| published(port, &mut client.warnings);
-        spec.task_template.ports = renewed(have, &wanted.endpoint_spec.ports, new)?;
+        spec.task_template.ports = merge_list(current, &wanted.endpoint_spec.ports, new)?;
     }
     let mut template = wanted.task_template;
     template.networks.extend(wanted.networks);
@@ -143,12 +143,12 @@ fn update(
         policy.monitor_ms = monitor.unwrap_or(UpdatePolicy::default().monitor_ms);
     }
     if wanted.failure_action != shown.failure_action {
-        let action = filled(&wanted.failure_action).map(|it| it.parse::<FailureAction>());
+        let action = non_empty(&wanted.failure_action).map(|it| it.parse::<FailureAction>());
         let action = action.transpose();
         policy.failure_action = action.map_err(invalid)?;
     }
     if wanted.order != shown.order {
-        let order = filled(&wanted.order).map(|it| it.parse::<Order>()).transpose();
+        let order = non_empty(&wanted.order).map(|it| it.parse::<Order>()).transpose();
         policy.order = order.map_err(invalid)?;
     }
     if (wanted.max_failure_ratio - shown.max_failure_ratio).abs() > f64::EPSILON {
@@ -162,8 +162,8 @@ fn update(
 
 /// A published port. Nodes choose free ports on their own, so these are only open on the nodes of the tasks.
 fn published(wanted: &Port, warnings: &mut Vec<String>) -> Result<port::Port, Error> {
-    let protocol = filled(&wanted.protocol).unwrap_or_else(|| "tcp".to_owned());
-    let mode = filled(&wanted.publish_mode).unwrap_or_else(|| "ingress".to_owned());
+    let protocol = non_empty(&wanted.protocol).unwrap_or_else(|| "tcp".to_owned());
+    let mode = non_empty(&wanted.publish_mode).unwrap_or_else(|| "ingress".to_owned());
     let mut port = serde_json::from_value::<port::Port>(json!({
         "Protocol": protocol,
         "TargetPort": wanted.target_port,
@@ -197,7 +197,7 @@ fn change_template(
     }
     if wanted.restart_policy != shown.restart_policy {
         let RestartPolicy { condition, delay, max_attempts, window } = wanted.restart_policy;
-        let condition = filled(&condition).map(|it| it.parse::<RestartCondition>()).transpose();
+        let condition = non_empty(&condition).map(|it| it.parse::<RestartCondition>()).transpose();
         let condition = condition.map_err(invalid)?;
         let policy = &mut template.restart_policy;
         policy.condition = condition.unwrap_or_default();
@@ -240,28 +240,28 @@ fn join(
     Ok(())
 }
 
-fn change_resources(have: &mut ResourceRequirements, shown: &Resources, wanted: &Resources) {
-    let (limits, least) = (&wanted.limits, &wanted.reservations);
+fn change_resources(current: &mut ResourceRequirements, shown: &Resources, wanted: &Resources) {
+    let (limits, reservations) = (&wanted.limits, &wanted.reservations);
     if limits.nano_cpus != shown.limits.nano_cpus {
         let cpu = MilliCpu(milli_cpus(limits.nano_cpus));
-        have.limits.cpu = (cpu.0 > 0).then_some(cpu);
+        current.limits.cpu = (cpu.0 > 0).then_some(cpu);
     }
-    have.limits.memory = (limits.memory_bytes > 0).then_some(Bytes(limits.memory_bytes));
-    have.limits.pids = u64::try_from(limits.pids).ok().filter(|pids| *pids > 0);
-    if least.nano_cpus != shown.reservations.nano_cpus {
-        have.reservations.cpu = MilliCpu(milli_cpus(least.nano_cpus));
+    current.limits.memory = (limits.memory_bytes > 0).then_some(Bytes(limits.memory_bytes));
+    current.limits.pids = u64::try_from(limits.pids).ok().filter(|pids| *pids > 0);
+    if reservations.nano_cpus != shown.reservations.nano_cpus {
+        current.reservations.cpu = MilliCpu(milli_cpus(reservations.nano_cpus));
     }
-    have.reservations.memory = Bytes(least.memory_bytes);
-    let generic = least.generic_resources.iter().map(|it| &it.discrete_resource_spec);
-    have.reservations.generic = generic.map(|it| (it.kind.clone(), it.value)).collect();
+    current.reservations.memory = Bytes(reservations.memory_bytes);
+    let generic = reservations.generic_resources.iter().map(|it| &it.discrete_resource_spec);
+    current.reservations.generic = generic.map(|it| (it.kind.clone(), it.value)).collect();
 }
 
 /// Changes where tasks run. Goals that Docker does not have stay.
 fn place(template: &mut TaskTemplate, shown: &Placement, wanted: &Placement) -> Result<(), Error> {
     let placement = &mut template.placement;
     let parse = |rule: &String| rule.parse::<Constraint>().map_err(invalid);
-    let have = (&shown.constraints[..], &placement.constraints[..]);
-    placement.constraints = renewed(have, &wanted.constraints, parse)?;
+    let current = (&shown.constraints[..], &placement.constraints[..]);
+    placement.constraints = merge_list(current, &wanted.constraints, parse)?;
     if wanted.preferences != shown.preferences {
         let spreads = wanted.preferences.iter().map(|goal| &goal.spread.spread_descriptor);
         let spreads = spreads.map(|by| format!("spread={by}").parse::<Goal>().map_err(invalid));

@@ -18,7 +18,7 @@ use super::host;
 use super::request::Request;
 use crate::error::Error;
 use crate::spec::types::Healthcheck;
-use crate::spec::{check, filled, millis};
+use crate::spec::{health_probe, millis, non_empty};
 
 /// Docker's default interval of health checks.
 const INTERVAL_MS: u64 = 30_000;
@@ -27,7 +27,7 @@ const INTERVAL_MS: u64 = 30_000;
 ///
 /// # Errors
 /// When a value is invalid, or cannot be honoured without a risk.
-pub(super) fn template(
+pub(super) fn from_request(
     request: &Request,
     image: &ImageDetails,
     warnings: &mut Vec<String>,
@@ -39,14 +39,14 @@ pub(super) fn template(
     let program = Program {
         command,
         env: environment(&config.env, &request.env, warnings),
-        user: filled(&request.user).or_else(|| filled(&config.user)),
+        user: non_empty(&request.user).or_else(|| non_empty(&config.user)),
         groups: host.group_add.clone(),
-        workdir: filled(&request.working_dir).or_else(|| filled(&config.working_dir)),
-        hostname: filled(&request.hostname).map(|name| literal(&name)),
+        workdir: non_empty(&request.working_dir).or_else(|| non_empty(&config.working_dir)),
+        hostname: non_empty(&request.hostname).map(|name| literal(&name)),
         ..Program::default()
     };
     let wanted = health(request, image);
-    let (mut health, no_healthcheck) = check(wanted.as_ref(), warnings)?;
+    let (mut health, no_healthcheck) = health_probe(wanted.as_ref(), warnings)?;
     if let Some((probe, wanted)) = health.as_mut().zip(wanted) {
         // Only services need an interval that is as long as the time limit.
         let interval = if wanted.interval > 0 { millis(wanted.interval) } else { INTERVAL_MS };
@@ -67,7 +67,7 @@ pub(super) fn template(
         ..ContainerSpec::default()
     };
     host::isolate(&mut container, host, warnings)?;
-    let signal = filled(&request.stop_signal).or_else(|| config.stop_signal.clone());
+    let signal = non_empty(&request.stop_signal).or_else(|| config.stop_signal.clone());
     let signal = signal.map(|signal| signal.parse::<Signal>()).transpose();
     let mut template = TaskTemplate {
         runtime: RuntimeSpec::Container(Box::new(container)),
@@ -156,7 +156,7 @@ fn health(request: &Request, image: &ImageDetails) -> Option<Healthcheck> {
 fn standalone(request: &Request, exposed: &BTreeSet<String>) -> StandaloneSpec {
     let host = &request.host_config;
     let exposed: BTreeMap<_, _> = exposed.iter().map(|port| (port, json!({}))).collect();
-    let notes = [
+    let annotations = [
         ("Config.Image", json!(request.image)),
         ("Config.ExposedPorts", json!(exposed)),
         ("Config.AttachStdin", json!(request.attach_stdin)),
@@ -176,7 +176,7 @@ fn standalone(request: &Request, exposed: &BTreeSet<String>) -> StandaloneSpec {
         ),
         (host::RESTART_NAME, json!(host.restart_policy.name)),
     ];
-    let notes = notes.into_iter().filter(|(_, value)| {
+    let annotations = annotations.into_iter().filter(|(_, value)| {
         crate::body::is_set(value) || value.as_object().is_some_and(|it| !it.is_empty())
     });
     StandaloneSpec {
@@ -186,7 +186,7 @@ fn standalone(request: &Request, exposed: &BTreeSet<String>) -> StandaloneSpec {
             (true, true) => Input::Once,
         },
         auto_remove: host.auto_remove,
-        annotations: notes.map(|(key, value)| (key.to_owned(), value.to_string())).collect(),
+        annotations: annotations.map(|(key, value)| (key.to_owned(), value.to_string())).collect(),
         ..StandaloneSpec::default()
     }
 }
