@@ -1,4 +1,4 @@
-//! JSON bodies of requests, and the fields in them that have no effect.
+//! Parses JSON request bodies, and warns about fields that have no effect.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const BODY_MAX: usize = 2 << 20;
 /// Time limit for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why some fields have no effect, by the end of their paths.
+/// The reasons why fields have no effect, by the suffix of the field's path.
 const REASONS: [(&str, &str); 8] = [
     ("LogDriver", "each node keeps the output of its tasks, and `service logs` shows it"),
     ("DriverOpts", "networks have no options, and are always encrypted"),
@@ -28,7 +28,7 @@ const REASONS: [(&str, &str); 8] = [
     ("SwapBytes", "only memory, processors and processes are limited"),
 ];
 
-/// A body, with a warning for each field that has a value but no effect.
+/// A parsed body, with a warning for each field that is set but has no effect.
 #[derive(Debug)]
 pub(crate) struct Parsed<T> {
     pub(crate) value: T,
@@ -38,11 +38,11 @@ pub(crate) struct Parsed<T> {
 /// Reads a body.
 ///
 /// # Errors
-/// When it is too large, incomplete, or not what the request needs.
+/// When the body is too large, is incomplete, or does not deserialize to `T`.
 pub(crate) async fn read<T: DeserializeOwned>(body: Body) -> Result<Parsed<T>, Error> {
     let whole = timeout(BODY_TIMEOUT, collect_body(body)).await;
-    let whole = whole.map_err(|_elapsed| Error::invalid("the body did not arrive in time"))?;
-    let whole = whole.map_err(|error| Error::invalid(format!("the body: {error}")))?;
+    let whole = whole.map_err(|_elapsed| Error::invalid("the request body timed out"))?;
+    let whole = whole.map_err(|error| Error::invalid(format!("invalid request body: {error}")))?;
     parse(&whole)
 }
 
@@ -58,13 +58,14 @@ async fn collect_body(mut body: Body) -> Result<Vec<u8>, String> {
     Ok(whole)
 }
 
-/// Reads the JSON of a body. An empty one is an object without fields.
+/// Parses a JSON body. An empty body counts as `{}`.
 ///
 /// # Errors
-/// When it is not what the request needs.
+/// When the body does not deserialize to `T`.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Parsed<T>, Error> {
     let body = if body.is_empty() { b"{}" } else { body };
-    let invalid = |error: serde_json::Error| Error::invalid(format!("the body: {error}"));
+    let invalid =
+        |error: serde_json::Error| Error::invalid(format!("invalid request body: {error}"));
     let mut whole: Value = serde_json::from_slice(body).map_err(invalid)?;
     drop_nulls(&mut whole);
     let mut warnings = Vec::new();
@@ -82,7 +83,7 @@ fn warning(path: &str) -> String {
     format!("{path} has no effect: {reason}")
 }
 
-/// Removes fields without a value, which mean the same as missing ones.
+/// Removes null fields, which mean the same as missing ones.
 fn drop_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {

@@ -61,7 +61,7 @@ pub(crate) async fn build(call: &mut Call) -> Result<Reply, Error> {
     Ok(reply::stream("application/json", stream::iter(warnings).chain(lines)))
 }
 
-/// Removes the cache of builds. As with `swarm image prune`, images without a name are removed, too.
+/// Removes the build cache. Like `swarm image prune`, it also removes untagged images.
 ///
 /// # Errors
 /// When the node refuses.
@@ -70,7 +70,7 @@ pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
     reply::ok(&json!({ "CachesDeleted": [], "SpaceReclaimed": removed.space_reclaimed }))
 }
 
-/// The refusal of BuildKit. buildx gets it when it looks for the container in which it would start one by itself.
+/// The error for clients that ask for BuildKit. buildx also gets it when it inspects its builder container.
 pub(crate) fn no_buildkit() -> Error {
     Error::unsupported("BuildKit", ": set DOCKER_BUILDKIT=0, or use `swarm image build`")
 }
@@ -80,7 +80,7 @@ fn options(query: &Query) -> Result<BuildOptions, Error> {
         return Err(no_buildkit());
     }
     if query.text("remote").is_some() {
-        return Err(Error::unsupported("a context at an address", ": clone or download it first"));
+        return Err(Error::unsupported("a remote build context", ": clone or download it first"));
     }
     let no_network = match query.text("networkmode") {
         None | Some("default" | "host" | "bridge") => false,
@@ -120,7 +120,7 @@ fn options(query: &Query) -> Result<BuildOptions, Error> {
     })
 }
 
-/// A parameter that is JSON.
+/// Parses a query parameter that contains JSON.
 fn document<T: DeserializeOwned + Default>(query: &Query, name: &str) -> Result<T, Error> {
     let parsed = serde_json::from_str::<Option<T>>(query.text(name).unwrap_or("null"));
     parsed
@@ -132,11 +132,11 @@ fn line(message: Value) -> Result<Bytes, BodyError> {
     Ok(format!("{message}\r\n").into())
 }
 
-/// Translates the lines of the native API. Clients look for the words of Docker's old builder.
+/// Translates native build events into the messages of Docker's legacy builder, whose wording clients rely on.
 struct Writer {
     tags: Vec<String>,
     is_quiet: bool,
-    /// The start of a line whose end has not arrived.
+    /// An incomplete line from the previous chunk.
     rest: Vec<u8>,
     /// The first command that has failed, and its exit code.
     exited: Option<(String, i32)>,

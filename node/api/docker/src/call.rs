@@ -1,4 +1,4 @@
-//! A request, without the version in its path.
+//! An incoming request, split into API version, path, query and body.
 
 use http::{Method, Request};
 use http_body_util::BodyExt as _;
@@ -15,22 +15,22 @@ use super::node::Node;
 use super::query::Query;
 use super::version::{NEWEST, Version};
 
-/// A request.
+/// A request to Docker's API.
 #[derive(Debug)]
 pub(crate) struct Call {
-    /// The node that answers.
+    /// The client for this node's native API.
     pub(crate) node: Node,
     pub(crate) method: Method,
-    /// The parts of the path behind the version.
+    /// The path segments after the version.
     pub(crate) path: Vec<String>,
     pub(crate) query: Query,
-    /// The version of the client.
+    /// The API version of the client.
     pub(crate) version: Version,
-    /// The programs that clients run in containers.
+    /// The exec instances of this node.
     pub(crate) execs: Execs,
-    /// The connection, if the client asks to use it for something else than HTTP.
+    /// The connection upgrade, if the client asks for one.
     pub(crate) upgrade: Option<OnUpgrade>,
-    /// `None` once it was taken.
+    /// `None` after [`Call::take_body`].
     body: Option<Incoming>,
 }
 
@@ -38,7 +38,7 @@ impl Call {
     /// Reads the head of a request.
     ///
     /// # Errors
-    /// When its version is not served.
+    /// When the API version is not supported.
     pub(crate) fn new(
         native: Native,
         execs: Execs,
@@ -66,7 +66,7 @@ impl Call {
     /// Reads the body.
     ///
     /// # Errors
-    /// When it is not what the request needs.
+    /// When the body does not deserialize to `T`.
     pub(crate) async fn body<T: DeserializeOwned>(&mut self) -> Result<Parsed<T>, Error> {
         body::read(self.take_body()).await
     }

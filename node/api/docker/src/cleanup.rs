@@ -22,7 +22,7 @@ use super::{images, volumes};
 /// The first version that prunes only anonymous volumes by default.
 const KEEPS_NAMED_VOLUMES: Version = Version(1, 42);
 
-/// Lists what takes space on this node. Only the sizes of images are known.
+/// Reports the disk usage of this node. Only the sizes of images are known.
 pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
     let images: Vec<ImageEntry> = call.node.get("/v1/images", &[]).await?;
     let containers: Vec<ContainerEntry> = call.node.get("/v1/containers", &[]).await?;
@@ -52,7 +52,7 @@ pub(crate) async fn usage(call: &Call) -> Result<Reply, Error> {
     }))
 }
 
-/// Removes the objects of a kind that are `wanted`, meet the filters and are not used. Returns their names.
+/// Removes the unused objects of a kind that are `wanted` and match the filters. Returns their names.
 async fn prune(
     call: &Call,
     kind: &str,

@@ -1,21 +1,21 @@
-//! The keys with which a user leaves a terminal without ending its program. Pure.
+//! Detach keys: the key sequence that leaves a terminal without ending its program. Pure.
 
 use super::error::Error;
 
-/// Finds the keys in a terminal's input.
+/// Detects the detach sequence in a terminal's input.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct DetachKeys {
-    /// Empty if the input is never examined.
+    /// The sequence; empty if detaching is disabled.
     keys: Vec<u8>,
-    /// How many of them the input ends with. They are held back.
+    /// The length of the partial match at the end of the input so far. These keys are held back.
     matched: usize,
 }
 
 impl DetachKeys {
-    /// Reads a list like `ctrl-p,ctrl-q`, which is the default.
+    /// Parses a list like `ctrl-p,ctrl-q`, which is the default.
     ///
     /// # Errors
-    /// When a key is neither one character nor `ctrl-` and one.
+    /// When a key is neither a single character nor `ctrl-` followed by one.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let key = |key: &str| match (key.as_bytes(), key.strip_prefix("ctrl-").map(str::as_bytes)) {
             ([plain], _) => Ok(*plain),
@@ -26,7 +26,7 @@ impl DetachKeys {
         Ok(Self { keys: keys.collect::<Result<_, _>>()?, matched: 0 })
     }
 
-    /// The part of `input` that is for the program, and whether the user has left.
+    /// Returns the input to forward to the program, and whether the user has detached.
     pub(crate) fn pass(&mut self, input: &[u8]) -> (Vec<u8>, bool) {
         if self.keys.is_empty() {
             return (input.to_vec(), false);

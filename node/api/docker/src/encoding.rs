@@ -9,14 +9,14 @@ pub(crate) fn encode(text: &str) -> String {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
             out.push(char::from(byte));
         } else {
-            // Writing to a text cannot fail.
+            // Writing to a `String` cannot fail.
             let _written = write!(out, "%{byte:02X}");
         }
     }
     out
 }
 
-/// Decodes a part of a path. In a query, a plus sign is a blank: see [`decode_query`].
+/// Decodes a path segment. Unlike [`decode_query`], it leaves `+` as it is.
 pub(crate) fn decode(text: &str) -> String {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -37,7 +37,7 @@ pub(crate) fn decode(text: &str) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// Decodes a part of a query.
+/// Decodes a name or value of a query, where `+` is a space.
 pub(crate) fn decode_query(text: &str) -> String {
     decode(&text.replace('+', " "))
 }

@@ -1,9 +1,9 @@
-//! Refusals, with the statuses and the body of Docker's API.
+//! Errors, with the status codes and messages of Docker's API.
 
 use http::StatusCode;
 use swarm_node::api::types::ErrorBody;
 
-/// A refused request.
+/// A failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Error {
     pub(crate) status: StatusCode,
@@ -17,7 +17,7 @@ impl Error {
         Self { status, message: message.into(), code: String::new() }
     }
 
-    /// The request is invalid, or asks for something that does not exist here.
+    /// The request is invalid.
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
@@ -32,20 +32,20 @@ impl Error {
         Self::new(StatusCode::CONFLICT, message)
     }
 
-    /// Docker has this request, and swarm has not. Clients that try several kinds of objects look for the words
-    /// "not supported".
+    /// A feature of Docker that swarm lacks. `hint` is empty, or begins with `: `. Clients that try several kinds
+    /// of objects match on "not supported".
     pub(crate) fn unsupported(what: &str, hint: &str) -> Self {
         Self::new(StatusCode::NOT_IMPLEMENTED, format!("{what} is not supported by swarm{hint}"))
     }
 
-    /// An answer of the node that cannot be read.
+    /// An internal failure, such as an unreadable response of the native API.
     pub(crate) fn internal(message: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
 
-    /// A refusal of the native API.
+    /// An error response of the native API.
     pub(crate) fn native(status: StatusCode, ErrorBody { message, code }: ErrorBody) -> Self {
-        // Clients look for these words before they read the object again.
+        // Clients match on this phrase to read the object again and retry.
         let message = match code.as_str() {
             "version_conflict" => format!("update out of sequence: {message}"),
             _ => message,

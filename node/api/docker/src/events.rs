@@ -1,4 +1,4 @@
-//! `/events`: the changes of the cluster's objects, and what happens to this node's standalone containers.
+//! `/events`: changes to the cluster's objects and to this node's standalone containers.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ struct Event {
     attributes: Attributes,
 }
 
-/// Docker's events for a native one, as node `here` has them.
+/// Translates a native event. Container events are dropped unless the container is on the node `here`.
 fn translate(event: &EventEntry, here: &str) -> Vec<Event> {
     let attribute = |name: &str| event.attributes.get(name).cloned();
     let made = |kind: &str, action: &str, id: &str, name: &str| Event {
@@ -118,7 +118,7 @@ impl Event {
             "timeNano": millis.saturating_mul(1_000_000),
         });
         if self.kind == "container" {
-            // Earlier versions have only these.
+            // Older API versions have only these fields.
             (shown["status"], shown["id"], shown["from"]) =
                 (json!(self.action), json!(self.id), json!(self.attributes.get("image")));
         }
@@ -131,7 +131,7 @@ struct EventStream {
     node: Node,
     here: String,
     filters: Filters,
-    /// The labels of containers, which their events have even after their removal.
+    /// Labels by container id. They are cached because events need them after the container is removed.
     labels: BTreeMap<String, Attributes>,
 }
 

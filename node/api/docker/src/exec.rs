@@ -1,7 +1,6 @@
-//! `/containers/{id}/exec` and `/exec`: further programs in a running container.
+//! `/containers/{id}/exec` and `/exec`: runs additional programs in a running container.
 //!
-//! Docker's clients describe the program first, then start it on an upgraded connection, and finally ask for its
-//! exit code.
+//! A client creates an exec instance, starts it on an upgraded connection, and then inspects it for the exit code.
 
 use futures::{FutureExt as _, StreamExt as _};
 use http::StatusCode;
@@ -19,7 +18,7 @@ use super::execs::{Config, Exec};
 use super::reply::{self, Reply};
 use super::session::{self, InputRelay, Streams};
 
-/// Describes a program for a container that runs.
+/// Creates an exec instance for a running container.
 pub(crate) async fn create(call: &mut Call, container: &str) -> Result<Reply, Error> {
     let config = call.body::<Config>().await?.value;
     let entry = containers::find(&call.node, container).await?;
@@ -75,16 +74,16 @@ pub(crate) fn resize(call: &Call, id: &str) -> Result<Reply, Error> {
     Ok(reply::empty(StatusCode::OK))
 }
 
-/// How a client starts a program.
+/// The body of `POST /exec/{id}/start`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Start {
     detach: bool,
-    /// Whether it wants the output without frames.
+    /// Whether the client wants raw output without frames.
     tty: bool,
 }
 
-/// Starts a program, and connects it with the client.
+/// Starts an exec instance, and attaches the client to it.
 pub(crate) async fn start(call: &mut Call, id: &str) -> Result<Reply, Error> {
     let Start { detach, tty } = call.body().await?.value;
     let (was_started, task, config, sizes) = call.execs.with(id, |exec| {
@@ -104,7 +103,7 @@ pub(crate) async fn start(call: &mut Call, id: &str) -> Result<Reply, Error> {
     };
     let spec = ExecSpec {
         command: config.cmd,
-        // A name alone is a variable that the client does not have either.
+        // A name without `=` is a variable that is unset on the client.
         env: config.env.into_iter().filter(|text| text.contains('=')).collect(),
         user: Some(config.user).filter(|user| !user.is_empty()),
         work_dir: Some(config.working_dir).filter(|dir| !dir.is_empty()),

@@ -1,7 +1,7 @@
-//! The programs that clients have described for running containers.
+//! The table of exec instances.
 //!
-//! This is the only state of the translator. Docker's API spreads one session over several requests, which an id
-//! connects. The ids end with the daemon, like the programs.
+//! This is the only state of the translator. Docker's API spreads one session over several requests that share an
+//! id. The ids are lost when the daemon exits, which also ends the programs.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,10 +13,10 @@ use tokio::sync::watch;
 
 use super::error::Error;
 
-/// Maximum number of programs that are known. It exceeds the number of sessions of a node.
+/// Maximum number of exec instances. It is higher than a node's limit for sessions.
 const EXECS_MAX: usize = 1024;
 
-/// What clients send.
+/// The body of `POST /containers/{id}/exec`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Config {
@@ -33,7 +33,7 @@ pub(crate) struct Config {
     pub(crate) working_dir: String,
 }
 
-/// A program.
+/// An exec instance.
 #[derive(Debug)]
 pub(crate) struct Exec {
     pub(crate) container: String,
@@ -41,24 +41,24 @@ pub(crate) struct Exec {
     pub(crate) config: Config,
     /// The size of the client's terminal.
     pub(crate) size: watch::Sender<Size>,
-    /// `None` until it has ended.
+    /// `None` until the program has exited.
     pub(crate) exit_code: Option<u8>,
     pub(crate) is_started: bool,
 }
 
 impl Exec {
-    /// Whether its session lasts. The session holds the other end of `size`.
+    /// Whether the session is still open. The session holds the receiver of `size`.
     pub(crate) fn is_running(&self) -> bool {
         self.exit_code.is_none() && !self.size.is_closed()
     }
 }
 
-/// The programs with their ids, the oldest first.
+/// The exec instances with their ids, oldest first.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Execs(Arc<Mutex<VecDeque<(String, Exec)>>>);
 
 impl Execs {
-    /// Adds a program, and returns its id. The oldest one that does not run may be forgotten.
+    /// Adds an instance, and returns its id. A full table evicts the oldest instance that is not running.
     pub(crate) fn add(&self, exec: Exec) -> String {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= EXECS_MAX {
@@ -70,10 +70,10 @@ impl Execs {
         id
     }
 
-    /// Reads or changes a program.
+    /// Calls `change` with the instance `id`.
     ///
     /// # Errors
-    /// When there is none with this id.
+    /// When no instance has this id.
     pub(crate) fn with<T>(
         &self,
         id: &str,

@@ -1,4 +1,4 @@
-//! Filters of lists. The native API understands most of them; the others are applied here.
+//! The `filters` parameter of lists. The native API evaluates most filters, and this crate applies the rest.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ impl Filters {
     /// Reads the parameter `filters`.
     ///
     /// # Errors
-    /// When it is not a filter.
+    /// When the parameter is not a JSON object of filters.
     pub(crate) fn of(query: &Query) -> Result<Self, Error> {
         let text = query.text("filters").unwrap_or("{}");
         let read: BTreeMap<String, Values> = serde_json::from_str(text)
@@ -40,25 +40,25 @@ impl Filters {
         Ok(Self(read.into_iter().map(|(key, given)| (key, values(given))).collect()))
     }
 
-    /// One value of a key.
+    /// A filter with one key and one value.
     pub(crate) fn one(key: &str, value: &str) -> Self {
         Self([(key.to_owned(), vec![value.to_owned()])].into())
     }
 
-    /// Takes the values of a key out.
+    /// Removes a key, and returns its values.
     pub(crate) fn take(&mut self, key: &str) -> Vec<String> {
         self.0.remove(key).unwrap_or_default()
     }
 
-    /// Whether `value` is one of `wanted`, or nothing is wanted.
+    /// Whether `wanted` contains `value` or is empty.
     pub(crate) fn admits(wanted: &[String], value: &str) -> bool {
         wanted.is_empty() || wanted.iter().any(|wanted| wanted == value)
     }
 
-    /// Refuses other keys than `known`.
+    /// Checks that all keys are in `known`.
     ///
     /// # Errors
-    /// The first other key.
+    /// When a key is unknown.
     pub(crate) fn allow(&self, known: &[&str]) -> Result<(), Error> {
         let other = self.0.keys().find(|key| !known.contains(&key.as_str()));
         other.map_or(Ok(()), |key| {
@@ -66,7 +66,7 @@ impl Filters {
         })
     }
 
-    /// Whether an object `matches` a value of every key, and all labels.
+    /// Whether an object passes the filters. All label values must match; for other keys, one value is enough.
     pub(crate) fn all(&self, matches: &dyn Fn(&str, &str) -> bool) -> bool {
         self.0.iter().all(|(key, values)| match key.starts_with("label") {
             true => values.iter().all(|value| matches(key, value)),
@@ -82,7 +82,7 @@ impl Filters {
         }
     }
 
-    /// The form of the native API.
+    /// The JSON that the native API expects.
     pub(crate) fn to_text(&self) -> String {
         let values = |values: &Vec<String>| Value::from(values.clone());
         let fields = self.0.iter().map(|(key, given)| (key.clone(), values(given)));

@@ -1,4 +1,4 @@
-//! `/images`: the images of this node. `transfers` moves them.
+//! `/images`: lists, inspects, tags and removes the images of this node. Pull and push are in `transfers`.
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
@@ -11,7 +11,7 @@ use super::filters::Filters;
 use super::node::{Node, read};
 use super::reply::{self, Reply};
 
-/// Gives the error about a missing image the words that clients look for before they pull it.
+/// Rewords the error for a missing image, because clients match on Docker's text to start a pull.
 pub(crate) fn missing(name: &str) -> impl Fn(Error) -> Error {
     move |error| match error.is_not_found() {
         true => Error::not_found(format!("No such image: {name}")),
@@ -22,12 +22,12 @@ pub(crate) fn missing(name: &str) -> impl Fn(Error) -> Error {
 /// Reads an image of this node.
 ///
 /// # Errors
-/// When there is none with this name or id.
+/// When no image has this name or id.
 pub(crate) async fn find(node: &Node, name: &str) -> Result<ImageDetails, Error> {
     node.get("/v1/images/inspect", &[("name", name)]).await.map_err(missing(name))
 }
 
-/// The form for lists.
+/// An entry of the image list.
 pub(crate) fn to_docker(image: &ImageEntry) -> Value {
     json!({
         "Id": image.id,
@@ -106,14 +106,14 @@ fn removals(removed: &ImagesRemoved) -> Vec<Value> {
     untagged.chain(removed.deleted.iter().map(|id| json!({ "Deleted": id }))).collect()
 }
 
-/// Removes a name of an image, or the image. One that a container or service needs stays, also with `force`.
+/// Removes a tag or an image. An image that a container or service uses is kept, even with `force`.
 pub(crate) async fn remove(call: &Call, name: &str) -> Result<Reply, Error> {
     let answer =
         call.node.send(Method::DELETE, "/v1/images", &[("name", name)], Bytes::new()).await;
     reply::ok(&removals(&read(answer.map_err(missing(name))?).await?))
 }
 
-/// Removes unused images; by default only those without a name.
+/// Removes unused images; by default only untagged ones.
 pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
     filters.allow(&["dangling"])?;
@@ -125,7 +125,7 @@ pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
     )
 }
 
-/// The name of an image from a repository and the parameter `tag`, in whose place a digest may stand.
+/// Joins a repository and the parameter `tag`, which is a tag or a digest.
 pub(crate) fn tagged(call: &Call, repository: &str) -> String {
     match call.query.text("tag") {
         None => repository.to_owned(),
@@ -134,7 +134,7 @@ pub(crate) fn tagged(call: &Call, repository: &str) -> String {
     }
 }
 
-/// Gives an image a further name.
+/// Adds a tag to an image.
 pub(crate) async fn tag(call: &Call, source: &str) -> Result<Reply, Error> {
     let name = tagged(call, call.query.text("repo").unwrap_or_default());
     let request = TagRequest { source: source.to_owned(), name };

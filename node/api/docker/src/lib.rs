@@ -1,7 +1,8 @@
-//! Docker's Engine API, for the `docker` client and other programs that speak to it.
+//! Docker's Engine API, for the `docker` client and compatible tools.
 //!
-//! Only translates: each request becomes requests of the native API, which has all rules. What only Docker has is
-//! refused or named in a warning. `routes` lists what is supported, and each noun has its own file.
+//! This crate only translates requests into those of the native API, which enforces all rules. Features that swarm
+//! lacks cause an error or a warning. `routes` lists the supported routes, and each kind of object has its own
+//! file.
 
 mod body;
 mod build;

@@ -6,7 +6,7 @@ use futures::{Stream, StreamExt as _};
 use http_body_util::BodyExt as _;
 use swarm_node::api::{Body, BodyError};
 
-/// The stream of what `translate` writes for each line, and finally for the end of the lines, which is `None`.
+/// Calls `translate` for each line of `body`, and with `None` at the end. Returns what it writes, as a stream.
 pub(crate) fn translated(
     body: Body,
     translate: impl FnMut(Option<&[u8]>, &mut BytesMut) + Send + 'static,
@@ -36,7 +36,7 @@ pub(crate) fn translated(
     })
 }
 
-/// The message of a line that is an error.
+/// The message of an error line.
 pub(crate) fn failure(line: &[u8]) -> String {
     let error = serde_json::from_slice::<swarm_node::api::types::ErrorBody>(line);
     error.map_or_else(|error| error.to_string(), |error| error.message)

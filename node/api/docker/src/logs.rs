@@ -1,4 +1,4 @@
-//! Output of tasks in Docker's frames: one byte for the stream, three zero bytes, four for the length, and a line.
+//! Streams logs in Docker's frames: a stream number, three zero bytes, a four-byte length, and one line.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::Stream;
@@ -15,19 +15,19 @@ use super::query::Query;
 use super::reply::{self, Reply};
 use super::version::Version;
 
-/// The first version that has a name of its own for streams with frames.
+/// The first API version with a separate media type for framed streams.
 const WITH_FRAMES: Version = Version(1, 42);
 const FRAMES: &str = "application/vnd.docker.multiplexed-stream";
-/// A stream without a name of its own for frames.
+/// The media type of raw streams, and of framed ones in older versions.
 const RAW: &str = "application/vnd.docker.raw-stream";
 
 /// The number of a stream in its frames.
 pub(crate) const STDOUT: u8 = 1;
 pub(crate) const STDERR: u8 = 2;
-/// The stream of errors of the server. It ends the output.
+/// The stream for server errors. Such a frame ends the output.
 const FAILURE: u8 = 3;
 
-/// Where lines come from.
+/// The source of a log.
 #[derive(Debug)]
 pub(crate) struct Source {
     /// The native route.
@@ -37,7 +37,7 @@ pub(crate) struct Source {
     pub(crate) has_terminal: bool,
 }
 
-/// How a client wants the lines.
+/// The output format that a client has requested.
 #[derive(Debug, Clone, Copy)]
 struct Format {
     service: ServiceId,
@@ -49,7 +49,7 @@ struct Format {
     details: bool,
 }
 
-/// A time in seconds with decimals, or in RFC 3339. 0 is no time.
+/// Converts a query parameter from Unix seconds or RFC 3339 to RFC 3339. `0` counts as unset.
 pub(crate) fn time_parameter(query: &Query, name: &str) -> Result<Option<String>, Error> {
     let Some(text) = query.text(name).filter(|text| *text != "0") else { return Ok(None) };
     let (seconds, decimals) = text.split_once('.').unwrap_or((text, ""));
@@ -98,7 +98,7 @@ pub(crate) async fn stream(call: &Call, source: Source) -> Result<Reply, Error> 
     Ok(reply::stream(kind, pieces(answer.into_body(), form)))
 }
 
-/// Docker's form of the native stream of JSON lines. If lines are missing, it ends with an error.
+/// Translates the native stream of JSON lines. If lines are missing, a framed stream ends with an error.
 fn pieces(body: Body, form: Format) -> impl Stream<Item = Result<Bytes, BodyError>> + Send {
     let mut gaps: Vec<String> = Vec::new();
     translated(body, move |line, out| {

@@ -1,4 +1,4 @@
-//! `/networks`: those of the cluster, and the two that every node has.
+//! `/networks`: the networks of the cluster, and the predefined `bridge`, `host` and `none`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,16 +18,16 @@ use super::node::{Node, path};
 use super::objects::Object;
 use super::reply::{self, Reply};
 
-/// The network of containers that name none. It is a network of the cluster, which its first container creates.
+/// The default network of containers. It is a cluster network, created when a container first needs it.
 pub(crate) const BRIDGE: &str = "bridge";
 /// Names and drivers of the networks that always exist for clients.
 const PREDEFINED: [(&str, &str); 3] = [(BRIDGE, "overlay"), ("host", "host"), ("none", "null")];
-/// How long a removal waits for tasks that are being stopped. Their services are gone already.
+/// How long the removal of a network waits for the tasks of removed services to stop.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What clients send.
+/// The body of `POST /networks/create`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Spec {
@@ -37,7 +37,7 @@ struct Spec {
     internal: bool,
     #[serde(rename = "IPAM")]
     ipam: Ipam,
-    // The other values of these fields are what always happens.
+    // These fields make no difference here, so they are ignored without a warning.
     #[serde(rename = "CheckDuplicate")]
     _check_duplicate: bool,
     #[serde(rename = "Attachable")]
@@ -62,7 +62,7 @@ struct Pool {
     subnet: String,
 }
 
-/// A network with its driver. Fields that never have a value are there, too, because some clients need them.
+/// A network with default values in all other fields, because some clients require them.
 fn with_defaults(id: &str, name: &str, driver: &str) -> Value {
     json!({
         "Id": id,
@@ -142,7 +142,7 @@ pub(crate) async fn inspect(call: &Call, network: &str) -> Result<Reply, Error> 
 /// The id and the name of the network that a container wants to join.
 ///
 /// # Errors
-/// When there is none.
+/// When the network does not exist.
 pub(crate) async fn find(node: &Node, network: &str) -> Result<(ObjectId, String), Error> {
     let network = if network == "default" { BRIDGE } else { network };
     let target = path("networks", network);
@@ -175,7 +175,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         subnets.filter(|subnet| !subnet.is_empty()).partition(|subnet| !subnet.contains(':'));
     let ignored = first.iter().skip(1).chain(&others);
     let ignored =
-        ignored.map(|it| format!("subnet {it} has no effect: a network has one for IPv4"));
+        ignored.map(|it| format!("subnet {it} has no effect: a network has one IPv4 subnet"));
     warnings.extend(ignored);
     let native = json!({
         "Name": spec.name,
@@ -189,8 +189,8 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     reply::json(StatusCode::CREATED, &answer)
 }
 
-/// Removes a network. Docker's client removes those of a stack right after its services, whose tasks still use
-/// them while they are being stopped.
+/// Removes a network, and retries while only stopping tasks use it. `docker stack rm` removes networks right after
+/// their services.
 pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
     let (target, end) = (path("networks", network), Instant::now() + REMOVE_TIMEOUT);
     loop {
@@ -205,7 +205,7 @@ pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
     }
 }
 
-/// Whether a service is in the network.
+/// Whether any service is attached to the network.
 async fn is_used(call: &Call, target: &str) -> Result<bool, Error> {
     let network: Object = call.node.get(target, &[]).await?;
     let services: Vec<ServiceEntry> = call.node.get("/v1/services", &[]).await?;

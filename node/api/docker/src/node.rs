@@ -12,7 +12,7 @@ use swarm_node::api::{Body, Native};
 use super::encoding::encode;
 use super::error::Error;
 
-/// The node that answers.
+/// A client for the native API of this node.
 #[derive(Debug, Clone)]
 pub(crate) struct Node(pub(crate) Native);
 
@@ -25,7 +25,7 @@ pub(crate) fn path(kind: &str, reference: &str) -> String {
 }
 
 impl Node {
-    /// Reads a document.
+    /// Sends a GET request, and parses the JSON response.
     ///
     /// # Errors
     /// When the node refuses.
@@ -38,7 +38,7 @@ impl Node {
         read(answer).await
     }
 
-    /// Sends a document.
+    /// Posts `body` as JSON, and parses the response.
     ///
     /// # Errors
     /// When the node refuses.
@@ -60,7 +60,7 @@ impl Node {
         self.send(Method::DELETE, path, query, Bytes::new()).await.map(drop)
     }
 
-    /// Sends a request; returns the answer if it is a success.
+    /// Sends a request, and returns the response if it is successful.
     ///
     /// # Errors
     /// When the node refuses.
@@ -75,7 +75,7 @@ impl Node {
         self.stream(method, path, query, body).await
     }
 
-    /// The same with a body of any size.
+    /// Like [`Node::send`], with a streaming body.
     ///
     /// # Errors
     /// When the node refuses.
@@ -102,10 +102,10 @@ impl Node {
     }
 }
 
-/// Reads the body of an answer.
+/// Parses the JSON body of a response.
 ///
 /// # Errors
-/// When it has another form.
+/// When the body does not deserialize to `T`.
 pub(crate) async fn read<T: DeserializeOwned>(answer: Response<Body>) -> Result<T, Error> {
     let body = answer.into_body().collect().await;
     let body = body.map_err(|error| Error::internal(error.to_string()))?.to_bytes();

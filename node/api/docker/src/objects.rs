@@ -14,7 +14,7 @@ use super::filters::Filters;
 use super::node::path;
 use super::reply::{self, Reply};
 
-/// A secret or config, and also a network or volume, as the native API shows it.
+/// A secret, config, network or volume in the form of the native API.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Object {
@@ -27,7 +27,7 @@ pub(crate) struct Object {
     pub(crate) status: Value,
 }
 
-/// What clients send.
+/// The body of `create` and `update`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Spec {
@@ -80,20 +80,20 @@ pub(crate) async fn list(call: &Call, kind: &str) -> Result<Reply, Error> {
     reply::ok(&objects.iter().map(to_docker).collect::<Vec<_>>())
 }
 
-/// Shows one of them.
+/// Shows one secret or config.
 pub(crate) async fn inspect(call: &Call, kind: &str, name: &str) -> Result<Reply, Error> {
     let object: Object = call.node.get(&path(kind, name), &[]).await?;
     reply::ok(&to_docker(&object))
 }
 
-/// Stores one.
+/// Creates a secret or config.
 pub(crate) async fn create(call: &mut Call, kind: &str) -> Result<Reply, Error> {
     let spec = call.body::<Spec>().await?.value.into_native()?;
     let done: Written = call.node.post(&format!("/v1/{kind}/create"), &[], &spec).await?;
     reply::json(StatusCode::CREATED, &json!({ "ID": done.id }))
 }
 
-/// Stores a new version. Without a content, it keeps that of the previous one.
+/// Stores a new version. Without `Data`, the content stays the same.
 pub(crate) async fn update(call: &mut Call, kind: &str, name: &str) -> Result<Reply, Error> {
     let version = call.query.version()?.to_owned();
     let mut spec = call.body::<Spec>().await?.value.into_native()?;
@@ -110,7 +110,7 @@ pub(crate) async fn update(call: &mut Call, kind: &str, name: &str) -> Result<Re
     Ok(reply::empty(StatusCode::OK))
 }
 
-/// Removes one.
+/// Removes a secret or config.
 pub(crate) async fn remove(call: &Call, kind: &str, name: &str) -> Result<Reply, Error> {
     call.node.delete(&path(kind, name), &[]).await?;
     Ok(reply::empty(StatusCode::NO_CONTENT))

@@ -1,4 +1,4 @@
-//! The query of a request. Parameters that swarm does not need are passed over.
+//! The query of a request. Unknown parameters are ignored.
 
 use swarm_runtime::chunk::Size;
 
@@ -40,7 +40,7 @@ impl Query {
         size.ok_or_else(|| Error::invalid("the parameters h and w must be numbers"))
     }
 
-    /// A switch in any of the forms that clients use.
+    /// A boolean parameter, in any of the spellings that clients use.
     pub(crate) fn flag(&self, name: &str) -> bool {
         !matches!(self.text(name).unwrap_or("0"), "0" | "false" | "False" | "no" | "none")
     }

@@ -1,4 +1,4 @@
-//! Answers: JSON documents, streams, and errors in Docker's form.
+//! Responses: JSON documents, streams, and errors in Docker's form.
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
@@ -11,10 +11,10 @@ use swarm_node::api::{Body, BodyError};
 
 use super::error::Error;
 
-/// The answer to a request.
+/// A response.
 pub(crate) type Reply = Response<Body>;
 
-/// An answer with a body.
+/// A response with a body of the media type `kind`.
 pub(crate) fn with_body(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Reply {
     let body = Full::new(body.into()).map_err(|never| match never {}).boxed_unsync();
     let mut reply = Response::new(body);
@@ -32,7 +32,7 @@ pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T) -> Result<Reply,
     Ok(with_body(status, "application/json", body))
 }
 
-/// The answer to a successful read.
+/// A JSON document with status 200.
 ///
 /// # Errors
 /// See [`json`].
@@ -40,14 +40,14 @@ pub(crate) fn ok<T: Serialize>(value: &T) -> Result<Reply, Error> {
     json(StatusCode::OK, value)
 }
 
-/// An answer without a body.
+/// A response without a body.
 pub(crate) fn empty(status: StatusCode) -> Reply {
     let mut reply = Response::new(Full::default().map_err(|never| match never {}).boxed_unsync());
     *reply.status_mut() = status;
     reply
 }
 
-/// A body that arrives piece by piece.
+/// A response with a streaming body.
 pub(crate) fn stream(
     kind: &'static str,
     pieces: impl Stream<Item = Result<Bytes, BodyError>> + Send + 'static,
@@ -58,7 +58,7 @@ pub(crate) fn stream(
     reply
 }
 
-/// A refusal.
+/// An error response.
 pub(crate) fn refusal(error: &Error) -> Reply {
     let body = json!({ "message": error.message }).to_string();
     with_body(error.status, "application/json", body)

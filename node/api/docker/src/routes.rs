@@ -1,4 +1,4 @@
-//! Every route of Docker's API that exists here.
+//! The supported routes of Docker's API.
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
@@ -14,7 +14,7 @@ use super::reply::{self, Reply};
 use super::{cleanup, events, exec, images, transfers};
 use super::{networks, nodes, objects, services, system, tasks, volumes};
 
-/// What to use instead of routes that do not exist, by the start of their paths.
+/// Hints for unsupported routes, by the first path segment.
 const HINTS: &[(&str, &str)] = &[
     ("auth", ": use `swarm registry login`, once for all nodes"),
     ("commit", ": use `docker build`"),
@@ -85,7 +85,7 @@ async fn route(mut call: Call) -> Result<Reply, Error> {
 
 type Answer<'a> = BoxFuture<'a, Result<Reply, Error>>;
 
-/// The routes about the containers of this node.
+/// Routes the requests for containers and exec instances.
 fn container_route<'a>(
     call: &'a mut Call,
     method: &str,
@@ -126,7 +126,7 @@ fn container_route<'a>(
     })
 }
 
-/// The other routes about this node. Names of images contain slashes.
+/// Routes the remaining requests: events, pruning, builds and images. Image names may contain slashes.
 fn node_route<'a>(
     call: &'a mut Call,
     method: &str,
@@ -169,7 +169,7 @@ fn node_route<'a>(
     })
 }
 
-/// The refusal of a route that does not exist.
+/// The error for an unsupported route.
 fn unknown(method: &str, path: &[&str]) -> Error {
     let first = path.first().copied().unwrap_or_default();
     let hint = HINTS.iter().find(|(start, _)| *start == first);

@@ -1,4 +1,4 @@
-//! `/services`.
+//! `/services`: lists, creates, updates and removes services. `spec` translates their specs.
 
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ use super::node::{Node, path};
 use super::reply::{self, Reply};
 use super::spec::{self, Client, Networks, ServiceSpec};
 
-/// A service. `JobStatus` exists for jobs only: clients recognise them by it.
+/// A service in Docker's form. Only jobs have `JobStatus`, because clients recognise them by it.
 fn to_docker(entry: &ServiceEntry) -> Value {
     let (service, status) = (&entry.service, &entry.service_status);
     let spec = ServiceSpec::of(&service.spec);
@@ -78,7 +78,7 @@ pub(crate) async fn inspect(call: &Call, service: &str) -> Result<Reply, Error> 
     reply::ok(&to_docker(&entry))
 }
 
-/// What a client wants, with the networks that it names.
+/// Reads the requested spec, and looks up the networks that it names.
 async fn client(call: &mut Call) -> Result<(ServiceSpec, Client), Error> {
     let Parsed { value, warnings } = call.body::<ServiceSpec>().await?;
     let networks = networks(&call.node, &value).await?;
@@ -96,7 +96,7 @@ async fn networks(node: &Node, spec: &ServiceSpec) -> Result<Networks, Error> {
     Ok(networks)
 }
 
-/// Sends a spec to the node. The answer has all warnings.
+/// Sends a spec to the node. Returns the service's id, and `warnings` extended by those of the node.
 async fn store(
     call: &Call,
     target: &str,
@@ -120,7 +120,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     reply::json(StatusCode::CREATED, &json!({ "ID": id, "Warnings": warnings }))
 }
 
-/// Updates a service, or returns it to its previous spec.
+/// Updates a service, or rolls it back to its previous spec.
 pub(crate) async fn update(call: &mut Call, service: &str) -> Result<Reply, Error> {
     let version = call.query.version()?.to_owned();
     let query = [("version", version.as_str())];

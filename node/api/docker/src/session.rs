@@ -1,4 +1,4 @@
-//! Sessions of the native API, and connecting one with a client of Docker's API.
+//! Opens sessions of the native API, and relays them to clients of Docker's API.
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, BoxStream};
@@ -23,9 +23,9 @@ use super::node::Node;
 use super::reply::{self, Reply};
 
 type Io = TokioIo<Upgraded>;
-/// The side of a session that takes input.
+/// The writing half of a session.
 pub(crate) type Input = ChunkWriter<WriteHalf<Io>>;
-/// The side of a session that has output. The session lasts as long as one of its sides.
+/// The reading half of a session. The session stays open until both halves are dropped.
 pub(crate) type Output = ChunkReader<ReadHalf<Io>>;
 
 /// Opens a session.
@@ -55,7 +55,7 @@ pub(crate) async fn open(node: &Node, path: &str, body: &Value) -> Result<(Input
     Err(refusal.map_or_else(|it| Error::internal(it.to_string()), |it| Error::native(status, it)))
 }
 
-/// The next chunk. A broken session ends like one whose program has failed.
+/// The next chunk. A broken session ends with exit code 1.
 pub(crate) async fn next(from: &mut Output) -> Chunk {
     let lost = || Ended { code: 1, message: "the session with the container was lost".to_owned() };
     from.next().await.ok().flatten().unwrap_or_else(|| Chunk::Ended(lost()))
@@ -104,7 +104,7 @@ impl Streams {
         out.freeze()
     }
 
-    /// Answers with `output`. If the client upgrades its connection, its input goes to `input`.
+    /// Responds with `output`. If the client upgrades its connection, its input is forwarded to `input`.
     pub(crate) fn connect(
         self,
         call: &mut Call,
@@ -156,19 +156,19 @@ impl Streams {
     }
 }
 
-/// The way from a client to a program.
+/// Forwards a client's input and terminal size to a program.
 #[derive(Debug)]
 pub(crate) struct InputRelay {
     pub(crate) to: Input,
     /// The sizes of the client's terminal.
     pub(crate) sizes: watch::Receiver<Size>,
     pub(crate) keys: DetachKeys,
-    /// Whether the session continues after the client has detached, because its program would end with it.
+    /// Whether the session stays open after the client detaches. Closing an exec session would end its program.
     pub(crate) outlasts_client: bool,
 }
 
 impl InputRelay {
-    /// Forwards input, which a client ends by closing one direction. Returns whether the client has detached.
+    /// Forwards input until the client half-closes the connection. Returns whether the client has detached.
     async fn forward(mut self, mut from: ReadHalf<Io>, streams: Streams) -> bool {
         let (mut buffer, mut is_open, mut has_left) = (vec![0; DATA_MAX], streams.stdin, false);
         let mut keys = if streams.has_terminal { self.keys } else { DetachKeys::default() };

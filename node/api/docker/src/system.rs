@@ -1,4 +1,4 @@
-//! `/_ping`, `/version`, `/info` and `/distribution`: this node, in the terms of an engine.
+//! `/_ping`, `/version`, `/info`, `/swarm` and `/distribution`: describes this node as a Docker engine.
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
@@ -13,10 +13,10 @@ use super::error::Error;
 use super::reply::{self, Reply};
 use super::version::{ENGINE, NEWEST, OLDEST};
 
-/// The processors by the names that Docker's clients use for platforms.
+/// Rust's names of architectures, each with Docker's name.
 const PROCESSORS: [(&str, &str); 2] = [("x86_64", "amd64"), ("aarch64", "arm64")];
 
-/// The processor of this node.
+/// Docker's name for the architecture of this node.
 pub(crate) fn architecture() -> &'static str {
     let arch = std::env::consts::ARCH;
     PROCESSORS.iter().find(|(own, _)| *own == arch).map_or(arch, |(_, name)| *name)
@@ -156,8 +156,8 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
     }))
 }
 
-/// Clients ask for the digest of an image before they create a service. Without one, they leave the name as it is,
-/// and the cluster looks the digest up.
+/// Responds without a digest. Clients ask for an image's digest before they create a service. Without one, they
+/// send the plain name, and the cluster resolves it.
 pub(crate) fn distribution() -> Result<Reply, Error> {
     reply::ok(
         &json!({ "Descriptor": { "mediaType": "", "digest": "", "size": 0 }, "Platforms": [] }),

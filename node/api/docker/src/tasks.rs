@@ -1,4 +1,4 @@
-//! `/tasks`.
+//! `/tasks`: lists and inspects the tasks of services, and streams their logs.
 
 use serde_json::{Value, json};
 use swarm_model::slot::Slot;
@@ -13,7 +13,7 @@ use super::node::path;
 use super::reply::{self, Reply};
 use super::spec;
 
-/// The number of a slot. Docker counts those of jobs from 0.
+/// The number of a slot. Docker numbers the slots of jobs from 0.
 fn number(slot: Slot) -> u32 {
     match slot {
         Slot::Replica(number) => number,

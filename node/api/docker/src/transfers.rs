@@ -29,10 +29,9 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     match (call.query.text("fromImage"), call.query.text("fromSrc")) {
         (Some(name), _) => transfer(call, "pull", tagged(call, name)).await,
         (None, Some("-")) => import(call).await,
-        (None, _) => Err(Error::unsupported(
-            "an import from a URL",
-            ": download the archive, and import that",
-        )),
+        (None, _) => {
+            Err(Error::unsupported("an import from a URL", ": download the archive first"))
+        }
     }
 }
 
@@ -53,7 +52,7 @@ async fn transfer(call: &Call, verb: &'static str, name: String) -> Result<Reply
     Ok(reply::stream("application/json", messages))
 }
 
-/// A line of a transfer in Docker's form.
+/// Translates a progress line into Docker's messages.
 fn progress(line: &[u8], is_pull: bool) -> Vec<Value> {
     match serde_json::from_slice::<ImageLine>(line) {
         Ok(ImageLine::Progress(part)) => {
@@ -97,7 +96,7 @@ fn import_config(changes: &[&str]) -> Result<Value, Error> {
             serde_json::from_str::<Vec<String>>(rest)
                 .map_or_else(|_text| json!(["/bin/sh", "-c", rest]), |it| json!(it))
         };
-        // Several values and quotes need the rules of Dockerfiles.
+        // Multiple values, quotes and variables would need the Dockerfile parser.
         let is_plain = !rest.is_empty() && !rest.contains([' ', '"', '\'', '\\', '$']);
         match (word.to_ascii_uppercase().as_str(), rest.split_once('=')) {
             ("CMD", _) => config["Cmd"] = command(),

@@ -8,9 +8,9 @@ pub(crate) struct Version(pub(crate) u32, pub(crate) u32);
 
 /// The oldest version that is served.
 pub(crate) const OLDEST: Version = Version(1, 24);
-/// The newest one, for requests without a version, too.
+/// The newest version that is served, and the default for requests without a version.
 pub(crate) const NEWEST: Version = Version(1, 47);
-/// The version of Docker with [`NEWEST`]. Some programs refuse earlier ones.
+/// The Docker release that has the API version [`NEWEST`]. Some tools refuse older releases.
 pub(crate) const ENGINE: &str = "27.5.1";
 
 impl fmt::Display for Version {
@@ -26,7 +26,7 @@ impl Version {
         Some(Self(major.parse().ok()?, minor.parse().ok()?))
     }
 
-    /// Refuses versions that are not served, with the words that clients know.
+    /// Refuses versions that are not served, with Docker's own messages.
     ///
     /// # Errors
     /// The message for the client.

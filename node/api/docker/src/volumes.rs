@@ -1,4 +1,4 @@
-//! `/volumes`.
+//! `/volumes`: lists, creates and removes the volumes of the cluster.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ use super::node::path;
 use super::objects::Object;
 use super::reply::{self, Reply};
 
-/// The label of volumes whose names were not chosen by a user.
+/// The label of anonymous volumes, whose names are generated.
 pub(crate) const ANONYMOUS: &str = "com.docker.volume.anonymous";
 
-/// What clients send.
+/// The body of `POST /volumes/create`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Spec {
@@ -27,7 +27,7 @@ struct Spec {
     driver_opts: BTreeMap<String, String>,
 }
 
-/// A volume. Its nodes have its files in places of their own, so there is no mount point.
+/// A volume in Docker's form. `Mountpoint` is empty, because the path differs between nodes.
 pub(crate) fn to_docker(object: &Object) -> Value {
     json!({
         "Name": object.spec["Name"],

@@ -1,4 +1,4 @@
-//! `/containers/{id}/archive`: files out of and into a container, as tar streams.
+//! `/containers/{id}/archive`: copies files from and to a container as tar streams.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,11 +19,11 @@ use crate::reply::{self, Reply};
 use crate::session::{self, Input, Output};
 
 const STAT: HeaderName = HeaderName::from_static("x-docker-container-path-stat");
-/// The bits of a mode with the type of the file.
+/// The mask for the file type in a mode.
 const TYPE: u32 = 0o170_000;
 const DIRECTORY: u32 = 0o040_000;
 const LINK: u32 = 0o120_000;
-/// The types and special bits of `stat`, each with its mask and its bits in Go's `FileMode`.
+/// File types and special bits: the mask, the value in `stat`, and the value in Go's `FileMode`.
 const GO_MODES: [(u32, u32, u32); 9] = [
     (TYPE, DIRECTORY, 1 << 31),
     (TYPE, LINK, 1 << 27),
@@ -42,7 +42,7 @@ async fn open(node: &Node, container: &str, transfer: Transfer) -> Result<(Input
         .map_err(missing(container))
 }
 
-/// The next piece of the output of a transfer; `None` at its successful end.
+/// The next output of a transfer; `None` when the transfer has succeeded.
 async fn next_output(from: &mut Output) -> Result<Option<Bytes>, Error> {
     let mut stderr = String::new();
     loop {
@@ -64,7 +64,7 @@ async fn next_output(from: &mut Output) -> Result<Option<Bytes>, Error> {
     }
 }
 
-/// The path that a client asks for, and the facts about it.
+/// Returns the parameter `path` and the metadata of that file. `slash` is appended for the lookup.
 async fn stat_path(
     call: &Call,
     container: &str,
@@ -101,7 +101,7 @@ fn with_stat(mut reply: Reply, path: &str, facts: &FileFacts) -> Result<Reply, E
     Ok(reply)
 }
 
-/// Describes a file.
+/// Returns the metadata of a file in a header.
 pub(crate) async fn stat(call: &Call, container: &str) -> Result<Reply, Error> {
     let (path, facts) = stat_path(call, container, "").await?;
     with_stat(reply::empty(StatusCode::OK), &path, &facts)
@@ -112,7 +112,7 @@ pub(crate) async fn get(call: &Call, container: &str) -> Result<Reply, Error> {
     let (path, facts) = stat_path(call, container, "").await?;
     let (_input, mut output) =
         open(&call.node, container, Transfer::PackEntry { path: path.clone() }).await?;
-    // An early error can still be the status of the answer.
+    // Waiting for the first output lets an early error set the HTTP status.
     let first = next_output(&mut output).await?;
     let rest = stream::try_unfold(output, |mut output| async move {
         let piece = next_output(&mut output).await.map_err(|error| error.message)?;
@@ -138,7 +138,7 @@ pub(crate) async fn put(call: &mut Call, container: &str) -> Result<Reply, Error
     let (mut input, mut output) = open(&call.node, container, unpack).await?;
     let mut archive = call.take_body().into_data_stream();
     let feed = async {
-        // If the archive or the session breaks, the other side has the reason.
+        // Errors are ignored here: the output of the session reports them.
         while let Some(Ok(mut data)) = archive.next().await {
             while !data.is_empty() {
                 let part = data.split_to(data.len().min(DATA_MAX));

@@ -18,13 +18,13 @@ use crate::reply::{self, Reply};
 use crate::volumes::ANONYMOUS;
 use crate::{images, networks};
 
-/// Reads the name of a container.
+/// Parses the name of a container.
 pub(super) fn name(text: &str) -> Result<Name, Error> {
     let name = text.trim_start_matches('/').parse::<Name>();
     name.map_err(|error| Error::invalid(format!("Invalid container name: {error}")))
 }
 
-/// Gives the error about a taken name the words that clients look for.
+/// Rewords the error for a name conflict, because clients match on Docker's text.
 pub(super) fn name_conflict(name: &str) -> impl Fn(Error) -> Error {
     move |error| match error.code.as_str() {
         "name_taken" => Error::conflict(format!(
@@ -61,7 +61,7 @@ fn is_mounted(mounts: &[Mount], target: &str) -> bool {
     mounts.iter().any(|mount| mount.target.trim_end_matches('/') == target.trim_end_matches('/'))
 }
 
-/// Adds the volumes and directories of other containers: `NAME[:ro]`.
+/// Implements `VolumesFrom`: adds the named volumes and bind mounts of other containers, given as `NAME[:ro]`.
 async fn inherit(node: &Node, others: &[String], mounts: &mut Vec<Mount>) -> Result<(), Error> {
     for text in others {
         let (other, mode) = text.split_once(':').unwrap_or((text, "rw"));
@@ -82,8 +82,9 @@ async fn inherit(node: &Node, others: &[String], mounts: &mut Vec<Mount>) -> Res
     Ok(())
 }
 
-/// Adds anonymous volumes at the `targets` that have no mount. They get random names, because they outlive their
-/// container and Compose gives them to its successor. Those of a container that removes itself go with it.
+/// Adds anonymous volumes at the `targets` that have no mount. They get random names, because they outlive the
+/// container and Compose passes them to its replacement. With `AutoRemove`, they stay unnamed and are removed with
+/// the container.
 pub(super) fn add_volumes<'a>(
     container: &mut ContainerSpec,
     targets: impl Iterator<Item = &'a String>,
@@ -108,7 +109,7 @@ pub(super) fn add_volumes<'a>(
     }
 }
 
-/// The place of a container in a network.
+/// Looks up a network, and returns a reference to it with the aliases of `endpoint`.
 pub(super) async fn network_reference(
     node: &Node,
     network: &str,
@@ -126,7 +127,7 @@ pub(super) async fn network_reference(
     Ok(NetworkReference { network, name, aliases })
 }
 
-/// Puts a container into its networks.
+/// Attaches a container to its networks.
 async fn connect(
     node: &Node,
     request: &Request,

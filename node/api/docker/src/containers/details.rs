@@ -17,7 +17,7 @@ use super::summary::{
 };
 use crate::spec;
 
-/// What Go writes for a time that is not set.
+/// Go's zero time, which means "not set".
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
 fn bindings(ports: &[Port], address: &str) -> BTreeMap<String, Option<Vec<Value>>> {
@@ -46,7 +46,7 @@ fn detailed_state(entry: &ContainerEntry) -> Value {
         "StartedAt": time(entry.started_at),
         "FinishedAt": time(status.exit.map(|_exit| status.since)),
     });
-    // As in Docker, a container with a check is unhealthy while it does not run.
+    // As in Docker, an exited container with a health check is unhealthy.
     let stopped = entry.task_template.health.as_ref().and(status.exit).map(|_exit| "unhealthy");
     if let Some(health) = health(entry).or(stopped) {
         let said = status.health.map(|it| it.message).filter(|message| !message.is_empty());
@@ -131,7 +131,7 @@ fn host_config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
     })
 }
 
-/// The form for `inspect`.
+/// The response to `docker inspect`.
 pub(super) fn to_docker(entry: &ContainerEntry) -> Value {
     let container = container(entry);
     let command = command(&container);
@@ -164,7 +164,7 @@ pub(super) fn to_docker(entry: &ContainerEntry) -> Value {
         "GraphDriver": { "Name": "swarm", "Data": null },
     });
     for key in container.standalone.iter().flat_map(|it| it.annotations.keys()) {
-        // Other clients may have written any annotations, so only objects that exist here are completed.
+        // Annotations can have arbitrary keys, so one is applied only if its parent object exists.
         let (above, name) = key.rsplit_once('.').unwrap_or_default();
         let above = shown
             .pointer_mut(&format!("/{}", above.replace('.', "/")))

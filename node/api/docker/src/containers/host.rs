@@ -1,4 +1,4 @@
-//! Reads `HostConfig`: isolation, mounts, ports, limits and the restart policy. Pure.
+//! Translates `HostConfig`: isolation, mounts, ports, limits and the restart policy. Pure.
 
 use std::collections::BTreeSet;
 
@@ -105,7 +105,7 @@ fn all_mounts(host: &Host) -> Result<Vec<Mount>, Error> {
     Ok(all)
 }
 
-/// A port like `80` as `80/tcp`.
+/// Appends the default protocol: `80` becomes `80/tcp`.
 pub(super) fn with_protocol(port: &str) -> String {
     if port.contains('/') { port.to_owned() } else { format!("{port}/tcp") }
 }
@@ -125,7 +125,7 @@ pub(super) fn ports(host: &Host, exposed: &BTreeSet<String>) -> Result<Vec<Port>
     let mut ports = Vec::new();
     for (port, Binding { host_ip, host_port }) in wanted {
         let refused = |reason: &str| Error::invalid(format!("port {port}: {reason}"));
-        // Publishing it at all addresses instead would open it to the network.
+        // Falling back to all addresses would expose the port to the network.
         if !matches!(host_ip.as_str(), "" | "0.0.0.0" | "::") {
             return Err(refused(&format!(
                 "nodes publish ports at all their addresses, not at {host_ip} alone"
@@ -148,7 +148,7 @@ pub(super) fn ports(host: &Host, exposed: &BTreeSet<String>) -> Result<Vec<Port>
     Ok(ports)
 }
 
-/// Sets the limits that `host` has.
+/// Applies the limits that are set in `host`, and keeps the others.
 pub(super) fn limit(resources: &mut ResourceRequirements, host: &Host) {
     let period = if host.cpu_period == 0 { CPU_PERIOD } else { host.cpu_period };
     let quota =

@@ -15,13 +15,13 @@ use crate::node::{Node, Pairs, path};
 use crate::reply::{self, Reply};
 use crate::volumes::ANONYMOUS;
 
-/// Reasons for a failed start, and the words from which Docker's client makes the exit codes 127 and 126.
+/// Native start errors, each with the phrase that Docker's client maps to exit code 127 or 126.
 const EXIT_WORDS: [(&str, &str); 2] = [
     ("is not in the image", "executable file not found"),
     ("cannot be executed", "permission denied"),
 ];
 
-/// Posts an action. The status says whether it has changed anything.
+/// Posts an action to the native API. Responds with 304 if nothing has changed.
 async fn act(call: &Call, container: &str, action: &str, query: Pairs<'_>) -> Result<Reply, Error> {
     let done = call.node.post::<bool>(&route(container, action), query, &()).await;
     let is_changed = done.map_err(missing(container)).map_err(|mut error| {
@@ -37,7 +37,7 @@ pub(crate) async fn start(call: &Call, container: &str) -> Result<Reply, Error> 
     act(call, container, "start", &[]).await
 }
 
-/// Stops a container, and with `again` starts it.
+/// Stops a container, or restarts it if `again` is set.
 pub(crate) async fn stop(call: &Call, container: &str, again: bool) -> Result<Reply, Error> {
     let seconds = call.query.text("t").map(str::parse::<i64>).transpose();
     let seconds = seconds.map_err(|_text| Error::invalid("the parameter t is not a number"))?;
@@ -87,7 +87,7 @@ async fn remove_volumes(node: &Node, entry: &ContainerEntry) -> Result<(), Error
     for volume in volumes {
         let target = path("volumes", &volume.name);
         match node.delete(&target, &[]).await {
-            // Another container has it, too.
+            // Another container uses the volume, or it is already removed.
             Err(error) if error.code == "in_use" || error.is_not_found() => {}
             other => other?,
         }
@@ -95,7 +95,7 @@ async fn remove_volumes(node: &Node, entry: &ContainerEntry) -> Result<(), Error
     Ok(())
 }
 
-/// Waits for the end of a container. Clients start it when they have the head of this answer.
+/// Waits until a container exits. Clients start the container once they have the response headers.
 pub(crate) async fn wait(call: &Call, container: &str) -> Result<Reply, Error> {
     let query = [("condition", call.query.text("condition").unwrap_or_default())];
     let answer = call.node.send(Method::GET, &route(container, "wait"), &query, Bytes::new()).await;

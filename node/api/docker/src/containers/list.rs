@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::filters::Filters;
 use crate::reply::{self, Reply};
 
-/// Whether a name has `pattern` in it. Of regular expressions, only `^` and `$` are understood.
+/// Whether a name contains `pattern`. The only supported regex syntax is `^` and `$`.
 fn is_named(name: &str, pattern: &str) -> bool {
     let (start, end) = (pattern.starts_with('^'), pattern.ends_with('$'));
     let part = pattern.trim_start_matches('^').trim_start_matches('/').trim_end_matches('$');
@@ -23,7 +23,7 @@ fn is_named(name: &str, pattern: &str) -> bool {
     }
 }
 
-/// Whether a container meets one value of a filter; `None` if there is no such filter.
+/// Whether a container matches one filter value; `None` for an unknown filter.
 pub(super) fn matches(entry: &ContainerEntry, key: &str, value: &str) -> Option<bool> {
     let mounts = &entry.task_template.runtime.program().mounts;
     Some(match key {
@@ -51,7 +51,7 @@ pub(super) fn matches(entry: &ContainerEntry, key: &str, value: &str) -> Option<
     })
 }
 
-/// The containers that meet the filters of a request, the newest first.
+/// The containers that match the filters of a request, newest first.
 async fn filtered(call: &Call) -> Result<Vec<ContainerEntry>, Error> {
     let filters = Filters::of(&call.query)?;
     let known = [
@@ -64,7 +64,7 @@ async fn filtered(call: &Call) -> Result<Vec<ContainerEntry>, Error> {
     Ok(all)
 }
 
-/// Lists containers; by default only those that run.
+/// Lists containers; by default only running ones.
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let most = call.query.text("limit").and_then(|limit| limit.parse::<usize>().ok());
     let most = most.filter(|most| *most > 0);
@@ -84,7 +84,7 @@ pub(crate) async fn inspect(call: &Call, container: &str) -> Result<Reply, Error
     reply::ok(&details::to_docker(&find(&call.node, container).await?))
 }
 
-/// Removes the standalone containers that do not run.
+/// Removes stopped standalone containers.
 pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
     let mut removed = Vec::new();
     for entry in filtered(call).await? {

@@ -1,7 +1,7 @@
 //! `/containers`: the standalone containers of this node, and those of its tasks.
 //!
-//! `request` has the body of `create`, `template` makes a task template of it, and `summary` and `details` are
-//! the other direction.
+//! `request` defines the body of `create`, and `template` translates it into a task template. `summary` and
+//! `details` translate back, for lists and for `inspect`.
 
 pub(crate) mod archive;
 pub(crate) mod create;
@@ -30,7 +30,7 @@ pub(crate) fn route(container: &str, action: &str) -> String {
     format!("{}{slash}{action}", path("containers", container))
 }
 
-/// Gives the error about a missing container the words that clients look for.
+/// Rewords the error for a missing container, because clients match on Docker's text.
 pub(crate) fn missing(container: &str) -> impl Fn(Error) -> Error {
     move |error| match error.is_not_found() {
         true => Error::not_found(format!("No such container: {container}")),
@@ -41,7 +41,7 @@ pub(crate) fn missing(container: &str) -> impl Fn(Error) -> Error {
 /// Reads a container.
 ///
 /// # Errors
-/// When this node has none with this name or id.
+/// When this node has no container with this name or id.
 pub(crate) async fn find(node: &Node, container: &str) -> Result<ContainerEntry, Error> {
     node.get(&route(container, ""), &[]).await.map_err(missing(container))
 }
@@ -49,7 +49,7 @@ pub(crate) async fn find(node: &Node, container: &str) -> Result<ContainerEntry,
 /// The task of a running container.
 ///
 /// # Errors
-/// When it does not run.
+/// When the container is not running.
 pub(crate) fn running(entry: &ContainerEntry) -> Result<TaskId, Error> {
     let task = entry.task.filter(|_task| entry.state == ContainerState::Running);
     task.ok_or_else(|| Error::conflict(format!("container {} is not running", entry.id)))

@@ -1,6 +1,6 @@
 //! The settings of a new container in Docker's form.
 //!
-//! Fields that are missing here have no effect, and give a warning if they are set.
+//! Fields that are not listed here have no effect, and cause a warning if they are set.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::spec::types::{Healthcheck, Mount, Ulimit};
 
-/// A container.
+/// The body of `POST /containers/create`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Request {
@@ -38,7 +38,7 @@ pub(super) struct Request {
     pub(super) networking_config: Networking,
 }
 
-/// What depends on the node.
+/// Docker's `HostConfig`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Host {
@@ -74,10 +74,10 @@ pub(super) struct Host {
     pub(super) pids_limit: i64,
     pub(super) memory_swappiness: i64,
     pub(super) log_config: Logging,
-    /// Clients set the size again after the start.
+    /// Ignored without a warning: clients resize the terminal after the start.
     #[serde(rename = "ConsoleSize")]
     _console_size: Value,
-    /// The client writes that file.
+    /// Ignored without a warning: the client writes this file itself.
     #[serde(rename = "ContainerIDFile")]
     _container_id_file: String,
 }

@@ -1,4 +1,4 @@
-//! The output and the input of a container's own program.
+//! `logs`, `attach` and `resize`: the standard streams of a container's main process.
 
 use futures::{StreamExt as _, future, stream};
 use http::StatusCode;
@@ -33,7 +33,7 @@ pub(crate) async fn logs(call: &Call, container: &str) -> Result<Reply, Error> {
     logs_of(call, &find(&call.node, container).await?).await
 }
 
-/// Connects a client with the program of a container. Clients do this before they start it.
+/// Attaches a client to the main process of a container. Clients attach before they start the container.
 pub(crate) async fn attach(call: &mut Call, container: &str) -> Result<Reply, Error> {
     let entry = find(&call.node, container).await?;
     let [stdin, stdout, stderr, past, live] =
@@ -63,7 +63,7 @@ pub(crate) async fn resize(call: &Call, container: &str) -> Result<Reply, Error>
         session::open(&call.node, &route(&entry.id, "attach"), &Value::Null).await?;
     let sent = input.send(&Chunk::Resize(size)).await;
     sent.map_err(|error| Error::internal(error.to_string()))?;
-    // Nothing confirms it, and a session that ends at once may end before its chunk is delivered.
+    // A resize is not acknowledged, and closing the session at once could lose it.
     let linger =
         async move { while !matches!(session::next(&mut output).await, Chunk::Ended(_)) {} };
     call.node.0.spawn(

@@ -12,14 +12,14 @@ use swarm_model::probe::HealthState;
 use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
 
-/// The units in which ages are shown, with their seconds.
+/// The units for ages, each with its length in seconds.
 const UNITS: [(&str, u64); 3] = [("days", 86_400), ("hours", 3600), ("minutes", 60)];
 
 pub(super) fn container(entry: &ContainerEntry) -> ContainerSpec {
     entry.task_template.runtime.container().cloned().unwrap_or_default()
 }
 
-/// The state in Docker's words.
+/// Docker's name for the state.
 pub(crate) fn state(entry: &ContainerEntry) -> &'static str {
     match entry.state {
         ContainerState::Created | ContainerState::Starting => "created",
@@ -40,7 +40,7 @@ pub(super) fn health(entry: &ContainerEntry) -> Option<&'static str> {
     }
 }
 
-/// A duration in its largest unit with at least two, like `90 seconds`.
+/// Formats a duration in the largest unit that gives at least 2, like `90 seconds`.
 fn age(age: Duration) -> String {
     let seconds = age.as_secs();
     let (unit, length) =
@@ -64,7 +64,7 @@ fn status(entry: &ContainerEntry, now: Timestamp) -> String {
     }
 }
 
-/// Its labels. Those of a task include the ones by which programs recognise containers of services.
+/// The labels of a container. Tasks also get the `com.docker.swarm.*` labels, by which tools recognise them.
 pub(crate) fn labels(entry: &ContainerEntry) -> BTreeMap<String, String> {
     let ContainerSpec { mut labels, standalone, .. } = container(entry);
     let of_task = [
@@ -80,12 +80,12 @@ pub(crate) fn labels(entry: &ContainerEntry) -> BTreeMap<String, String> {
     labels
 }
 
-/// A setting as the client has written it.
+/// A setting as the client sent it in `create`.
 pub(super) fn annotation(entry: &ContainerEntry, key: &str) -> Option<Value> {
     serde_json::from_str(entry.task_template.standalone()?.annotations.get(key)?).ok()
 }
 
-/// The name and the id of its image.
+/// The name and the id of the container's image.
 pub(crate) fn image(entry: &ContainerEntry) -> (String, String) {
     let pinned = container(entry).image;
     let (name, id) = pinned.split_once('@').unwrap_or((&pinned, ""));
@@ -102,7 +102,7 @@ pub(super) fn command(container: &ContainerSpec) -> Vec<String> {
         .concat()
 }
 
-/// The ports at which it answers now.
+/// The published ports; empty unless the container is running.
 pub(super) fn published(entry: &ContainerEntry) -> &[Port] {
     match entry.status.as_ref().filter(|_status| entry.state == ContainerState::Running) {
         None => &[],
@@ -111,7 +111,7 @@ pub(super) fn published(entry: &ContainerEntry) -> &[Port] {
     }
 }
 
-/// Its networks by their names.
+/// The container's networks by name.
 pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
     let container = container(entry);
     let endpoint = |name: &str, id: String, aliases: Value| {
@@ -165,7 +165,7 @@ pub(super) fn mount(mount: &Mount) -> Value {
     })
 }
 
-/// The form for lists.
+/// An entry of the container list.
 pub(crate) fn to_docker(entry: &ContainerEntry, now: Timestamp) -> Value {
     let (container, (image, image_id)) = (container(entry), image(entry));
     let port = |port: &Port| {

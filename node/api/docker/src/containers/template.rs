@@ -1,6 +1,6 @@
-//! The task template of a new container: what the client sends, completed by the image as in Docker. Pure.
+//! Creates the task template of a new container from the request, with defaults from the image as in Docker. Pure.
 //!
-//! `create` adds what refers to other objects: networks, and the volumes of other containers.
+//! `create` adds the references to other objects: networks, and the volumes of other containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ const INTERVAL_MS: u64 = 30_000;
 /// The template for `request`.
 ///
 /// # Errors
-/// When a value is invalid, or cannot be honoured without a risk.
+/// When a value is invalid, or is unsupported and cannot be ignored safely.
 pub(super) fn from_request(
     request: &Request,
     image: &ImageDetails,
@@ -48,7 +48,7 @@ pub(super) fn from_request(
     let wanted = health(request, image);
     let (mut health, no_healthcheck) = health_probe(wanted.as_ref(), warnings)?;
     if let Some((probe, wanted)) = health.as_mut().zip(wanted) {
-        // Only services need an interval that is as long as the time limit.
+        // Services extend the interval to the timeout. Standalone containers keep the requested interval.
         let interval = if wanted.interval > 0 { millis(wanted.interval) } else { INTERVAL_MS };
         probe.interval_ms = interval.max(PROBE_INTERVAL_MIN_MS);
     }
@@ -82,7 +82,7 @@ pub(super) fn from_request(
     Ok(template)
 }
 
-/// A grace period in Docker's seconds, where a negative one has no limit.
+/// Converts a grace period from seconds. A negative value means no limit, and becomes the maximum.
 pub(super) fn grace_ms(seconds: i64) -> u64 {
     u64::try_from(seconds).unwrap_or(u64::MAX).saturating_mul(1000).min(STOP_GRACE_MAX_MS)
 }
@@ -99,7 +99,7 @@ fn pinned(given: &str, details: &ImageDetails) -> String {
     format!("{name}@{}", image.id)
 }
 
-/// The entry point and its arguments. With an entry point of the client, the image's arguments do not count.
+/// The entrypoint and its arguments. If the client sets an entrypoint, the image's `Cmd` is ignored.
 fn command(request: &Request, image: &ImageDetails) -> Result<(Vec<String>, Vec<String>), Error> {
     let has_own = request.entrypoint.as_ref().is_some_and(|words| !words.is_empty());
     let arguments =
@@ -135,7 +135,7 @@ fn environment(
     env
 }
 
-/// The health check of the client; what it leaves out comes from the image.
+/// The client's health check, with unset fields taken from the image.
 fn health(request: &Request, image: &ImageDetails) -> Option<Healthcheck> {
     let of_image = serde_json::from_value::<Option<Healthcheck>>(json!(image.config.healthcheck));
     let base = of_image.unwrap_or_default().unwrap_or_default();
@@ -152,7 +152,7 @@ fn health(request: &Request, image: &ImageDetails) -> Option<Healthcheck> {
     (merged != Healthcheck::default()).then_some(merged)
 }
 
-/// The annotations keep the client's own spelling of some settings, as JSON, for `inspect`.
+/// The standalone settings. Annotations store some fields as the client sent them, in JSON, for `inspect`.
 fn standalone(request: &Request, exposed: &BTreeSet<String>) -> StandaloneSpec {
     let host = &request.host_config;
     let exposed: BTreeMap<_, _> = exposed.iter().map(|port| (port, json!({}))).collect();

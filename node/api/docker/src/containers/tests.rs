@@ -1,4 +1,4 @@
-//! From the body of `create` to a template, and back to what `inspect` shows.
+//! Tests the round trip from the body of `create` through a template to the response of `inspect`.
 
 use serde_json::{Value, json};
 use swarm_model::task_template::TaskTemplate;

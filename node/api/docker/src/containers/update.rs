@@ -1,4 +1,4 @@
-//! Changes of existing containers: name, limits, restart policy and networks.
+//! Updates existing containers: name, limits, restart policy and networks.
 
 use http::StatusCode;
 use serde::Deserialize;
@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::node::Node;
 use crate::reply::{self, Reply};
 
-/// The job of a standalone container, which is being changed.
+/// An editable copy of the job behind a standalone container.
 struct Draft {
     path: String,
     version: String,
@@ -30,7 +30,7 @@ impl Draft {
         if entry.task_template.standalone().is_none() {
             let service = entry.service_name;
             return Err(Error::conflict(format!(
-                "{container} is a task of the service {service}: update that"
+                "{container} is a task of the service {service}: update the service instead"
             )));
         }
         let path = format!("/v1/services/{}", entry.service);
@@ -45,7 +45,7 @@ impl Draft {
     }
 }
 
-/// Gives a container another name.
+/// Renames a container.
 pub(crate) async fn rename(call: &Call, container: &str) -> Result<Reply, Error> {
     let name = call.query.text("name").unwrap_or_default();
     let mut draft = Draft::of(&call.node, container).await?;
@@ -78,7 +78,7 @@ pub(crate) async fn update(call: &mut Call, container: &str) -> Result<Reply, Er
     reply::ok(&json!({ "Warnings": warnings }))
 }
 
-/// What clients send to connect and disconnect.
+/// The body of `connect` and `disconnect`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Connection {
@@ -88,10 +88,10 @@ struct Connection {
     _force: bool,
 }
 
-/// Adds a container that does not run to a network, or takes it out.
+/// Connects a stopped container to a network, or disconnects it.
 pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Result<Reply, Error> {
     let Parsed { value: wanted, warnings } = call.body::<Connection>().await?;
-    // The answer has no place for warnings.
+    // The response has no field for warnings, so a warning becomes an error.
     if let Some(warning) = warnings.into_iter().next() {
         return Err(Error::invalid(warning));
     }
@@ -110,12 +110,12 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
         if container.network == Some(Network::Host) || !joins && !is_member {
             let name = &wanted.container;
             return Err(Error::conflict(format!(
-                "container {name} has the node's network, or is not in {network}"
+                "container {name} uses the host network, or is not connected to {network}"
             )));
         }
         networks.retain(|it| it.network != member.network);
         networks.extend(joins.then_some(member));
-        // Without any network, it must not get that of its node.
+        // A container without networks must not fall back to the network of its node.
         container.network = networks.is_empty().then_some(Network::None);
         if container.network.is_some() && !draft.spec.task_template.ports.is_empty() {
             return Err(Error::conflict(

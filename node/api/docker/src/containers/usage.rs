@@ -1,4 +1,4 @@
-//! `top` and `stats`: the processes of a container, and what they use together.
+//! `top` and `stats`: the processes of a container, and their total resource usage.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::node::Node;
 use crate::reply::{self, Reply};
 
-/// The time over which the node measures the use of processors.
+/// The window over which the node measures CPU usage.
 const WINDOW_MS: u64 = 500;
 /// Nanoseconds in a millisecond.
 const NANOS: u64 = 1_000_000;
@@ -47,7 +47,7 @@ pub(crate) async fn top(call: &Call, container: &str) -> Result<Reply, Error> {
     )
 }
 
-/// One sample. Clients divide the container's processor time since the previous sample by that of the machine.
+/// One sample of `stats`. Clients divide the container's CPU time since the previous sample by the machine's.
 pub(super) fn sample(
     entry: &ContainerEntry,
     processes: &[TopProcess],
@@ -94,7 +94,7 @@ async fn measure(node: &Node, id: &str, machine: (u64, u64)) -> Result<Bytes, Er
     Ok(format!("{}\n", sample(&entry, &processes, machine, SystemClock.now())).into())
 }
 
-/// Sends one sample, or one a second until the container is removed.
+/// Sends one sample, or one per second until the container is removed.
 pub(crate) async fn stats(call: &Call, container: &str) -> Result<Reply, Error> {
     let (node, id) = (call.node.clone(), find(&call.node, container).await?.id);
     let here: NodeEntry = node.get("/v1/nodes/self", &[]).await?;

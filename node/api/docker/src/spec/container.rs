@@ -1,4 +1,4 @@
-//! Changes the program of a service by what a client sends.
+//! Applies a client's `ContainerSpec` to the task template of a service.
 
 use std::collections::BTreeMap;
 
@@ -19,10 +19,10 @@ use crate::version::Version;
 
 /// The first version with `Privileges.Seccomp`, `Privileges.NoNewPrivileges` and `Healthcheck.StartInterval`.
 const WITH_PRIVILEGES: Version = Version(1, 44);
-/// The first version with capabilities and limits of processes.
+/// The first version with capabilities and ulimits.
 const WITH_CAPABILITIES: Version = Version(1, 41);
 
-/// Gives the fields that a client of an earlier version does not know the values that it was shown.
+/// Copies the fields that an older client does not know from `shown`, so that its update does not reset them.
 fn complete(wanted: &mut ContainerSpec, shown: &ContainerSpec, version: Version) {
     if version < WITH_PRIVILEGES {
         wanted.privileges.clone_from(&shown.privileges);
@@ -36,7 +36,7 @@ fn complete(wanted: &mut ContainerSpec, shown: &ContainerSpec, version: Version)
     }
 }
 
-/// Changes the program and what belongs to it.
+/// Applies the differences between `shown` and `wanted` to `template`.
 ///
 /// # Errors
 /// When a value is invalid, or the service runs a program of the host.
@@ -74,7 +74,7 @@ pub(super) fn change(
     isolate(container, shown, wanted)
 }
 
-/// The probe, and whether the image's own check is disabled.
+/// Translates a health check. Returns the probe, and whether the image's own check is disabled.
 pub(crate) fn health_probe(
     wanted: Option<&Healthcheck>,
     warnings: &mut Vec<String>,
@@ -98,7 +98,7 @@ pub(crate) fn health_probe(
     Ok((command.clone().map(|command| timing.probe(command)), command.is_none()))
 }
 
-/// Changes what programs of all runtimes have.
+/// Applies the settings that all runtimes share.
 fn change_program(
     program: &mut Program,
     shown: &ContainerSpec,
@@ -172,7 +172,7 @@ fn file(file: &File, name: &str) -> Result<FileSettings, Error> {
     Ok((target, id(&file.uid)?, id(&file.gid)?, file.mode))
 }
 
-/// Changes what only containers have.
+/// Applies the settings that only containers have.
 fn isolate(
     container: &mut container::ContainerSpec,
     shown: &ContainerSpec,
@@ -215,14 +215,14 @@ fn isolate(
     Ok(())
 }
 
-/// The filter of system calls; `None` for the default one.
+/// The seccomp filter; `None` for the default one.
 fn seccomp_filter(wanted: Seccomp) -> Result<Option<container::Seccomp>, Error> {
     match wanted.mode.as_str() {
         "" | "default" => Ok(None),
         "unconfined" => Ok(Some(container::Seccomp::Unconfined {})),
         "custom" => {
             let text = String::from_utf8(wanted.profile.as_slice().to_vec());
-            let text = text.map_err(|_bytes| Error::invalid("Seccomp.Profile is not a text"))?;
+            let text = text.map_err(|_bytes| Error::invalid("Seccomp.Profile is not UTF-8"))?;
             Ok(Some(container::Seccomp::Profile(text)))
         }
         other => Err(Error::invalid(format!("Seccomp.Mode: {other} is not a mode"))),
@@ -243,7 +243,7 @@ fn hosts(lines: &[String]) -> Result<Vec<HostEntry>, Error> {
     Ok(hosts)
 }
 
-/// A limit of processes. Negative numbers are no limit.
+/// Translates a ulimit. A negative number means unlimited.
 pub(crate) fn ulimit(wanted: Ulimit) -> (String, container::Ulimit) {
     let [soft, hard] = [wanted.soft, wanted.hard].map(|limit| u64::try_from(limit).ok());
     (wanted.name, container::Ulimit { soft, hard })

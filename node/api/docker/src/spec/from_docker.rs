@@ -1,4 +1,4 @@
-//! Changes the spec of a service by what a client sends.
+//! Applies a spec in Docker's form to the native spec of a service.
 
 use std::collections::BTreeMap;
 
@@ -33,11 +33,11 @@ pub(crate) type Networks = BTreeMap<String, (ObjectId, String)>;
 /// A client that changes a service.
 #[derive(Debug)]
 pub(crate) struct Client {
-    /// The version that it speaks.
+    /// The client's API version.
     pub(crate) version: Version,
-    /// The networks that it names.
+    /// The networks that the request names.
     pub(crate) networks: Networks,
-    /// What differs from its wishes.
+    /// Warnings about settings that are ignored or changed.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn empty(name: &str) -> Result<service::ServiceSpec, Error> {
     Ok(service::ServiceSpec::new(name.parse().map_err(invalid)?, mode, template))
 }
 
-/// The networks that a spec names, except those that every node has.
+/// The networks that a spec names, except `host` and `none`.
 pub(crate) fn targets(spec: &ServiceSpec) -> Vec<String> {
     let all = spec.networks.iter().chain(&spec.task_template.networks);
     let all = all.map(|network| network.target.clone());
@@ -67,7 +67,7 @@ pub(crate) fn targets(spec: &ServiceSpec) -> Vec<String> {
 /// The spec after a client's changes.
 ///
 /// # Errors
-/// When a value is invalid, or swarm does not have what the client asks for.
+/// When a value is invalid or unsupported.
 pub(crate) fn changed(
     before: &service::ServiceSpec,
     wanted: ServiceSpec,
@@ -128,7 +128,7 @@ fn mode(wanted: &Mode, before: ServiceMode) -> ServiceMode {
     }
 }
 
-/// The rules of updates or rollbacks. An empty word stands for the default.
+/// Translates an update or rollback policy. An empty string selects the default.
 fn update(
     before: UpdatePolicy,
     shown: &UpdateConfig,
@@ -160,7 +160,7 @@ fn update(
     Ok(policy)
 }
 
-/// A published port. Nodes choose free ports on their own, so these are only open on the nodes of the tasks.
+/// Translates a published port. Each node picks free ports itself, so a port without a number uses host mode.
 fn published(wanted: &Port, warnings: &mut Vec<String>) -> Result<port::Port, Error> {
     let protocol = non_empty(&wanted.protocol).unwrap_or_else(|| "tcp".to_owned());
     let mode = non_empty(&wanted.publish_mode).unwrap_or_else(|| "ingress".to_owned());
@@ -210,7 +210,7 @@ fn change_template(
     Ok(())
 }
 
-/// Puts the tasks into networks of the cluster, or into that of their node, or into none.
+/// Attaches the tasks to cluster networks, to the host network, or to none.
 fn join(
     template: &mut TaskTemplate,
     wanted: &[Attachment],
@@ -256,7 +256,7 @@ fn change_resources(current: &mut ResourceRequirements, shown: &Resources, wante
     current.reservations.generic = generic.map(|it| (it.kind.clone(), it.value)).collect();
 }
 
-/// Changes where tasks run. Goals that Docker does not have stay.
+/// Applies the placement. Preferences that Docker does not have are kept.
 fn place(template: &mut TaskTemplate, shown: &Placement, wanted: &Placement) -> Result<(), Error> {
     let placement = &mut template.placement;
     let parse = |rule: &String| rule.parse::<Constraint>().map_err(invalid);

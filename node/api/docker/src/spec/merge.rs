@@ -1,12 +1,12 @@
-//! Lists that clients send back.
+//! Merges a list that a client sends back with the current native list.
 
 use crate::error::Error;
 
-/// The items that a client sends. Those that it was shown keep the settings that Docker does not have. `shown` has
-/// the items of `current` in Docker's form.
+/// Translates `wanted`. `shown` is `current` in Docker's form. An unchanged item is taken from `current`, so it
+/// keeps the settings that Docker does not have. `new` translates the other items.
 ///
 /// # Errors
-/// The first item that `new` refuses.
+/// The first error of `new`.
 pub(super) fn merge_list<D: PartialEq, N: Clone>(
     (shown, current): (&[D], &[N]),
     wanted: &[D],

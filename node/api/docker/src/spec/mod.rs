@@ -1,8 +1,9 @@
-//! The specs of services: Docker's form and that of swarm.
+//! Translates service specs between Docker's form and the native one.
 //!
-//! `types` has Docker's form, `to_docker` makes it, and `from_docker` changes a spec by what a client sends.
-//! Clients send whole specs back. Only what differs from the shown one is changed, so a service keeps the settings
-//! that Docker does not have.
+//! `types` defines Docker's form, `to_docker` creates it, and `from_docker` applies it to a native spec. Clients
+//! send the whole spec back with each update. In this module, `shown` is the current spec in Docker's form, and
+//! `wanted` is the client's. Only their differences are applied, so a service keeps the settings that Docker does
+//! not have.
 
 mod container;
 mod from_docker;

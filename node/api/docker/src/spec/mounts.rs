@@ -1,4 +1,4 @@
-//! Mounts, in both directions.
+//! Translates mounts from and to Docker's form.
 
 use swarm_manifest::docker::parse_propagation;
 use swarm_manifest::docker::templates::expanded;
@@ -58,7 +58,7 @@ pub(super) fn to_docker(mount: &mount::Mount) -> Mount {
 /// The mount that a client asks for.
 ///
 /// # Errors
-/// When swarm has no such mount.
+/// When the mount's type or one of its options is unsupported.
 pub(crate) fn from_docker(mount: &Mount) -> Result<mount::Mount, Error> {
     let refuse = |reason: String| Error::invalid(format!("mount {}: {reason}", mount.target));
     let source = match mount.kind.as_str() {

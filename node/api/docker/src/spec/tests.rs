@@ -1,4 +1,4 @@
-//! Specs as Docker's client sends them, and what comes of them.
+//! Tests with specs as Docker's client sends them.
 
 use std::collections::BTreeMap;
 
@@ -142,7 +142,7 @@ fn a_spec_that_is_sent_back_changes_nothing() {
     }
 }
 
-/// The body of an update: what is shown, with other values at some paths.
+/// The body of an update: the current spec with `edits` applied.
 fn edited(before: &service::ServiceSpec, edits: &[(&str, serde_json::Value)]) -> String {
     let mut shown = serde_json::to_value(ServiceSpec::of(before)).expect("has a form");
     for (path, value) in edits {

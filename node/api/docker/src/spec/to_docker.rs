@@ -1,4 +1,4 @@
-//! Shows a spec in Docker's form.
+//! Translates a native spec into Docker's form.
 
 use swarm_manifest::docker::templates::plain;
 use swarm_model::container::{ContainerSpec as Container, Network, Seccomp as Filter};
@@ -48,7 +48,7 @@ impl ServiceSpec {
 }
 
 impl UpdateConfig {
-    /// Docker's form of a policy. `action` follows on failures if the policy names none.
+    /// Docker's form of a policy. `action` is the default failure action.
     pub(super) fn of(policy: &UpdatePolicy, action: FailureAction) -> Self {
         Self {
             parallelism: policy.parallelism,
@@ -61,7 +61,7 @@ impl UpdateConfig {
     }
 }
 
-/// What a field means that a client leaves out. An empty word is the default of updates or rollbacks.
+/// The values of fields that a client omits. An empty string selects the default for updates or rollbacks.
 impl Default for UpdateConfig {
     fn default() -> Self {
         let default = Self::of(&UpdatePolicy::default(), FailureAction::Rollback);
@@ -161,7 +161,7 @@ fn restart_policy(policy: &restart::RestartPolicy) -> RestartPolicy {
     }
 }
 
-/// The program of a task. One of the host has its path in the place of an image.
+/// The container spec of a task. For a program of the host, `Image` is its path.
 fn container(template: &TaskTemplate) -> ContainerSpec {
     let program = template.runtime.program();
     let words = |words: &[String]| words.iter().map(|word| plain(word)).collect();
@@ -191,7 +191,7 @@ fn container(template: &TaskTemplate) -> ContainerSpec {
     }
 }
 
-/// Adds what only containers have.
+/// Adds the settings that only containers have.
 fn isolated(shown: ContainerSpec, container: &Container) -> ContainerSpec {
     let none = || Healthcheck { test: vec!["NONE".to_owned()], ..Healthcheck::default() };
     let limit = |limit: Option<u64>| limit.map_or(-1, |it| i64::try_from(it).unwrap_or(i64::MAX));
@@ -239,7 +239,7 @@ fn isolated(shown: ContainerSpec, container: &Container) -> ContainerSpec {
     }
 }
 
-/// A check by a command. Others have no form in Docker.
+/// The health check for a command probe. Docker cannot express other probes.
 fn healthcheck(probe: &Probe) -> Option<Healthcheck> {
     let Check::Command(command) = &probe.check else { return None };
     let words = command.iter().map(|word| plain(word));

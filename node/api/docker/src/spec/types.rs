@@ -1,6 +1,7 @@
 //! The parts of a service's spec in Docker's form, for requests and answers.
 //!
-//! Fields that are missing here have no effect, and give a warning if they are set. Durations are nanoseconds.
+//! Fields that are not listed here have no effect, and cause a warning if they are set. Durations are in
+//! nanoseconds.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ pub(crate) struct ServiceSpec {
     /// `None` for jobs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rollback_config: Option<UpdateConfig>,
-    /// The place of the networks in early versions.
+    /// Older API versions have the networks here instead of in the task template.
     #[serde(skip_serializing)]
     pub(crate) networks: Vec<Attachment>,
     pub(crate) endpoint_spec: EndpointSpec,
@@ -80,7 +81,7 @@ pub(crate) struct EndpointSpec {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Port {
-    /// Nothing shows it.
+    /// Ignored without a warning.
     #[serde(skip_serializing)]
     pub(crate) name: String,
     pub(crate) protocol: String,
@@ -170,7 +171,7 @@ pub(crate) struct Placement {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) preferences: Vec<Preference>,
     pub(crate) max_replicas: u32,
-    /// The cluster finds out itself which nodes can run an image.
+    /// Ignored without a warning: the cluster determines which nodes can run an image.
     #[serde(skip_serializing)]
     pub(crate) platforms: Vec<Value>,
 }
@@ -307,7 +308,7 @@ pub(crate) struct Mount {
     pub(crate) source: String,
     pub(crate) target: String,
     pub(crate) read_only: bool,
-    /// It is about macOS.
+    /// Ignored without a warning: it only matters on macOS.
     #[serde(skip_serializing)]
     pub(crate) consistency: String,
     #[serde(skip_serializing_if = "Option::is_none")]
