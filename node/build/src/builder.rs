@@ -17,8 +17,8 @@ use tokio::sync::OnceCell;
 
 use crate::dockerfile::{Dockerfile, TEXT_MAX, decode};
 use crate::error::Error;
-use crate::execute::{self, CONTEXT, Caches, Caller, Scratch, Site, free_bytes};
-use crate::files::Node;
+use crate::execute::{self, CONTEXT, Caches, Caller, Scratch, Shared, free_bytes};
+use crate::files::TreeNode;
 use crate::ignore::Ignore;
 use crate::options::Options;
 
@@ -32,7 +32,7 @@ const LOGS: &str = "logs";
 #[derive(Debug)]
 pub struct Builder {
     dir: PathBuf,
-    site: Site,
+    shared: Shared,
     recovered: OnceCell<()>,
 }
 
@@ -50,8 +50,9 @@ impl Builder {
     pub fn new(dir: PathBuf, images: Images, clock: Arc<dyn Clock>) -> Self {
         let logs = LogStore::at(dir.join(LOGS));
         let runtime = ProcessRuntime::new(ProcessConfig::new(&dir, logs.clone(), clock.clone()));
-        let site = Site { images, runtime, logs, caches: Caches::new(dir.join("caches")), clock };
-        Self { dir, site, recovered: OnceCell::new() }
+        let shared =
+            Shared { images, runtime, logs, caches: Caches::new(dir.join("caches")), clock };
+        Self { dir, shared, recovered: OnceCell::new() }
     }
 
     /// Ends the containers of builds that an earlier daemon has begun, and removes their files. Only the first
@@ -61,10 +62,10 @@ impl Builder {
             if !self.dir.exists() {
                 return;
             }
-            match self.site.runtime.adopt().await {
+            match self.shared.runtime.adopt().await {
                 Ok(found) => {
                     for adopted in found {
-                        self.site.discard(adopted.task).await;
+                        self.shared.discard(adopted.task).await;
                     }
                 }
                 Err(error) => {
@@ -102,7 +103,7 @@ impl Builder {
         let parse = |bytes: &[u8]| Dockerfile::parse(options.file(), &decode(bytes));
         let given = options.text.as_ref().map(|text| parse(text.as_bytes())).transpose()?;
         // This refuses a store that cannot be written.
-        self.site.images.workspace()?;
+        self.shared.images.workspace()?;
         let scratch = Scratch::new(&self.dir.join(WORK))?;
         let context = scratch.path().join(CONTEXT);
         let usual = std::fs::Permissions::from_mode(0o755);
@@ -124,18 +125,18 @@ impl Builder {
     /// The first step that fails, with its line. No container and no temporary file is left.
     pub fn build(&self, received: Received, caller: &Caller) -> Result<Digest, Error> {
         let Received { options, file, tags, scratch } = &received;
-        execute::build(&self.site, caller, (file, options, tags), scratch)
+        execute::build(&self.shared, caller, (file, options, tags), scratch)
     }
 
     /// Removes the cache mounts that were not used for a week, or all if the disk is nearly full. Blocks.
     pub fn collect(&self, now: SystemTime) {
-        let has_room = free_bytes(&self.dir).is_none_or(|free| free >= 2 * RESERVE_BYTES);
-        self.site.caches.prune(has_room.then(|| now - CACHE_AGE));
+        let has_space = free_bytes(&self.dir).is_none_or(|free| free >= 2 * RESERVE_BYTES);
+        self.shared.caches.prune(has_space.then(|| now - CACHE_AGE));
     }
 
     /// Removes all cache mounts that are not in use. Blocks.
     pub fn prune(&self) {
-        self.site.caches.prune(None);
+        self.shared.caches.prune(None);
     }
 }
 
@@ -149,7 +150,7 @@ fn name(tag: &str) -> Result<Reference, Error> {
 /// Reads the Dockerfile in a context. Docker's clients send it and `.dockerignore` even if that excludes them;
 /// they are removed then.
 fn take_dockerfile(context: &Path, name: &str) -> Result<Vec<u8>, Error> {
-    let root = Node::of_directory(context)?;
+    let root = TreeNode::of_directory(context)?;
     let text = root.read(name, TEXT_MAX + 1)?;
     let text = text.ok_or_else(|| format!("Cannot locate specified Dockerfile: {name}"))?;
     let rules = root.read(".dockerignore", TEXT_MAX)?.unwrap_or_default();

@@ -18,11 +18,11 @@ pub enum Error {
 }
 
 impl Error {
-    /// The same error, with `place` before its message.
-    pub(crate) fn at(self, place: &str) -> Self {
+    /// The same error, with `location` before its message.
+    pub(crate) fn at(self, location: &str) -> Self {
         match self {
-            Self::Invalid(why) => Self::Invalid(format!("{place}: {why}")),
-            Self::Failed(why) => Self::Failed(format!("{place}: {why}")),
+            Self::Invalid(why) => Self::Invalid(format!("{location}: {why}")),
+            Self::Failed(why) => Self::Failed(format!("{location}: {why}")),
             Self::Cancelled => Self::Cancelled,
         }
     }

@@ -24,7 +24,7 @@ type Input<'a> = Peekable<Chars<'a>>;
 
 /// What surrounds a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Within {
+enum Quoting {
     Word,
     DoubleQuotes,
     /// Quotes are characters like others.
@@ -34,12 +34,12 @@ enum Within {
 impl Expander<'_> {
     /// `text` with its variables replaced and its quotes removed.
     pub(crate) fn word(&self, text: &str) -> Result<String, String> {
-        Ok(self.until(&mut text.chars().peekable(), &[], Within::Word, 0)?.0)
+        Ok(self.until(&mut text.chars().peekable(), &[], Quoting::Word, 0)?.0)
     }
 
     /// The content of a here-document with its variables replaced.
     pub(crate) fn heredoc(&self, text: &str) -> Result<String, String> {
-        Ok(self.until(&mut text.chars().peekable(), &[], Within::Heredoc, 0)?.0)
+        Ok(self.until(&mut text.chars().peekable(), &[], Quoting::Heredoc, 0)?.0)
     }
 
     /// Reads up to one of `ends`, which is returned with the text.
@@ -47,7 +47,7 @@ impl Expander<'_> {
         &self,
         input: &mut Input<'_>,
         ends: &[char],
-        within: Within,
+        quoting: Quoting,
         depth: usize,
     ) -> Result<(String, Option<char>), String> {
         if depth > DEPTH_MAX {
@@ -55,24 +55,24 @@ impl Expander<'_> {
         }
         let mut out = String::new();
         while let Some(next) = input.next() {
-            match (next, within) {
+            match (next, quoting) {
                 (end, _) if ends.contains(&end) => return Ok((out, Some(end))),
                 ('$', _) => out.push_str(&self.variable(input, depth)?),
-                (escape, Within::Word) if escape == self.escape => out.extend(input.next()),
+                (escape, Quoting::Word) if escape == self.escape => out.extend(input.next()),
                 (escape, _) if escape == self.escape => {
-                    let is_quoted = within == Within::DoubleQuotes;
+                    let is_quoted = quoting == Quoting::DoubleQuotes;
                     let is_special =
                         |it: &char| ['$', escape].contains(it) || is_quoted && *it == '"';
                     out.push(input.next_if(is_special).unwrap_or(escape));
                 }
-                ('\'', Within::Word) => loop {
+                ('\'', Quoting::Word) => loop {
                     match input.next().ok_or("the closing ' is missing")? {
                         '\'' => break,
                         quoted => out.push(quoted),
                     }
                 },
-                ('"', Within::Word) => {
-                    out.push_str(&self.until(input, &['"'], Within::DoubleQuotes, depth + 1)?.0);
+                ('"', Quoting::Word) => {
+                    out.push_str(&self.until(input, &['"'], Quoting::DoubleQuotes, depth + 1)?.0);
                 }
                 (other, _) => out.push(other),
             }
@@ -102,7 +102,7 @@ impl Expander<'_> {
         let operator = input.next().ok_or("the closing } is missing")?;
         let is_double =
             matches!(operator, '#' | '%' | '/') && input.next_if_eq(&operator).is_some();
-        let mut word = |ends: &[char]| self.until(input, ends, Within::Word, depth + 1);
+        let mut word = |ends: &[char]| self.until(input, ends, Quoting::Word, depth + 1);
         let set = value.filter(|value| !has_colon || !value.is_empty());
         let value = value.unwrap_or_default();
         match operator {
@@ -136,7 +136,7 @@ impl Expander<'_> {
 }
 
 /// The offsets between the characters of `text`, including both ends.
-fn cuts(text: &str) -> impl DoubleEndedIterator<Item = usize> {
+fn char_boundaries(text: &str) -> impl DoubleEndedIterator<Item = usize> {
     text.char_indices().map(|(at, _)| at).chain([text.len()])
 }
 
@@ -144,7 +144,7 @@ fn cuts(text: &str) -> impl DoubleEndedIterator<Item = usize> {
 fn trim<'a>(value: &'a str, pattern: &str, is_start: bool, is_longest: bool) -> &'a str {
     let parts =
         |at| if is_start { (&value[..at], &value[at..]) } else { (&value[at..], &value[..at]) };
-    let mut found = cuts(value).map(parts).filter(|(cut, _)| matches(pattern, cut));
+    let mut found = char_boundaries(value).map(parts).filter(|(cut, _)| matches(pattern, cut));
     let found = if is_start == is_longest { found.next_back() } else { found.next() };
     found.map_or(value, |(_, rest)| rest)
 }
@@ -153,7 +153,7 @@ fn trim<'a>(value: &'a str, pattern: &str, is_start: bool, is_longest: bool) -> 
 fn replace(value: &str, pattern: &str, new: &str, is_all: bool) -> String {
     let (mut out, mut rest) = (String::new(), value);
     while let Some(first) = rest.chars().next().filter(|_| out.len() <= RESULT_MAX) {
-        let end = cuts(rest).rfind(|end| *end > 0 && matches(pattern, &rest[..*end]));
+        let end = char_boundaries(rest).rfind(|end| *end > 0 && matches(pattern, &rest[..*end]));
         out.push_str(if end.is_some() { new } else { &rest[..first.len_utf8()] });
         rest = &rest[end.unwrap_or(first.len_utf8())..];
         if end.is_some() && !is_all {

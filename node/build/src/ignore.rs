@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::pattern::{Fit, fit, names};
+use crate::pattern::{PathMatch, match_path, names};
 
 /// Patterns of files that are left out. The last pattern that matches decides.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -45,7 +45,7 @@ impl Ignore {
     pub(crate) fn excludes(&self, path: &Path) -> bool {
         let path = path.to_string_lossy();
         let path = names(&path);
-        let last = self.0.iter().rfind(|rule| fit(&rule.names, &path) == Fit::Matches);
+        let last = self.0.iter().rfind(|rule| match_path(&rule.names, &path) == PathMatch::Matches);
         last.is_some_and(|rule| !rule.is_exception)
     }
 
@@ -53,7 +53,9 @@ impl Ignore {
     pub(crate) fn has_exception_below(&self, path: &Path) -> bool {
         let path = path.to_string_lossy();
         let path = names(&path);
-        self.0.iter().any(|rule| rule.is_exception && fit(&rule.names, &path) == Fit::Below)
+        self.0
+            .iter()
+            .any(|rule| rule.is_exception && match_path(&rule.names, &path) == PathMatch::Below)
     }
 }
 

@@ -82,7 +82,7 @@ pub(crate) fn absolute(base: &str, path: &str) -> String {
 
 /// How a path relates to a pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fit {
+pub(crate) enum PathMatch {
     /// The path or one of its directories matches.
     Matches,
     /// Only paths below it can match.
@@ -92,7 +92,7 @@ pub(crate) enum Fit {
 }
 
 /// Compares the names of a path with those of a pattern.
-pub(crate) fn fit(pattern: &[String], path: &[&str]) -> Fit {
+pub(crate) fn match_path(pattern: &[String], path: &[&str]) -> PathMatch {
     // The positions in the pattern that the names so far lead to.
     let mut reached = vec![false; pattern.len() + 1];
     reached[0] = true;
@@ -108,11 +108,11 @@ pub(crate) fn fit(pattern: &[String], path: &[&str]) -> Fit {
             }
         }
         if next[pattern.len()] {
-            return Fit::Matches;
+            return PathMatch::Matches;
         }
         reached = next;
     }
-    if reached.contains(&true) { Fit::Below } else { Fit::Never }
+    if reached.contains(&true) { PathMatch::Below } else { PathMatch::Never }
 }
 
 #[cfg(test)]

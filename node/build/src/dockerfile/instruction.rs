@@ -103,7 +103,7 @@ pub(crate) struct Instruction {
 }
 
 /// The start of a message about the instruction `text`.
-pub(crate) fn place(file: &str, line: usize, text: &str) -> String {
+pub(crate) fn location(file: &str, line: usize, text: &str) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let short: String = text.chars().take(SHOWN_MAX).collect();
     format!("{file}:{line}: {short}{}", if short.len() < text.len() { "…" } else { "" })

@@ -1,6 +1,6 @@
 //! Reads the lines of a Dockerfile: directives, comments, continuations and here-documents.
 
-use super::instruction::{Heredoc, Instruction, place};
+use super::instruction::{Heredoc, Instruction, location};
 
 /// Maximum number of instructions.
 const INSTRUCTIONS_MAX: usize = 2000;
@@ -11,7 +11,7 @@ pub(super) fn escape(file: &str, text: &str) -> Result<char, String> {
     for (line, number) in text.lines().zip(1..) {
         let directive = line.trim().strip_prefix('#').and_then(|rest| rest.split_once('='));
         let Some((name, value)) = directive else { break };
-        let refused = |why| Err(format!("{}: {why}", place(file, number, line)));
+        let refused = |why| Err(format!("{}: {why}", location(file, number, line)));
         match (name.trim().to_lowercase().as_str(), value.trim()) {
             ("escape", "\\") => escape = '\\',
             ("escape", "`") => escape = '`',
@@ -42,7 +42,7 @@ pub(crate) fn instructions(
             line = lines.find(has_words).map_or("", |(line, _)| line);
         }
         whole.push_str(line);
-        let at = |why: String| format!("{}: {why}", place(file, number, &whole));
+        let at = |why: String| format!("{}: {why}", location(file, number, &whole));
         let mut instruction = Instruction::parse(number, whole.trim(), escape).map_err(at)?;
         for heredoc in &mut instruction.heredocs {
             read_body(heredoc, &mut lines.by_ref().map(|(line, _)| line)).map_err(at)?;

@@ -7,7 +7,7 @@ mod tests;
 mod text;
 mod words;
 
-pub(crate) use instruction::{Heredoc, Instruction, Keyword, place};
+pub(crate) use instruction::{Heredoc, Instruction, Keyword, location};
 pub(crate) use lines::instructions;
 pub use text::{TEXT_MAX, decode};
 pub(crate) use words::{first_word, list, words};
@@ -52,8 +52,8 @@ impl Dockerfile {
         let escape = lines::escape(name, text)?;
         let mut file = Self { name: name.to_owned(), escape, arguments: vec![], stages: vec![] };
         for instruction in instructions(name, text, escape)? {
-            let place = file.place(&instruction);
-            file.add(instruction).map_err(|why| format!("{place}: {why}"))?;
+            let location = file.location(&instruction);
+            file.add(instruction).map_err(|why| format!("{location}: {why}"))?;
         }
         if file.stages.is_empty() {
             return Err(format!("{name} has no FROM: a Dockerfile begins with FROM IMAGE").into());
@@ -62,8 +62,8 @@ impl Dockerfile {
     }
 
     /// The start of a message about `instruction`.
-    pub(crate) fn place(&self, instruction: &Instruction) -> String {
-        place(&self.name, instruction.line, &instruction.text)
+    pub(crate) fn location(&self, instruction: &Instruction) -> String {
+        location(&self.name, instruction.line, &instruction.text)
     }
 
     /// The position of the stage with this name.

@@ -3,12 +3,12 @@
 use swarm_images::build::{Draft, Workspace};
 use swarm_images::{ImageConfig, Platform, Reference};
 
-use super::job::Caller;
+use super::executor::Caller;
 use crate::error::Error;
 use crate::plan::Bases;
 
 /// The images that a plan has asked for.
-pub(super) struct Stored<'a> {
+pub(super) struct BaseImages<'a> {
     pub(super) caller: &'a Caller,
     pub(super) workspace: &'a Workspace,
     pub(super) is_fresh: bool,
@@ -17,7 +17,7 @@ pub(super) struct Stored<'a> {
     pub(super) images: Vec<Draft>,
 }
 
-impl Bases for Stored<'_> {
+impl Bases for BaseImages<'_> {
     fn image(
         &mut self,
         name: &str,

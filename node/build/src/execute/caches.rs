@@ -20,7 +20,7 @@ const CANCEL_POLL: Duration = Duration::from_millis(100);
 const LOCKED: usize = usize::MAX;
 
 /// Names of caches, each with whether its user locks it.
-pub(super) type Wanted = BTreeMap<String, bool>;
+pub(super) type CacheRequest = BTreeMap<String, bool>;
 
 /// All caches of a node.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(crate) struct Caches {
 
 /// The right to use some caches.
 #[derive(Debug)]
-pub(super) struct Held<'a>(&'a Caches, Wanted);
+pub(super) struct CacheGuard<'a>(&'a Caches, CacheRequest);
 
 impl Caches {
     pub(crate) fn new(dir: PathBuf) -> Self {
@@ -45,11 +45,11 @@ impl Caches {
     }
 
     /// Waits for all `wanted` caches at once, so that no two steps wait for each other.
-    pub(super) fn hold(
+    pub(super) fn acquire(
         &self,
-        wanted: Wanted,
+        wanted: CacheRequest,
         cancel: &CancellationToken,
-    ) -> Result<Held<'_>, Error> {
+    ) -> Result<CacheGuard<'_>, Error> {
         let mut users = self.users();
         while wanted
             .iter()
@@ -67,19 +67,20 @@ impl Caches {
         for (name, locks) in &wanted {
             *users.entry(name.clone()).or_default() += if *locks { LOCKED } else { 1 };
         }
-        Ok(Held(self, wanted))
+        Ok(CacheGuard(self, wanted))
     }
 
     /// Removes the caches that are not in use, and were last used before `before` if that is given.
     pub(crate) fn prune(&self, before: Option<SystemTime>) {
-        // With this token, `hold` does not wait.
-        let impatient = CancellationToken::new();
-        impatient.cancel();
+        // With this token, `acquire` does not wait.
+        let cancelled = CancellationToken::new();
+        cancelled.cancel();
         for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
-            let wanted = Wanted::from([(entry.file_name().to_string_lossy().into_owned(), true)]);
+            let wanted =
+                CacheRequest::from([(entry.file_name().to_string_lossy().into_owned(), true)]);
             let used = entry.metadata().and_then(|data| data.modified());
             if before.is_none_or(|before| used.is_ok_and(|used| used < before))
-                && let Ok(_held) = self.hold(wanted, &impatient)
+                && let Ok(_held) = self.acquire(wanted, &cancelled)
                 && let Err(error) = remove_tree(&entry.path())
             {
                 tracing::warn!(path = %entry.path().display(), %error, "a build cache not removed yet");
@@ -88,7 +89,7 @@ impl Caches {
     }
 }
 
-impl Drop for Held<'_> {
+impl Drop for CacheGuard<'_> {
     fn drop(&mut self) {
         let mut users = self.0.users();
         for name in self.1.keys() {
@@ -109,16 +110,17 @@ mod tests {
     fn a_locked_cache_has_one_user_and_a_used_one_is_not_pruned() {
         let home = tempfile::tempdir().unwrap();
         fs::create_dir(home.path().join("a")).unwrap();
-        let (caches, impatient) = (Caches::new(home.path().to_owned()), CancellationToken::new());
-        impatient.cancel();
-        let hold = |locks| caches.hold(Wanted::from([("a".to_owned(), locks)]), &impatient);
-        let (one, two) = (hold(false).unwrap(), hold(false).unwrap());
+        let (caches, cancelled) = (Caches::new(home.path().to_owned()), CancellationToken::new());
+        cancelled.cancel();
+        let acquire =
+            |locks| caches.acquire(CacheRequest::from([("a".to_owned(), locks)]), &cancelled);
+        let (one, two) = (acquire(false).unwrap(), acquire(false).unwrap());
         drop(one);
         caches.prune(None);
-        assert!(hold(true).is_err() && home.path().join("a").exists());
+        assert!(acquire(true).is_err() && home.path().join("a").exists());
         drop(two);
-        let locked = hold(true).unwrap();
-        assert!(hold(false).is_err());
+        let locked = acquire(true).unwrap();
+        assert!(acquire(false).is_err());
         drop(locked);
         caches.prune(Some(SystemTime::UNIX_EPOCH));
         assert!(home.path().join("a").exists());

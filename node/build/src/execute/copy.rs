@@ -7,20 +7,20 @@ use swarm_file::RESERVE_BYTES;
 use swarm_images::build::Layer;
 use swarm_images::files::{inflate, unpack};
 
-use super::job::Job;
-use super::site::Scratch;
+use super::executor::Executor;
+use super::shared::Scratch;
 use crate::error::Error;
-use crate::files::{Changes, Entry, Kind, Node, Selection, owner};
+use crate::files::{Changes, Entry, Kind, Selection, TreeNode, owner};
 use crate::ignore::Ignore;
 use crate::plan::Copy;
 
-impl Job<'_> {
+impl Executor<'_> {
     /// The layer that creates the directory `path`; `None` if it exists.
     pub(super) fn directory(
         &self,
         path: &str,
         user: &str,
-        tree: &Node,
+        tree: &TreeNode,
     ) -> Result<Option<Layer>, Error> {
         if tree.find(Path::new(path))?.is_some_and(|node| node.is_directory()) {
             return Ok(None);
@@ -36,7 +36,7 @@ impl Job<'_> {
         &self,
         copy: &Copy,
         sources: &[Selection],
-        tree: &Node,
+        tree: &TreeNode,
     ) -> Result<Option<Layer>, Error> {
         let ids = copy.owner.as_deref().map(|text| owner(tree, text)).transpose()?;
         let adjust = |entry: &Entry| {
@@ -103,7 +103,8 @@ impl Job<'_> {
         let dir = scratch.path().join("files");
         std::fs::create_dir(&dir).map_err(|why| Error::file("create", &dir, why))?;
         unpack(stored.open()?, &dir, RESERVE_BYTES).map_err(|why| Error::from(why).at(&name))?;
-        let files = Selection::of(PathBuf::new(), &Node::of_directory(&dir)?, &Ignore::default())?;
+        let files =
+            Selection::of(PathBuf::new(), &TreeNode::of_directory(&dir)?, &Ignore::default())?;
         Ok(files.map(|files| (scratch, files)))
     }
 }

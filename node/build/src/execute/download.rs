@@ -9,12 +9,12 @@ use swarm_file::{DiskReserve, RESERVE_BYTES};
 use swarm_images::Digest;
 use swarm_images::build::Hasher;
 
-use super::job::Job;
+use super::executor::Executor;
 use crate::error::Error;
-use crate::files::{Node, Selection};
+use crate::files::{Selection, TreeNode};
 use crate::ignore::Ignore;
 
-impl Job<'_> {
+impl Executor<'_> {
     /// The content at `url`, as a file with the last name in its path. The file is removed with the build.
     pub(super) fn download(
         &self,
@@ -23,17 +23,17 @@ impl Job<'_> {
     ) -> Result<Option<Selection>, Error> {
         let own = format!("download-{:032x}", rand::random::<u128>());
         let path = self.scratch.path().join(&own);
-        let unwritten = |why| Error::file("write", &path, why);
-        let mut file = File::create_new(&path).map_err(unwritten)?;
-        file.set_permissions(Permissions::from_mode(0o600)).map_err(unwritten)?;
-        let (mut hasher, mut room) = (Hasher::new(), DiskReserve::new(RESERVE_BYTES));
+        let write_error = |why| Error::file("write", &path, why);
+        let mut file = File::create_new(&path).map_err(write_error)?;
+        file.set_permissions(Permissions::from_mode(0o600)).map_err(write_error)?;
+        let (mut hasher, mut reserve) = (Hasher::new(), DiskReserve::new(RESERVE_BYTES));
         let failed = |why| Error::Failed(format!("the download failed: {why}"));
         let receive = async {
-            let mut chunks = self.site.images.download(url).await.map_err(failed)?;
+            let mut chunks = self.shared.images.download(url).await.map_err(failed)?;
             while let Some(chunk) = chunks.next().await.transpose().map_err(failed)? {
                 hasher.update(&chunk);
-                file.write_all(&chunk).map_err(unwritten)?;
-                room.take(&file, chunk.len() as u64).map_err(|why| unwritten(why.into()))?;
+                file.write_all(&chunk).map_err(write_error)?;
+                reserve.take(&file, chunk.len() as u64).map_err(|why| write_error(why.into()))?;
             }
             Ok::<_, Error>(())
         };
@@ -45,7 +45,7 @@ impl Job<'_> {
         }
         let address = url.split(['?', '#']).next().unwrap_or_default();
         let name = crate::pattern::names(address).into_iter().skip(2).last().unwrap_or("download");
-        let node = Node::of_directory(self.scratch.path())?.child(own.as_ref())?;
+        let node = TreeNode::of_directory(self.scratch.path())?.child(own.as_ref())?;
         node.map_or(Ok(None), |node| Selection::of(name.into(), &node, &Ignore::default()))
     }
 }

@@ -6,28 +6,28 @@ use std::path::{Path, PathBuf};
 use swarm_images::Digest;
 use swarm_images::build::{Hasher, Layer};
 
-use super::job::Job;
+use super::executor::Executor;
 use crate::error::Error;
-use crate::files::{Node, Selection, find, matching, text};
+use crate::files::{Selection, TreeNode, find, matching, text};
 use crate::ignore::Ignore;
 use crate::plan::{Action, Copy, MountKind, Part, Source};
 
 /// The layers of an origin; `None` for the context.
 pub(super) type Layers = Option<Vec<Layer>>;
 
-impl Job<'_> {
+impl Executor<'_> {
     /// The root of an origin, and what users call it.
-    fn origin(&self, origin: &Layers) -> Result<(Node, &'static str), Error> {
+    fn origin(&self, origin: &Layers) -> Result<(TreeNode, &'static str), Error> {
         Ok(match origin {
             Some(layers) => (self.stack(layers)?.tree, "the stage or image that `from` names"),
-            None => (Node::of_directory(self.context)?, "the context"),
+            None => (TreeNode::of_directory(self.context)?, "the context"),
         })
     }
 
     /// The files at `part`. Their path has no links.
     pub(super) fn part(&self, part: &Part, origins: &[Layers]) -> Result<Selection, Error> {
-        let (root, place) = self.origin(&origins[part.origin])?;
-        let node = find(&root, &part.path, place)?;
+        let (root, root_name) = self.origin(&origins[part.origin])?;
+        let node = find(&root, &part.path, root_name)?;
         let found = Selection::of(node.path.clone(), &node, &Ignore::default())?;
         Ok(found.ok_or_else(|| format!("{} is a socket", part.path))?)
     }
@@ -55,7 +55,7 @@ impl Job<'_> {
     }
 
     fn sources(&self, copy: &Copy, origin: &Layers) -> Result<Vec<Selection>, Error> {
-        let ((root, place), mut all) = (self.origin(origin)?, Vec::new());
+        let ((root, root_name), mut all) = (self.origin(origin)?, Vec::new());
         for source in &copy.sources {
             let path = match source {
                 Source::Path(path) => path,
@@ -79,7 +79,7 @@ impl Job<'_> {
             // With `--parents`, the directories before `/./` are not kept.
             let pivot = path.split_once("/./").filter(|_| copy.has_parents);
             let skipped = pivot.map_or(0, |(start, _)| crate::pattern::names(start).len());
-            for (path, node) in matching(&root, path, copy.has_parents, place).map_err(hint)? {
+            for (path, node) in matching(&root, path, copy.has_parents, root_name).map_err(hint)? {
                 let name = Path::new(path.file_name().unwrap_or_default());
                 if node.is_directory() || !copy.exclude.excludes(name) {
                     let path: PathBuf = path.iter().skip(skipped).collect();
@@ -88,7 +88,7 @@ impl Job<'_> {
             }
         }
         if origin.is_none() {
-            all.iter_mut().for_each(Selection::disown);
+            all.iter_mut().for_each(Selection::chown_to_root);
         }
         Ok(all)
     }
@@ -98,7 +98,7 @@ impl Job<'_> {
         let mut hasher = Hasher::new();
         hasher.update(start.as_bytes());
         {
-            let mut out = self.watched(&mut hasher);
+            let mut out = self.cancellable(&mut hasher);
             inputs.iter().try_for_each(|input| input.pack(&input.path, false, &mut out))?;
             out.flush().map_err(|_cancelled| Error::Cancelled)?;
         }

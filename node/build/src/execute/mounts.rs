@@ -14,10 +14,10 @@ use swarm_images::files::unpack;
 use swarm_model::units::Bytes;
 use swarm_runtime::{Content, Mount, Propagation, Source};
 
-use super::caches::{Held, Wanted};
+use super::caches::{CacheGuard, CacheRequest};
+use super::executor::Executor;
 use super::inputs::Layers;
-use super::job::Job;
-use super::site::Scratch;
+use super::shared::Scratch;
 use crate::error::Error;
 use crate::files::{Entry, Kind, Selection};
 use crate::options::Secret;
@@ -32,7 +32,7 @@ pub(super) struct Mounts<'a> {
     /// The secrets that are variables.
     pub(super) env: Vec<(String, String)>,
     copies: Vec<Scratch>,
-    _caches: Held<'a>,
+    _caches: CacheGuard<'a>,
 }
 
 /// The name of the directory of a cache. As in Docker, another owner or mode means another cache.
@@ -45,7 +45,7 @@ fn bind(path: PathBuf, subpath: Option<PathBuf>, is_writable: bool) -> Source {
     Source::Bind { path, subpath, read_only: !is_writable, propagation: Propagation::Private }
 }
 
-impl Job<'_> {
+impl Executor<'_> {
     /// The mounts of `run`. `inputs` are the files of its bind mounts.
     pub(super) fn mounts(
         &self,
@@ -53,13 +53,13 @@ impl Job<'_> {
         inputs: &[Selection],
         origins: &[Layers],
     ) -> Result<Mounts<'_>, Error> {
-        let mut wanted = Wanted::new();
+        let mut wanted = CacheRequest::new();
         for mount in &run.mounts {
             if let MountKind::Cache { cache, is_locked, .. } = &mount.kind {
                 *wanted.entry(name(cache)).or_default() |= is_locked;
             }
         }
-        let _caches = self.site.caches.hold(wanted, &self.caller.cancel)?;
+        let _caches = self.shared.caches.acquire(wanted, &self.caller.cancel)?;
         let mut all = Mounts { mounts: Vec::new(), env: Vec::new(), copies: Vec::new(), _caches };
         let mut inputs = inputs.iter();
         for mount in &run.mounts {
@@ -119,7 +119,7 @@ impl Job<'_> {
             std::io::pipe().map_err(|why| Error::file("fill", scratch.path(), why))?;
         let (packed, unpacked) = thread::scope(|scope| {
             let packing = scope.spawn(move || {
-                files.pack(Path::new(CONTENT), true, &mut self.watched(&mut writer))
+                files.pack(Path::new(CONTENT), true, &mut self.cancellable(&mut writer))
             });
             let unpacked = unpack(reader, scratch.path(), RESERVE_BYTES).map_err(Error::from);
             (packing.join().expect("packing does not panic"), unpacked)
@@ -129,7 +129,7 @@ impl Job<'_> {
 
     /// The directory of a cache; it is created if it is missing.
     fn cache(&self, cache: &Cache, origins: &[Layers]) -> Result<PathBuf, Error> {
-        let dir = self.site.caches.dir.join(name(cache));
+        let dir = self.shared.caches.dir.join(name(cache));
         let failed = |why| Error::file("prepare the cache", &dir, why);
         if !dir.join(CONTENT).exists() {
             let empty = Selection {
@@ -148,7 +148,7 @@ impl Job<'_> {
             DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
-                .create(&self.site.caches.dir)
+                .create(&self.shared.caches.dir)
                 .map_err(failed)?;
             // Another step may have created the cache meanwhile.
             if let Err(why) = fs::rename(copy.path(), &dir)

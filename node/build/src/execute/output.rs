@@ -5,12 +5,12 @@ use swarm_model::id::TaskId;
 use swarm_model::units::Timestamp;
 use swarm_runtime::logs::{LogQuery, LogStream};
 
-use super::job::Job;
+use super::executor::Executor;
 use crate::event::Event;
 
 /// The output of one container, and how much of it was sent.
 pub(super) struct Output<'a> {
-    job: &'a Job<'a>,
+    executor: &'a Executor<'a>,
     task: TaskId,
     number: usize,
     /// The time of the last line that was sent, and the number of sent lines with this time.
@@ -19,8 +19,8 @@ pub(super) struct Output<'a> {
 
 impl<'a> Output<'a> {
     /// The output of `task`, which performs the step `number`.
-    pub(super) fn new(job: &'a Job<'a>, task: TaskId, number: usize) -> Self {
-        Self { job, task, number, sent: None }
+    pub(super) fn new(executor: &'a Executor<'a>, task: TaskId, number: usize) -> Self {
+        Self { executor, task, number, sent: None }
     }
 
     /// Sends the lines that were not sent yet; with `follow` also later ones.
@@ -30,14 +30,14 @@ impl<'a> Output<'a> {
     pub(super) async fn forward(&mut self, follow: bool) {
         let query = LogQuery { since: self.sent.map(|(at, _)| at), follow, ..LogQuery::default() };
         let known = self.sent.map_or(0, |(_, count)| count);
-        let mut lines = self.job.site.logs.query(self.task, query).skip(known);
+        let mut lines = self.executor.shared.logs.query(self.task, query).skip(known);
         while let Some(Ok(line)) = lines.next().await {
             let text = String::from_utf8_lossy(&line.text).into_owned();
             let is_stderr = line.stream == LogStream::Stderr;
-            self.job.send(Event::Output { number: self.number, text, is_stderr }).await;
+            self.executor.send(Event::Output { number: self.number, text, is_stderr }).await;
             let same = self.sent.filter(|(at, _)| *at == line.at).map_or(0, |(_, count)| count);
             self.sent = Some((line.at, same + 1));
-            if self.job.caller.cancel.is_cancelled() {
+            if self.executor.caller.cancel.is_cancelled() {
                 return;
             }
         }

@@ -11,10 +11,10 @@ use swarm_model::id::TaskId;
 use swarm_model::runtime::Signal;
 use swarm_runtime::{Access, Container, Failure, Launch, Network, TaskRuntime as _};
 
-use super::job::{Job, Stack};
+use super::executor::{Executor, Stack};
 use super::mounts::Mounts;
 use super::output::Output;
-use super::site::{Scratch, Site};
+use super::shared::{Scratch, Shared};
 use crate::error::Error;
 use crate::event::Event;
 use crate::files::Upper;
@@ -23,14 +23,14 @@ use crate::plan::Run;
 /// Interval at which the free space is checked while a program runs.
 const DISK_POLL: Duration = Duration::from_millis(100);
 /// The files that the runtime mounts in every container.
-const OWN_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
+const RUNTIME_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
 /// Number of free bytes on the disk of `path`, if known.
 pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
     rustix::fs::statvfs(path).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
-impl Site {
+impl Shared {
     /// Kills the container of a step, and removes its files and its output.
     pub(crate) async fn discard(&self, task: TaskId) {
         // This fails for a task that was never prepared, and `remove` reports a task that still runs.
@@ -44,7 +44,7 @@ impl Site {
     }
 }
 
-impl Job<'_> {
+impl Executor<'_> {
     /// Runs the step `number`. Returns its layer; `None` if it has changed nothing.
     pub(super) fn run(
         &self,
@@ -64,12 +64,12 @@ impl Job<'_> {
         let layer =
             handle.block_on(Box::pin(self.supervise(number, Arc::new(launch)))).and_then(|()| {
                 let targets = mounts.mounts.iter().map(|mount| mount.target.as_str());
-                let targets: Vec<_> = targets.chain(OWN_FILES).collect();
-                let dir = self.site.runtime.writable_layer(task);
+                let targets: Vec<_> = targets.chain(RUNTIME_FILES).collect();
+                let dir = self.shared.runtime.writable_layer(task);
                 let upper = Upper::open(&dir, &stack.tree, stack.root, &targets)?;
                 (!upper.is_empty()?).then(|| self.layer(&|archive| upper.pack(archive))).transpose()
             });
-        handle.block_on(self.site.discard(task));
+        handle.block_on(self.shared.discard(task));
         layer
     }
 
@@ -103,7 +103,7 @@ impl Job<'_> {
 
     /// Runs the container until it ends, the build is cancelled, or the disk is nearly full.
     async fn supervise(&self, number: usize, launch: Arc<Launch>) -> Result<(), Error> {
-        let (runtime, task) = (&self.site.runtime, launch.task);
+        let (runtime, task) = (&self.shared.runtime, launch.task);
         runtime.prepare(launch.clone()).await.map_err(not_started)?;
         runtime.start(launch.clone()).await.map_err(not_started)?;
         let mut output = Output::new(self, task, number);

@@ -6,8 +6,8 @@ use std::thread;
 use swarm_images::Digest;
 use swarm_images::build::{Draft, Layer, Made};
 
+use super::executor::Executor;
 use super::inputs::Layers;
-use super::job::Job;
 use crate::error::Error;
 use crate::event::Event;
 use crate::plan::{Action, Origin, Plan, Stage, Step};
@@ -17,7 +17,7 @@ const KEY_VERSION: u32 = 1;
 
 /// The stages of a running build.
 pub(super) struct Stages<'a> {
-    job: &'a Job<'a>,
+    executor: &'a Executor<'a>,
     plan: &'a Plan,
     images: &'a [Draft],
     /// The result of each stage; `None` if it has failed.
@@ -27,9 +27,9 @@ pub(super) struct Stages<'a> {
 }
 
 /// Ends the wait for a stage in any case, even after a panic.
-struct Ending<'a>(&'a OnceLock<Option<Draft>>);
+struct CompletionGuard<'a>(&'a OnceLock<Option<Draft>>);
 
-impl Drop for Ending<'_> {
+impl Drop for CompletionGuard<'_> {
     fn drop(&mut self) {
         self.0.get_or_init(|| None);
     }
@@ -38,20 +38,20 @@ impl Drop for Ending<'_> {
 impl<'a> Stages<'a> {
     /// Builds all stages, and returns the image of the last one. `images` are those that the plan has asked for.
     pub(super) fn build(
-        job: &'a Job<'a>,
+        executor: &'a Executor<'a>,
         plan: &'a Plan,
         images: &'a [Draft],
     ) -> Result<Draft, Error> {
         let results = plan.stages.iter().map(|_| OnceLock::new()).collect();
-        let stages = Self { job, plan, images, results, failure: OnceLock::new() };
+        let stages = Self { executor, plan, images, results, failure: OnceLock::new() };
         thread::scope(|scope| {
             let mut before = 0;
             for (stage, result) in plan.stages.iter().zip(&stages.results) {
-                let (stages, ending) = (&stages, Ending(result));
+                let (stages, guard) = (&stages, CompletionGuard(result));
                 scope.spawn(move || {
                     let built = stages.stage(stage, before).map_err(|error| stages.fail(error));
-                    ending.0.get_or_init(|| built.ok());
-                    drop(ending);
+                    guard.0.get_or_init(|| built.ok());
+                    drop(guard);
                 });
                 before += stage.steps.len();
             }
@@ -62,7 +62,7 @@ impl<'a> Stages<'a> {
     }
 
     fn fail(&self, error: Error) {
-        let cancel = &self.job.caller.cancel;
+        let cancel = &self.executor.caller.cancel;
         self.failure.get_or_init(|| if cancel.is_cancelled() { Error::Cancelled } else { error });
         cancel.cancel();
     }
@@ -84,10 +84,10 @@ impl<'a> Stages<'a> {
         for (step, number) in stage.steps.iter().zip(before + 1..) {
             let layers = |origin: &Origin| Ok(self.image(*origin)?.map(|it| it.layers.clone()));
             let origins = step.origins.iter().map(layers).collect::<Result<Vec<_>, Error>>()?;
-            self.job.say(Event::Step { number, count, text: step.text.clone() })?;
+            self.executor.emit(Event::Step { number, count, text: step.text.clone() })?;
             if number > before + 1 {
                 let made = self.step(number, step, &origins, &draft.layers);
-                draft.add(&step.text, made.map_err(|error| error.at(&step.place))?);
+                draft.add(&step.text, made.map_err(|error| error.at(&step.location))?);
             }
         }
         (draft.platform, draft.config) = (stage.platform.clone(), stage.config.clone());
@@ -103,10 +103,10 @@ impl<'a> Stages<'a> {
         origins: &[Layers],
         below: &[Layer],
     ) -> Result<Option<Made>, Error> {
-        let (job, Some(action)) = (self.job, &step.action) else { return Ok(None) };
+        let (executor, Some(action)) = (self.executor, &step.action) else { return Ok(None) };
         let ids = |layers: &[Layer]| layers.iter().map(|layer| layer.diff_id).collect::<Vec<_>>();
         let hosts = matches!(action, Action::Run(_))
-            .then_some((&job.options.hosts, job.options.no_network));
+            .then_some((&executor.options.hosts, executor.options.no_network));
         let start = format!("{KEY_VERSION} {:?} {action:?} {hosts:?}", ids(below));
         // If all origins are layers, their digests give a key for which no file has to be read.
         let known: Option<Vec<_>> =
@@ -115,30 +115,33 @@ impl<'a> Stages<'a> {
         let is_pinned = matches!(action, Action::Copy(copy) if copy.checksum.is_some());
         let known = known.or(is_pinned.then(Vec::new));
         let quick = known.map(|known| Digest::of(format!("{start} {known:?}").as_bytes()));
-        let cached =
-            |key: Digest| job.workspace.cached(key, job.now()).filter(|_| !job.options.no_cache);
+        let cached = |key: Digest| {
+            executor.workspace.cached(key, executor.now()).filter(|_| !executor.options.no_cache)
+        };
         if let Some(made) = quick.and_then(cached) {
-            return job.say(Event::Cached(number)).map(|()| Some(made));
+            return executor.emit(Event::Cached(number)).map(|()| Some(made));
         }
-        let inputs = job.inputs(action, origins)?;
-        let key = (!origins.is_empty()).then(|| job.digest(&start, &inputs)).transpose()?;
+        let inputs = executor.inputs(action, origins)?;
+        let key = (!origins.is_empty()).then(|| executor.digest(&start, &inputs)).transpose()?;
         let made = if let Some(made) = key.and_then(cached) {
-            job.say(Event::Cached(number))?;
+            executor.emit(Event::Cached(number))?;
             made
         } else {
-            let stack = job.stack(below)?;
+            let stack = executor.stack(below)?;
             let layer = match action {
-                Action::Copy(copy) => job.copy(copy, &inputs, &stack.tree)?,
+                Action::Copy(copy) => executor.copy(copy, &inputs, &stack.tree)?,
                 Action::Run(run) => {
-                    job.run(number, run, &job.mounts(run, &inputs, origins)?, &stack)?
+                    executor.run(number, run, &executor.mounts(run, &inputs, origins)?, &stack)?
                 }
-                Action::Directory { path, owner } => job.directory(path, owner, &stack.tree)?,
+                Action::Directory { path, owner } => {
+                    executor.directory(path, owner, &stack.tree)?
+                }
             };
-            let made = Made { layer, created: job.site.clock.now().to_string() };
-            key.into_iter().for_each(|key| job.workspace.remember(key, &made));
+            let made = Made { layer, created: executor.shared.clock.now().to_string() };
+            key.into_iter().for_each(|key| executor.workspace.remember(key, &made));
             made
         };
-        quick.into_iter().for_each(|key| job.workspace.remember(key, &made));
+        quick.into_iter().for_each(|key| executor.workspace.remember(key, &made));
         Ok(Some(made))
     }
 }

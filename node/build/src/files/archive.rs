@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use tar::{EntryType, Header};
 
-use super::entry::{Entry, Kind, Stored};
+use super::entry::{DiskFile, Entry, Kind};
 use crate::error::Error;
 
 const BLOCK: usize = 512;
@@ -67,12 +67,12 @@ impl<'a> Archive<'a> {
     /// Writes the end of the archive.
     pub(crate) fn finish(mut self) -> Result<(), Error> {
         self.write(&[0; 2 * BLOCK])?;
-        self.out.flush().map_err(unwritten)
+        self.out.flush().map_err(write_error)
     }
 
     /// The name under which the same file was added before.
     fn first_name(&mut self, path: &Path, entry: &Entry) -> Option<PathBuf> {
-        let Kind::File(Stored { inode: Some(inode), .. }) = &entry.kind else { return None };
+        let Kind::File(DiskFile { inode: Some(inode), .. }) = &entry.kind else { return None };
         let first = self.links.entry(*inode).or_insert_with(|| path.to_owned());
         (first != path).then(|| first.clone())
     }
@@ -113,7 +113,7 @@ impl<'a> Archive<'a> {
     }
 
     /// Writes exactly the size in the header, even if the file grows meanwhile.
-    fn content(&mut self, stored: &Stored) -> Result<(), Error> {
+    fn content(&mut self, stored: &DiskFile) -> Result<(), Error> {
         let mut file = stored.open()?.take(stored.size);
         while file.limit() > 0 {
             let read = file.read(&mut self.buffer);
@@ -122,7 +122,7 @@ impl<'a> Archive<'a> {
                     let path = stored.path.display();
                     return Err(Error::Failed(format!("{path} became shorter while it was read")));
                 }
-                count => self.out.write_all(&self.buffer[..count]).map_err(unwritten)?,
+                count => self.out.write_all(&self.buffer[..count]).map_err(write_error)?,
             }
         }
         Ok(())
@@ -134,11 +134,11 @@ impl<'a> Archive<'a> {
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        self.out.write_all(bytes).map_err(unwritten)
+        self.out.write_all(bytes).map_err(write_error)
     }
 }
 
-fn unwritten(why: std::io::Error) -> Error {
+fn write_error(why: std::io::Error) -> Error {
     Error::file("write", Path::new("an archive"), why)
 }
 

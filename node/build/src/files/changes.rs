@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use super::archive::Archive;
 use super::entry::{Entry, Kind};
-use super::node::Node;
 use super::resolve::resolve;
 use super::selection::Selection;
+use super::tree::TreeNode;
 use crate::error::Error;
 
 /// Refuses a name that a layer cannot have: it would delete another file.
@@ -24,7 +24,7 @@ pub(super) fn check_name(path: &Path) -> Result<(), Error> {
 #[derive(Debug)]
 pub(crate) struct Changes {
     /// The directories of the tree that were looked up; the root has an empty path.
-    known: BTreeMap<PathBuf, Option<Node>>,
+    known: BTreeMap<PathBuf, Option<TreeNode>>,
     /// The entries of the layer, with all their parent directories.
     entries: BTreeMap<PathBuf, Entry>,
     /// The metadata for missing directories.
@@ -33,7 +33,7 @@ pub(crate) struct Changes {
 
 impl Changes {
     /// No changes of the tree `root` yet. Missing directories will get this owner and time.
-    pub(crate) fn new(root: &Node, owner: (u32, u32), mtime: i64) -> Self {
+    pub(crate) fn new(root: &TreeNode, owner: (u32, u32), mtime: i64) -> Self {
         let known = BTreeMap::from([(PathBuf::new(), Some(root.clone()))]);
         Self { known, entries: BTreeMap::new(), missing: Entry::new(Kind::Directory, owner, mtime) }
     }
@@ -43,7 +43,7 @@ impl Changes {
     }
 
     /// The file of the tree at a path without links.
-    fn old(&mut self, real: &Path) -> Result<Option<Node>, Error> {
+    fn old(&mut self, real: &Path) -> Result<Option<TreeNode>, Error> {
         if let Some(known) = self.known.get(real) {
             return Ok(known.clone());
         }

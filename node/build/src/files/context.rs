@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::archive::Archive;
 use super::entry::{Entry, Kind};
-use super::node::Node;
+use super::tree::TreeNode;
 use super::walk::walk;
 use crate::error::Error;
 use crate::ignore::Ignore;
@@ -18,7 +18,7 @@ use crate::ignore::Ignore;
 pub fn pack_context(dir: &Path, ignore: &Ignore, out: &mut dyn Write) -> Result<(), Error> {
     let mut archive = Archive::new(out);
     archive.add(Path::new(""), &Entry::new(Kind::Directory, (0, 0), 0))?;
-    walk(&Node::of_directory(dir)?, ignore, &mut |path, node| match node.entry()? {
+    walk(&TreeNode::of_directory(dir)?, ignore, &mut |path, node| match node.entry()? {
         Some(Entry { kind: Kind::Special(kind, _), .. }) if !kind.is_fifo() => Ok(()),
         Some(entry) => archive.add(path, &Entry { owner: (0, 0), ..entry }),
         None => Ok(()),

@@ -27,7 +27,7 @@ pub(crate) struct Entry {
 #[derive(Debug, Clone)]
 pub(crate) enum Kind {
     Directory,
-    File(Stored),
+    File(DiskFile),
     /// A file whose content is in memory.
     Text(Vec<u8>),
     Link(PathBuf),
@@ -37,7 +37,7 @@ pub(crate) enum Kind {
 
 /// A regular file on the disk.
 #[derive(Debug, Clone)]
-pub(crate) struct Stored {
+pub(crate) struct DiskFile {
     pub(super) root: Arc<OwnedFd>,
     /// Relative to `root`, and without links.
     pub(super) path: PathBuf,
@@ -63,7 +63,7 @@ impl Entry {
     }
 }
 
-impl Stored {
+impl DiskFile {
     pub(crate) fn open(&self) -> Result<File, Error> {
         let opened = open(&self.root, &self.path, READ);
         opened.map(File::from).map_err(|why| Error::file("read", &self.path, why))

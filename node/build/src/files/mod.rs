@@ -7,12 +7,12 @@ mod archive;
 mod changes;
 mod context;
 mod entry;
-mod node;
 mod owner;
 mod resolve;
 mod selection;
 #[cfg(test)]
 mod tests;
+mod tree;
 mod upper;
 mod walk;
 
@@ -20,7 +20,7 @@ pub(crate) use archive::Archive;
 pub(crate) use changes::Changes;
 pub use context::pack_context;
 pub(crate) use entry::{Entry, Kind};
-pub(crate) use node::Node;
 pub(crate) use owner::owner;
 pub(crate) use selection::{Selection, find, matching, text};
+pub(crate) use tree::TreeNode;
 pub(crate) use upper::Upper;

@@ -1,6 +1,6 @@
 //! Looks up the owner of `--chown` and of `WORKDIR` in the files of a stage.
 
-use super::node::Node;
+use super::tree::TreeNode;
 use crate::error::Error;
 
 /// Larger than any `/etc/passwd`.
@@ -8,14 +8,14 @@ const LIST_MAX: usize = 4 << 20;
 
 /// The ids of `USER` or `USER:GROUP`. Numbers are always ids. Without a group, a name has its group in
 /// `/etc/passwd`, and a number is also that of the group.
-pub(crate) fn owner(root: &Node, text: &str) -> Result<(u32, u32), Error> {
+pub(crate) fn owner(root: &TreeNode, text: &str) -> Result<(u32, u32), Error> {
     let (user, group) = text.split_once(':').unwrap_or((text, ""));
     let (uid, gid) = ids(root, "/etc/passwd", if user.is_empty() { "0" } else { user })?;
     Ok((uid, if group.is_empty() { gid } else { ids(root, "/etc/group", group)?.0 }))
 }
 
 /// The third and fourth field of the line for `name`.
-fn ids(root: &Node, file: &str, name: &str) -> Result<(u32, u32), Error> {
+fn ids(root: &TreeNode, file: &str, name: &str) -> Result<(u32, u32), Error> {
     // For the kernel, the highest number means "unchanged".
     let number = |text: &str| text.parse::<u32>().ok().filter(|id| *id != u32::MAX);
     if name.bytes().all(|it| it.is_ascii_digit()) {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::archive::Archive;
 use super::entry::{Entry, Kind};
-use super::node::Node;
+use super::tree::TreeNode;
 use super::walk::walk;
 use crate::error::Error;
 use crate::ignore::Ignore;
@@ -23,7 +23,11 @@ pub(crate) struct Selection {
 
 impl Selection {
     /// The file `node`, which has the name `path`. `None` for a socket.
-    pub(crate) fn of(path: PathBuf, node: &Node, exclude: &Ignore) -> Result<Option<Self>, Error> {
+    pub(crate) fn of(
+        path: PathBuf,
+        node: &TreeNode,
+        exclude: &Ignore,
+    ) -> Result<Option<Self>, Error> {
         let mut below = Vec::new();
         walk(node, exclude, &mut |path, node| {
             below.extend(node.entry()?.map(|entry| (path.to_owned(), entry)));
@@ -33,7 +37,7 @@ impl Selection {
     }
 
     /// Gives all its files to root.
-    pub(crate) fn disown(&mut self) {
+    pub(crate) fn chown_to_root(&mut self) {
         self.top.owner = (0, 0);
         self.below.iter_mut().for_each(|(_, entry)| entry.owner = (0, 0));
     }
@@ -56,17 +60,20 @@ impl Selection {
     }
 }
 
-/// The file at `source` below `root`. Links are followed, within `root`. `place` is what users call `root`.
-pub(crate) fn find(root: &Node, source: &str, place: &str) -> Result<Node, Error> {
+/// The file at `source` below `root`. Links are followed, within `root`. `root_name` is what users call `root`.
+pub(crate) fn find(root: &TreeNode, source: &str, root_name: &str) -> Result<TreeNode, Error> {
     let path: PathBuf = names(source).into_iter().collect();
     let real = root.resolve(&path)?;
     root.at(&real)?.ok_or_else(|| {
         let why = if real != path {
-            format!("{source} leads through a link to /{}, which is not in {place}", real.display())
+            format!(
+                "{source} leads through a link to /{}, which is not in {root_name}",
+                real.display()
+            )
         } else if names(&format!("root/{source}")).first() != Some(&"root") {
-            format!("{source} is outside of {place}")
+            format!("{source} is outside of {root_name}")
         } else {
-            format!("{source} is not in {place}")
+            format!("{source} is not in {root_name}")
         };
         Error::Invalid(why)
     })
@@ -74,13 +81,13 @@ pub(crate) fn find(root: &Node, source: &str, place: &str) -> Result<Node, Error
 
 /// The files that `source` names, with their paths. A pattern may match none. `**` needs `is_deep`.
 pub(crate) fn matching(
-    root: &Node,
+    root: &TreeNode,
     source: &str,
     is_deep: bool,
-    place: &str,
-) -> Result<Vec<(PathBuf, Node)>, Error> {
+    root_name: &str,
+) -> Result<Vec<(PathBuf, TreeNode)>, Error> {
     if !is_pattern(source) {
-        return Ok(vec![(names(source).into_iter().collect(), find(root, source, place)?)]);
+        return Ok(vec![(names(source).into_iter().collect(), find(root, source, root_name)?)]);
     }
     let mut found = vec![(PathBuf::new(), root.clone())];
     for part in names(source) {

@@ -28,8 +28,9 @@ fn home(files: &[&str]) -> TempDir {
     home
 }
 
-fn tree(home: &TempDir, layers: &[&str]) -> Node {
-    Node::of_layers(&layers.iter().map(|name| home.path().join(name)).collect::<Vec<_>>()).unwrap()
+fn tree(home: &TempDir, layers: &[&str]) -> TreeNode {
+    TreeNode::of_layers(&layers.iter().map(|name| home.path().join(name)).collect::<Vec<_>>())
+        .unwrap()
 }
 
 fn listed(bytes: &[u8]) -> String {

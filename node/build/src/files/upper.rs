@@ -9,7 +9,7 @@ use swarm_images::Root;
 use super::archive::Archive;
 use super::changes::check_name;
 use super::entry::{Entry, Kind};
-use super::node::Node;
+use super::tree::TreeNode;
 use super::walk::walk;
 use crate::error::Error;
 use crate::ignore::Ignore;
@@ -17,7 +17,7 @@ use crate::ignore::Ignore;
 /// The changes that a program has made.
 #[derive(Debug)]
 pub(crate) struct Upper {
-    root: Node,
+    root: TreeNode,
     /// The entry for `/`, if the program has changed its owner or mode.
     top: Option<Entry>,
     /// The files and directories that exist only because something was mounted on them.
@@ -30,11 +30,11 @@ impl Upper {
     /// have put links in their paths.
     pub(crate) fn open(
         dir: &Path,
-        below: &Node,
+        below: &TreeNode,
         old: Root,
         targets: &[&str],
     ) -> Result<Self, Error> {
-        let root = Node::of_directory(dir)?;
+        let root = TreeNode::of_directory(dir)?;
         let is_changed = |top: &Entry| (top.mode, top.owner) != (old.mode, (old.uid, old.gid));
         let top = root.entry()?.filter(is_changed);
         let mut created = BTreeSet::new();

@@ -2,16 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
-use super::node::Node;
+use super::tree::TreeNode;
 use crate::error::Error;
 use crate::ignore::Ignore;
 
 /// Gets each file with its path relative to the start.
-pub(super) type Visit<'a> = &'a mut dyn FnMut(&Path, &Node) -> Result<(), Error>;
+pub(super) type Visit<'a> = &'a mut dyn FnMut(&Path, &TreeNode) -> Result<(), Error>;
 
 /// Visits the files below `start` that `ignore` does not exclude. Each directory comes before its entries; an
 /// excluded one is visited only if one of them is. Links are not followed.
-pub(super) fn walk(start: &Node, ignore: &Ignore, visit: Visit<'_>) -> Result<(), Error> {
+pub(super) fn walk(start: &TreeNode, ignore: &Ignore, visit: Visit<'_>) -> Result<(), Error> {
     // The open directories, each with its remaining names. The first `visited` of them were visited.
     let mut open = vec![(PathBuf::new(), start.clone(), start.names()?.into_iter())];
     let mut visited = 1;

@@ -48,7 +48,7 @@ pub(crate) fn plan(
     let mut declared: BTreeSet<_> = global.arguments.keys().cloned().collect();
     for instruction in &file.arguments {
         let names = global.declare(&instruction.arguments, &options.args, &Values::new());
-        declared.extend(names.map_err(|why| Error::from(why).at(&file.place(instruction)))?);
+        declared.extend(names.map_err(|why| Error::from(why).at(&file.location(instruction)))?);
     }
     let (planned, plan) = (BTreeMap::new(), Plan::default());
     let mut planner = Planner { file, options, bases, platform, global, planned, declared, plan };

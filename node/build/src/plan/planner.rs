@@ -8,7 +8,7 @@ use super::globals;
 use super::run::Froms;
 use super::scope::Scope;
 use super::step::{Action, Origin, Plan, Stage, Step};
-use crate::dockerfile::{Dockerfile, Instruction, Keyword, instructions, place};
+use crate::dockerfile::{Dockerfile, Instruction, Keyword, instructions, location};
 use crate::error::Error;
 use crate::options::Options;
 use crate::pattern::absolute;
@@ -44,22 +44,22 @@ pub(super) struct Planner<'a> {
 }
 
 /// An error that has its line already, or one that still needs it.
-enum Fault {
-    Placed(Error),
-    Here(Error),
+enum StepError {
+    Located(Error),
+    Unlocated(Error),
 }
 
-impl From<String> for Fault {
+impl From<String> for StepError {
     fn from(why: String) -> Self {
-        Self::Here(why.into())
+        Self::Unlocated(why.into())
     }
 }
 
-impl Fault {
-    fn at(self, place: &str) -> Error {
+impl StepError {
+    fn at(self, location: &str) -> Error {
         match self {
-            Self::Placed(error) => error,
-            Self::Here(error) => error.at(place),
+            Self::Located(error) => error,
+            Self::Unlocated(error) => error.at(location),
         }
     }
 }
@@ -69,10 +69,11 @@ impl Planner<'_> {
     pub(super) fn stage(&mut self, position: usize) -> Result<(usize, Scope), Error> {
         let (file, written) = (self.file, &self.file.stages[position]);
         self.planned.insert(position, None);
-        let from = file.place(&written.from);
+        let from = file.location(&written.from);
         let (base, mut scope, platform) = self.base(position).map_err(|it| it.at(&from))?;
         let text = written.from.text.clone();
-        let mut steps = vec![Step { place: from.clone(), text, action: None, origins: Vec::new() }];
+        let mut steps =
+            vec![Step { location: from.clone(), text, action: None, origins: Vec::new() }];
         if !scope.config.env.iter().any(|it| it.starts_with("PATH=")) {
             scope.set_env("PATH", PATH)?;
         }
@@ -82,16 +83,16 @@ impl Planner<'_> {
                 instructions("ONBUILD", &trigger, '\\').map_err(|it| Error::from(it).at(&from))?;
             for instruction in &parsed {
                 let text = format!("ONBUILD {}", instruction.text);
-                let place = place(&file.name, written.from.line, &text);
-                let step = self.step(instruction, &mut scope).map_err(|it| it.at(&place))?;
-                steps.push(Step { place, text, ..step });
+                let location = location(&file.name, written.from.line, &text);
+                let step = self.step(instruction, &mut scope).map_err(|it| it.at(&location))?;
+                steps.push(Step { location, text, ..step });
             }
         }
         scope.escape = file.escape;
         for instruction in &written.instructions {
-            let place = file.place(instruction);
-            let step = self.step(instruction, &mut scope).map_err(|it| it.at(&place))?;
-            steps.push(Step { place, ..step });
+            let location = file.location(instruction);
+            let step = self.step(instruction, &mut scope).map_err(|it| it.at(&location))?;
+            steps.push(Step { location, ..step });
         }
         let (config, author) = (scope.config.clone(), scope.author.clone());
         self.plan.stages.push(Stage { base, platform, steps, config, author });
@@ -101,19 +102,19 @@ impl Planner<'_> {
     }
 
     /// A stage that another one uses.
-    fn needed(&mut self, position: usize) -> Result<(usize, Scope), Fault> {
+    fn needed(&mut self, position: usize) -> Result<(usize, Scope), StepError> {
         match self.planned.get(&position) {
             Some(Some(planned)) => Ok(planned.clone()),
             Some(None) => {
                 let line = self.file.stages[position].from.line;
                 Err(format!("the stage in line {line} would need itself").into())
             }
-            None => self.stage(position).map_err(Fault::Placed),
+            None => self.stage(position).map_err(StepError::Located),
         }
     }
 
     /// What the `FROM` of a stage names.
-    fn base(&mut self, position: usize) -> Result<(Option<Origin>, Scope, Platform), Fault> {
+    fn base(&mut self, position: usize) -> Result<(Option<Origin>, Scope, Platform), StepError> {
         let written = &self.file.stages[position];
         let name = self.global.word(&written.base)?;
         let own = self.global.flag(&written.from, "platform")?;
@@ -135,14 +136,14 @@ impl Planner<'_> {
             "scratch" => Ok((None, Scope::default(), platform)),
             name => {
                 let (image, config, platform) =
-                    self.bases.image(name, &platform, is_exact).map_err(Fault::Here)?;
+                    self.bases.image(name, &platform, is_exact).map_err(StepError::Unlocated)?;
                 Ok((Some(Origin::Image(image)), Scope { config, ..Scope::default() }, platform))
             }
         }
     }
 
     /// What a `from` names: a stage by its name or number, or an image.
-    fn origin(&mut self, from: Option<String>) -> Result<Origin, Fault> {
+    fn origin(&mut self, from: Option<String>) -> Result<Origin, StepError> {
         let Some(name) = from else { return Ok(Origin::Context) };
         match name.parse().ok().or_else(|| self.file.named(&name)) {
             Some(position) if position < self.file.stages.len() => {
@@ -153,13 +154,15 @@ impl Planner<'_> {
             }
             None => match self.bases.image(&name, &self.platform, false) {
                 Ok((image, ..)) => Ok(Origin::Image(image)),
-                Err(error) => Err(Fault::Here(error.at(&format!("no stage is called {name}")))),
+                Err(error) => {
+                    Err(StepError::Unlocated(error.at(&format!("no stage is called {name}"))))
+                }
             },
         }
     }
 
     /// Applies an instruction to `scope`. The step has no place yet.
-    fn step(&mut self, instruction: &Instruction, scope: &mut Scope) -> Result<Step, Fault> {
+    fn step(&mut self, instruction: &Instruction, scope: &mut Scope) -> Result<Step, StepError> {
         let (arguments, mut froms, mut action) = (&instruction.arguments, Froms::new(), None);
         match instruction.keyword {
             Keyword::Run => action = Some(Action::Run(scope.run(instruction, &mut froms)?)),
@@ -191,6 +194,6 @@ impl Planner<'_> {
             Keyword::From => return Err("FROM cannot follow ONBUILD".to_owned().into()),
         }
         let origins = froms.into_iter().map(|from| self.origin(from)).collect::<Result<_, _>>()?;
-        Ok(Step { place: String::new(), text: instruction.text.clone(), action, origins })
+        Ok(Step { location: String::new(), text: instruction.text.clone(), action, origins })
     }
 }

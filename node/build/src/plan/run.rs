@@ -55,7 +55,7 @@ impl Scope {
     }
 
     fn mount(&self, text: &str, froms: &mut Froms) -> Result<Mount, String> {
-        let mut given = Given(Values::new());
+        let mut given = MountOptions(Values::new());
         for field in self.word(text)?.split(',').filter(|field| !field.is_empty()) {
             let (name, value) = field.split_once('=').unwrap_or((field, ""));
             let name = name.to_lowercase();
@@ -95,9 +95,9 @@ fn is_marker(word: &str) -> bool {
 }
 
 /// The options of a mount that were not read yet.
-struct Given(Values);
+struct MountOptions(Values);
 
-impl Given {
+impl MountOptions {
     fn text(&mut self, name: &str) -> Option<String> {
         self.0.remove(name).filter(|value| !value.is_empty())
     }

@@ -44,7 +44,7 @@ pub(crate) enum Origin {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Step {
     /// The start of messages about it.
-    pub(crate) place: String,
+    pub(crate) location: String,
     pub(crate) text: String,
     /// `None` if it only changes settings.
     pub(crate) action: Option<Action>,

@@ -100,7 +100,7 @@ fn triggers_run_once_and_may_need_stages() {
     let stage = last("FROM a AS tools\nFROM onbuild\nONBUILD RUN <<A\nb\nA");
     assert_eq!(stage.config.env[2], "T=1");
     assert_eq!(stage.steps[2].origins, [Origin::Stage(0)]);
-    assert_eq!(stage.steps[2].place, "Dockerfile:2: ONBUILD COPY --from=tools a /b");
+    assert_eq!(stage.steps[2].location, "Dockerfile:2: ONBUILD COPY --from=tools a /b");
     assert_eq!(stage.config.on_build, ["RUN <<A\nb\nA"]);
 }
 

@@ -15,7 +15,7 @@ use crate::error::Error;
 
 /// The parts of a node with which it builds.
 #[derive(Debug)]
-pub(crate) struct Site {
+pub(crate) struct Shared {
     pub(crate) images: Images,
     /// It has its own run directories, so the agent never sees the containers of builds.
     pub(crate) runtime: ProcessRuntime,

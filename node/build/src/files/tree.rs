@@ -13,16 +13,16 @@ use rustix::io::Errno;
 use swarm_images::files::Attributes;
 use tar::EntryType;
 
-use super::entry::{Entry, Kind, READ, Stored, open};
+use super::entry::{DiskFile, Entry, Kind, READ, open};
 use super::resolve::{check_depth, resolve};
 use crate::error::Error;
 
 /// For the metadata of a file. With these flags, opening has no effect on devices and pipes.
-const LOOK: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW);
+const STAT_ONLY: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW);
 
 /// A file or directory of a tree. The root stands for the tree.
 #[derive(Debug, Clone)]
-pub(crate) struct Node {
+pub(crate) struct TreeNode {
     /// Relative to the root, and without links.
     pub(crate) path: PathBuf,
     /// `None` for the root of a tree without layers.
@@ -33,7 +33,7 @@ pub(crate) struct Node {
     is_merged: bool,
 }
 
-impl Node {
+impl TreeNode {
     /// The root of one directory.
     pub(crate) fn of_directory(dir: &Path) -> Result<Self, Error> {
         Ok(Self { is_merged: false, ..Self::of_layers(&[dir.to_owned()])? })
@@ -74,7 +74,7 @@ impl Node {
         check_depth(&path)?;
         let (mut top, mut layers) = (None, Vec::new());
         for (at, layer) in self.layers.iter().enumerate().filter(|_| self.is_directory()) {
-            let stat = match open(layer, &path, LOOK).and_then(fstat) {
+            let stat = match open(layer, &path, STAT_ONLY).and_then(fstat) {
                 Err(Errno::NOENT) => continue,
                 stat => stat.map_err(|why| Error::file("read", &path, why))?,
             };
@@ -91,7 +91,7 @@ impl Node {
         Ok(top.map(|stat| Self { path, stat: Some(stat), layers, is_merged: self.is_merged }))
     }
 
-    /// The names in this directory, including those that [`Node::child`] hides.
+    /// The names in this directory, including those that [`TreeNode::child`] hides.
     pub(super) fn names(&self) -> Result<BTreeSet<OsString>, Error> {
         let (mut names, failed) = (BTreeSet::new(), |why| Error::file("list", &self.path, why));
         for layer in self.layers.iter().filter(|_| self.is_directory()) {
@@ -111,7 +111,7 @@ impl Node {
         let Some(top) = self.layers.first().filter(|_| self.kind() == FileType::Symlink) else {
             return Ok(None);
         };
-        let target = open(top, &self.path, LOOK).and_then(|it| readlinkat(it, "", Vec::new()));
+        let target = open(top, &self.path, STAT_ONLY).and_then(|it| readlinkat(it, "", Vec::new()));
         let target = target.map_err(|why| Error::file("read", &self.path, why))?;
         Ok(Some(OsString::from_vec(target.into_bytes()).into()))
     }
@@ -124,7 +124,7 @@ impl Node {
         let device = (major(stat.st_rdev), minor(stat.st_rdev));
         let kind = match self.kind() {
             FileType::Directory => Kind::Directory,
-            FileType::RegularFile => Kind::File(Stored {
+            FileType::RegularFile => Kind::File(DiskFile {
                 root: top.clone(),
                 path: self.path.clone(),
                 size: u64::try_from(stat.st_size).unwrap_or_default(),

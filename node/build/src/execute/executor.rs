@@ -12,10 +12,10 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::site::{Scratch, Site};
+use super::shared::{Scratch, Shared};
 use crate::error::Error;
 use crate::event::Event;
-use crate::files::{Archive, Node};
+use crate::files::{Archive, TreeNode};
 use crate::options::Options;
 
 /// Bytes that are compressed at once.
@@ -47,8 +47,8 @@ pub struct Caller {
 }
 
 /// A running build.
-pub(super) struct Job<'a> {
-    pub(super) site: &'a Site,
+pub(super) struct Executor<'a> {
+    pub(super) shared: &'a Shared,
     pub(super) caller: &'a Caller,
     pub(super) options: &'a Options,
     pub(super) workspace: &'a Workspace,
@@ -60,13 +60,13 @@ pub(super) struct Job<'a> {
 
 /// The unpacked files of a stage.
 pub(super) struct Stack {
-    pub(super) tree: Node,
+    pub(super) tree: TreeNode,
     /// The top one first.
     pub(super) layers: Vec<PathBuf>,
     pub(super) root: Root,
 }
 
-impl Job<'_> {
+impl Executor<'_> {
     /// Sends an event, unless the build is cancelled.
     pub(super) async fn send(&self, event: Event) {
         let Caller { events, cancel, .. } = self.caller;
@@ -76,29 +76,29 @@ impl Job<'_> {
     }
 
     /// Sends an event from a thread of the build.
-    pub(super) fn say(&self, event: Event) -> Result<(), Error> {
+    pub(super) fn emit(&self, event: Event) -> Result<(), Error> {
         self.caller.handle.block_on(self.send(event));
         if self.caller.cancel.is_cancelled() { Err(Error::Cancelled) } else { Ok(()) }
     }
 
     pub(super) fn now(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_millis(self.site.clock.now().as_millis())
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.shared.clock.now().as_millis())
     }
 
     /// The time of new files.
     pub(super) fn mtime(&self) -> i64 {
-        i64::try_from(self.site.clock.now().as_millis() / 1000).unwrap_or_default()
+        i64::try_from(self.shared.clock.now().as_millis() / 1000).unwrap_or_default()
     }
 
     /// Unpacks `layers`, unless that was done before.
     pub(super) fn stack(&self, layers: &[Layer]) -> Result<Stack, Error> {
         let (layers, root) = self.workspace.unpack(layers)?;
-        Ok(Stack { tree: Node::of_layers(&layers)?, layers, root })
+        Ok(Stack { tree: TreeNode::of_layers(&layers)?, layers, root })
     }
 
     /// A writer that fails when the build is cancelled.
-    pub(super) fn watched<'a>(&'a self, out: &'a mut dyn Write) -> impl Write + 'a {
-        BufWriter::with_capacity(BUFFER, Watched(out, &self.caller.cancel))
+    pub(super) fn cancellable<'a>(&'a self, out: &'a mut dyn Write) -> impl Write + 'a {
+        BufWriter::with_capacity(BUFFER, Cancellable(out, &self.caller.cancel))
     }
 
     /// Stores the layer with the files that `pack` adds.
@@ -108,7 +108,7 @@ impl Job<'_> {
     ) -> Result<Layer, Error> {
         let mut writer = self.workspace.writer()?;
         {
-            let mut out = self.watched(&mut writer);
+            let mut out = self.cancellable(&mut writer);
             let mut archive = Archive::new(&mut out);
             pack(&mut archive)?;
             archive.finish()?;
@@ -117,9 +117,9 @@ impl Job<'_> {
     }
 }
 
-struct Watched<'a>(&'a mut dyn Write, &'a CancellationToken);
+struct Cancellable<'a>(&'a mut dyn Write, &'a CancellationToken);
 
-impl Write for Watched<'_> {
+impl Write for Cancellable<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.1.is_cancelled() {
             Err(io::Error::other(Error::Cancelled))
