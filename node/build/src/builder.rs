@@ -1,4 +1,4 @@
-//! The handle for the builds of a node: receives contexts, builds them, and removes what builds leave.
+//! The entry point for builds: receives contexts, builds images, and cleans up after builds.
 
 use std::io::{BufRead as _, BufReader, Read};
 use std::os::unix::fs::PermissionsExt as _;
@@ -28,7 +28,7 @@ const OPTIONS_MAX: u64 = 16 << 20;
 const WORK: &str = "work";
 const LOGS: &str = "logs";
 
-/// The builds of a node.
+/// Builds images on one node.
 #[derive(Debug)]
 pub struct Builder {
     dir: PathBuf,
@@ -55,8 +55,8 @@ impl Builder {
         Self { dir, shared, recovered: OnceCell::new() }
     }
 
-    /// Ends the containers of builds that an earlier daemon has begun, and removes their files. Only the first
-    /// call has an effect. Wait for it before each [`Builder::receive`].
+    /// Kills the build containers that an earlier daemon has left, and removes their files. Only the first call
+    /// has an effect. Await it before each [`Builder::receive`].
     pub async fn recover(&self) {
         let recover = async || {
             if !self.dir.exists() {
@@ -76,7 +76,7 @@ impl Builder {
             if let Err(error) =
                 Work::Threads.run(move || dirs.iter().try_for_each(|it| remove_tree(it))).await
             {
-                tracing::warn!(%error, "files of earlier builds not removed");
+                tracing::warn!(%error, "cannot remove the files of earlier builds");
             }
         };
         self.recovered.get_or_init(recover).await;
@@ -96,13 +96,13 @@ impl Builder {
         let (mut request, mut line) = (BufReader::new(request), Vec::new());
         let read = request.by_ref().take(OPTIONS_MAX).read_until(b'\n', &mut line);
         read.map_err(|why| Error::Failed(format!("the request is incomplete: {why}")))?;
-        let options: Options = serde_json::from_slice(&line)
-            .map_err(|why| format!("the first line of the request has no valid options: {why}"))?;
+        let options: Options =
+            serde_json::from_slice(&line).map_err(|why| format!("invalid build options: {why}"))?;
         let tags = options.tags.iter().map(|tag| name(tag)).collect::<Result<_, _>>()?;
         options.platform.as_deref().map(crate::plan::platform).transpose()?;
         let parse = |bytes: &[u8]| Dockerfile::parse(options.file(), &decode(bytes));
         let given = options.text.as_ref().map(|text| parse(text.as_bytes())).transpose()?;
-        // This refuses a store that cannot be written.
+        // Fail early if the image store is not writable.
         self.shared.images.workspace()?;
         let scratch = Scratch::new(&self.dir.join(WORK))?;
         let context = scratch.path().join(CONTEXT);
@@ -142,13 +142,15 @@ impl Builder {
 
 fn name(tag: &str) -> Result<Reference, Error> {
     match tag.parse::<Reference>()? {
-        name if name.digest().is_some() => Err(format!("{tag}: a new name has no digest").into()),
+        name if name.digest().is_some() => {
+            Err(format!("{tag}: a tag cannot contain a digest").into())
+        }
         name => Ok(name),
     }
 }
 
-/// Reads the Dockerfile in a context. Docker's clients send it and `.dockerignore` even if that excludes them;
-/// they are removed then.
+/// Reads the Dockerfile from a context. Docker's clients always send the Dockerfile and `.dockerignore`, so this
+/// removes them from the context if `.dockerignore` excludes them.
 fn take_dockerfile(context: &Path, name: &str) -> Result<Vec<u8>, Error> {
     let root = TreeNode::of_directory(context)?;
     let text = root.read(name, TEXT_MAX + 1)?;

@@ -12,7 +12,7 @@ pub enum Error {
     /// A program, a registry or the disk has failed. Another attempt may succeed.
     #[error("{0}")]
     Failed(String),
-    /// The client has left, or the daemon is ending.
+    /// The client has disconnected, or the daemon is shutting down.
     #[error("the build was cancelled")]
     Cancelled,
 }

@@ -1,4 +1,4 @@
-//! Replaces variables and removes quotes in the words of instructions, by the rules of Docker.
+//! Expands variables and removes quotes in the words of instructions, by Docker's rules.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -9,10 +9,10 @@ use crate::pattern::matches;
 const DEPTH_MAX: usize = 32;
 /// Size limit of a result in bytes. Without it, a few lines could double a value until the memory is full.
 const RESULT_MAX: usize = 1 << 20;
-/// Size limit of a value to which a pattern is applied. The time grows with its cube.
+/// Size limit of a value to which a pattern is applied. Matching takes cubic time.
 const MATCHED_MAX: usize = 1024;
 
-/// The variables at one instruction.
+/// Expands words with the variables of one instruction.
 pub(crate) struct Expander<'a> {
     /// The value of a variable.
     pub(crate) lookup: &'a dyn Fn(&str) -> Option<&'a str>,
@@ -22,12 +22,12 @@ pub(crate) struct Expander<'a> {
 
 type Input<'a> = Peekable<Chars<'a>>;
 
-/// What surrounds a text.
+/// The quoting context of a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Quoting {
     Word,
     DoubleQuotes,
-    /// Quotes are characters like others.
+    /// Quotes are ordinary characters.
     Heredoc,
 }
 
@@ -42,7 +42,7 @@ impl Expander<'_> {
         Ok(self.until(&mut text.chars().peekable(), &[], Quoting::Heredoc, 0)?.0)
     }
 
-    /// Reads up to one of `ends`, which is returned with the text.
+    /// Expands the input up to one of `ends`. Returns the result and the terminator.
     fn until(
         &self,
         input: &mut Input<'_>,
@@ -51,7 +51,7 @@ impl Expander<'_> {
         depth: usize,
     ) -> Result<(String, Option<char>), String> {
         if depth > DEPTH_MAX {
-            return Err(format!("more than {DEPTH_MAX} variables lie within each other"));
+            return Err(format!("variables are nested more than {DEPTH_MAX} levels deep"));
         }
         let mut out = String::new();
         while let Some(next) = input.next() {
@@ -86,7 +86,7 @@ impl Expander<'_> {
         }
     }
 
-    /// The value of what follows a `$`.
+    /// Expands the variable reference after a `$`.
     fn variable(&self, input: &mut Input<'_>, depth: usize) -> Result<String, String> {
         let has_braces = input.next_if_eq(&'{').is_some();
         let is_part = |it: &char| it.is_alphanumeric() || *it == '_';
@@ -117,7 +117,7 @@ impl Expander<'_> {
                 (None, why) => Err(format!("{name}: {why}")),
             },
             '#' | '%' | '/' if value.len() > MATCHED_MAX => {
-                Err(format!("{name} is longer than {MATCHED_MAX} bytes, and has a pattern"))
+                Err(format!("{name} is too long for a pattern: over {MATCHED_MAX} bytes"))
             }
             '#' | '%' if !has_colon => {
                 Ok(trim(value, &word(&['}'])?.0, operator == '#', is_double).to_owned())
@@ -140,7 +140,7 @@ fn char_boundaries(text: &str) -> impl DoubleEndedIterator<Item = usize> {
     text.char_indices().map(|(at, _)| at).chain([text.len()])
 }
 
-/// `value` without the shortest or longest start or end that matches.
+/// Removes the shortest or longest prefix or suffix of `value` that matches `pattern`.
 fn trim<'a>(value: &'a str, pattern: &str, is_start: bool, is_longest: bool) -> &'a str {
     let parts =
         |at| if is_start { (&value[..at], &value[at..]) } else { (&value[at..], &value[..at]) };
@@ -149,7 +149,7 @@ fn trim<'a>(value: &'a str, pattern: &str, is_start: bool, is_longest: bool) -> 
     found.map_or(value, |(_, rest)| rest)
 }
 
-/// `value` with the first or all longest matches replaced.
+/// Replaces the first match of `pattern` in `value`, or all matches. Matching is greedy.
 fn replace(value: &str, pattern: &str, new: &str, is_all: bool) -> String {
     let (mut out, mut rest) = (String::new(), value);
     while let Some(first) = rest.chars().next().filter(|_| out.len() <= RESULT_MAX) {
@@ -200,7 +200,7 @@ mod tests {
             ("${A:1}", "${A:1…} is not known"),
             ("${NONE:?set it}", "NONE: set it"),
             ("${EMPTY:?}", "--build-arg EMPTY="),
-            (&"${X:-".repeat(5000), "within each other"),
+            (&"${X:-".repeat(5000), "levels deep"),
         ] {
             let error = EXPANDER.word(text).unwrap_err();
             assert!(error.contains(expected), "{text}: {error}");

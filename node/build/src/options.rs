@@ -1,4 +1,4 @@
-//! What a client asks for, besides the files of the context.
+//! The options of a build, which precede the context in a request.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -77,6 +77,6 @@ impl TryFrom<String> for Secret {
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let bytes = STANDARD.decode(text).ok().filter(|bytes| bytes.len() <= SECRET_MAX);
-        bytes.map(Self).ok_or("a secret is base64, and has at most 500 KiB")
+        bytes.map(Self).ok_or("a secret must be base64, and at most 500 KiB")
     }
 }

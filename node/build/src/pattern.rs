@@ -1,6 +1,6 @@
-//! Patterns for names and paths: `*`, `?`, `[a-z]`, and `**` for any number of directories.
+//! Glob patterns for names and paths: `*`, `?`, `[a-z]`, and `**` for any number of directories.
 
-/// Whether a text has a character with a special meaning.
+/// Whether `text` contains a wildcard.
 pub(crate) fn is_pattern(text: &str) -> bool {
     text.contains(['*', '?', '['])
 }
@@ -8,7 +8,7 @@ pub(crate) fn is_pattern(text: &str) -> bool {
 /// Whether all of `text` matches `pattern`. The time is at most the product of both lengths.
 pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     let (mut pattern, mut text) = (pattern, text);
-    // What follows the last star, and the text that this star has not taken.
+    // The backtracking point: the pattern after the last star, and the text that the star has not consumed.
     let mut star: Option<(&str, &str)> = None;
     loop {
         if let Some(rest) = pattern.strip_prefix('*') {
@@ -44,7 +44,7 @@ fn take(pattern: &str, next: char) -> Option<&str> {
     is_match.then_some(chars.as_str())
 }
 
-/// Whether a class has `next`, and the pattern after the class. `None` if the class has no end.
+/// Whether a character class contains `next`, and the pattern after the class. `None` if the class is unclosed.
 fn class(pattern: &str, next: char) -> Option<(bool, &str)> {
     let negated = pattern.strip_prefix('^');
     let mut chars = negated.unwrap_or(pattern).chars();
@@ -61,7 +61,7 @@ fn class(pattern: &str, next: char) -> Option<(bool, &str)> {
     }
 }
 
-/// The names of a path below a root, without `.` and `..`. A `..` at the root stays there.
+/// The components of a path, with `.` and `..` resolved. `..` cannot leave the root.
 pub(crate) fn names(path: &str) -> Vec<&str> {
     let mut names = Vec::new();
     for name in path.split('/') {
@@ -74,7 +74,7 @@ pub(crate) fn names(path: &str) -> Vec<&str> {
     names
 }
 
-/// `path` as an absolute one without `.` and `..`; a relative one starts at `base`.
+/// The normalized absolute form of `path`. A relative path starts at `base`.
 pub(crate) fn absolute(base: &str, path: &str) -> String {
     let whole = if path.starts_with('/') { path.to_owned() } else { format!("{base}/{path}") };
     format!("/{}", names(&whole).join("/"))
@@ -91,9 +91,9 @@ pub(crate) enum PathMatch {
     Never,
 }
 
-/// Compares the names of a path with those of a pattern.
+/// Matches the components of a path against those of a pattern.
 pub(crate) fn match_path(pattern: &[String], path: &[&str]) -> PathMatch {
-    // The positions in the pattern that the names so far lead to.
+    // The positions in the pattern that are reachable with the components so far.
     let mut reached = vec![false; pattern.len() + 1];
     reached[0] = true;
     for name in path {
@@ -101,7 +101,7 @@ pub(crate) fn match_path(pattern: &[String], path: &[&str]) -> PathMatch {
         for (at, part) in pattern.iter().enumerate() {
             if reached[at] && part == "**" {
                 (next[at], next[at + 1]) = (true, true);
-                // At the end of a pattern, it stands for at least one name.
+                // `**` may match no component, except at the end of a pattern.
                 reached[at + 1] = true;
             } else if reached[at] && matches(part, name) {
                 next[at + 1] = true;

@@ -62,7 +62,7 @@ const REPEATED: [&str; 2] = ["mount", "exclude"];
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Heredoc {
     pub(crate) name: String,
-    /// Whether variables are replaced: its name has no quotes.
+    /// Whether variables are expanded, which is the case if the name is unquoted.
     pub(crate) expands: bool,
     /// Whether tabs at the start of its lines are removed: `<<-`.
     pub(crate) strips: bool,
@@ -71,7 +71,7 @@ pub(crate) struct Heredoc {
 }
 
 impl Heredoc {
-    /// The here-document that `word` begins, without its body.
+    /// Parses a marker like `<<EOF`. The body is still empty.
     pub(crate) fn of(word: &str) -> Option<Self> {
         let marker = word.trim_start_matches(|it: char| it.is_ascii_digit()).strip_prefix("<<")?;
         let name = marker.strip_prefix('-').unwrap_or(marker);
@@ -81,7 +81,7 @@ impl Heredoc {
         is_name.then(|| Self { name: plain, expands, strips, body: String::new() })
     }
 
-    /// Its content.
+    /// The body, without leading tabs for `<<-`.
     pub(crate) fn content(&self) -> String {
         let tabs: &[char] = if self.strips { &['\t'] } else { &[] };
         self.body.split_inclusive('\n').map(|line| line.trim_start_matches(tabs)).collect()
@@ -91,18 +91,18 @@ impl Heredoc {
 /// An instruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Instruction {
-    /// Its first line, from 1.
+    /// The number of its first line, from 1.
     pub(crate) line: usize,
-    /// All of it on one line, without the bodies of here-documents.
+    /// The whole instruction on one line, without the bodies of here-documents.
     pub(crate) text: String,
     pub(crate) keyword: Keyword,
     pub(crate) flags: Vec<(&'static str, String)>,
-    /// What follows the flags.
+    /// The text after the flags.
     pub(crate) arguments: String,
     pub(crate) heredocs: Vec<Heredoc>,
 }
 
-/// The start of a message about the instruction `text`.
+/// The prefix for messages about the instruction `text`: file, line and the start of the text.
 pub(crate) fn location(file: &str, line: usize, text: &str) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let short: String = text.chars().take(SHOWN_MAX).collect();
@@ -118,7 +118,7 @@ impl Instruction {
         let (first, mut rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
         let known = KEYWORDS.iter().find(|(name, ..)| name.eq_ignore_ascii_case(first));
         let Some((name, keyword, known)) = known.copied() else {
-            let why = "this is no instruction; to continue the line before it, end that line with";
+            let why = "unknown instruction; to continue the previous line, end it with";
             return Err(format!("{why} {escape}"));
         };
         let mut flags = Vec::new();
@@ -182,7 +182,7 @@ fn flag(
     }
 }
 
-/// The here-documents that `arguments` begin. As in a shell, a blank may follow `<<`, except in `$((1 << 2))`.
+/// The here-document markers in `arguments`. As in a shell, a space may follow `<<`, and `$((1 << 2))` is a shift.
 fn heredocs(arguments: &str) -> Vec<Heredoc> {
     let (words, mut found, mut open) = (words(arguments, '\\'), Vec::new(), 0_usize);
     for (at, word) in words.iter().enumerate() {

@@ -15,7 +15,7 @@ pub(super) fn escape(file: &str, text: &str) -> Result<char, String> {
         match (name.trim().to_lowercase().as_str(), value.trim()) {
             ("escape", "\\") => escape = '\\',
             ("escape", "`") => escape = '`',
-            ("escape", _) => return refused("the escape character is \\ or `"),
+            ("escape", _) => return refused("the escape character must be \\ or `"),
             ("syntax", image) if !image.contains("docker/dockerfile") => {
                 return refused("only the syntax docker/dockerfile is supported");
             }
@@ -55,7 +55,7 @@ pub(crate) fn instructions(
     Ok(found)
 }
 
-/// A line without its last character, if that continues it. An escaped escape character does not.
+/// The line without its trailing escape character; `None` if it is not continued. A doubled one does not count.
 fn continued(line: &str, escape: char) -> Option<&str> {
     line.trim_end().strip_suffix(escape).filter(|start| !start.ends_with(escape))
 }
@@ -67,12 +67,12 @@ fn read_body(heredoc: &mut Heredoc, lines: &mut dyn Iterator<Item = &str>) -> Re
             return Ok(());
         }
         if line.contains(['\u{fffd}', '\0']) {
-            return Err("its here-document is not text: save the file as UTF-8".to_owned());
+            return Err("the here-document is not text: save the file as UTF-8".to_owned());
         }
         heredoc.body.extend([line, "\n"]);
     }
     Err(format!(
-        "its here-document has no end: add a line with only {}, without blanks",
+        "the here-document has no end: add a line with only {}, without blanks",
         heredoc.name
     ))
 }

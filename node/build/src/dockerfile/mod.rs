@@ -20,7 +20,7 @@ const STAGES_MAX: usize = 128;
 /// A Dockerfile whose syntax is valid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dockerfile {
-    /// Its name in messages.
+    /// The file name for messages.
     pub(crate) name: String,
     pub(crate) escape: char,
     /// The `ARG` instructions before the first stage.
@@ -33,7 +33,7 @@ pub struct Dockerfile {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Stage {
     pub(crate) from: Instruction,
-    /// The image or stage on which it starts, as it is written.
+    /// The base image or stage, with variables not yet expanded.
     pub(crate) base: String,
     /// The name after `AS`, in lower case.
     pub(crate) name: Option<String>,
@@ -61,7 +61,7 @@ impl Dockerfile {
         Ok(file)
     }
 
-    /// The start of a message about `instruction`.
+    /// The prefix for messages about `instruction`.
     pub(crate) fn location(&self, instruction: &Instruction) -> String {
         location(&self.name, instruction.line, &instruction.text)
     }
@@ -95,7 +95,7 @@ impl Dockerfile {
             if !name.starts_with(|it: char| it.is_ascii_alphabetic()) || !name.chars().all(is_part)
             {
                 let why =
-                    "the name of a stage begins with a letter, and has letters, digits, -, _ and .";
+                    "a stage name must begin with a letter, followed by letters, digits, -, _ or .";
                 return Err(why.to_owned());
             }
             if let Some(other) = self.named(name) {

@@ -1,4 +1,4 @@
-//! Turns the bytes of a Dockerfile or a `.dockerignore` into text, whichever editor has saved them.
+//! Decodes a Dockerfile or a `.dockerignore`, with the encodings and line endings of common editors.
 
 /// Size limit of such a file in bytes.
 pub const TEXT_MAX: usize = 1 << 20;

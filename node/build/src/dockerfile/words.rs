@@ -34,7 +34,7 @@ pub(crate) fn words(mut text: &str, escape: char) -> Vec<&str> {
     words
 }
 
-/// The texts of the form `["a", "b"]`; `None` for any other form.
+/// Parses the JSON form `["a", "b"]`; `None` for any other form.
 pub(crate) fn list(text: &str) -> Option<Vec<String>> {
     serde_json::from_str(text).ok()
 }

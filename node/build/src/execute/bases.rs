@@ -1,4 +1,4 @@
-//! Provides the images that a Dockerfile names to its plan.
+//! Resolves the base images of a Dockerfile for the planner.
 
 use swarm_images::build::{Draft, Workspace};
 use swarm_images::{ImageConfig, Platform, Reference};
@@ -12,7 +12,7 @@ pub(super) struct BaseImages<'a> {
     pub(super) caller: &'a Caller,
     pub(super) workspace: &'a Workspace,
     pub(super) is_fresh: bool,
-    /// Each name is resolved once, so all stages have the same version.
+    /// Each name is resolved once, so all stages use the same image.
     pub(super) asked: Vec<(Reference, Platform)>,
     pub(super) images: Vec<Draft>,
 }

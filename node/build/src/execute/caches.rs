@@ -1,7 +1,7 @@
-//! The directories of `RUN --mount=type=cache`, and their users.
+//! The directories of `RUN --mount=type=cache`, and the locks on them.
 //!
-//! The name of a directory is a digest, so no id leads to another place. A container gets only a whole directory,
-//! never a path in it: another container could replace a part of that path by a link.
+//! Directories are named by digest, so a cache id cannot point to another path. Only whole directories are
+//! mounted: another container could replace a component of a subpath with a symlink.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,22 +16,22 @@ use crate::error::Error;
 
 /// Interval at which a step that waits for a cache notices that its build is cancelled.
 const CANCEL_POLL: Duration = Duration::from_millis(100);
-/// The number of users of a cache that one user has locked.
+/// The user count that marks a cache as exclusively locked.
 const LOCKED: usize = usize::MAX;
 
-/// Names of caches, each with whether its user locks it.
+/// The names of caches, each with whether the lock is exclusive.
 pub(super) type CacheRequest = BTreeMap<String, bool>;
 
 /// All caches of a node.
 #[derive(Debug)]
 pub(crate) struct Caches {
-    /// It has a directory for each cache, whose time is that of the last use.
+    /// Contains one directory per cache, whose mtime is the time of the last use.
     pub(super) dir: PathBuf,
     users: Mutex<BTreeMap<String, usize>>,
     released: Condvar,
 }
 
-/// The right to use some caches.
+/// Holds the locks on some caches until it is dropped.
 #[derive(Debug)]
 pub(super) struct CacheGuard<'a>(&'a Caches, CacheRequest);
 
@@ -44,7 +44,7 @@ impl Caches {
         self.users.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for all `wanted` caches at once, so that no two steps wait for each other.
+    /// Locks all `wanted` caches at once, so steps cannot deadlock.
     pub(super) fn acquire(
         &self,
         wanted: CacheRequest,
@@ -70,7 +70,7 @@ impl Caches {
         Ok(CacheGuard(self, wanted))
     }
 
-    /// Removes the caches that are not in use, and were last used before `before` if that is given.
+    /// Removes the caches that are not in use. With `before`, it keeps those that were used since then.
     pub(crate) fn prune(&self, before: Option<SystemTime>) {
         // With this token, `acquire` does not wait.
         let cancelled = CancellationToken::new();
@@ -83,7 +83,7 @@ impl Caches {
                 && let Ok(_held) = self.acquire(wanted, &cancelled)
                 && let Err(error) = remove_tree(&entry.path())
             {
-                tracing::warn!(path = %entry.path().display(), %error, "a build cache not removed yet");
+                tracing::warn!(path = %entry.path().display(), %error, "cannot remove a build cache");
             }
         }
     }

@@ -52,7 +52,7 @@ impl Executor<'_> {
             if let Some((scratch, files)) = self.unpacked(source, copy)? {
                 unpacked.push(scratch);
                 changes.directory(&target)?;
-                // The archive does not list a directory without a time.
+                // A directory with mtime 0 is only an implied parent, and has no entry in the archive.
                 let is_listed = |entry: &Entry| !entry.is_directory() || entry.mtime != 0;
                 changes.merge(&files, &target, &|entry| is_listed(entry).then(|| adjust(entry)))?;
             } else if source.top.is_directory() {

@@ -1,4 +1,4 @@
-//! Downloads the source of an `ADD` with an address.
+//! Downloads the URL of an `ADD`.
 
 use std::fs::{File, Permissions};
 use std::io::Write as _;
@@ -15,7 +15,7 @@ use crate::files::{Selection, TreeNode};
 use crate::ignore::Ignore;
 
 impl Executor<'_> {
-    /// The content at `url`, as a file with the last name in its path. The file is removed with the build.
+    /// Downloads `url` as a file named after its last path segment. The file is removed with the build.
     pub(super) fn download(
         &self,
         url: &str,
@@ -41,7 +41,9 @@ impl Executor<'_> {
         self.caller.handle.block_on(received).ok_or(Error::Cancelled)??;
         let found = hasher.finish();
         if checksum.is_some_and(|expected| expected != found) {
-            return Err(Error::Failed(format!("the download has another checksum: {found}")));
+            return Err(Error::Failed(format!(
+                "the download does not match --checksum: got {found}"
+            )));
         }
         let address = url.split(['?', '#']).next().unwrap_or_default();
         let name = crate::pattern::names(address).into_iter().skip(2).last().unwrap_or("download");

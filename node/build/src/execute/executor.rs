@@ -1,4 +1,4 @@
-//! One running build: what its steps share.
+//! The state and helpers that the steps of one build share.
 
 use std::fmt::Debug;
 use std::io::{self, BufWriter, Write};
@@ -21,10 +21,10 @@ use crate::options::Options;
 /// Bytes that are compressed at once.
 const BUFFER: usize = 256 << 10;
 
-/// Brings base images to this node.
+/// Provides base images on this node.
 pub trait Supply: Debug + Send + Sync {
-    /// The digest of the image `name`, which is then stored here with its layers for `platform`, if it has such
-    /// layers. With `is_fresh`, its registry is asked even if the image is here. The error is for people.
+    /// Fetches the image `name` with its layers for `platform`, if it has any, and returns its digest. With
+    /// `is_fresh`, the registry is asked even if the image is already stored. The error is a message for users.
     fn image<'a>(
         &'a self,
         name: &'a Reference,
@@ -36,9 +36,9 @@ pub trait Supply: Debug + Send + Sync {
 /// The connection of a build to its client and its node.
 #[derive(Debug)]
 pub struct Caller {
-    /// Brings base images, with the logins that the client may use.
+    /// Provides base images, with the logins that the client may use.
     pub supply: Box<dyn Supply>,
-    /// Gets the progress. A full channel delays the build.
+    /// Receives the progress. A full channel delays the build.
     pub events: mpsc::Sender<Event>,
     /// Ends the build. The build also cancels it when a step fails.
     pub cancel: CancellationToken,
@@ -46,7 +46,7 @@ pub struct Caller {
     pub handle: Handle,
 }
 
-/// A running build.
+/// Executes the steps of one build.
 pub(super) struct Executor<'a> {
     pub(super) shared: &'a Shared,
     pub(super) caller: &'a Caller,
@@ -61,7 +61,7 @@ pub(super) struct Executor<'a> {
 /// The unpacked files of a stage.
 pub(super) struct Stack {
     pub(super) tree: TreeNode,
-    /// The top one first.
+    /// The directories of the layers, topmost first.
     pub(super) layers: Vec<PathBuf>,
     pub(super) root: Root,
 }
@@ -85,7 +85,7 @@ impl Executor<'_> {
         SystemTime::UNIX_EPOCH + Duration::from_millis(self.shared.clock.now().as_millis())
     }
 
-    /// The time of new files.
+    /// The mtime of new files.
     pub(super) fn mtime(&self) -> i64 {
         i64::try_from(self.shared.clock.now().as_millis() / 1000).unwrap_or_default()
     }
@@ -128,7 +128,7 @@ impl Write for Cancellable<'_> {
         }
     }
 
-    /// The writers below need no flush, and one would change how a layer is compressed.
+    /// Does nothing: the inner writers need no flush, and a flush would change the compressed bytes of a layer.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

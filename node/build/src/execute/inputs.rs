@@ -16,7 +16,7 @@ use crate::plan::{Action, Copy, MountKind, Part, Source};
 pub(super) type Layers = Option<Vec<Layer>>;
 
 impl Executor<'_> {
-    /// The root of an origin, and what users call it.
+    /// The root of an origin, and its name for messages.
     fn origin(&self, origin: &Layers) -> Result<(TreeNode, &'static str), Error> {
         Ok(match origin {
             Some(layers) => (self.stack(layers)?.tree, "the stage or image that `from` names"),
@@ -24,7 +24,7 @@ impl Executor<'_> {
         })
     }
 
-    /// The files at `part`. Their path has no links.
+    /// The files at `part`, with symlinks in the path resolved.
     pub(super) fn part(&self, part: &Part, origins: &[Layers]) -> Result<Selection, Error> {
         let (root, root_name) = self.origin(&origins[part.origin])?;
         let node = find(&root, &part.path, root_name)?;

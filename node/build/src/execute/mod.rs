@@ -1,4 +1,4 @@
-//! Performs builds. All of it blocks: each stage has a thread.
+//! Executes build plans. All functions block; each stage runs in its own thread.
 
 mod bases;
 mod caches;
@@ -28,7 +28,7 @@ use crate::event::Event;
 use crate::options::Options;
 use crate::plan::plan;
 
-/// The directory of the context in that of a build.
+/// The subdirectory of a build's scratch directory that holds the context.
 pub(crate) const CONTEXT: &str = "context";
 
 /// Builds `file`, whose context is in `scratch`, and gives the image the names `tags`.

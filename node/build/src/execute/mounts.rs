@@ -1,7 +1,7 @@
 //! Prepares the mounts of a `RUN`.
 //!
-//! The runtime gets only paths that this module has made up, or paths without links in the context, which nothing
-//! changes. It resolves the targets within the container.
+//! The runtime only gets paths that this module has generated, or symlink-free paths in the immutable context. It
+//! resolves the mount targets inside the container.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, chown};
@@ -23,13 +23,13 @@ use crate::files::{Entry, Kind, Selection};
 use crate::options::Secret;
 use crate::plan::{Access, Cache, MountKind, Run};
 
-/// The name of the mounted file or directory in the directory of a mount, to which only root has access.
+/// The name of the mounted file or directory. Its parent directory is accessible only to root.
 const CONTENT: &str = "content";
 
 /// The mounts of one container. Their files exist as long as this value.
 pub(super) struct Mounts<'a> {
     pub(super) mounts: Vec<Mount>,
-    /// The secrets that are variables.
+    /// The secrets that are passed as environment variables.
     pub(super) env: Vec<(String, String)>,
     copies: Vec<Scratch>,
     _caches: CacheGuard<'a>,
@@ -109,10 +109,10 @@ impl Executor<'_> {
         }
     }
 
-    /// A new directory in which `files` are [`CONTENT`].
+    /// Copies `files` to [`CONTENT`] in a new scratch directory.
     fn copied(&self, files: &Selection) -> Result<Scratch, Error> {
         if !is_plain(&files.top) {
-            return Err(format!("{} is neither file nor directory", files.path.display()).into());
+            return Err(format!("{} is not a file or directory", files.path.display()).into());
         }
         let scratch = Scratch::new(self.scratch.path())?;
         let (reader, mut writer) =
@@ -139,7 +139,9 @@ impl Executor<'_> {
             };
             let seed = cache.seed.as_ref().map_or(Ok(empty), |seed| self.part(seed, origins))?;
             if !seed.top.is_directory() {
-                return Err(format!("the source of the cache {} is no directory", cache.id).into());
+                return Err(
+                    format!("the source of the cache {} is not a directory", cache.id).into()
+                );
             }
             let (copy, Access { mode, uid, gid }) = (self.copied(&seed)?, cache.access);
             let content = copy.path().join(CONTENT);
@@ -170,7 +172,7 @@ impl Mounts<'_> {
     }
 }
 
-/// Whether it can be mounted. A link cannot: the kernel would follow it on the host.
+/// Whether an entry can be bind-mounted. A symlink cannot: the kernel would follow it on the host.
 fn is_plain(entry: &Entry) -> bool {
     matches!(entry.kind, Kind::Directory | Kind::File(_) | Kind::Text(_))
 }

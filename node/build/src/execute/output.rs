@@ -1,4 +1,4 @@
-//! Passes on the output of a `RUN` while it runs.
+//! Forwards the output of a `RUN` while it runs.
 
 use futures::StreamExt as _;
 use swarm_model::id::TaskId;

@@ -36,10 +36,10 @@ impl Shared {
         // This fails for a task that was never prepared, and `remove` reports a task that still runs.
         self.runtime.stop(task, Signal::KILL, Duration::from_secs(1)).await.ok();
         if let Err(error) = self.runtime.remove(task).await {
-            tracing::warn!(task_id = %task, %error, "the container of a build not removed yet");
+            tracing::warn!(task_id = %task, %error, "cannot remove a build container");
         }
         if let Err(error) = self.logs.remove(task).await {
-            tracing::warn!(task_id = %task, %error, "the output of a build not removed yet");
+            tracing::warn!(task_id = %task, %error, "cannot remove the output of a build");
         }
     }
 }
@@ -53,7 +53,7 @@ impl Executor<'_> {
         mounts: &Mounts<'_>,
         stack: &Stack,
     ) -> Result<Option<Layer>, Error> {
-        // The runtime needs a layer, even for a program that comes from a mount.
+        // The runtime needs at least one layer, even if the program comes from a mount.
         let empty =
             stack.layers.is_empty().then(|| Scratch::new(self.scratch.path())).transpose()?;
         let mut launch = self.launch(run, mounts, stack);
@@ -82,7 +82,7 @@ impl Executor<'_> {
         // Dockerfiles use `sudo` and `su`.
         container.no_new_privileges = false;
         if run.has_network && !self.options.no_network {
-            // It could read all packets of the node.
+            // With `NET_RAW`, the step could capture all packets of the node.
             container.capabilities.drop.push("NET_RAW".to_owned());
         } else {
             container.network = Network::None;
@@ -128,7 +128,7 @@ impl Executor<'_> {
         }
     }
 
-    /// Ends when a program has used the space that the node needs for its own state.
+    /// Resolves when the free space falls below the reserve for the node's own state.
     async fn disk_fills(&self) {
         while !self.is_disk_full() {
             tokio::time::sleep(DISK_POLL).await;

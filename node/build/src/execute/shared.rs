@@ -1,4 +1,4 @@
-//! What all builds of a node share: a runtime of their own, and the directory for their files.
+//! The resources that all builds of a node share, and scratch directories.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -13,18 +13,18 @@ use swarm_runtime::{ProcessRuntime, remove_tree};
 use super::caches::Caches;
 use crate::error::Error;
 
-/// The parts of a node with which it builds.
+/// The resources that all builds of a node share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) images: Images,
-    /// It has its own run directories, so the agent never sees the containers of builds.
+    /// Separate from the agent's runtime, so the agent never sees build containers.
     pub(crate) runtime: ProcessRuntime,
     pub(crate) logs: LogStore,
     pub(crate) caches: Caches,
     pub(crate) clock: Arc<dyn Clock>,
 }
 
-/// A directory to which only root has access. It is removed when this value is dropped.
+/// A temporary directory that only root can access. It is removed on drop.
 #[derive(Debug)]
 pub(crate) struct Scratch(PathBuf);
 
@@ -45,7 +45,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if let Err(error) = remove_tree(&self.0) {
-            tracing::warn!(path = %self.0.display(), %error, "files of a build not removed yet");
+            tracing::warn!(path = %self.0.display(), %error, "cannot remove the files of a build");
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::event::Event;
 use crate::plan::{Action, Origin, Plan, Stage, Step};
 
-/// A part of all keys in the cache. Change it when a step gets another result than before.
+/// Part of every cache key. Increase it when a code change alters the result of a step.
 const KEY_VERSION: u32 = 1;
 
 /// The stages of a running build.
@@ -22,11 +22,11 @@ pub(super) struct Stages<'a> {
     images: &'a [Draft],
     /// The result of each stage; `None` if it has failed.
     results: Vec<OnceLock<Option<Draft>>>,
-    /// The first error. It cancels the other stages, whose errors are only its effects.
+    /// The first error. It cancels the other stages, whose own errors are discarded.
     failure: OnceLock<Error>,
 }
 
-/// Ends the wait for a stage in any case, even after a panic.
+/// Marks a stage as finished on drop, so that dependent stages wake up even after a panic.
 struct CompletionGuard<'a>(&'a OnceLock<Option<Draft>>);
 
 impl Drop for CompletionGuard<'_> {
@@ -76,7 +76,7 @@ impl<'a> Stages<'a> {
         }
     }
 
-    /// Builds a stage, which comes after `before` steps of other stages.
+    /// Builds a stage. `before` is the number of steps in earlier stages.
     fn stage(&self, stage: &Stage, before: usize) -> Result<Draft, Error> {
         let base = stage.base.map(|origin| self.image(origin)).transpose()?.flatten();
         let mut draft = base.cloned().unwrap_or_default();

@@ -19,7 +19,7 @@ const BUFFER: usize = 128 << 10;
 /// An archive that is being written.
 pub(crate) struct Archive<'a> {
     out: &'a mut dyn Write,
-    /// Files with several names, by device and number: the name that has the content.
+    /// Hard-linked files by device and inode, each with the path that was archived with the content.
     links: BTreeMap<(u64, u64), PathBuf>,
     buffer: Vec<u8>,
 }
@@ -48,7 +48,7 @@ impl<'a> Archive<'a> {
             (Kind::Text(text), _) => (EntryType::Regular, text.len() as u64, Path::new("")),
             (Kind::Link(target), _) => (EntryType::Symlink, 0, target.as_path()),
             (Kind::Special(kind, (major, minor)), _) => {
-                // A header of this form has room for both numbers.
+                // This cannot fail: a ustar header has both fields.
                 header.set_device_major(*major).and_then(|()| header.set_device_minor(*minor)).ok();
                 (*kind, 0, Path::new(""))
             }
@@ -77,7 +77,7 @@ impl<'a> Archive<'a> {
         (first != path).then(|| first.clone())
     }
 
-    /// Writes `header`. An extended one comes first if there are attributes, or names that are too long.
+    /// Writes `header`, preceded by a PAX header if there are extended attributes or long names.
     fn head(
         &mut self,
         mut header: Header,
@@ -142,7 +142,7 @@ fn write_error(why: std::io::Error) -> Error {
     Error::file("write", Path::new("an archive"), why)
 }
 
-/// `LENGTH KEY=VALUE` and a line feed. The length includes its own digits.
+/// A PAX record: `LENGTH KEY=VALUE` and a line feed. The length includes its own digits.
 fn record(key: &[u8], value: &[u8]) -> Vec<u8> {
     let rest = key.len() + value.len() + 3;
     let mut length = rest;

@@ -1,6 +1,7 @@
-//! The layer of `COPY`, `ADD` or `WORKDIR`, put together in memory.
+//! The layer of `COPY`, `ADD` or `WORKDIR`, assembled in memory.
 //!
-//! Nothing is written to a directory here. The result is a list of paths without links, which becomes an archive.
+//! This module writes to no directory. The result is a list of entries that becomes an archive. A *real* path is
+//! relative to the root and contains no symlinks.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,10 +13,12 @@ use super::selection::Selection;
 use super::tree::TreeNode;
 use crate::error::Error;
 
-/// Refuses a name that a layer cannot have: it would delete another file.
+/// Refuses whiteout names (`.wh.*`), which would delete another file.
 pub(super) fn check_name(path: &Path) -> Result<(), Error> {
     match path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".wh.")) {
-        true => Err(format!("/{}: in images, no name can begin with .wh.", path.display()).into()),
+        true => {
+            Err(format!("/{}: file names in images cannot begin with .wh.", path.display()).into())
+        }
         false => Ok(()),
     }
 }
@@ -32,7 +35,7 @@ pub(crate) struct Changes {
 }
 
 impl Changes {
-    /// No changes of the tree `root` yet. Missing directories will get this owner and time.
+    /// An empty set of changes on top of `root`. Missing directories are created with `owner` and `mtime`.
     pub(crate) fn new(root: &TreeNode, owner: (u32, u32), mtime: i64) -> Self {
         let known = BTreeMap::from([(PathBuf::new(), Some(root.clone()))]);
         Self { known, entries: BTreeMap::new(), missing: Entry::new(Kind::Directory, owner, mtime) }
@@ -42,7 +45,7 @@ impl Changes {
         self.entries.is_empty()
     }
 
-    /// The file of the tree at a path without links.
+    /// The file at a real path, before the changes.
     fn old(&mut self, real: &Path) -> Result<Option<TreeNode>, Error> {
         if let Some(known) = self.known.get(real) {
             return Ok(known.clone());
@@ -54,7 +57,7 @@ impl Changes {
         Ok(found)
     }
 
-    /// The file at a path without links, after the changes so far.
+    /// The file at a real path, after the changes so far.
     fn current(&mut self, real: &Path) -> Result<Option<Entry>, Error> {
         match self.entries.get(real) {
             Some(entry) => Ok(Some(entry.clone())),
@@ -62,7 +65,7 @@ impl Changes {
         }
     }
 
-    /// `path` without links, and whether it is a directory; `None` if it is missing.
+    /// The real path of `path`, and whether it is a directory (`None` if it is missing).
     pub(crate) fn resolve(&mut self, path: &Path) -> Result<(PathBuf, Option<bool>), Error> {
         let real = resolve(path, &mut |real| match self.current(real)? {
             Some(Entry { kind: Kind::Link(target), .. }) => Ok(Some(target)),
@@ -72,7 +75,7 @@ impl Changes {
         Ok((real, is_directory))
     }
 
-    /// Adds the directory at a path without links and its parents. Existing ones keep their metadata.
+    /// Adds the directory at a real path, and its parents. Existing directories keep their metadata.
     pub(crate) fn directory(&mut self, real: &Path) -> Result<(), Error> {
         let Some(above) = real.parent() else { return Ok(()) };
         let entry = self.current(real)?.unwrap_or_else(|| self.missing.clone());
@@ -87,7 +90,7 @@ impl Changes {
         Ok(())
     }
 
-    /// Adds or replaces the file at a path whose directories are no links.
+    /// Adds or replaces the file at a path whose parent is a real path.
     pub(crate) fn put(&mut self, real: &Path, entry: Entry) -> Result<(), Error> {
         let Some(above) = real.parent() else { return Ok(()) };
         check_name(real)?;
@@ -107,8 +110,8 @@ impl Changes {
         }
     }
 
-    /// Adds the content of a directory to the directory `into`, a path without links. `adjust` gives the metadata
-    /// of each copy; `None` stands for a directory that keeps its metadata if it exists.
+    /// Copies the content of `from` into the directory at the real path `into`. `adjust` returns the metadata of
+    /// each copy, or `None` for a directory that keeps its existing metadata.
     pub(crate) fn merge(
         &mut self,
         from: &Selection,
@@ -121,7 +124,7 @@ impl Changes {
             let (Some(above), Some(name)) = (above, path.file_name()) else { continue };
             let (mut real, mut adjusted) = (above.join(name), adjust(entry));
             if entry.is_directory() {
-                // A link to a directory stays, like `/lib` in most images, and the files go to its target.
+                // A symlink to a directory, like `/lib` in most images, is kept, and the files go to its target.
                 if let Some(Entry { kind: Kind::Link(_), .. }) = self.current(&real)? {
                     (real, adjusted) = (self.resolve(&real)?.0, None);
                 }

@@ -31,7 +31,7 @@ pub(crate) enum Kind {
     /// A file whose content is in memory.
     Text(Vec<u8>),
     Link(PathBuf),
-    /// A device or a pipe, with its major and minor number.
+    /// A device or a FIFO, with its major and minor number.
     Special(EntryType, (u32, u32)),
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct DiskFile {
     /// Relative to `root`, and without links.
     pub(super) path: PathBuf,
     pub(super) size: u64,
-    /// Its device and number, if it has several names.
+    /// Device and inode, if the file has several hard links.
     pub(super) inode: Option<(u64, u64)>,
 }
 
@@ -70,11 +70,10 @@ impl DiskFile {
     }
 }
 
-/// For reading a file or directory. A pipe that has taken its place does not block.
+/// The flags for reading a file or directory. Opening does not block if a FIFO has replaced the file.
 pub(super) const READ: OFlags = OFlags::RDONLY.union(OFlags::NONBLOCK).union(OFlags::NOCTTY);
 
-/// Opens a path below `root`. This is the only way to a file of a context or a layer, and the kernel follows no
-/// link on it.
+/// Opens a path below `root` without following symlinks. All files of contexts and layers are opened here.
 pub(super) fn open(root: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno> {
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS;

@@ -3,25 +3,25 @@
 use super::tree::TreeNode;
 use crate::error::Error;
 
-/// Larger than any `/etc/passwd`.
+/// Size limit for reading `/etc/passwd` and `/etc/group`.
 const LIST_MAX: usize = 4 << 20;
 
-/// The ids of `USER` or `USER:GROUP`. Numbers are always ids. Without a group, a name has its group in
-/// `/etc/passwd`, and a number is also that of the group.
+/// Resolves `USER` or `USER:GROUP` to a uid and gid. Numbers are always ids. Without a group, a user name gets its
+/// primary group from `/etc/passwd`, and a numeric user gets the same number as gid.
 pub(crate) fn owner(root: &TreeNode, text: &str) -> Result<(u32, u32), Error> {
     let (user, group) = text.split_once(':').unwrap_or((text, ""));
     let (uid, gid) = ids(root, "/etc/passwd", if user.is_empty() { "0" } else { user })?;
     Ok((uid, if group.is_empty() { gid } else { ids(root, "/etc/group", group)?.0 }))
 }
 
-/// The third and fourth field of the line for `name`.
+/// The third and fourth field of the line for `name` in `file`. A number is returned for both.
 fn ids(root: &TreeNode, file: &str, name: &str) -> Result<(u32, u32), Error> {
     // For the kernel, the highest number means "unchanged".
     let number = |text: &str| text.parse::<u32>().ok().filter(|id| *id != u32::MAX);
     if name.bytes().all(|it| it.is_ascii_digit()) {
         return Ok(number(name)
             .map(|id| (id, id))
-            .ok_or_else(|| format!("{name} is no valid id"))?);
+            .ok_or_else(|| format!("{name} is not a valid id"))?);
     }
     let list = root.read(file, LIST_MAX)?.unwrap_or_default();
     let found = String::from_utf8_lossy(&list).lines().find_map(|line| {

@@ -10,7 +10,7 @@ use crate::error::Error;
 /// Maximum number of links in a path, as in the kernel.
 const LINKS_MAX: usize = 40;
 
-/// The target of the link at a path without links; `None` for other files and for missing ones.
+/// Returns the target of the symlink at a resolved path; `None` for other files and for missing ones.
 pub(super) type LinkAt<'a> = &'a mut dyn FnMut(&Path) -> Result<Option<PathBuf>, Error>;
 
 /// `path` relative to the root, without links and `..`. It cannot leave the root: absolute links start there, and
@@ -38,13 +38,13 @@ pub(super) fn resolve(path: &Path, link_at: LinkAt<'_>) -> Result<PathBuf, Error
     Ok(real)
 }
 
-/// Refuses a path that no layer may have.
+/// Refuses a path that is nested too deeply for a layer.
 pub(super) fn check_depth(path: &Path) -> Result<(), Error> {
     if path.components().count() <= DEPTH_MAX {
         return Ok(());
     }
     let start: PathBuf = path.components().take(3).collect();
-    Err(format!("more than {DEPTH_MAX} directories lie within each other in {}", start.display())
+    Err(format!("directories are nested more than {DEPTH_MAX} levels deep in {}", start.display())
         .into())
 }
 

@@ -1,4 +1,4 @@
-//! The files that a source of `COPY` or of a mount names, and the digest of their content.
+//! Selects the files that a source of `COPY` or of a mount names.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -36,13 +36,13 @@ impl Selection {
         Ok(node.entry()?.map(|top| Self { path, top, below }))
     }
 
-    /// Gives all its files to root.
+    /// Makes root the owner of all selected files.
     pub(crate) fn chown_to_root(&mut self) {
         self.top.owner = (0, 0);
         self.below.iter_mut().for_each(|(_, entry)| entry.owner = (0, 0));
     }
 
-    /// Writes it as an archive in which it has the name `name`. Without `has_times`, the archive depends only on
+    /// Writes the selection as an archive, under the path `name`. Without `has_times`, the archive depends only on
     /// names, contents, modes and owners.
     pub(crate) fn pack(
         &self,
@@ -60,7 +60,7 @@ impl Selection {
     }
 }
 
-/// The file at `source` below `root`. Links are followed, within `root`. `root_name` is what users call `root`.
+/// The file at `source` below `root`. Symlinks are resolved within `root`. `root_name` is for messages.
 pub(crate) fn find(root: &TreeNode, source: &str, root_name: &str) -> Result<TreeNode, Error> {
     let path: PathBuf = names(source).into_iter().collect();
     let real = root.resolve(&path)?;
@@ -79,7 +79,8 @@ pub(crate) fn find(root: &TreeNode, source: &str, root_name: &str) -> Result<Tre
     })
 }
 
-/// The files that `source` names, with their paths. A pattern may match none. `**` needs `is_deep`.
+/// The files that `source` names, with their paths. A pattern may match nothing. `**` only recurses with
+/// `is_deep`.
 pub(crate) fn matching(
     root: &TreeNode,
     source: &str,
@@ -102,7 +103,7 @@ pub(crate) fn matching(
             }
             for name in dir.names()?.iter().filter(|it| matches(part, &it.to_string_lossy())) {
                 let Some(child) = dir.child(name)? else { continue };
-                // A link without a target in the tree is copied as a link.
+                // A dangling symlink is copied as a symlink.
                 let target = child.link()?.and_then(|_| root.find(&child.path).ok().flatten());
                 found.push((above.join(name), target.unwrap_or(child)));
             }

@@ -17,7 +17,7 @@ use super::entry::{DiskFile, Entry, Kind, READ, open};
 use super::resolve::{check_depth, resolve};
 use crate::error::Error;
 
-/// For the metadata of a file. With these flags, opening has no effect on devices and pipes.
+/// The flags for reading metadata. They cause no side effects on devices and FIFOs.
 const STAT_ONLY: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW);
 
 /// A file or directory of a tree. The root stands for the tree.
@@ -27,9 +27,9 @@ pub(crate) struct TreeNode {
     pub(crate) path: PathBuf,
     /// `None` for the root of a tree without layers.
     stat: Option<Stat>,
-    /// The layers that have it, the top one first. Only a directory has several.
+    /// The layers that contain this path, topmost first. Only a directory has several.
     layers: Vec<Arc<OwnedFd>>,
-    /// Whether whiteouts hide files. Otherwise they are devices like others.
+    /// Whether whiteouts hide files. Otherwise they are ordinary devices.
     is_merged: bool,
 }
 
@@ -63,7 +63,7 @@ impl TreeNode {
         self.stat.as_ref().is_some_and(is_whiteout)
     }
 
-    /// Whether it is a directory of a writable layer that hides those below it.
+    /// Whether it is an opaque directory of a writable layer, which hides the content of lower layers.
     pub(super) fn is_opaque(&self) -> bool {
         self.is_directory() && self.layers.first().is_some_and(|top| is_opaque(top, &self.path))
     }
@@ -116,7 +116,7 @@ impl TreeNode {
         Ok(Some(OsString::from_vec(target.into_bytes()).into()))
     }
 
-    /// What an archive has of it; `None` for a socket.
+    /// The archive entry for this file; `None` for a socket.
     pub(crate) fn entry(&self) -> Result<Option<Entry>, Error> {
         let (Some(stat), Some(top)) = (&self.stat, self.layers.first()) else {
             return Ok(Some(Entry::new(Kind::Directory, (0, 0), 0)));
@@ -164,7 +164,7 @@ impl TreeNode {
         self.at(&self.resolve(path)?)
     }
 
-    /// At most `most` bytes of the regular file to which `path` leads.
+    /// Reads up to `most` bytes of the regular file at `path`. Symlinks are resolved within this root.
     pub(crate) fn read(&self, path: &str, most: usize) -> Result<Option<Vec<u8>>, Error> {
         let entry = self.find(Path::new(path))?.map(|node| node.entry()).transpose()?;
         let Some(Entry { kind: Kind::File(stored), .. }) = entry.flatten() else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! Turns the writable layer of a container that has ended into the archive of a layer.
+//! Converts the writable layer of an exited container into a layer archive.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -25,9 +25,9 @@ pub(crate) struct Upper {
 }
 
 impl Upper {
-    /// The changes in `dir`, a writable layer on top of `below`, whose `/` was `old`. `targets` are the paths of
-    /// the mounts. Their stubs are left out of the archive. They are never removed from the disk: the program may
-    /// have put links in their paths.
+    /// Reads the writable layer `dir` on top of `below`. `old` is the earlier owner and mode of `/`, and `targets`
+    /// are the mount points. Their stubs are left out of the archive, but never removed from the disk: the program
+    /// may have put symlinks in their paths.
     pub(crate) fn open(
         dir: &Path,
         below: &TreeNode,
@@ -46,7 +46,7 @@ impl Upper {
             }
         }
         let mut stubs = BTreeSet::new();
-        // In this order, the entries of a directory come before it.
+        // Reverse order visits the entries of a directory before the directory.
         for path in created.into_iter().rev() {
             let Some(node) = root.at(&path)? else { continue };
             let is_unused = match node.entry()?.map(|entry| entry.kind) {

@@ -6,11 +6,11 @@ use super::tree::TreeNode;
 use crate::error::Error;
 use crate::ignore::Ignore;
 
-/// Gets each file with its path relative to the start.
+/// A callback that receives each file with its path relative to the start.
 pub(super) type Visit<'a> = &'a mut dyn FnMut(&Path, &TreeNode) -> Result<(), Error>;
 
-/// Visits the files below `start` that `ignore` does not exclude. Each directory comes before its entries; an
-/// excluded one is visited only if one of them is. Links are not followed.
+/// Visits the files below `start` that `ignore` does not exclude. Each directory comes before its entries. An
+/// excluded directory is visited only if an exception includes a file in it. Symlinks are not followed.
 pub(super) fn walk(start: &TreeNode, ignore: &Ignore, visit: Visit<'_>) -> Result<(), Error> {
     // The open directories, each with its remaining names. The first `visited` of them were visited.
     let mut open = vec![(PathBuf::new(), start.clone(), start.names()?.into_iter())];

@@ -16,7 +16,7 @@ impl Scope {
         let is_add = instruction.keyword == Keyword::Add;
         let mut items = self.items(&instruction.arguments);
         let target = items.pop().filter(|last| !items.is_empty() && Heredoc::of(last).is_none());
-        let target = self.word(&target.ok_or("it needs a source and a destination")?)?;
+        let target = self.word(&target.ok_or("a source and a destination are required")?)?;
         let (mut heredocs, mut sources) = (instruction.heredocs.iter(), Vec::new());
         for item in &items {
             sources.push(match Heredoc::of(item).and_then(|_| heredocs.next()) {
@@ -26,11 +26,11 @@ impl Scope {
         }
         let urls = sources.iter().filter(|source| matches!(source, Source::Url(_))).count();
         if urls > 0 && urls < sources.len() {
-            return Err("use one ADD for addresses and another one for files".to_owned());
+            return Err("use one ADD for URLs and another one for files".to_owned());
         }
         let checksum = self.flag(instruction, "checksum")?.map(|it| it.parse::<Digest>());
         if checksum.is_some() && urls != 1 {
-            return Err("--checksum needs exactly one address".to_owned());
+            return Err("--checksum needs exactly one URL".to_owned());
         }
         let is_set =
             |name, default| self.flag(instruction, name)?.map_or(Ok(default), |it| switch(&it));
@@ -54,7 +54,7 @@ impl Scope {
     fn text(&self, heredoc: &Heredoc) -> Result<Source, String> {
         let (name, content) = (heredoc.name.clone(), heredoc.content());
         if name.contains('/') || matches!(name.as_str(), "." | "..") {
-            return Err(format!("{name} is no name for a file"));
+            return Err(format!("{name} is not a valid file name"));
         }
         let content = if heredoc.expands { self.heredoc(&content)? } else { content };
         Ok(Source::Text { name, content })
@@ -66,11 +66,11 @@ fn path(path: String, is_add: bool) -> Result<Source, String> {
     let is_url = begins(&["http://", "https://"]);
     let is_repository = is_url && path.split('#').next().is_some_and(|it| it.ends_with(".git"));
     if is_repository || begins(&["git://", "ssh://", "git@"]) {
-        return Err("Git repositories are not supported: clone it with RUN".to_owned());
+        return Err("Git repositories are not supported: use RUN git clone".to_owned());
     }
     match (is_url, is_add) {
         (true, true) => Ok(Source::Url(path)),
-        (true, false) => Err("COPY takes no addresses: use ADD".to_owned()),
+        (true, false) => Err("COPY does not support URLs: use ADD".to_owned()),
         (false, _) if path.is_empty() => {
             Err("a source is empty: is a variable not set?".to_owned())
         }

@@ -4,10 +4,11 @@ use swarm_images::Platform;
 
 use super::scope::Values;
 
-/// Variables that `RUN` gets without `ARG`, in both cases. They may have passwords, and do not change results.
+/// Variables that `RUN` gets without `ARG`, in upper or lower case. They may contain passwords, and do not affect
+/// the cache.
 const PROXIES: [&str; 5] = ["HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "NO_PROXY", "ALL_PROXY"];
 
-/// The architectures of Linux, with the names of Go.
+/// The supported architectures, by their Go names.
 const ARCHITECTURES: [&str; 9] =
     ["386", "amd64", "arm", "arm64", "loong64", "mips64le", "ppc64le", "riscv64", "s390x"];
 
@@ -19,7 +20,7 @@ pub(super) fn is_proxy(name: &str) -> bool {
 pub(super) fn of_platforms(here: &Platform, target: &Platform) -> Values {
     let mut values = Values::new();
     for (prefix, platform) in [("BUILD", here), ("TARGET", target)] {
-        // Docker leaves out the only variant of arm64, and Dockerfiles compare with its values.
+        // Docker omits the variant `v8` of arm64, and Dockerfiles rely on that.
         let is_usual = |variant: &String| platform.architecture == "arm64" && variant == "v8";
         let variant = platform.variant.clone().filter(|variant| !is_usual(variant));
         let platform = Platform { variant, ..platform.clone() };

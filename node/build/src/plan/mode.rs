@@ -7,7 +7,7 @@ pub(crate) struct Mode(String);
 impl Mode {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let known = changed(text, 0, false).map(|_| Self(text.to_owned()));
-        known.ok_or_else(|| format!("{text:?} is no mode: write it like 755 or u+x,go=rX"))
+        known.ok_or_else(|| format!("{text:?} is not a mode: write it like 755 or u+x,go=rX"))
     }
 
     /// The new bits of a file that has the bits `old`.

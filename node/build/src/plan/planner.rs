@@ -18,8 +18,8 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 
 /// Provides the images that a Dockerfile names.
 pub(crate) trait Bases {
-    /// The position of an image for [`Origin::Image`], its settings, and its platform. Without `is_exact`, an
-    /// image that exists for only one platform is returned in any case.
+    /// Returns the index of an image for [`Origin::Image`], its settings, and its platform. Without `is_exact`, a
+    /// single-platform image is accepted even if its platform differs.
     fn image(
         &mut self,
         name: &str,
@@ -36,14 +36,15 @@ pub(super) struct Planner<'a> {
     pub(super) platform: Platform,
     /// The variables before the first stage.
     pub(super) global: Scope,
-    /// By position in the file: the position in the plan and the last state; `None` while it is being planned.
+    /// The stages by position in the file, each with its position in the plan and its final scope. `None` marks a
+    /// stage that is still being planned.
     pub(super) planned: BTreeMap<usize, Option<(usize, Scope)>>,
     /// The names of all `ARG` instructions so far.
     pub(super) declared: BTreeSet<String>,
     pub(super) plan: Plan,
 }
 
-/// An error that has its line already, or one that still needs it.
+/// The error of a step, with or without its location in the Dockerfile.
 enum StepError {
     Located(Error),
     Unlocated(Error),
@@ -65,7 +66,7 @@ impl StepError {
 }
 
 impl Planner<'_> {
-    /// Plans the stage at `position` of the file. Returns its position in the plan, and its last state.
+    /// Plans the stage at `position` of the file. Returns its position in the plan, and its final scope.
     pub(super) fn stage(&mut self, position: usize) -> Result<(usize, Scope), Error> {
         let (file, written) = (self.file, &self.file.stages[position]);
         self.planned.insert(position, None);
@@ -101,19 +102,19 @@ impl Planner<'_> {
         Ok(planned)
     }
 
-    /// A stage that another one uses.
+    /// Plans a stage that another one depends on, unless it is planned already. Detects cycles.
     fn needed(&mut self, position: usize) -> Result<(usize, Scope), StepError> {
         match self.planned.get(&position) {
             Some(Some(planned)) => Ok(planned.clone()),
             Some(None) => {
                 let line = self.file.stages[position].from.line;
-                Err(format!("the stage in line {line} would need itself").into())
+                Err(format!("the stage in line {line} depends on itself").into())
             }
             None => self.stage(position).map_err(StepError::Located),
         }
     }
 
-    /// What the `FROM` of a stage names.
+    /// Resolves the `FROM` of a stage.
     fn base(&mut self, position: usize) -> Result<(Option<Origin>, Scope, Platform), StepError> {
         let written = &self.file.stages[position];
         let name = self.global.word(&written.base)?;
@@ -142,7 +143,7 @@ impl Planner<'_> {
         }
     }
 
-    /// What a `from` names: a stage by its name or number, or an image.
+    /// Resolves a `from` option: a stage by name or number, or an image.
     fn origin(&mut self, from: Option<String>) -> Result<Origin, StepError> {
         let Some(name) = from else { return Ok(Origin::Context) };
         match name.parse().ok().or_else(|| self.file.named(&name)) {
@@ -161,7 +162,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Applies an instruction to `scope`. The step has no place yet.
+    /// Applies an instruction to `scope`. The caller sets the location of the step.
     fn step(&mut self, instruction: &Instruction, scope: &mut Scope) -> Result<Step, StepError> {
         let (arguments, mut froms, mut action) = (&instruction.arguments, Froms::new(), None);
         match instruction.keyword {

@@ -7,10 +7,10 @@ use super::values::{number, size, switch};
 use crate::dockerfile::{Heredoc, Instruction, list, words};
 use crate::pattern::absolute;
 
-/// The path of a here-document that is a program. `/dev` is not a part of any layer.
+/// The path of a here-document that is run as a script. `/dev` is not part of any layer.
 const SCRIPT: &str = "/dev/pipes/script";
 
-/// Other names of the options of mounts.
+/// Aliases of mount options, each with the canonical name.
 const ALIASES: [(&str, &str); 5] = [
     ("src", "source"),
     ("dst", "target"),
@@ -19,7 +19,7 @@ const ALIASES: [(&str, &str); 5] = [
     ("readwrite", "rw"),
 ];
 
-/// The values of `from` in the order of their positions; `None` is the context.
+/// The `from` values of a step, in the order of its origins; `None` is the context.
 pub(super) type Froms = Vec<Option<String>>;
 
 impl Scope {
@@ -85,7 +85,7 @@ impl Scope {
         match (target.as_deref(), &kind) {
             (Some("/"), _) => Err("nothing can be mounted at /".to_owned()),
             (None, MountKind::Secret { .. }) | (Some(_), _) => Ok(Mount { target, kind }),
-            (None, _) => Err("it needs a target".to_owned()),
+            (None, _) => Err("the mount needs a target".to_owned()),
         }
     }
 }
@@ -115,7 +115,7 @@ impl MountOptions {
         let mode = self.text("mode").map_or(Some(mode), |it| octal(&it));
         let mut id = |name| self.text(name).map_or(Ok(0), |it| number(&it));
         Ok(Access {
-            mode: mode.ok_or("mode is an octal number")?,
+            mode: mode.ok_or("mode must be an octal number")?,
             uid: id("uid")?,
             gid: id("gid")?,
         })
@@ -139,7 +139,7 @@ impl MountOptions {
         let is_locked = match self.text("sharing").as_deref() {
             None | Some("shared") => false,
             Some("locked" | "private") => true,
-            Some(_other) => return Err("sharing is shared, locked or private".to_owned()),
+            Some(_other) => return Err("sharing must be shared, locked or private".to_owned()),
         };
         let cache = Cache { id, access: self.access(0o755)?, seed };
         Ok(MountKind::Cache { cache, is_writable: self.is_writable(true)?, is_locked })
@@ -148,7 +148,9 @@ impl MountOptions {
     fn secret(&mut self, target: &mut Option<String>) -> Result<MountKind, String> {
         let last = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
         let id = self.text("id").or_else(|| self.text("source"));
-        let id = id.or_else(|| target.as_deref().map(last)).ok_or("it needs an id or a target")?;
+        let id = id
+            .or_else(|| target.as_deref().map(last))
+            .ok_or("the secret needs an id or a target")?;
         let variable = self.text("env");
         if target.is_none() && variable.is_none() {
             *target = Some(absolute("/run/secrets", &last(&id)));

@@ -20,7 +20,7 @@ pub(super) struct Scope {
     pub(super) author: Option<String>,
     /// The `ARG` variables that have a value.
     pub(super) arguments: Values,
-    /// Whether this stage has a `CMD`. One from the base is removed by `ENTRYPOINT`.
+    /// Whether this stage has its own `CMD`. `ENTRYPOINT` clears an inherited one.
     pub(super) has_cmd: bool,
     pub(super) escape: char,
 }
@@ -53,7 +53,7 @@ impl Scope {
         Ok(value.filter(|value| !value.is_empty()))
     }
 
-    /// The arguments of an instruction that has a JSON list or words, as they are written.
+    /// Splits arguments that are a JSON list or words. Variables are not expanded.
     pub(super) fn items(&self, arguments: &str) -> Vec<String> {
         let words = || words(arguments, self.escape).into_iter().map(str::to_owned).collect();
         list(arguments).unwrap_or_else(words)
@@ -78,7 +78,7 @@ impl Scope {
         all.into_iter().collect()
     }
 
-    /// Sets a variable of the image. A known one keeps its position.
+    /// Sets a variable of the image. An existing variable keeps its position.
     pub(super) fn set_env(&mut self, name: &str, value: &str) -> Result<(), String> {
         let (env, whole) = (&mut self.config.env, format!("{name}={value}"));
         match env.iter_mut().rfind(|it| it.split('=').next() == Some(name)) {

@@ -68,7 +68,7 @@ impl Scope {
         Ok(())
     }
 
-    /// `EXPOSE`. A variable may have several ports.
+    /// `EXPOSE`. A variable may expand to several ports.
     pub(super) fn expose(&mut self, arguments: &str) -> Result<(), String> {
         for word in self.word(arguments)?.split_whitespace() {
             self.config.exposed_ports.extend(ports(word)?);

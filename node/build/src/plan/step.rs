@@ -1,7 +1,7 @@
 //! The steps of a plan. All variables in them are replaced.
 //!
-//! The `Debug` form of an [`Action`] is a part of its key in the cache, so an action has exactly the values on
-//! which its result depends.
+//! The `Debug` form of an [`Action`] is part of its cache key. An action therefore holds exactly the values that
+//! its result depends on, and renaming one of its types or fields invalidates the cache.
 
 use swarm_images::{Digest, ImageConfig, Platform};
 
@@ -21,7 +21,7 @@ pub(crate) struct Plan {
 /// A stage, and the settings of its image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Stage {
-    /// The files on which it starts; `None` for `scratch`.
+    /// The base image or stage; `None` for `scratch`.
     pub(crate) base: Option<Origin>,
     pub(crate) platform: Platform,
     /// The first one is its `FROM`.
@@ -30,7 +30,7 @@ pub(crate) struct Stage {
     pub(crate) author: Option<String>,
 }
 
-/// A tree of files.
+/// The source of a file tree: the context, an image or a stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Context,
@@ -43,7 +43,7 @@ pub(crate) enum Origin {
 /// An instruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// The start of messages about it.
+    /// The prefix for messages about this step.
     pub(crate) location: String,
     pub(crate) text: String,
     /// `None` if it only changes settings.
@@ -79,16 +79,16 @@ pub(crate) struct Copy {
     pub(crate) has_parents: bool,
     /// Whether tar archives are unpacked.
     pub(crate) unpacks: bool,
-    /// The digest of its only source, which is an address.
+    /// The expected digest of the only source, which is a URL.
     pub(crate) checksum: Option<Digest>,
 }
 
-/// What is copied.
+/// A source of `COPY` or `ADD`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Source {
     /// A path or a pattern.
     Path(String),
-    /// An address with HTTP or HTTPS.
+    /// An HTTP or HTTPS URL.
     Url(String),
     /// A here-document.
     Text { name: String, content: String },
@@ -143,7 +143,7 @@ pub(crate) enum MountKind {
 pub(crate) struct Cache {
     pub(crate) id: String,
     pub(crate) access: Access,
-    /// Its first content.
+    /// The initial content.
     pub(crate) seed: Option<Part>,
 }
 

@@ -118,15 +118,15 @@ fn mistakes_are_shown_with_their_lines() {
     for (text, expected) in [
         (
             "COPY --from=y a b\nFROM x AS y\nFROM x",
-            ":3: FROM x AS y: the stage in line 1 would need itself",
+            ":3: FROM x AS y: the stage in line 1 depends on itself",
         ),
         ("COPY --from=7 a b", ":2: COPY --from=7 a b: there is no stage 7"),
         ("COPY a", "a source and a destination"),
         ("COPY $NONE b", "a source is empty"),
         ("ENV A=b c", "c has no ="),
-        ("EXPOSE http", "\"http\" is no port"),
+        ("EXPOSE http", "\"http\" is not a port"),
         ("STOPSIGNAL SIGNOPE", "SIGNOPE"),
-        ("HEALTHCHECK --timeout=5 CMD a", "\"5\" is no duration"),
+        ("HEALTHCHECK --timeout=5 CMD a", "\"5\" is not a duration"),
         ("SHELL bash -c", "JSON list"),
         ("RUN --mount=type=ssh a", "type ssh is not supported"),
         ("RUN --mount=type=cache a", "needs a target"),

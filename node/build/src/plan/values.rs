@@ -11,10 +11,10 @@ pub(super) fn switch(text: &str) -> Result<bool, String> {
     }
 }
 
-/// A number that is not negative. The highest one is no valid id.
+/// An unsigned number. `u32::MAX` is refused, because it is not a valid user or group id.
 pub(super) fn number(text: &str) -> Result<u32, String> {
     let number = text.parse().ok().filter(|number| *number != u32::MAX);
-    number.ok_or_else(|| format!("{text:?} is no number"))
+    number.ok_or_else(|| format!("{text:?} is not a number"))
 }
 
 /// A time like `1m30s` or `0.5s`.
@@ -32,7 +32,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
         }
         Duration::try_from_secs_f64(seconds).ok()
     };
-    read().ok_or_else(|| format!("{text:?} is no duration: write it like 30s or 1m30s"))
+    read().ok_or_else(|| format!("{text:?} is not a duration: write it like 30s or 1m30s"))
 }
 
 /// A number of bytes like `4096` or `64m`.
@@ -45,10 +45,10 @@ pub(super) fn size(text: &str) -> Result<u64, String> {
         let power = ["", "k", "m", "g", "t"].iter().position(|own| *own == unit)?;
         number.checked_mul(1 << (10 * power))
     };
-    read().ok_or_else(|| format!("{text:?} is no size: write it like 64m"))
+    read().ok_or_else(|| format!("{text:?} is not a size: write it like 64m"))
 }
 
-/// The ports of a word of `EXPOSE`, like `80/tcp`. A port of the host before a colon has no meaning.
+/// Expands a port or port range of `EXPOSE`, like `80/tcp`. A host port before a colon is ignored.
 pub(super) fn ports(text: &str) -> Result<Vec<String>, String> {
     let read = || {
         let (range, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
@@ -59,5 +59,5 @@ pub(super) fn ports(text: &str) -> Result<Vec<String>, String> {
         let is_valid = first <= last && ["tcp", "udp", "sctp"].contains(&protocol.as_str());
         is_valid.then(|| (first..=last).map(|port| format!("{port}/{protocol}")).collect())
     };
-    read().ok_or_else(|| format!("{text:?} is no port: write it like 80, 53/udp or 8000-8010"))
+    read().ok_or_else(|| format!("{text:?} is not a port: write it like 80, 53/udp or 8000-8010"))
 }
