@@ -3,15 +3,15 @@
 use swarm_manifest::tree::Value;
 use swarm_model::similar::meant;
 
+use crate::cursor::Cursor;
 use crate::kinds;
 use crate::names::is_dns;
 use crate::quantity;
 use crate::table::{Effect, Field, TYPES};
-use crate::value::At;
 
 /// Reports each field that is unknown, missing, of the wrong type, without effect or refused. Returns whether the
 /// kind is supported.
-pub(crate) fn object(root: &At<'_>) -> bool {
+pub(crate) fn object(root: &Cursor<'_>) -> bool {
     let kind = match kinds::find(&root.key().kind, root.get("apiVersion").str()) {
         Ok(kind) => kind,
         Err((field, reason)) => {
@@ -24,15 +24,15 @@ pub(crate) fn object(root: &At<'_>) -> bool {
             root.get("kind").refuse(format!("not supported: {reason}"));
             return false;
         }
-        Effect::Kept(reason) => root.warn(format!("has no effect: {reason}")),
+        Effect::Ignored(reason) => root.warn(format!("has no effect: {reason}")),
         Effect::Same | Effect::Differs(_) => value(root, kind.name),
     }
-    names(root, matches!(kind.effect, Effect::Kept(_)));
+    names(root, matches!(kind.effect, Effect::Ignored(_)));
     true
 }
 
-/// `is_free`: whether the name may have any characters, like those of roles.
-fn names(root: &At<'_>, is_free: bool) {
+/// Checks the name and the namespace. `is_free` allows any characters in the name, as roles need.
+fn names(root: &Cursor<'_>, is_free: bool) {
     const RULE: &str = "lower-case letters, digits and '-'";
     let (key, name) = (root.key(), root.get("metadata.name"));
     let is_label = |text: &str| is_dns(text, 63) && !text.contains('.');
@@ -49,8 +49,8 @@ fn names(root: &At<'_>, is_free: bool) {
     }
 }
 
-/// Checks a value of this form. A value is only shown if it cannot be that of a Secret.
-fn value(at: &At<'_>, form: &str) {
+/// Checks a value against its type in the table. Messages never quote the values of a Secret.
+fn value(at: &Cursor<'_>, form: &str) {
     let Some(node) = at.node else { return };
     let is_object = matches!(node.value, Value::Fields(_));
     let (is_valid, expected) = if let Some(form) = form.strip_prefix("[]") {
@@ -75,8 +75,8 @@ fn value(at: &At<'_>, form: &str) {
     }
 }
 
-/// Whether a value has this form, and the form in words.
-fn scalar(at: &At<'_>, form: &str) -> (bool, String) {
+/// Whether a scalar has this type, and a description of the type for the message.
+fn scalar(at: &Cursor<'_>, form: &str) -> (bool, String) {
     let text = at.str();
     let is_name = || is_dns(text, 63) && text.contains(|c: char| c.is_ascii_lowercase());
     let (is_valid, expected) = match form {
@@ -103,7 +103,7 @@ fn scalar(at: &At<'_>, form: &str) -> (bool, String) {
     (is_valid, expected.to_owned())
 }
 
-fn fields(at: &At<'_>, known: &[Field]) {
+fn fields(at: &Cursor<'_>, known: &[Field]) {
     for (name, given) in at.fields() {
         let Some(field) = known.iter().find(|field| field.name == name) else {
             let names: Vec<&str> = known.iter().map(|field| field.name).collect();
@@ -114,13 +114,13 @@ fn fields(at: &At<'_>, known: &[Field]) {
             continue;
         };
         match field.effect {
-            Effect::Kept(reason) if !given.is_empty() => {
+            Effect::Ignored(reason) if !given.is_empty() => {
                 given.warn(format!("has no effect: {reason}"))
             }
             Effect::Refused(reason) if !given.is_empty() => {
                 given.refuse(format!("not supported: {reason}"))
             }
-            Effect::Same | Effect::Differs(_) | Effect::Kept(_) | Effect::Refused(_) => {}
+            Effect::Same | Effect::Differs(_) | Effect::Ignored(_) | Effect::Refused(_) => {}
         }
         value(&given, field.form);
     }

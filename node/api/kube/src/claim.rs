@@ -4,24 +4,24 @@ use std::collections::BTreeMap;
 
 use swarm_model::volume::VolumeSpec;
 
+use crate::cursor::Cursor;
 use crate::finding::MISSING;
 use crate::native::{Native, labels};
 use crate::quantity;
 use crate::selector::selects;
-use crate::value::At;
 use crate::world::World;
 
 const CLAIM: &str = "PersistentVolumeClaim";
 
 /// The volume of a claim, unless it has a PersistentVolume.
-pub(crate) fn volume(world: &World<'_>, root: &At<'_>) -> Vec<Native> {
+pub(crate) fn volume(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
     let modes = root.get("spec.accessModes");
     if modes.texts().iter().any(|mode| mode.ends_with("Many")) {
         modes.warn("only pods on one node share the data");
     }
     if let Some(volume) = bound(world, root) {
         let others = world.all(&[CLAIM], &root.key().namespace);
-        let shares = |other: &&At<'_>| {
+        let shares = |other: &&Cursor<'_>| {
             other.key() < root.key()
                 && bound(world, other).is_some_and(|it| it.key() == volume.key())
         };
@@ -38,10 +38,10 @@ pub(crate) fn volume(world: &World<'_>, root: &At<'_>) -> Vec<Native> {
 }
 
 /// The PersistentVolume of a claim: the one that is named, or else the only one of its class that fits.
-pub(crate) fn bound<'a>(world: &'a World<'_>, claim: &At<'_>) -> Option<At<'a>> {
+pub(crate) fn bound<'a>(world: &'a World<'_>, claim: &Cursor<'_>) -> Option<Cursor<'a>> {
     let (spec, key) = (claim.get("spec"), claim.key());
     let mut volumes = world.all(&["PersistentVolume"], "");
-    if let Some(name) = spec.get("volumeName").filled() {
+    if let Some(name) = spec.get("volumeName").non_empty() {
         let found = volumes.into_iter().find(|it| it.key().name == name);
         if found.is_none() {
             let reason = format!("needs PersistentVolume/{name}: {MISSING}");
@@ -49,15 +49,15 @@ pub(crate) fn bound<'a>(world: &'a World<'_>, claim: &At<'_>) -> Option<At<'a>> 
         }
         return found;
     }
-    let is_reserved = |it: &&At<'_>| {
-        let namespace = it.get("spec.claimRef.namespace").filled();
+    let is_reserved = |it: &&Cursor<'_>| {
+        let namespace = it.get("spec.claimRef.namespace").non_empty();
         it.get("spec.claimRef.name").str() == key.name
             && namespace.is_none_or(|it| it == key.namespace)
     };
     if let Some(found) = volumes.iter().find(is_reserved) {
         return Some(found.clone());
     }
-    // A claim without a class has the default one. A claim that has a volume keeps it.
+    // A claim without a class gets a volume of the cluster, and so does a claim that already has one.
     let class = spec.get("storageClassName").text()?;
     let has_volume = |it: &swarm_model::kind::ObjectSpec| {
         it.kind() == swarm_model::kind::Kind::Volume && *it.name() == key.native()
@@ -65,7 +65,7 @@ pub(crate) fn bound<'a>(world: &'a World<'_>, claim: &At<'_>) -> Option<At<'a>> 
     if world.state.objects.iter().any(has_volume) {
         return None;
     }
-    let size = |it: &At<'_>| quantity::units(it.get("spec.capacity.storage").str());
+    let size = |it: &Cursor<'_>| quantity::units(it.get("spec.capacity.storage").str());
     let (selector, wanted) = (spec.get("selector"), spec.get("resources.requests.storage"));
     volumes.retain(|it| {
         it.get("spec.storageClassName").str() == class
@@ -73,7 +73,7 @@ pub(crate) fn bound<'a>(world: &'a World<'_>, claim: &At<'_>) -> Option<At<'a>> 
             && size(it) >= quantity::units(wanted.str())
             && (selector.node.is_none() || selects(&selector, &it.get("metadata.labels").map()))
     });
-    // Another choice would give the pods other data.
+    // An arbitrary choice could give the pods different data later.
     if let [one, other, ..] = &volumes[..] {
         let (one, other) = (one.key().title(), other.key().title());
         spec.get("volumeName").refuse(format!("is required: both {one} and {other} fit"));

@@ -7,20 +7,20 @@ use base64::engine::general_purpose::STANDARD;
 use swarm_model::name::Name;
 use swarm_model::secret::SecretSpec;
 
+use crate::cursor::Cursor;
 use crate::native::{Native, labels};
 use crate::record::HIDDEN;
-use crate::value::At;
 
-/// The value of a key, as far as a pod may know it.
+/// The value of a key. The value of a Secret is only referenced, never copied.
 #[derive(Debug, Clone)]
 pub(crate) enum Content {
     Plain(Vec<u8>),
-    /// It is in this secret.
+    /// The name of the secret that holds the value.
     Secret(Name),
 }
 
 /// The values of a ConfigMap or Secret, by key.
-pub(crate) fn bytes<'a>(root: &At<'a>) -> BTreeMap<&'a str, Vec<u8>> {
+pub(crate) fn bytes<'a>(root: &Cursor<'a>) -> BTreeMap<&'a str, Vec<u8>> {
     let is_secret = root.key().kind == "Secret";
     let (encoded, plain) = if is_secret { ("data", "stringData") } else { ("binaryData", "data") };
     let mut values = BTreeMap::new();
@@ -43,7 +43,7 @@ pub(crate) fn bytes<'a>(root: &At<'a>) -> BTreeMap<&'a str, Vec<u8>> {
 }
 
 /// The contents of a ConfigMap or Secret, by key. A secret cannot be empty, so an empty value is plain.
-pub(crate) fn contents<'a>(root: &At<'a>) -> BTreeMap<&'a str, Content> {
+pub(crate) fn contents<'a>(root: &Cursor<'a>) -> BTreeMap<&'a str, Content> {
     let content =
         |(key, bytes): (&'a str, Vec<u8>)| match root.key().kind == "Secret" && !bytes.is_empty() {
             true => (key, Content::Secret(root.key().part(key))),
@@ -52,8 +52,8 @@ pub(crate) fn contents<'a>(root: &At<'a>) -> BTreeMap<&'a str, Content> {
     bytes(root).into_iter().map(content).collect()
 }
 
-/// The secrets of a Secret.
-pub(crate) fn secrets(root: &At<'_>) -> Vec<Native> {
+/// One secret of the cluster for each non-empty key of a Secret.
+pub(crate) fn secrets(root: &Cursor<'_>) -> Vec<Native> {
     if root.get("type").str() == "kubernetes.io/service-account-token" {
         root.get("type").warn("has no effect: no token is added");
     }

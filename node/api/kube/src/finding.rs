@@ -1,8 +1,8 @@
-//! Mistakes and warnings, each with its place in a file.
+//! Errors and warnings, each with its location in a file.
 
 use std::fmt;
 
-/// What is wrong with an object, or has no effect.
+/// An error in an object, or a warning about it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
     /// The name of the file; empty for an object that was applied earlier.
@@ -23,12 +23,12 @@ pub struct Finding {
 pub(crate) const MISSING: &str = "apply it first, or in the same command";
 
 impl Finding {
-    /// Whether another object would mend it.
+    /// Whether the cause is a reference to a missing object.
     pub(crate) fn is_about_missing(&self) -> bool {
         self.reason.ends_with(MISSING)
     }
 
-    /// A mistake in a file that belongs to no object.
+    /// An error in a file that belongs to no object.
     pub(crate) fn in_file(file: &str, line: usize, reason: impl Into<String>) -> Self {
         let (object, path, reason) = (String::new(), String::new(), reason.into());
         Self { file: file.to_owned(), line, object, path, reason, is_refusal: true }

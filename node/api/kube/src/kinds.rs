@@ -2,7 +2,7 @@
 
 use swarm_model::similar::meant;
 
-use crate::table::Effect::{self, Differs, Kept, Refused};
+use crate::table::Effect::{self, Differs, Ignored, Refused};
 
 /// A kind of objects.
 #[derive(Debug)]
@@ -16,9 +16,9 @@ pub(crate) struct Kind {
 const RBAC: &str = "rbac.authorization.k8s.io/v1";
 const ADMISSION: &str = "admissionregistration.k8s.io/v1";
 const NETWORKING: &str = "networking.k8s.io/v1";
-const NO_API: Effect = Kept("pods cannot use the API of Kubernetes");
+const NO_API: Effect = Ignored("pods cannot use the API of Kubernetes");
 const NO_ROUTER: Effect =
-    Kept("no HTTP router runs: publish the Service with type NodePort or LoadBalancer");
+    Ignored("no HTTP router runs: publish the Service with type NodePort or LoadBalancer");
 const NO_EXTENSIONS: Effect = Refused("there is no API of Kubernetes that it could extend");
 const BY_SELECTOR: Effect = Refused("a Service leads only to the pods that it selects");
 const REPLICATED: Effect = Differs("a replicated service");
@@ -27,7 +27,7 @@ const fn kind(name: &'static str, versions: &'static str, effect: Effect) -> Kin
     Kind { name, versions, effect }
 }
 
-/// All kinds. The fields of those that are honoured are in the table, under the name of the kind.
+/// All known kinds. `fields.txt` lists the fields of each honoured kind under the kind's name.
 pub(crate) const KINDS: &[Kind] = &[
     kind("Deployment", "apps/v1", REPLICATED),
     kind("ReplicaSet", "apps/v1", REPLICATED),
@@ -52,10 +52,10 @@ pub(crate) const KINDS: &[Kind] = &[
     kind("ClusterRoleBinding", RBAC, NO_API),
     kind("Ingress", NETWORKING, NO_ROUTER),
     kind("IngressClass", NETWORKING, NO_ROUTER),
-    kind("StorageClass", "storage.k8s.io/v1", Kept("each volume is a directory of a node")),
-    kind("PriorityClass", "scheduling.k8s.io/v1", Kept("only the two system classes count")),
-    kind("ResourceQuota", "v1", Kept("namespaces have no quotas")),
-    kind("LimitRange", "v1", Kept("only the resources in each pod count")),
+    kind("StorageClass", "storage.k8s.io/v1", Ignored("each volume is a directory of a node")),
+    kind("PriorityClass", "scheduling.k8s.io/v1", Ignored("only the two system classes count")),
+    kind("ResourceQuota", "v1", Ignored("namespaces have no quotas")),
+    kind("LimitRange", "v1", Ignored("only the resources in each pod count")),
     kind("NetworkPolicy", NETWORKING, Refused("all pods reach each other")),
     kind("Endpoints", "v1", BY_SELECTOR),
     kind("EndpointSlice", "discovery.k8s.io/v1", BY_SELECTOR),

@@ -6,13 +6,14 @@
 
 mod check;
 mod claim;
+mod cursor;
 mod data;
 mod finding;
 mod kinds;
-mod ledger;
 mod names;
 mod native;
 mod object;
+mod ownership;
 mod pod;
 mod quantity;
 mod record;
@@ -25,7 +26,6 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod translate;
-mod value;
 mod workload;
 mod world;
 

@@ -1,12 +1,12 @@
-//! The names and labels of the objects that are made from those of Kubernetes.
+//! Names and labels of the native objects that are created from Kubernetes objects.
 
 use swarm_model::name::{NAME_MAX, Name};
 
-/// The label that says from which object something was made, like `Deployment/default/web`.
+/// The label that names the Kubernetes object behind a native one, like `Deployment/default/web`.
 pub const OWNER_LABEL: &str = "kubernetes.io/object";
-/// The label of the config that is the record of an object. Its value is like `Deployment/web`.
+/// Marks a config as the record of an object. The value is like `Deployment/web`.
 pub const RECORD_LABEL: &str = "kubernetes.io/record";
-/// The label of the record of a workload that had to wait for other objects, and may have no service.
+/// Marks the record of a workload that waits for missing objects. Its service may not exist yet.
 pub(crate) const WAITING_LABEL: &str = "kubernetes.io/waiting";
 /// The label of a container with the namespace of its pod.
 pub(crate) const NAMESPACE_LABEL: &str = "io.kubernetes.pod.namespace";
@@ -15,7 +15,7 @@ pub(crate) const NETWORK: &str = "cluster.local";
 /// The namespace that is left out of names.
 pub(crate) const DEFAULT: &str = "default";
 
-/// What identifies an object.
+/// The identity of a Kubernetes object.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key {
     pub(crate) kind: String,
@@ -30,7 +30,7 @@ impl Key {
         format!("{}/{}/{}", self.kind, self.namespace, self.name)
     }
 
-    /// Its name for people, like `Deployment/web` or `Deployment/web.shop`.
+    /// The name in messages, like `Deployment/web` or `Deployment/web.shop`.
     pub(crate) fn title(&self) -> String {
         format!("{}/{}", self.kind, self.full_name())
     }
@@ -44,17 +44,17 @@ impl Key {
 
     /// The name of the service, balancer or volume that is made from it.
     pub(crate) fn native(&self) -> Name {
-        fit(&self.full_name())
+        valid_name(&self.full_name())
     }
 
     /// The name of a config or secret for one of its parts.
     pub(crate) fn part(&self, part: &str) -> Name {
-        fit(&format!("{}.{part}", self.full_name()))
+        valid_name(&format!("{}.{part}", self.full_name()))
     }
 
     /// The name of its record.
     pub(crate) fn record(&self) -> Name {
-        fit(&format!("kube.{}.{}", self.kind.to_lowercase(), self.full_name()))
+        valid_name(&format!("kube.{}.{}", self.kind.to_lowercase(), self.full_name()))
     }
 }
 
@@ -68,14 +68,14 @@ pub fn pod_name(kind: &str, name: &str) -> String {
     }
 }
 
-/// A number that follows from a text, and is the same in all versions (FNV-1a).
+/// A hash that is stable across releases (FNV-1a).
 pub(crate) fn hash(text: &str) -> u64 {
     let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     text.bytes().fold(0xcbf2_9ce4_8422_2325, mix)
 }
 
-/// The text as a name. If it is too long or has other characters, it is shortened and gets a hash.
-pub(crate) fn fit(text: &str) -> Name {
+/// Converts a text to a valid name. A long or invalid text is shortened and gets a hash as its suffix.
+pub(crate) fn valid_name(text: &str) -> Name {
     text.parse().unwrap_or_else(|_invalid| {
         let plain = |c: char| if c.is_ascii_alphanumeric() || c == '.' { c } else { '-' };
         let start: String = text.chars().take(NAME_MAX - 14).map(plain).collect();

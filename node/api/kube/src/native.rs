@@ -1,4 +1,4 @@
-//! An object of the cluster that is made from one of Kubernetes.
+//! Native objects: the results of translating Kubernetes objects.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use swarm_model::kind::{Kind, ObjectSpec};
 use swarm_model::name::Name;
 use swarm_model::service::ServiceSpec;
 
+use crate::cursor::Cursor;
 use crate::names::OWNER_LABEL;
-use crate::value::At;
 
-/// See the module.
+/// A service, or any other object of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Native {
     Object(ObjectSpec),
@@ -24,8 +24,8 @@ impl Native {
         }
     }
 
-    /// Refuses the object at `root` if the cluster would refuse this.
-    pub(crate) fn check(&self, root: &At<'_>) {
+    /// Validates this object, and reports errors for the Kubernetes object at `root`.
+    pub(crate) fn check(&self, root: &Cursor<'_>) {
         let checked = match self {
             Self::Object(spec) => spec.validate(),
             Self::Service(spec) => spec.clone().declared().map(drop),
@@ -37,8 +37,8 @@ impl Native {
     }
 }
 
-/// The labels of what is made from the object at `root`.
-pub(crate) fn labels(root: &At<'_>) -> BTreeMap<String, String> {
+/// The labels for native objects that are created from the object at `root`.
+pub(crate) fn labels(root: &Cursor<'_>) -> BTreeMap<String, String> {
     let mut labels = root.get("metadata.labels").map();
     labels.insert(OWNER_LABEL.to_owned(), root.key().owner());
     labels

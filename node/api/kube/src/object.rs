@@ -23,7 +23,7 @@ impl std::fmt::Debug for Object {
     }
 }
 
-/// The field `name`. Unlike in other files, upper and lower case differ.
+/// The field `name`. Unlike in native manifests, the match is case-sensitive.
 pub(crate) fn field<'a>(node: &'a Node, name: &str) -> Option<&'a swarm_manifest::tree::Field> {
     let Value::Fields(fields) = &node.value else { return None };
     fields.iter().find(|field| field.name == name && field.node.value != Value::Nothing)
@@ -41,7 +41,7 @@ fn documents(text: &str) -> Result<Vec<Node>, Fault> {
     }
 }
 
-/// Whether a text is meant to have objects of Kubernetes, even if it has mistakes.
+/// Whether a text looks like a Kubernetes manifest, even an invalid one.
 pub fn is_manifest(text: &str) -> bool {
     let has_kind =
         |tree: &Node| field(tree, "apiVersion").or_else(|| field(tree, "kind")).is_some();

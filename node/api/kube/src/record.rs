@@ -6,10 +6,10 @@ use swarm_manifest::tree::Value;
 use swarm_model::config::ConfigSpec;
 use swarm_model::name::Name;
 
+use crate::cursor::Cursor;
 use crate::names::{DEFAULT, OWNER_LABEL, RECORD_LABEL, WAITING_LABEL};
 use crate::object::{self, Object};
 use crate::table::TYPES;
-use crate::value::At;
 
 /// Stands for each value of a Secret that is not empty: `(hidden)` in base64.
 pub const HIDDEN: &str = "KGhpZGRlbik=";
@@ -23,7 +23,7 @@ pub struct Recorded {
     pub json: Json,
     /// The name of the service, balancer or volume that is made from it.
     pub native: Name,
-    /// Whether it had to wait for other objects when it was applied.
+    /// Whether objects that it needs were missing when it was applied.
     pub waits: bool,
 }
 
@@ -39,7 +39,7 @@ impl Recorded {
 /// The record of an object.
 pub(crate) fn of(object: &Object) -> ConfigSpec {
     let (key, findings) = (&object.key, Default::default());
-    let root = At::root(object, &findings);
+    let root = Cursor::root(object, &findings);
     let mut json = json(&root, &key.kind);
     json["metadata"] = self::json(&root.get("metadata"), "Metadata");
     if let Some(Json::Object(meta)) = json.get_mut("metadata") {
@@ -87,8 +87,8 @@ pub(crate) fn read(config: &ConfigSpec) -> Option<Object> {
     object::read("", text, DEFAULT).ok()?.pop().filter(|it| it.key.record() == config.name)
 }
 
-/// A value of this form in the table. Without a form, a word is what it looks like.
-fn json(at: &At<'_>, form: &str) -> Json {
+/// Converts a value to JSON by its type in the table. For the type `any`, the YAML scalar decides.
+fn json(at: &Cursor<'_>, form: &str) -> Json {
     let Some(node) = at.node else { return if form == "text" { "".into() } else { Json::Null } };
     let inner = form.get(2..).filter(|_| form.starts_with(['[', '{']));
     let typed = match (&node.value, form) {

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use crate::value::At;
+use crate::cursor::Cursor;
 
 /// Whether `labels` has all of the labels at `wanted`.
-pub(crate) fn has_all(wanted: &At<'_>, labels: &BTreeMap<String, String>) -> bool {
+pub(crate) fn has_all(wanted: &Cursor<'_>, labels: &BTreeMap<String, String>) -> bool {
     wanted.map().iter().all(|(name, value)| labels.get(name) == Some(value))
 }
 
-/// Whether a selector with `matchLabels` and `matchExpressions` selects these labels. A missing one does not.
-pub(crate) fn selects(selector: &At<'_>, labels: &BTreeMap<String, String>) -> bool {
-    let holds = |rule: &At<'_>| {
+/// Whether a selector with `matchLabels` and `matchExpressions` selects these labels. A missing selector selects
+/// nothing.
+pub(crate) fn selects(selector: &Cursor<'_>, labels: &BTreeMap<String, String>) -> bool {
+    let holds = |rule: &Cursor<'_>| {
         let value = labels.get(rule.get("key").str());
         let is_in = value.is_some_and(|it| rule.get("values").texts().contains(&it.as_str()));
         match rule.get("operator").str() {

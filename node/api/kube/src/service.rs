@@ -8,20 +8,20 @@ use swarm_model::endpoint::{Balance, EndpointMode};
 use swarm_model::kind::Declaration as _;
 use swarm_model::port::Protocol;
 
+use crate::cursor::Cursor;
 use crate::names::{NAMESPACE_LABEL, NETWORK, hash};
 use crate::native::{Native, labels};
 use crate::pod::{named_port, protocol};
 use crate::selector::has_all;
-use crate::value::At;
 use crate::world::{WORKLOADS, World, pod_labels, template};
 
-/// The node ports that are chosen for Services.
+/// The range from which node ports are allocated.
 const NODE_PORTS: Range<u16> = 30000..32768;
 
 /// The balancer of a Service. `chosen` has the node ports that were chosen for other Services.
 pub(crate) fn balancer(
     world: &World<'_>,
-    root: &At<'_>,
+    root: &Cursor<'_>,
     chosen: &mut BTreeSet<u16>,
 ) -> Vec<Native> {
     let (spec, key) = (root.get("spec"), root.key());
@@ -80,7 +80,7 @@ pub(crate) fn balancer(
 }
 
 /// The specs of the pods that a Service selects.
-fn selected<'a>(world: &'a World<'_>, selector: &At<'_>) -> Vec<At<'a>> {
+fn selected<'a>(world: &'a World<'_>, selector: &Cursor<'_>) -> Vec<Cursor<'a>> {
     let is_per_pod = |name: &str| name.ends_with("io/pod-name") || name.ends_with("io/pod-index");
     for (_, label) in selector.fields().iter().filter(|(name, _)| is_per_pod(name)) {
         label.refuse("not supported: use the pod's name below a headless Service");
@@ -97,10 +97,10 @@ fn selected<'a>(world: &'a World<'_>, selector: &At<'_>) -> Vec<At<'a>> {
     workloads.iter().map(|it| template(it).get("spec")).collect()
 }
 
-fn is_headless(spec: &At<'_>) -> bool {
+fn is_headless(spec: &Cursor<'_>) -> bool {
     let mut addresses = spec.get("clusterIPs").items();
     addresses.insert(0, spec.get("clusterIP"));
-    let Some(address) = addresses.iter().find(|it| it.filled().is_some()) else { return false };
+    let Some(address) = addresses.iter().find(|it| it.non_empty().is_some()) else { return false };
     if address.str() != "None" {
         address.warn("has no effect: the cluster chooses the address");
     }
@@ -108,12 +108,12 @@ fn is_headless(spec: &At<'_>) -> bool {
 }
 
 /// The port on which the pods listen; `None` for a name that no pod has yet.
-fn target(target: &At<'_>, port: u16, pods: &[At<'_>]) -> Option<u16> {
-    let Some(name) = target.filled().filter(|_| target.port().is_none()) else {
+fn target(target: &Cursor<'_>, port: u16, pods: &[Cursor<'_>]) -> Option<u16> {
+    let Some(name) = target.non_empty().filter(|_| target.port().is_none()) else {
         return target.port().or(Some(port));
     };
     let number =
-        |pod: &At<'_>| pod.get("containers").items().iter().find_map(|it| named_port(it, name));
+        |pod: &Cursor<'_>| pod.get("containers").items().iter().find_map(|it| named_port(it, name));
     let numbers: BTreeSet<Option<u16>> = pods.iter().map(number).collect();
     if numbers.len() > 1 {
         target.refuse(format!("not supported: the selected pods differ in their port {name}"));
@@ -123,7 +123,7 @@ fn target(target: &At<'_>, port: u16, pods: &[At<'_>]) -> Option<u16> {
     numbers.last().copied().flatten()
 }
 
-fn balance(spec: &At<'_>) -> Balance {
+fn balance(spec: &Cursor<'_>) -> Balance {
     let is_local = |field| spec.get(field).str() == "Local";
     let is_near = is_local("internalTrafficPolicy") || is_local("externalTrafficPolicy");
     match spec.get("sessionAffinity").str() {
@@ -133,10 +133,10 @@ fn balance(spec: &At<'_>) -> Balance {
     }
 }
 
-/// The node port that this port has already, or else a free one that follows from the name of the Service.
+/// Keeps the node port of an existing Service, or allocates a free one from a hash of the Service's name.
 fn node_port(
     world: &World<'_>,
-    root: &At<'_>,
+    root: &Cursor<'_>,
     port: (Protocol, u16),
     chosen: &mut BTreeSet<u16>,
 ) -> Option<u16> {
@@ -153,7 +153,7 @@ fn node_port(
         world.state.services.iter().flat_map(|it| &it.task_template.ports).map(|it| it.published),
     );
     for other in world.objects.values().filter(|it| it.key.kind == "Service") {
-        let ports = At::root(other, &world.findings).get("spec.ports").items();
+        let ports = Cursor::root(other, &world.findings).get("spec.ports").items();
         taken.extend(ports.iter().filter_map(|it| it.get("nodePort").port()));
     }
     let start = hash(&format!("{}:{}", root.key().owner(), port.1)) % NODE_PORTS.len() as u64;

@@ -1,4 +1,4 @@
-//! What a translation gets and returns.
+//! The input and the output of a translation.
 
 use swarm_model::kind::{Kind, ObjectSpec};
 use swarm_model::name::Name;
@@ -7,7 +7,7 @@ use swarm_model::service::ServiceSpec;
 use crate::finding::Finding;
 use crate::object::Object;
 
-/// What a user asks for.
+/// The objects to apply or delete, with the options of the command.
 #[derive(Debug, Clone, Default)]
 pub struct Request {
     /// The objects of the files.
@@ -18,12 +18,12 @@ pub struct Request {
     pub set: Option<Name>,
     /// Whether the other objects of the set are removed.
     pub prune: bool,
-    /// Whether a workload may need a ConfigMap, Secret or claim that does not exist. It is then only recorded, and
-    /// its service is created or changed when they are there.
+    /// Whether a workload may refer to a missing ConfigMap, Secret or claim. The workload is then only recorded.
+    /// Its service is created or updated when the missing objects exist.
     pub may_wait: bool,
 }
 
-/// What a cluster has.
+/// The current state of the cluster.
 #[derive(Debug, Clone, Default)]
 pub struct State {
     /// All secrets (without their contents), volumes, networks and balancers, and the configs with
@@ -35,15 +35,15 @@ pub struct State {
     pub nodes: usize,
 }
 
-/// What has to be declared and removed, all in one change.
+/// The objects to declare and to remove, in one atomic change.
 #[derive(Debug, Clone, Default)]
 pub struct Changes {
     /// Configs, secrets, volumes, networks and balancers.
     pub objects: Vec<ObjectSpec>,
     /// Services.
     pub services: Vec<ServiceSpec>,
-    /// What is no longer needed.
+    /// The objects to remove.
     pub removed: Vec<(Kind, Name)>,
-    /// The fields that have no effect, or another one than in Kubernetes.
+    /// Warnings about fields that are ignored, or that work differently than in Kubernetes.
     pub warnings: Vec<Finding>,
 }

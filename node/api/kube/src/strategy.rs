@@ -4,27 +4,27 @@ use swarm_model::service::ServiceMode;
 use swarm_model::share::Share;
 use swarm_model::update::{FailureAction, Order, UpdatePolicy};
 
-use crate::value::At;
+use crate::cursor::Cursor;
 
 /// A pod that ends within this time has failed, even without `minReadySeconds`.
 const MONITOR_MIN_MS: u64 = 1000;
 
 /// The rules for updates. As in Kubernetes, a failed update stops and is not rolled back.
-pub(crate) fn policy(root: &At<'_>, mode: ServiceMode) -> UpdatePolicy {
+pub(crate) fn policy(root: &Cursor<'_>, mode: ServiceMode) -> UpdatePolicy {
     let (spec, kind) = (root.get("spec"), root.key().kind.as_str());
     let replicas = match mode {
         ServiceMode::Replicated { replicas } => replicas,
         _ => 1,
     };
     let strategy = spec.get(if kind == "Deployment" { "strategy" } else { "updateStrategy" });
-    let number = |field: &str, usual: Share| {
-        let share = strategy.get("rollingUpdate").get(field).str().parse().unwrap_or(usual);
+    let number = |field: &str, default: Share| {
+        let share = strategy.get("rollingUpdate").get(field).str().parse().unwrap_or(default);
         u32::try_from(share.of(replicas.max(1) as usize)).unwrap_or(u32::MAX)
     };
-    let usual = if kind == "Deployment" { Share::Percent(25) } else { Share::Count(0) };
-    let (parallelism, order) = match (strategy.get("type").str(), number("maxSurge", usual)) {
+    let default = if kind == "Deployment" { Share::Percent(25) } else { Share::Count(0) };
+    let (parallelism, order) = match (strategy.get("type").str(), number("maxSurge", default)) {
         ("Recreate", _) => (0, Some(Order::StopFirst)),
-        (_, 0) => (number("maxUnavailable", usual).max(1), Some(Order::StopFirst)),
+        (_, 0) => (number("maxUnavailable", default).max(1), Some(Order::StopFirst)),
         // The new pod starts first, unless it needs the ports or the volumes of the old one.
         (_, surge) => (surge, None),
     };

@@ -1,4 +1,4 @@
-//! Manifests, and what they become in a cluster that keeps the changes.
+//! Applies manifests to a simulated cluster state, and checks the resulting objects.
 
 use swarm_model::balancer::BalancerSpec;
 use swarm_model::container::ContainerSpec;

@@ -1,7 +1,7 @@
-//! The changes for some objects and the state of a cluster.
+//! Translates a request into changes of the cluster.
 //!
-//! All objects are translated twice, before and after the request. Those that the request does not have are only
-//! declared if the results differ, so that changes by `swarm service update` stay as long as possible.
+//! All objects are translated twice: before and after the request. An object outside the request is only declared
+//! again if the two results differ. This preserves changes by `swarm service update` where possible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,17 +10,17 @@ use swarm_model::edit::EDITS_MAX;
 use swarm_model::kind::Declaration as _;
 use swarm_model::service::ServiceSpec;
 
+use crate::cursor::Cursor;
 use crate::finding::{Finding, MISSING};
-use crate::ledger::Ledger;
 use crate::names::{Key, WAITING_LABEL};
 use crate::native::Native;
 use crate::object::Object;
+use crate::ownership::Ownership;
 use crate::state::{Changes, Request, State};
-use crate::value::At;
 use crate::world::{WORKLOADS, World};
 use crate::{check, claim, data, record, scaling, service, workload};
 
-/// The most objects of one request: most have a record and one more object of the cluster.
+/// Maximum number of objects in a request. Most objects need two edits: the record and one native object.
 const OBJECTS_MAX: usize = EDITS_MAX / 2;
 
 type Made<'a> = BTreeMap<&'a Key, Vec<Native>>;
@@ -28,7 +28,7 @@ type Made<'a> = BTreeMap<&'a Key, Vec<Native>>;
 /// Translates a request.
 ///
 /// # Errors
-/// All mistakes, in the order of files and lines.
+/// All errors, sorted by file and line.
 pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Finding>> {
     if let Some(first) = request.objects.get(OBJECTS_MAX) {
         let count = request.objects.len();
@@ -37,13 +37,13 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
         );
         return Err(vec![Finding::in_file(&first.file, first.tree.line, reason)]);
     }
-    let mut ledger = Ledger::new(request, state);
+    let mut ownership = Ownership::new(request, state);
     let records = state.objects.iter().filter_map(ConfigSpec::of);
     let stored: Vec<Object> = records.filter_map(record::read).collect();
     let mut objects: Vec<&Object> = stored.iter().collect();
     let before = World::new(&objects, state);
     let (old, given) = (natives(&before), checked(request, &before));
-    objects.retain(|it| !ledger.is_gone(&it.key));
+    objects.retain(|it| !ownership.is_gone(&it.key));
     objects.extend(given.values());
     let after = World::new(&objects, state);
     let new = natives(&after);
@@ -53,7 +53,7 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
     changed.retain(|key| !after.objects.contains_key(key));
     let mut changes = Changes::default();
     for (key, mut natives) in new {
-        let (root, live) = (At::root(after.objects[key], &after.findings), after.live(key));
+        let (root, live) = (Cursor::root(after.objects[key], &after.findings), after.live(key));
         let mut record = given.get(key).map(|object| record::of(object));
         if waiting.contains(&key.title()) {
             natives.iter().for_each(|native| native.check(&root));
@@ -67,11 +67,11 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
         } else {
             changed.push(key);
         }
-        // A workload that only follows another object keeps the number of pods that it has.
+        // A workload that changes only because of another object keeps its current number of pods.
         let scale = live.map(|it| it.mode).filter(|_| record.is_none());
         for native in record.map(|it| Native::Object(it.into())).into_iter().chain(natives) {
             native.check(&root);
-            ledger.declare(&root, &native);
+            ownership.declare(&root, &native);
             match native {
                 Native::Object(spec) => changes.objects.push(spec),
                 Native::Service(spec) => {
@@ -82,9 +82,9 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
         }
     }
     let staying: Vec<&Key> = after.objects.keys().copied().collect();
-    changes.removed = ledger.unneeded(state, &staying, &changed);
-    ledger.add_network(&mut changes);
-    let mut found = news(before.findings.take(), after.findings.take());
+    changes.removed = ownership.unneeded(state, &staying, &changed);
+    ownership.add_network(&mut changes);
+    let mut found = new_findings(before.findings.take(), after.findings.take());
     for finding in found.iter_mut().filter(|it| request.may_wait && it.is_about_missing()) {
         finding.reason =
             finding.reason.replace(MISSING, "nothing is started or changed until it exists");
@@ -94,11 +94,11 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
     if refusals.is_empty() { Ok(Changes { warnings, ..changes }) } else { Err(refusals) }
 }
 
-/// The objects to apply whose kinds are supported. The mistakes of all are reported to `world`.
+/// The objects to apply whose kinds are supported. Reports the errors of all objects to `world`.
 fn checked<'a>(request: &'a Request, world: &World<'_>) -> BTreeMap<&'a Key, &'a Object> {
     let mut given: BTreeMap<&Key, &Object> = BTreeMap::new();
     for object in &request.objects {
-        let root = At::root(object, &world.findings);
+        let root = Cursor::root(object, &world.findings);
         if request.delete {
             if !world.objects.contains_key(&object.key) {
                 root.warn("does not exist");
@@ -117,12 +117,12 @@ fn checked<'a>(request: &'a Request, world: &World<'_>) -> BTreeMap<&'a Key, &'a
     given
 }
 
-/// What each object becomes.
+/// The native objects for each Kubernetes object.
 fn natives<'a>(world: &World<'a>) -> Made<'a> {
     let mut node_ports = BTreeSet::new();
     let mut made = Made::new();
     for (key, object) in &world.objects {
-        let root = At::root(object, &world.findings);
+        let root = Cursor::root(object, &world.findings);
         let mut natives = Vec::new();
         match key.kind.as_str() {
             "Service" => natives = service::balancer(world, &root, &mut node_ports),
@@ -144,12 +144,12 @@ fn uses_new_secret(natives: &[Native], given: &BTreeMap<&Key, &Object>) -> bool 
     let used = &service.task_template.runtime.program().secrets;
     let findings = Default::default();
     let secrets = given.values().filter(|it| it.key.kind == "Secret");
-    let mut secrets = secrets.flat_map(|it| data::secrets(&At::root(it, &findings)));
+    let mut secrets = secrets.flat_map(|it| data::secrets(&Cursor::root(it, &findings)));
     secrets.any(|secret| used.iter().any(|it| it.name == secret.id().1.as_str()))
 }
 
 /// The refusals and warnings about the files, and those about recorded objects that the request has caused.
-fn news(before: Vec<Finding>, after: Vec<Finding>) -> Vec<Finding> {
+fn new_findings(before: Vec<Finding>, after: Vec<Finding>) -> Vec<Finding> {
     let (known, mut found): (BTreeSet<_>, BTreeSet<_>) =
         before.into_iter().partition(|it| it.file.is_empty());
     found.extend(after.into_iter().filter(|it| !known.contains(it)));

@@ -4,15 +4,15 @@ use swarm_model::restart::RestartCondition;
 use swarm_model::schedule::{CatchUp, Overlap, ScheduleSpec};
 use swarm_model::service::{Priority, ServiceMode, ServiceSpec};
 
+use crate::cursor::Cursor;
 use crate::native::{Native, labels};
 use crate::pod::Pod;
 use crate::selector::{has_all, selects};
-use crate::value::At;
 use crate::world::{World, pod_labels, template};
 use crate::{scaling, strategy};
 
-/// The service of a workload, after the configs that it needs.
-pub(crate) fn service(world: &World<'_>, root: &At<'_>) -> Vec<Native> {
+/// The configs that a workload needs, followed by its service.
+pub(crate) fn service(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
     let (spec, pods) = (root.get("spec"), template(root).get("spec"));
     let kind = root.key().kind.as_str();
     let restart = pods.get("restartPolicy");
@@ -59,8 +59,8 @@ pub(crate) fn service(world: &World<'_>, root: &At<'_>) -> Vec<Native> {
     natives
 }
 
-/// Without a number in the object, a service keeps its own.
-fn replicas(world: &World<'_>, root: &At<'_>) -> u32 {
+/// The number of replicas. If the object has none, an existing service keeps its current number.
+fn replicas(world: &World<'_>, root: &Cursor<'_>) -> u32 {
     let live = match world.live(root.key()).map(|service| service.mode) {
         Some(ServiceMode::Replicated { replicas }) => replicas,
         _ => 1,
@@ -68,7 +68,7 @@ fn replicas(world: &World<'_>, root: &At<'_>) -> u32 {
     root.get("spec.replicas").count().unwrap_or(live)
 }
 
-fn check_selector(root: &At<'_>) {
+fn check_selector(root: &Cursor<'_>) {
     let (selector, labels) = (root.get("spec.selector"), pod_labels(root));
     let matches = match root.key().kind.as_str() {
         "ReplicationController" => has_all(&selector, &labels),
@@ -79,7 +79,7 @@ fn check_selector(root: &At<'_>) {
     }
 }
 
-fn priority(class: &At<'_>) -> Priority {
+fn priority(class: &Cursor<'_>) -> Priority {
     match class.str() {
         "system-node-critical" => return Priority(100),
         "system-cluster-critical" => return Priority(90),
@@ -89,7 +89,7 @@ fn priority(class: &At<'_>) -> Priority {
     Priority::default()
 }
 
-fn job_mode(job: &At<'_>) -> ServiceMode {
+fn job_mode(job: &Cursor<'_>) -> ServiceMode {
     let parallelism = job.get("parallelism");
     let max_concurrent = parallelism.count().unwrap_or(1);
     if max_concurrent == 0 {
@@ -99,7 +99,7 @@ fn job_mode(job: &At<'_>) -> ServiceMode {
     ServiceMode::ReplicatedJob { completions, max_concurrent }
 }
 
-fn limits(job: &At<'_>, service: &mut ServiceSpec) {
+fn limits(job: &Cursor<'_>, service: &mut ServiceSpec) {
     let attempts = job.get("backoffLimitPerIndex").count().or(job.get("backoffLimit").count());
     let policy = &mut service.task_template.restart_policy;
     match attempts.unwrap_or(6) {
@@ -111,8 +111,8 @@ fn limits(job: &At<'_>, service: &mut ServiceSpec) {
     service.job.deadline_ms = deadlines.into_iter().flatten().min();
 }
 
-fn schedule(spec: &At<'_>, service: &mut ServiceSpec) {
-    let kept = |field, usual| spec.get(field).count().unwrap_or(usual).min(50);
+fn schedule(spec: &Cursor<'_>, service: &mut ServiceSpec) {
+    let kept = |field, default| spec.get(field).count().unwrap_or(default).min(50);
     service.job.keep_runs =
         (kept("successfulJobsHistoryLimit", 3) + kept("failedJobsHistoryLimit", 1)).max(1);
     let text = spec.get("schedule");
@@ -125,7 +125,7 @@ fn schedule(spec: &At<'_>, service: &mut ServiceSpec) {
     };
     service.schedule = Some(ScheduleSpec {
         cron,
-        time_zone: spec.get("timeZone").filled().unwrap_or("UTC").to_owned(),
+        time_zone: spec.get("timeZone").non_empty().unwrap_or("UTC").to_owned(),
         overlap: match spec.get("concurrencyPolicy").str() {
             "Forbid" => Overlap::Skip,
             "Replace" => Overlap::Replace,

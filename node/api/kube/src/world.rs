@@ -1,15 +1,15 @@
-//! All objects at one moment, for a translation that needs other objects than its own.
+//! All Kubernetes objects at one moment, for resolving references between them.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use swarm_model::service::ServiceSpec;
 
+use crate::cursor::Cursor;
 use crate::finding::{Finding, MISSING};
 use crate::names::Key;
 use crate::object::Object;
 use crate::state::State;
-use crate::value::At;
 
 /// The kinds that have pods.
 pub(crate) const WORKLOADS: [&str; 8] = [
@@ -23,7 +23,7 @@ pub(crate) const WORKLOADS: [&str; 8] = [
     "StatefulSet",
 ];
 
-/// See the module.
+/// The objects by key, the state of the cluster, and the findings so far.
 pub(crate) struct World<'a> {
     pub(crate) objects: BTreeMap<&'a Key, &'a Object>,
     pub(crate) state: &'a State,
@@ -31,25 +31,30 @@ pub(crate) struct World<'a> {
 }
 
 impl<'a> World<'a> {
-    /// Of objects with the same key, the last one counts.
+    /// If several objects have the same key, the last one wins.
     pub(crate) fn new(objects: &[&'a Object], state: &'a State) -> Self {
         let objects = objects.iter().map(|object| (&object.key, *object)).collect();
         Self { objects, state, findings: RefCell::default() }
     }
 
     /// The objects of these kinds in a namespace.
-    pub(crate) fn all(&self, kinds: &[&str], namespace: &str) -> Vec<At<'_>> {
+    pub(crate) fn all(&self, kinds: &[&str], namespace: &str) -> Vec<Cursor<'_>> {
         let is_meant = |key: &Key| kinds.contains(&key.kind.as_str()) && key.namespace == namespace;
         let objects = self.objects.values().filter(|object| is_meant(&object.key));
-        objects.map(|object| At::root(object, &self.findings)).collect()
+        objects.map(|object| Cursor::root(object, &self.findings)).collect()
     }
 
     /// The object of this kind that the field `name` refers to. If it is missing and not optional, the field is
     /// refused.
-    pub(crate) fn find(&self, kind: &str, name: &At<'_>, is_optional: bool) -> Option<At<'_>> {
+    pub(crate) fn find(
+        &self,
+        kind: &str,
+        name: &Cursor<'_>,
+        is_optional: bool,
+    ) -> Option<Cursor<'_>> {
         let namespace = name.key().namespace.clone();
-        let key = Key { kind: kind.to_owned(), namespace, name: name.filled()?.to_owned() };
-        let found = self.objects.get(&key).map(|object| At::root(object, &self.findings));
+        let key = Key { kind: kind.to_owned(), namespace, name: name.non_empty()?.to_owned() };
+        let found = self.objects.get(&key).map(|object| Cursor::root(object, &self.findings));
         if found.is_none() && !is_optional {
             name.refuse(format!("needs {}: {MISSING}", key.title()));
         }
@@ -64,7 +69,7 @@ impl<'a> World<'a> {
 }
 
 /// The metadata and the spec of a workload's pods.
-pub(crate) fn template<'a>(root: &At<'a>) -> At<'a> {
+pub(crate) fn template<'a>(root: &Cursor<'a>) -> Cursor<'a> {
     match root.key().kind.as_str() {
         "Pod" => root.clone(),
         "CronJob" => root.get("spec.jobTemplate.spec.template"),
@@ -73,7 +78,7 @@ pub(crate) fn template<'a>(root: &At<'a>) -> At<'a> {
 }
 
 /// The labels of a workload's pods.
-pub(crate) fn pod_labels(root: &At<'_>) -> BTreeMap<String, String> {
+pub(crate) fn pod_labels(root: &Cursor<'_>) -> BTreeMap<String, String> {
     let mut labels = template(root).get("metadata.labels").map();
     if root.key().kind == "Job" {
         labels.insert("job-name".to_owned(), root.key().name.clone());

@@ -6,18 +6,18 @@ use swarm_model::companion::{self, CompanionSpec};
 use swarm_model::container::Seccomp;
 
 use super::draft::Pod;
-use crate::names::{fit, is_dns};
-use crate::value::At;
+use crate::cursor::Cursor;
+use crate::names::{is_dns, valid_name};
 
-/// The fields that only count in the first container.
-const OF_THE_FIRST: [&str; 5] =
+/// The fields that only have an effect in the first container.
+const FIRST_CONTAINER_ONLY: [&str; 5] =
     ["livenessProbe", "readinessProbe", "startupProbe", "lifecycle", "tty"];
 
 impl<'a> Pod<'a> {
     /// Translates a container. Its mounts and files are added to the pod.
-    pub(super) fn container(&mut self, at: &At<'a>, is_first: bool) -> CompanionSpec {
+    pub(super) fn container(&mut self, at: &Cursor<'a>, is_first: bool) -> CompanionSpec {
         let name = at.get("name");
-        if name.filled().is_some_and(|it| !is_dns(it, 63) || it.contains('.')) {
+        if name.non_empty().is_some_and(|it| !is_dns(it, 63) || it.contains('.')) {
             name.refuse("has at most 63 lower-case letters, digits and '-'");
         }
         let image = at.get("image");
@@ -27,8 +27,10 @@ impl<'a> Pod<'a> {
                 image.str()
             ));
         }
-        for field in
-            OF_THE_FIRST.map(|it| at.get(it)).iter().filter(|it| !is_first && !it.is_empty())
+        for field in FIRST_CONTAINER_ONLY
+            .map(|it| at.get(it))
+            .iter()
+            .filter(|it| !is_first && !it.is_empty())
         {
             field.warn("has no effect: only that of the pod's first container counts");
         }
@@ -43,13 +45,13 @@ impl<'a> Pod<'a> {
             names.map(|it| it.to_ascii_uppercase().trim_start_matches("CAP_").to_owned()).collect()
         };
         CompanionSpec {
-            name: fit(name.str()),
+            name: valid_name(name.str()),
             runs_first: false,
             image: image.str().to_owned(),
             entrypoint: Some(words("command")).filter(|words| !words.is_empty()),
             command: words("args"),
             user: self.user(at),
-            workdir: at.get("workingDir").filled().map(str::to_owned),
+            workdir: at.get("workingDir").non_empty().map(str::to_owned),
             read_only: security.get("readOnlyRootFilesystem").is_true(),
             privileged: security.get("privileged").is_true(),
             capability_add: capabilities("add"),
@@ -61,12 +63,12 @@ impl<'a> Pod<'a> {
     }
 
     /// A field of a container's security context, or else of the pod's.
-    fn security(&self, container: &At<'a>, field: &str) -> At<'a> {
+    fn security(&self, container: &Cursor<'a>, field: &str) -> Cursor<'a> {
         let own = container.get("securityContext").get(field).given();
         own.unwrap_or_else(|| self.spec.get("securityContext").get(field))
     }
 
-    fn user(&mut self, at: &At<'a>) -> Option<String> {
+    fn user(&mut self, at: &Cursor<'a>) -> Option<String> {
         let (user, group) =
             (self.security(at, "runAsUser").count(), self.security(at, "runAsGroup"));
         let not_root = self.security(at, "runAsNonRoot");
@@ -89,7 +91,7 @@ impl<'a> Pod<'a> {
     }
 }
 
-fn seccomp(kind: &At<'_>) -> Option<Seccomp> {
+fn seccomp(kind: &Cursor<'_>) -> Option<Seccomp> {
     if kind.str() == "Localhost" {
         kind.refuse("not supported: profiles on nodes are not read");
     }

@@ -4,16 +4,16 @@ use swarm_model::container::NODE_ADDRESS;
 
 use super::draft::{Pod, literal};
 use super::resources::amount;
+use crate::cursor::Cursor;
 use crate::quantity;
-use crate::value::At;
 use crate::world::{pod_labels, template};
 
 impl<'a> Pod<'a> {
     /// The value of the `fieldRef` or `resourceFieldRef` in `from`: a template, or the text of a file.
     pub(super) fn downward(
         &self,
-        container: &At<'a>,
-        from: &At<'a>,
+        container: &Cursor<'a>,
+        from: &Cursor<'a>,
         is_file: bool,
     ) -> Option<String> {
         if let Some(reference) = from.get("resourceFieldRef").given() {
@@ -40,7 +40,7 @@ impl<'a> Pod<'a> {
             "metadata.namespace" => return Some(self.root.key().namespace.clone()),
             "spec.serviceAccountName" => {
                 return Some(
-                    self.spec.get("serviceAccountName").filled().unwrap_or("default").to_owned(),
+                    self.spec.get("serviceAccountName").non_empty().unwrap_or("default").to_owned(),
                 );
             }
             "metadata.labels" => pod_labels(&self.root),
@@ -87,9 +87,9 @@ impl<'a> Pod<'a> {
         Some(template.to_owned())
     }
 
-    fn resource(&self, container: &At<'a>, reference: &At<'a>) -> Option<String> {
-        let named = reference.get("containerName").filled();
-        let named = self.containers().into_iter().find(|it| it.get("name").filled() == named);
+    fn resource(&self, container: &Cursor<'a>, reference: &Cursor<'a>) -> Option<String> {
+        let named = reference.get("containerName").non_empty();
+        let named = self.containers().into_iter().find(|it| it.get("name").non_empty() == named);
         let resource = reference.get("resource");
         let (list, name) = resource.str().split_once('.').unwrap_or_default();
         let found = amount(named.as_ref().unwrap_or(container), list, name);

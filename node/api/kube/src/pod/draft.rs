@@ -1,41 +1,41 @@
-//! A pod while it is translated.
+//! The state that the translation of one pod accumulates.
 
 use swarm_model::config::ConfigSpec;
 use swarm_model::id::ObjectId;
 use swarm_model::runtime::{ConfigReference, Program, SecretReference};
 use swarm_model::service::ServiceMode;
 
+use crate::cursor::Cursor;
 use crate::data::Content;
 use crate::names::{OWNER_LABEL, pod_name};
 use crate::native::Native;
-use crate::value::At;
 use crate::world::{World, template};
 
-/// See the module.
+/// A pod template that is being translated into a task template.
 pub(crate) struct Pod<'a> {
     pub(super) world: &'a World<'a>,
     /// Its workload.
-    pub(super) root: At<'a>,
-    pub(super) spec: At<'a>,
+    pub(super) root: Cursor<'a>,
+    pub(super) spec: Cursor<'a>,
     pub(super) mode: ServiceMode,
     /// The mounts, configs, secrets and groups of all its containers.
     pub(super) program: Program,
     /// The configs that it needs. Each workload has its own.
     pub(super) configs: Vec<Native>,
     /// The node selectors of its PersistentVolumes.
-    pub(super) homes: Vec<At<'a>>,
+    pub(super) volume_affinities: Vec<Cursor<'a>>,
 }
 
-/// A text in which no templates are expanded.
+/// Escapes a text, so that template expansion leaves it unchanged.
 pub(super) fn literal(text: &str) -> String {
     text.replace("{{", r#"{{"{{"}}"#)
 }
 
 impl<'a> Pod<'a> {
-    pub(super) fn new(world: &'a World<'a>, root: &At<'a>, mode: ServiceMode) -> Self {
+    pub(super) fn new(world: &'a World<'a>, root: &Cursor<'a>, mode: ServiceMode) -> Self {
         let (root, spec) = (root.clone(), template(root).get("spec"));
-        let (program, configs, homes) = Default::default();
-        Self { world, root, spec, mode, program, configs, homes }
+        let (program, configs, volume_affinities) = Default::default();
+        Self { world, root, spec, mode, program, configs, volume_affinities }
     }
 
     /// The name of each pod, as a template.
@@ -44,11 +44,11 @@ impl<'a> Pod<'a> {
     }
 
     /// Its init containers and containers.
-    pub(super) fn containers(&self) -> Vec<At<'a>> {
+    pub(super) fn containers(&self) -> Vec<Cursor<'a>> {
         [self.spec.get("initContainers").items(), self.spec.get("containers").items()].concat()
     }
 
-    /// Adds a file. `source` names its content among the files of the pod.
+    /// Mounts a config or secret at `target`. `source` is the suffix of the name of a new config.
     pub(super) fn add_file(&mut self, target: String, source: &str, content: Content, mode: u32) {
         let (id, uid, version) = (ObjectId::default(), None, None);
         let gid = self.spec.get("securityContext.fsGroup").count();

@@ -8,15 +8,15 @@ use swarm_model::companion::VARIABLES;
 use swarm_model::name::Name;
 
 use super::draft::{Pod, literal};
+use crate::cursor::Cursor;
 use crate::data::{Content, contents};
-use crate::value::At;
 
 /// The variables of a container.
 #[derive(Default)]
 pub(super) struct Env {
     /// The values, as templates.
     pub(super) plain: BTreeMap<String, String>,
-    /// The secrets that have the other values.
+    /// The variables whose values are in secrets.
     pub(super) secret: BTreeMap<String, Name>,
 }
 
@@ -26,7 +26,7 @@ impl Env {
         self.plain.insert(name.to_owned(), value);
     }
 
-    fn take(&mut self, name: &str, content: Content, at: &At<'_>) {
+    fn take(&mut self, name: &str, content: Content, at: &Cursor<'_>) {
         match content {
             Content::Plain(bytes) => match String::from_utf8(bytes) {
                 Ok(text) => self.set(name, literal(&text)),
@@ -43,7 +43,7 @@ impl Env {
     }
 
     /// The text at `at` as a template, with the values of known variables in place of `$(NAME)`. `$$` is `$`.
-    pub(super) fn expand(&self, at: &At<'_>) -> String {
+    pub(super) fn expand(&self, at: &Cursor<'_>) -> String {
         let (mut out, mut rest) = (String::new(), at.str());
         let variable = |text: &str| Some(text.strip_prefix('(')?.split_once(')')?.0.to_owned());
         while let Some((before, after)) = rest.split_once('$') {
@@ -67,7 +67,7 @@ impl Env {
                     }
                 }
             }
-            // Variables that repeat each other would grow without a limit.
+            // Variables that refer to each other can grow exponentially.
             if out.len() > swarm_model::service::SPEC_BYTES_MAX {
                 at.refuse("is too long with the values of its variables");
                 return String::new();
@@ -78,8 +78,8 @@ impl Env {
 }
 
 impl<'a> Pod<'a> {
-    /// The variables of a container whose targets have this start.
-    pub(super) fn env(&mut self, container: &At<'a>, start: &str) -> Env {
+    /// The variables of a container. `start` is the prefix of the container's mount targets.
+    pub(super) fn env(&mut self, container: &Cursor<'a>, start: &str) -> Env {
         let mut env = Env::default();
         if self.root.get("spec.completionMode").str() == "Indexed"
             || self.root.get("spec.jobTemplate.spec.completionMode").str() == "Indexed"
@@ -108,12 +108,12 @@ impl<'a> Pod<'a> {
         env
     }
 
-    fn variable(&self, container: &At<'a>, variable: &At<'a>, env: &mut Env) {
+    fn variable(&self, container: &Cursor<'a>, variable: &Cursor<'a>, env: &mut Env) {
         let (name, from) = (variable.get("name").str(), variable.get("valueFrom"));
         if from.is_empty() {
             return env.set(name, env.expand(&variable.get("value")));
         }
-        if variable.get("value").filled().is_some() || from.fields().len() > 1 {
+        if variable.get("value").non_empty().is_some() || from.fields().len() > 1 {
             variable.refuse("has either a value or one source");
         }
         if let Some(value) = self.downward(container, &from, false) {

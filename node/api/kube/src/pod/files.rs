@@ -5,13 +5,13 @@ use swarm_model::units::Bytes;
 
 use super::draft::Pod;
 use super::volumes::joined;
+use crate::cursor::Cursor;
 use crate::data::{Content, contents};
-use crate::value::At;
 
 /// A file in a volume.
 struct File {
     path: String,
-    /// Names its content among the files of the pod.
+    /// The suffix of the name of its config.
     source: String,
     content: Content,
     mode: Option<u32>,
@@ -23,15 +23,15 @@ impl<'a> Pod<'a> {
     pub(super) fn files(
         &mut self,
         kind: &str,
-        at: &At<'a>,
+        at: &Cursor<'a>,
         target: &str,
         subpath: &str,
     ) -> Option<MountSource> {
         let sources = match kind {
-            "projected" => at.get("sources").items().iter().flat_map(At::fields).collect(),
+            "projected" => at.get("sources").items().iter().flat_map(Cursor::fields).collect(),
             _ => vec![(kind, at.clone())],
         };
-        let usual = at.get("defaultMode").count().unwrap_or(0o644);
+        let default = at.get("defaultMode").count().unwrap_or(0o644);
         let mut is_directory = true;
         for file in sources.iter().flat_map(|(kind, at)| self.list(kind, at)).collect::<Vec<_>>() {
             let rest = match file.path.strip_prefix(subpath) {
@@ -40,7 +40,7 @@ impl<'a> Pod<'a> {
                 Some(_) | None => continue,
             };
             is_directory &= !rest.is_empty();
-            let mode = file.mode.unwrap_or(usual);
+            let mode = file.mode.unwrap_or(default);
             if mode > 0o777 {
                 at.refuse(format!(
                     "mode {mode} is above 0777: write an octal number with a leading 0"
@@ -53,9 +53,9 @@ impl<'a> Pod<'a> {
         is_directory.then_some(MountSource::Tmpfs(empty))
     }
 
-    fn list(&self, kind: &str, at: &At<'a>) -> Vec<File> {
+    fn list(&self, kind: &str, at: &Cursor<'a>) -> Vec<File> {
         let items = at.get("items").items();
-        let file = |item: &At<'_>, source: String, content| File {
+        let file = |item: &Cursor<'_>, source: String, content| File {
             path: joined(&[item.get("path").str()]),
             source,
             content,
@@ -65,7 +65,7 @@ impl<'a> Pod<'a> {
             "configMap" => "ConfigMap",
             "secret" => "Secret",
             "downwardAPI" => {
-                let of = |item: &At<'a>| {
+                let of = |item: &Cursor<'a>| {
                     let text = self.downward(item, item, true)?;
                     let source = format!("pod.{:08x}", crate::names::hash(&text) >> 32);
                     Some(file(item, source, Content::Plain(text.into_bytes())))
@@ -76,7 +76,7 @@ impl<'a> Pod<'a> {
             _ => return Vec::new(),
         };
         let name = at.get("secretName").given().unwrap_or_else(|| at.get("name"));
-        if name.filled().is_none() {
+        if name.non_empty().is_none() {
             at.refuse(format!("needs the name of a {kind}"));
         }
         let is_optional = at.get("optional").is_true();
@@ -94,7 +94,7 @@ impl<'a> Pod<'a> {
             };
             return contents.into_iter().map(whole).collect();
         }
-        let chosen = |item: &At<'_>| {
+        let chosen = |item: &Cursor<'_>| {
             let key = item.get("key");
             let content = contents.get(key.str()).cloned();
             if content.is_none() && !is_optional {

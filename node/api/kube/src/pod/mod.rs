@@ -20,9 +20,9 @@ use swarm_model::runtime::{Program, RuntimeSpec};
 use swarm_model::service::ServiceMode;
 use swarm_model::task_template::TaskTemplate;
 
+use crate::cursor::Cursor;
 use crate::names::{NAMESPACE_LABEL, hash};
 use crate::native::Native;
-use crate::value::At;
 use crate::world::{World, pod_labels, template};
 
 /// The label of a container that changes with the annotations of its pod.
@@ -32,7 +32,7 @@ impl<'a> Pod<'a> {
     /// The task of the workload at `root`, and the configs that it needs; `None` if it has no containers.
     pub(crate) fn translate(
         world: &'a World<'a>,
-        root: &At<'a>,
+        root: &Cursor<'a>,
         mode: ServiceMode,
     ) -> Option<(TaskTemplate, Vec<Native>)> {
         let mut pod = Self::new(world, root, mode);
@@ -93,7 +93,7 @@ impl<'a> Pod<'a> {
             security.get("supplementalGroups").items().into_iter().chain([security.get("fsGroup")]);
         program.groups.extend(groups.filter_map(|it| Some(it.count()?.to_string())));
         let sysctl =
-            |it: &At<'_>| (it.get("name").str().to_owned(), it.get("value").str().to_owned());
+            |it: &Cursor<'_>| (it.get("name").str().to_owned(), it.get("value").str().to_owned());
         let users = self.spec.get("hostUsers");
         if users.flag() == Some(false) {
             users.refuse("not supported: containers have no user namespaces");

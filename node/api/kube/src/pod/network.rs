@@ -7,16 +7,16 @@ use swarm_model::runtime::NetworkReference;
 use swarm_model::task_template::TaskTemplate;
 
 use super::draft::{Pod, literal};
+use crate::cursor::Cursor;
 use crate::names::NETWORK;
-use crate::value::At;
 
 /// The protocol of a port of a container or a Service.
-pub(crate) fn protocol(port: &At<'_>) -> Protocol {
+pub(crate) fn protocol(port: &Cursor<'_>) -> Protocol {
     if port.get("protocol").str() == "UDP" { Protocol::Udp } else { Protocol::Tcp }
 }
 
 /// The number of a container's port with this name.
-pub(crate) fn named_port(container: &At<'_>, name: &str) -> Option<u16> {
+pub(crate) fn named_port(container: &Cursor<'_>, name: &str) -> Option<u16> {
     let ports = container.get("ports").items();
     ports.iter().find(|it| it.get("name").str() == name)?.get("containerPort").port()
 }
@@ -32,7 +32,7 @@ impl Pod<'_> {
             let given = self
                 .spec
                 .get("hostname")
-                .filled()
+                .non_empty()
                 .filter(|_| self.root.key().kind != "StatefulSet");
             container.program.hostname = Some(given.map_or_else(|| self.name(), literal));
         }
@@ -92,7 +92,10 @@ impl Pod<'_> {
             let name = option.get("name").str();
             dns.options.retain(|it| it.split(':').next() != Some(name));
             dns.options.push(
-                option.get("value").filled().map_or(name.to_owned(), |it| format!("{name}:{it}")),
+                option
+                    .get("value")
+                    .non_empty()
+                    .map_or(name.to_owned(), |it| format!("{name}:{it}")),
             );
         }
         dns

@@ -3,8 +3,8 @@
 use swarm_model::placement::Placement;
 
 use super::draft::Pod;
+use crate::cursor::Cursor;
 use crate::selector::selects;
-use crate::value::At;
 use crate::world::pod_labels;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -21,14 +21,14 @@ impl Pod<'_> {
             scheduler.refuse("not supported: there is one scheduler");
         }
         let name = spec.get("nodeName");
-        let names = name.filled().map(|_| (HOSTNAME, name.clone()));
+        let names = name.non_empty().map(|_| (HOSTNAME, name.clone()));
         for (label, at) in spec.get("nodeSelector").fields().into_iter().chain(names) {
             required.extend(
                 rules(&at, label, "In", &[at.str()]).into_iter().map(|it| (it, at.clone())),
             );
         }
         let affinity = spec.get("affinity.nodeAffinity");
-        for selector in self.homes.iter().chain([&affinity.get(REQUIRED)]) {
+        for selector in self.volume_affinities.iter().chain([&affinity.get(REQUIRED)]) {
             let terms = selector.get("nodeSelectorTerms").items();
             terms.get(1).inspect(|it| {
                 it.refuse("not supported: a node has to meet all rules, not one of them")
@@ -65,7 +65,7 @@ impl Pod<'_> {
     }
 
     /// The labels of nodes over which the pods are spread. Also sets their maximum for each node.
-    fn spread(&self, placement: &mut Placement) -> Vec<(&str, At<'_>)> {
+    fn spread(&self, placement: &mut Placement) -> Vec<(&str, Cursor<'_>)> {
         let mut labels = Vec::new();
         for at in self.spec.get("topologySpreadConstraints").items() {
             if at.get("whenUnsatisfiable").str() == "DoNotSchedule" {
@@ -75,7 +75,8 @@ impl Pod<'_> {
             labels.push((at.get("topologyKey").str(), at));
         }
         let apart = self.spec.get("affinity.podAntiAffinity");
-        let is_own = |term: &At<'_>| selects(&term.get("labelSelector"), &pod_labels(&self.root));
+        let is_own =
+            |term: &Cursor<'_>| selects(&term.get("labelSelector"), &pod_labels(&self.root));
         for at in apart.get(REQUIRED).items() {
             if is_own(&at) && at.get("topologyKey").str() == HOSTNAME {
                 placement.max_replicas_per_node = 1;
@@ -109,16 +110,16 @@ fn attribute(label: &str) -> String {
 }
 
 /// The constraints of a term with expressions.
-fn term(term: &At<'_>) -> Vec<String> {
+fn term(term: &Cursor<'_>) -> Vec<String> {
     let all = [term.get("matchExpressions").items(), term.get("matchFields").items()].concat();
-    let of = |at: &At<'_>| {
+    let of = |at: &Cursor<'_>| {
         rules(at, at.get("key").str(), at.get("operator").str(), &at.get("values").texts())
     };
     all.iter().flat_map(of).collect()
 }
 
 /// The constraints for one expression.
-fn rules(at: &At<'_>, label: &str, operator: &str, values: &[&str]) -> Vec<String> {
+fn rules(at: &Cursor<'_>, label: &str, operator: &str, values: &[&str]) -> Vec<String> {
     let attribute = attribute(label);
     let written = values.iter().flat_map(|value| match (*value, attribute.as_str()) {
         ("", _) => vec!["''"],

@@ -5,13 +5,14 @@ use swarm_model::task_template::TaskTemplate;
 
 use super::draft::{Pod, literal};
 use super::network::named_port;
-use crate::value::At;
+use crate::cursor::Cursor;
 
 impl Pod<'_> {
-    pub(super) fn probes(&self, container: &At<'_>, task: &mut TaskTemplate) {
+    pub(super) fn probes(&self, container: &Cursor<'_>, task: &mut TaskTemplate) {
         let [live, ready, start] = ["livenessProbe", "readinessProbe", "startupProbe"]
             .map(|it| probe(container, &container.get(it)));
-        // An update waits for the health check only. Pods of a StatefulSet may need their names to become ready.
+        // Updates only wait for the health check, so the startup or readiness probe stands in for a missing one.
+        // The readiness probe of a StatefulSet does not: its pods may need their DNS names to become ready.
         let gate =
             start.as_ref().or(ready.as_ref().filter(|_| self.root.key().kind != "StatefulSet"));
         let gate = gate.map(|it| Probe { retries: PROBE_RETRIES_MAX, ..it.clone() });
@@ -42,9 +43,9 @@ impl Pod<'_> {
     }
 }
 
-fn probe(container: &At<'_>, at: &At<'_>) -> Option<Probe> {
+fn probe(container: &Cursor<'_>, at: &Cursor<'_>) -> Option<Probe> {
     at.node?;
-    let millis = |field, usual| at.get(field).millis().filter(|it| *it > 0).unwrap_or(usual);
+    let millis = |field, default| at.get(field).millis().filter(|it| *it > 0).unwrap_or(default);
     let timeout_ms = millis("timeoutSeconds", 1000);
     if at.get("successThreshold").count() > Some(1) {
         at.get("successThreshold").warn("has no effect: one success is enough");
@@ -64,7 +65,7 @@ fn probe(container: &At<'_>, at: &At<'_>) -> Option<Probe> {
     })
 }
 
-fn check(container: &At<'_>, probe: &At<'_>) -> Option<Check> {
+fn check(container: &Cursor<'_>, probe: &Cursor<'_>) -> Option<Check> {
     let given = ["exec", "httpGet", "tcpSocket", "grpc"].into_iter();
     let given: Vec<_> = given.filter_map(|kind| Some((kind, probe.get(kind).given()?))).collect();
     let [(kind, at)] = &given[..] else {

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use swarm_model::resources::{DEVICE_PREFIX, ResourceRequirements};
 use swarm_model::units::{Bytes, MilliCpu};
 
+use crate::cursor::Cursor;
 use crate::quantity::thousandths;
-use crate::value::At;
 
-/// A container's request or limit in thousandths. The request is the limit unless it is given.
-pub(super) fn amount(container: &At<'_>, list: &str, name: &str) -> Option<u128> {
+/// A container's request or limit in thousandths. The request defaults to the limit.
+pub(super) fn amount(container: &Cursor<'_>, list: &str, name: &str) -> Option<u128> {
     let given = |list| {
         let amounts = container.get("resources").get(list).fields();
         thousandths(amounts.iter().find(|(it, _)| *it == name)?.1.str())
@@ -18,8 +18,8 @@ pub(super) fn amount(container: &At<'_>, list: &str, name: &str) -> Option<u128>
 }
 
 /// The sums of the containers that run together, or the amounts of an init container if they are higher.
-pub(super) fn of_pod(spec: &At<'_>) -> ResourceRequirements {
-    let is_sidecar = |it: &At<'_>| it.get("restartPolicy").str() == "Always";
+pub(super) fn of_pod(spec: &Cursor<'_>) -> ResourceRequirements {
+    let is_sidecar = |it: &Cursor<'_>| it.get("restartPolicy").str() == "Always";
     let (mut together, inits): (Vec<_>, Vec<_>) =
         spec.get("initContainers").items().into_iter().partition(is_sidecar);
     together.extend(spec.get("containers").items());
@@ -30,7 +30,8 @@ pub(super) fn of_pod(spec: &At<'_>) -> ResourceRequirements {
         u64::try_from(most.div_ceil(unit)).unwrap_or(u64::MAX)
     };
     let limit = |name: &str, unit: u128| {
-        let has_limit = |it: &&At<'_>| amount(it, "limits", name).is_some_and(|limit| limit > 0);
+        let has_limit =
+            |it: &&Cursor<'_>| amount(it, "limits", name).is_some_and(|limit| limit > 0);
         let limited = together.iter().find(has_limit)?;
         if !together.iter().all(|it| has_limit(&it)) {
             let reason = "has no effect: a pod only has a limit if all its containers have one";

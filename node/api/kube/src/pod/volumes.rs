@@ -6,27 +6,27 @@ use swarm_model::units::Bytes;
 
 use super::draft::{Pod, literal};
 use super::env::Env;
-use crate::names::{OWNER_LABEL, fit};
-use crate::value::At;
+use crate::cursor::Cursor;
+use crate::names::{OWNER_LABEL, valid_name};
 use crate::{claim, quantity, scaling};
 
-/// The parts of a path, with one slash between them.
+/// Joins the parts of a path with single slashes.
 pub(super) fn joined(parts: &[&str]) -> String {
     let names = parts.iter().flat_map(|part| part.split('/'));
     names.filter(|name| !matches!(*name, "" | ".")).collect::<Vec<_>>().join("/")
 }
 
 /// How a volume is mounted.
-struct Use<'a> {
-    at: At<'a>,
+struct MountOptions<'a> {
+    at: Cursor<'a>,
     /// The part of the volume, as a template; empty for the whole volume.
     subpath: String,
     read_only: bool,
 }
 
 impl<'a> Pod<'a> {
-    /// Adds the mounts of a container whose targets have this start.
-    pub(super) fn mounts(&mut self, container: &At<'a>, start: &str, env: &Env) {
+    /// Adds the mounts of a container. `start` is the prefix of their targets.
+    pub(super) fn mounts(&mut self, container: &Cursor<'a>, start: &str, env: &Env) {
         for at in container.get("volumeMounts").items() {
             let (name, target) =
                 (at.get("name"), format!("{start}/{}", joined(&[at.get("mountPath").str()])));
@@ -34,8 +34,11 @@ impl<'a> Pod<'a> {
                 Some(expression) => env.expand(&expression),
                 None => literal(at.get("subPath").str()),
             };
-            let how =
-                Use { subpath: joined(&[&subpath]), read_only: at.get("readOnly").is_true(), at };
+            let how = MountOptions {
+                subpath: joined(&[&subpath]),
+                read_only: at.get("readOnly").is_true(),
+                at,
+            };
             let templates = self.root.get("spec.volumeClaimTemplates").items();
             let volumes = self.spec.get("volumes").items();
             let source = if templates.iter().any(|it| it.get("metadata.name").str() == name.str()) {
@@ -52,7 +55,12 @@ impl<'a> Pod<'a> {
         }
     }
 
-    fn source(&mut self, volume: &At<'a>, target: &str, mut how: Use<'a>) -> Option<MountSource> {
+    fn source(
+        &mut self,
+        volume: &Cursor<'a>,
+        target: &str,
+        mut how: MountOptions<'a>,
+    ) -> Option<MountSource> {
         let mut kinds = volume.fields();
         kinds.retain(|(name, at)| *name != "name" && at.node.is_some());
         if kinds.len() > 1 {
@@ -69,14 +77,14 @@ impl<'a> Pod<'a> {
         }
     }
 
-    fn empty_dir(&self, volume: &At<'a>, how: Use<'a>) -> MountSource {
+    fn empty_dir(&self, volume: &Cursor<'a>, how: MountOptions<'a>) -> MountSource {
         let (name, options) = (volume.get("name").str(), volume.get("emptyDir"));
-        let uses = |containers: Vec<At<'a>>| {
+        let uses = |containers: Vec<Cursor<'a>>| {
             let mounts = containers.into_iter().flat_map(|it| it.get("volumeMounts").items());
             mounts.filter(|it| it.get("name").str() == name).collect::<Vec<_>>()
         };
         let (medium, limit) = (options.get("medium"), options.get("sizeLimit"));
-        if medium.filled().is_some() {
+        if medium.non_empty().is_some() {
             if uses(self.containers()).len() == 1 && !how.read_only {
                 let size = quantity::units(limit.str()).filter(|it| *it > 0).map(Bytes);
                 return MountSource::Tmpfs(TmpfsSource { size, ..TmpfsSource::default() });
@@ -87,14 +95,15 @@ impl<'a> Pod<'a> {
             limit.warn("has no effect: only directories in memory have a size");
         }
         let inits = uses(self.spec.get("initContainers").items());
-        let may_write = |it: &At<'_>| it.get("subPath").is_empty() && !it.get("readOnly").is_true();
+        let may_write =
+            |it: &Cursor<'_>| it.get("subPath").is_empty() && !it.get("readOnly").is_true();
         if !how.subpath.is_empty() && inits.iter().any(may_write) {
             let reason =
                 "not supported: it is mounted before init containers run; mount the whole volume";
             how.at.get("subPath").refuse(reason);
         }
         let subpath = Some(how.subpath).filter(|it| !it.is_empty());
-        let key = Some(fit(name));
+        let key = Some(valid_name(name));
         MountSource::Volume(VolumeSource {
             key,
             subpath,
@@ -104,20 +113,20 @@ impl<'a> Pod<'a> {
     }
 
     /// The volume of a StatefulSet's claim template, in which each pod has a directory.
-    fn own_claim(&self, name: &str, how: Use<'a>) -> MountSource {
+    fn own_claim(&self, name: &str, how: MountOptions<'a>) -> MountSource {
         let key = self.root.key();
         let subpath = joined(&["{{.Task.Index}}", &how.subpath]);
         let labels = [(OWNER_LABEL.to_owned(), key.owner())].into();
         MountSource::Volume(VolumeSource {
             labels,
-            ..volume(key.part(name).as_str(), Use { subpath, ..how })
+            ..volume(key.part(name).as_str(), MountOptions { subpath, ..how })
         })
     }
 
-    fn claim(&mut self, name: &At<'a>, how: Use<'a>) -> Option<MountSource> {
+    fn claim(&mut self, name: &Cursor<'a>, how: MountOptions<'a>) -> Option<MountSource> {
         let claim = self.world.find("PersistentVolumeClaim", name, false)?;
         if let Some(bound) = claim::bound(self.world, &claim) {
-            self.homes.push(bound.get("spec.nodeAffinity.required"));
+            self.volume_affinities.push(bound.get("spec.nodeAffinity.required"));
             let path =
                 bound.get("spec.hostPath").given().or_else(|| bound.get("spec.local").given());
             return Some(bind(&path?, &how));
@@ -147,7 +156,7 @@ impl<'a> Pod<'a> {
 }
 
 /// As in Kubernetes, a new volume is empty and all users may write to it.
-fn volume(name: &str, how: Use<'_>) -> VolumeSource {
+fn volume(name: &str, how: MountOptions<'_>) -> VolumeSource {
     VolumeSource {
         name: name.to_owned(),
         read_only: how.read_only,
@@ -158,7 +167,7 @@ fn volume(name: &str, how: Use<'_>) -> VolumeSource {
     }
 }
 
-fn bind(source: &At<'_>, how: &Use<'_>) -> MountSource {
+fn bind(source: &Cursor<'_>, how: &MountOptions<'_>) -> MountSource {
     let (kind, propagation) = (source.get("type"), how.at.get("mountPropagation"));
     if propagation.str() == "Bidirectional" {
         propagation.refuse("not supported: mounts of a pod stay in it");
@@ -166,7 +175,7 @@ fn bind(source: &At<'_>, how: &Use<'_>) -> MountSource {
     if kind.str() == "FileOrCreate" {
         kind.warn("the file is not created: the pod does not start on a node without it");
     }
-    if source.get("path").filled().is_some_and(|path| !path.starts_with('/')) {
+    if source.get("path").non_empty().is_some_and(|path| !path.starts_with('/')) {
         source.get("path").refuse("must be an absolute path");
     }
     MountSource::Bind(BindSource {

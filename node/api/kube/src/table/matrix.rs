@@ -10,7 +10,7 @@ pub fn matrix() -> String {
         KINDS.chunk_by(|one, other| (one.effect, one.versions) == (other.effect, other.versions))
     {
         let names: Vec<&str> = same.iter().map(|kind| kind.name).collect();
-        let (versions, effect) = (same[0].versions.replace(' ', ", "), said(same[0].effect));
+        let (versions, effect) = (same[0].versions.replace(' ', ", "), describe(same[0].effect));
         lines.push(format!("| {} | {versions} | {effect} |", names.join(", ")));
     }
     lines.extend(["", "| in | fields | here |", "|---|---|---|"].map(str::to_owned));
@@ -26,17 +26,17 @@ pub fn matrix() -> String {
         // Types that only have their usual parts need no row.
         rows[0].1.retain(|name| !["metadata", "spec"].contains(name));
         for (effect, names) in rows.into_iter().filter(|(_, names)| !names.is_empty()) {
-            lines.push(format!("| {owner} | `{}` | {} |", names.join("` `"), said(effect)));
+            lines.push(format!("| {owner} | `{}` | {} |", names.join("` `"), describe(effect)));
         }
     }
     lines.join("\n") + "\n"
 }
 
-fn said(effect: Effect) -> String {
+fn describe(effect: Effect) -> String {
     match effect {
         Effect::Same => "honoured".to_owned(),
         Effect::Differs(remark) => remark.to_owned(),
-        Effect::Kept(reason) => format!("**warning**: {reason}"),
+        Effect::Ignored(reason) => format!("**warning**: {reason}"),
         Effect::Refused(reason) => format!("**refused**: {reason}"),
     }
 }

@@ -1,4 +1,4 @@
-//! The table of fields: their types, and whether they are honoured, kept with a warning, or refused.
+//! The table of fields: their types, and whether they are honoured, ignored with a warning, or refused.
 //!
 //! `fields.txt` has the rows. Validation and the support matrix of docs/kubernetes.md follow from it.
 
@@ -12,12 +12,12 @@ pub use matrix::matrix;
 /// The effect of a field or a kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// That of Kubernetes.
+    /// The same effect as in Kubernetes.
     Same,
-    /// That of Kubernetes, with this remark.
+    /// Honoured, with this remark about a difference.
     Differs(&'static str),
-    /// None, for this reason. The object is applied with a warning.
-    Kept(&'static str),
+    /// No effect, for this reason. The object is applied with a warning.
+    Ignored(&'static str),
     /// The object is refused, because it would do something else without the field.
     Refused(&'static str),
 }
@@ -53,7 +53,7 @@ fn row(line: &'static str) -> impl Iterator<Item = Field> {
     let [names, form, sign, remark] = [(); 4].map(|()| parts.next().unwrap_or_default());
     let effect = match sign {
         "~" => Effect::Differs(remark),
-        "?" => Effect::Kept(remark),
+        "?" => Effect::Ignored(remark),
         "x" => Effect::Refused(remark),
         _ => Effect::Same,
     };

@@ -1,4 +1,4 @@
-//! The objects that a cluster has, and from which object of Kubernetes each was made.
+//! Ownership: which Kubernetes object each object of the cluster was created from.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,10 +6,10 @@ use swarm_model::kind::Kind;
 use swarm_model::name::Name;
 use swarm_model::network::NetworkSpec;
 
-use crate::names::{Key, NETWORK, OWNER_LABEL, WAITING_LABEL, fit};
+use crate::cursor::Cursor;
+use crate::names::{Key, NETWORK, OWNER_LABEL, WAITING_LABEL, valid_name};
 use crate::native::Native;
 use crate::state::{Changes, Request, State};
-use crate::value::At;
 use crate::world::WORKLOADS;
 
 /// The label of the objects that `swarm apply --set` has created.
@@ -17,16 +17,16 @@ const SET_LABEL: &str = "swarm.set";
 
 type Id = (Kind, Name);
 
-/// See the module.
-pub(crate) struct Ledger<'a> {
+/// Compares the existing objects with the declared ones, to find name conflicts and unused objects.
+pub(crate) struct Ownership<'a> {
     request: &'a Request,
-    /// The labels of what exists.
+    /// The labels of each existing object.
     existing: BTreeMap<Id, &'a BTreeMap<String, String>>,
-    /// The owners of what is declared.
+    /// The owner of each object that this translation has declared.
     declared: BTreeMap<Id, String>,
 }
 
-impl<'a> Ledger<'a> {
+impl<'a> Ownership<'a> {
     pub(crate) fn new(request: &'a Request, state: &'a State) -> Self {
         let objects = state.objects.iter().map(|it| ((it.kind(), it.name().clone()), it.labels()));
         let services =
@@ -38,7 +38,7 @@ impl<'a> Ledger<'a> {
         self.existing.get(&(kind, name))?.get(label).map(String::as_str)
     }
 
-    /// Whether the request removes an object unless it declares it.
+    /// Whether `--prune` removes this object if the request does not declare it.
     fn is_pruned(&self, kind: Kind, name: Name) -> bool {
         let set = self.request.set.as_ref().filter(|_| self.request.prune);
         set.is_some_and(|set| self.label(kind, name, SET_LABEL) == Some(set.as_str()))
@@ -56,8 +56,8 @@ impl<'a> Ledger<'a> {
             || key.kind == "Service" && is_lost(Kind::Balancer)
     }
 
-    /// Notes that `native` is declared. Refuses the object at `root` if the name belongs to something else.
-    pub(crate) fn declare(&mut self, root: &At<'_>, native: &Native) {
+    /// Records that `native` is declared. Refuses the object at `root` if the name has another owner.
+    pub(crate) fn declare(&mut self, root: &Cursor<'_>, native: &Native) {
         let (id, own) = (native.id(), root.key().owner());
         let there = self.existing.get(&id).map(|labels| labels.get(OWNER_LABEL).cloned());
         let (kind, name) = &id;
@@ -69,13 +69,13 @@ impl<'a> Ledger<'a> {
         root.get("metadata.name").refuse(format!("{kind} {name} {reason} choose another name"));
     }
 
-    /// What exists and is no longer needed. `staying` are the objects after the request. `changed` are those
-    /// that go, and those whose parts are all declared. Volumes are never removed.
+    /// The existing objects to remove. Volumes are never removed. `staying` are the Kubernetes objects that exist
+    /// after the request. `changed` are those that were deleted or fully declared again.
     pub(crate) fn unneeded(&self, state: &State, staying: &[&Key], changed: &[&Key]) -> Vec<Id> {
         let records: BTreeSet<Name> = staying.iter().map(|key| key.record()).collect();
         let owners = |keys: &[&Key]| keys.iter().map(|key| key.owner()).collect::<BTreeSet<_>>();
         let (staying, changed) = (owners(staying), owners(changed));
-        // The secrets of a Secret that was deleted while it was in use go with their users.
+        // If a Secret was deleted while in use, its secrets are removed when their services change.
         let users = state
             .services
             .iter()
@@ -96,12 +96,12 @@ impl<'a> Ledger<'a> {
         made.filter(|(id, owner)| goes(id, owner)).map(|(id, _)| id.clone()).collect()
     }
 
-    /// Declares the network of pods if it is needed. All sets share it, so it stays in its first one.
+    /// Declares the pod network if it is needed. All sets share it, so it stays in the set that created it.
     pub(crate) fn add_network(&self, changes: &mut Changes) {
         let mut programs = changes.services.iter().map(|it| it.task_template.runtime.program());
         let is_needed = changes.objects.iter().any(|it| it.kind() == Kind::Balancer)
             || programs.any(|it| !it.networks.is_empty());
-        let name = fit(NETWORK);
+        let name = valid_name(NETWORK);
         let exists = self.existing.contains_key(&(Kind::Network, name.clone()));
         if is_needed && (!exists || self.is_pruned(Kind::Network, name.clone())) {
             let (labels, driver) = Default::default();

@@ -1,4 +1,4 @@
-//! A place in an object. Reads its value, and reports mistakes with file, line and path.
+//! A cursor into an object. It reads values, and reports errors with file, line and path.
 //!
 //! Types are checked against the table first, so a value of another type counts as missing here.
 
@@ -11,9 +11,9 @@ use crate::finding::Finding;
 use crate::names::Key;
 use crate::object::{Object, field};
 
-/// A field, which may be missing.
+/// Points to a field, which may be missing.
 #[derive(Clone)]
-pub(crate) struct At<'a> {
+pub(crate) struct Cursor<'a> {
     object: &'a Object,
     findings: &'a RefCell<Vec<Finding>>,
     pub(crate) node: Option<&'a Node>,
@@ -21,7 +21,7 @@ pub(crate) struct At<'a> {
     path: String,
 }
 
-impl<'a> At<'a> {
+impl<'a> Cursor<'a> {
     /// The whole object.
     pub(crate) fn root(object: &'a Object, findings: &'a RefCell<Vec<Finding>>) -> Self {
         Self {
@@ -57,7 +57,7 @@ impl<'a> At<'a> {
         })
     }
 
-    /// Itself, unless it is missing.
+    /// This cursor; `None` if the field is missing.
     pub(crate) fn given(self) -> Option<Self> {
         self.node.is_some().then_some(self)
     }
@@ -102,8 +102,8 @@ impl<'a> At<'a> {
         self.text().unwrap_or_default()
     }
 
-    /// Its text, unless that is empty.
-    pub(crate) fn filled(&self) -> Option<&'a str> {
+    /// Its text; `None` if it is missing or empty.
+    pub(crate) fn non_empty(&self) -> Option<&'a str> {
         self.text().filter(|text| !text.is_empty())
     }
 
@@ -159,7 +159,7 @@ impl<'a> At<'a> {
         self.report(reason.into(), true);
     }
 
-    /// Warns that this field has no effect, or another one than in Kubernetes.
+    /// Warns that this field is ignored, or works differently than in Kubernetes.
     pub(crate) fn warn(&self, reason: impl Into<String>) {
         self.report(reason.into(), false);
     }
