@@ -13,7 +13,7 @@ const OWNED: [(&[&str], &[&str]); 11] = [
     (&["openraft::", "openraft_rt_tokio::"], &["raft/"]),
     (
         &["quinn::", "quinn_proto::", "rustls::", "rcgen::", "x509_parser::"],
-        &["net/src/", "node/images/src/registry/", "node/api/kubectl/src/door/"],
+        &["net/src/", "node/images/src/registry/", "node/api/kubectl/src/listener/"],
     ),
     (&["foca::"], &["net/src/gossip/"]),
     // sled does not detect damage, so it must not store anything that exists only once. The benchmark uses it for

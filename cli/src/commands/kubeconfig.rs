@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use clap::Args;
 use serde_json::{Value, json};
-use swarm_kubectl::{Access, DOOR_PATH, SOCKET_NAME};
+use swarm_kubectl::{Access, PORT_PATH, SOCKET_NAME};
 use swarm_model::config::Data;
 
 use crate::args::Global;
@@ -41,10 +41,10 @@ impl Kubeconfig {
         let socket = global.endpoint()?.socket().with_file_name(SOCKET_NAME);
         let client = Client::new(Endpoint::parse(&format!("unix://{}", socket.display()))?);
         if self.off {
-            return client.remove::<Value>(DOOR_PATH, &[]).await.map(drop);
+            return client.remove::<Value>(PORT_PATH, &[]).await.map(drop);
         }
         let listen = self.listen.map(|it| it.to_string()).unwrap_or_default();
-        let access: Access = client.post(DOOR_PATH, &[("listen", &listen)], &Value::Null).await?;
+        let access: Access = client.post(PORT_PATH, &[("listen", &listen)], &Value::Null).await?;
         let mut server = access.listen;
         if server.ip().is_unspecified() {
             output::note(

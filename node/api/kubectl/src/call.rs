@@ -32,7 +32,7 @@ impl Call {
     /// Reads a request.
     ///
     /// # Errors
-    /// When its body is too large, or the client acts as another user.
+    /// When the body is too large, or the client impersonates another user.
     pub(crate) async fn read(node: Node, request: Request<Incoming>) -> Result<Self, Error> {
         let (head, body) = request.into_parts();
         if head.headers.contains_key("impersonate-user") {

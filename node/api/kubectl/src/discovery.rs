@@ -1,4 +1,4 @@
-//! What clients ask first: the version, the resources, and OpenAPI.
+//! API discovery: the version, the resources, and OpenAPI.
 
 use std::collections::BTreeSet;
 
@@ -94,7 +94,8 @@ fn resources(version: &str) -> Value {
     json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version, "resources": list})
 }
 
-/// Has no schemas. It tells kubectl that the server validates fields, and which patches it takes.
+/// An OpenAPI document without schemas. It tells kubectl that the server validates fields, and which patch types
+/// it accepts.
 fn openapi(version: &str) -> Value {
     let path = |it: Resource| {
         let (group, short) = it.group();

@@ -1,4 +1,4 @@
-//! Which objects a request is about: its namespace, and its selectors for labels and fields.
+//! Selects the objects of a request by namespace, name, label selector and field selector.
 
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ struct Rule {
     is_negated: bool,
 }
 
-/// See the module.
+/// The conditions that an object has to meet.
 #[derive(Debug)]
 pub(crate) struct Filter(Vec<Rule>);
 

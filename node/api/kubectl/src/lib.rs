@@ -1,12 +1,12 @@
 //! The API of Kubernetes, as far as the everyday commands of kubectl need it.
 //!
 //! Only translates: `swarm_kube` turns objects into changes, and the native API makes them. The API is on a socket
-//! beside the native one. kubectl needs a TCP port, which `door` opens when an administrator asks for it.
+//! beside the native one. kubectl needs a TCP port, which `listener` opens when an administrator asks for it.
 
 mod call;
 mod discovery;
-mod door;
 mod filter;
+mod listener;
 mod logs;
 mod node;
 mod patch;
@@ -29,7 +29,7 @@ use swarm_node::api::backend::Facts;
 use swarm_node::api::{Body, Native, Translator};
 use tokio::sync::Semaphore;
 
-pub use door::{Access, DOOR_PATH};
+pub use listener::{Access, PORT_PATH};
 
 /// The name of the socket in a data directory.
 pub const SOCKET_NAME: &str = "kube.sock";
@@ -37,14 +37,14 @@ pub const SOCKET_NAME: &str = "kube.sock";
 /// The API of Kubernetes.
 #[derive(Debug, Clone)]
 pub struct Kubernetes {
-    door: Arc<door::Door>,
-    /// Changes through this node are made one at a time, since each one reads the objects first.
-    turn: Arc<Semaphore>,
+    listener: Arc<listener::ListenerHandle>,
+    /// Serializes the changes through this node, because each one is a read-modify-write.
+    write_lock: Arc<Semaphore>,
 }
 
 impl Default for Kubernetes {
     fn default() -> Self {
-        Self { door: Arc::default(), turn: Arc::new(Semaphore::new(1)) }
+        Self { listener: Arc::default(), write_lock: Arc::new(Semaphore::new(1)) }
     }
 }
 
@@ -59,12 +59,12 @@ impl Translator for Kubernetes {
         request: Request<Incoming>,
     ) -> BoxFuture<'static, Response<Body>> {
         match request.uri().path() {
-            DOOR_PATH => self.door.clone().answer(native, request).boxed(),
-            _ => routes::answer(native, self.turn.clone(), request),
+            PORT_PATH => self.listener.clone().answer(native, request).boxed(),
+            _ => routes::answer(native, self.write_lock.clone(), request),
         }
     }
 
     fn run(&self, native: Native, facts: Facts) -> BoxFuture<'static, ()> {
-        self.door.clone().run(native, facts, self.turn.clone()).boxed()
+        self.listener.clone().run(native, facts, self.write_lock.clone()).boxed()
     }
 }

@@ -16,7 +16,7 @@ const MERGED: [(&str, &[&str]); 9] = [
 ];
 const ORDER: &str = "$setElementOrder/";
 
-/// Merges `patch` into `value`. Unless it `is_strategic`, lists are replaced.
+/// Merges `patch` into `value`. Only a strategic patch merges lists; others replace them.
 pub(crate) fn merge(value: &mut Value, patch: &Value, is_strategic: bool) {
     let Value::Object(changes) = patch else { return value.clone_from(patch) };
     let directive = |name| changes.get(name).filter(|_| is_strategic);
@@ -95,7 +95,7 @@ pub(crate) fn operations(value: &mut Value, patch: &Value) -> Result<(), String>
             "replace" => value.pointer_mut(path).map(|it| *it = given()),
             "move" => remove(value, from).and_then(|it| add(value, path, it)),
             "test" => value.pointer(path).filter(|it| **it == step["value"]).map(drop),
-            // Copies of copies could fill the memory.
+            // `copy` is not supported: repeated copies could exhaust the memory.
             _ => return Err(format!("the operation {op:?} is not supported")),
         };
         done.ok_or_else(|| format!("the operation {op} fails at {path}"))?;

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-/// A field that is a number, or has a length. A number is only known to be 0 or not.
+/// The number of a field and its bytes. A varint field has the bytes `[1]` for any non-zero value.
 type Field<'a> = (u64, &'a [u8]);
 
 fn varint(bytes: &mut &[u8]) -> Option<u64> {

@@ -17,9 +17,9 @@ use crate::show;
 use crate::snapshot::Snapshot;
 
 /// A watch reads the state at most this often.
-const GATHER: Duration = Duration::from_millis(100);
-/// A watch also reads the state without an event, since the readiness of a task has none.
-const TICK: Duration = Duration::from_secs(2);
+const DEBOUNCE: Duration = Duration::from_millis(100);
+/// A watch also polls at this interval, because a change of a task's readiness causes no event.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Answers a GET request.
 ///
@@ -48,7 +48,7 @@ pub(crate) async fn answer(call: Call, target: Target) -> Result<Reply, Error> {
     }))
 }
 
-/// A watch that has begun.
+/// The state of a running watch.
 struct Watch {
     node: Node,
     kind: &'static str,
@@ -108,8 +108,8 @@ impl Watch {
 
     /// The lines for the next changes; `None` ends the watch, and the client begins another one.
     async fn next(&mut self) -> Option<String> {
-        timeout(TICK, self.events.next()).await.unwrap_or(Some(()))?;
-        sleep(GATHER).await;
+        timeout(POLL_INTERVAL, self.events.next()).await.unwrap_or(Some(()))?;
+        sleep(DEBOUNCE).await;
         while let Some(Some(())) = self.events.next().now_or_never() {}
         let mut items = show::objects(&Snapshot::read(&self.node).await.ok()?, self.kind);
         items.retain(|it| self.filter.allows(it));

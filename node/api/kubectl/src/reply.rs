@@ -33,12 +33,12 @@ impl Error {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
     }
 
-    /// For what Kubernetes can do, but this server cannot.
+    /// An operation of Kubernetes that this server does not support.
     pub(crate) fn unsupported(message: impl Into<String>) -> Self {
         Self::new(StatusCode::METHOD_NOT_ALLOWED, message)
     }
 
-    /// The object that tells a client about it.
+    /// The `Status` object for the client.
     pub(crate) fn status(&self) -> Value {
         let reason = match self.code.as_u16() {
             409 if self.message.ends_with("already exists") => "AlreadyExists".to_owned(),

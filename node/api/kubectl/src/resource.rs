@@ -54,7 +54,7 @@ impl Resource {
     }
 }
 
-/// What a path refers to. Missing parts are empty.
+/// The parsed path of a request. Missing parts are empty.
 #[derive(Debug, Clone)]
 pub(crate) struct Target {
     pub(crate) resource: Resource,
@@ -84,7 +84,7 @@ impl Target {
         (is_placed && path.len() <= 3).then_some(target)
     }
 
-    /// A refusal that begins with its object.
+    /// An error whose message begins with the resource and the name, as in Kubernetes.
     pub(crate) fn error(&self, code: StatusCode, what: &str) -> Error {
         let (plural, (group, _)) = (self.resource.plural(), self.resource.group());
         let dot = if group.is_empty() { "" } else { "." };

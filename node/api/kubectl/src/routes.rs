@@ -15,17 +15,17 @@ use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::{discovery, logs, read, write};
 
-/// Answers a request. A change waits for its `turn`.
+/// Answers a request. A change holds `write_lock` while it runs.
 pub(crate) fn answer(
     native: Native,
-    turn: Arc<Semaphore>,
+    write_lock: Arc<Semaphore>,
     request: Request<Incoming>,
 ) -> BoxFuture<'static, Reply> {
-    let answer = async move { route(Call::read(Node(native), request).await?, &turn).await };
+    let answer = async move { route(Call::read(Node(native), request).await?, &write_lock).await };
     answer.map(|it| it.unwrap_or_else(|error| reply::json(error.code, &error.status()))).boxed()
 }
 
-async fn route(call: Call, turn: &Semaphore) -> Result<Reply, Error> {
+async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
     let path: Vec<&str> = call.path.iter().map(String::as_str).collect();
     if let Some(document) = discovery::document(&path).filter(|_| call.method == Method::GET) {
         return Ok(reply::ok(&document));
@@ -54,6 +54,6 @@ async fn route(call: Call, turn: &Semaphore) -> Result<Reply, Error> {
     if is_read {
         return read::answer(call, target).boxed().await;
     }
-    let _turn = turn.acquire().await.map_err(Error::internal)?;
+    let _permit = write_lock.acquire().await.map_err(Error::internal)?;
     write::answer(&call, target).boxed().await
 }

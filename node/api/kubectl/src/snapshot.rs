@@ -1,4 +1,4 @@
-//! What the cluster has, as far as the API shows it.
+//! Reads the state of the cluster through the native API.
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -34,7 +34,7 @@ pub(crate) struct Record {
     pub(crate) meta: Meta,
 }
 
-/// See the module.
+/// The records and native objects that one request works with.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     /// Everything in it is at least as new as this revision.
@@ -47,7 +47,7 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Reads the state. Records come first, so that each one has what was made from it.
+    /// Reads the state. Records are read first, so the native objects are at least as new as their records.
     ///
     /// # Errors
     /// When the node refuses.

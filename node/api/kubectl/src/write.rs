@@ -100,7 +100,7 @@ fn changed(call: &Call, target: &Target, mut base: Value, body: Value) -> Result
     if target.part.is_empty() {
         return Ok(new);
     }
-    // A scale without replicas has none.
+    // Clients omit `replicas` when it is 0.
     let (replicas, version) = (
         new["spec"].get("replicas").unwrap_or(&json!(0)).clone(),
         &new["metadata"]["resourceVersion"],
@@ -113,7 +113,7 @@ fn changed(call: &Call, target: &Target, mut base: Value, body: Value) -> Result
     Ok(base)
 }
 
-/// Checks that an object is that of the path, and that its client knew the present version.
+/// Checks that the object matches the path, and that its `resourceVersion` is current.
 fn check(target: &Target, object: &Value, shown: Option<&Value>) -> Result<(), Error> {
     let metadata = |name| object["metadata"][name].as_str().filter(|it| !it.is_empty());
     let is_here = metadata("namespace")
@@ -137,7 +137,7 @@ fn check(target: &Target, object: &Value, shown: Option<&Value>) -> Result<(), E
     }
 }
 
-/// A Namespace goes with all its objects.
+/// Deletes an object. Deleting a Namespace also deletes its objects.
 async fn delete(
     call: &Call,
     target: &Target,
@@ -182,10 +182,10 @@ fn translate(
         let (kind, name) = (target.resource.kind, &target.name);
         let cause = |it: &Finding| {
             json!({
-                "reason": "FieldValueInvalid", "field": place(it), "message": it.reason,
+                "reason": "FieldValueInvalid", "field": field_path(it), "message": it.reason,
             })
         };
-        let all: Vec<String> = mistakes.iter().map(said).collect();
+        let all: Vec<String> = mistakes.iter().map(describe).collect();
         Error {
             details: json!({
                 "kind": kind, "name": name, "causes": mistakes.iter().map(cause).collect::<Value>(),
@@ -198,15 +198,15 @@ fn translate(
     })
 }
 
-fn place(finding: &Finding) -> String {
+fn field_path(finding: &Finding) -> String {
     match finding.file.is_empty() || finding.path.is_empty() {
         true => format!("{} {}", finding.object, finding.path).trim_end().to_owned(),
         false => finding.path.clone(),
     }
 }
 
-fn said(finding: &Finding) -> String {
-    format!("{}: {}", place(finding), finding.reason)
+fn describe(finding: &Finding) -> String {
+    format!("{}: {}", field_path(finding), finding.reason)
 }
 
 /// Makes the changes, and returns the warnings.
@@ -216,5 +216,5 @@ async fn apply(call: &Call, changes: Changes, is_dry: bool) -> Result<Vec<String
     let answer =
         call.node.send(Method::POST, &format!("/v1/apply?dry-run={is_dry}"), body.into()).await?;
     let answer: ApplyAnswer = parse(&bytes(answer).await?)?;
-    Ok(changes.warnings.iter().map(said).chain(answer.warnings).collect())
+    Ok(changes.warnings.iter().map(describe).chain(answer.warnings).collect())
 }

@@ -60,7 +60,7 @@ pub(super) fn node(entry: &NodeEntry) -> Value {
     })
 }
 
-/// The namespaces that have objects, or are `default`, and were not declared.
+/// The namespaces that exist without being declared: `default`, and those that contain objects.
 pub(super) fn implied_namespaces(snapshot: &Snapshot) -> Vec<Value> {
     let mut names: BTreeSet<&str> =
         snapshot.records.iter().map(|it| it.namespace()).chain(["default"]).collect();

@@ -1,4 +1,4 @@
-//! The objects as clients see them: records with defaults and status, and what is derived from the cluster. Pure.
+//! Renders objects for clients: records with their defaults and status, and objects derived from the cluster.
 
 mod cluster;
 mod endpoints;
@@ -44,7 +44,7 @@ pub(crate) fn find(snapshot: &Snapshot, target: &Target) -> Option<Value> {
     })
 }
 
-/// An object as it would be shown with this record.
+/// The result of a dry run: the object as it would be shown if `json` were its record.
 pub(crate) fn planned(mut snapshot: Snapshot, target: &Target, json: Value) -> Option<Value> {
     let is_old = |it: &Record| {
         (it.kind(), it.namespace(), it.name())

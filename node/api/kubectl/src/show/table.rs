@@ -5,7 +5,7 @@ use swarm_model::clock::Clock as _;
 use swarm_model::units::Timestamp;
 use swarm_node::clock::SystemClock;
 
-/// The names of a kind's columns, which are cells of [`cell`]. Those behind `Age` are only for `-o wide`.
+/// The column names of a kind; [`cell`] computes their values. Columns after `Age` are only for `-o wide`.
 fn columns(kind: &str) -> &'static str {
     match kind {
         "Pod" => "Name Ready Status Restarts Age IP Node",

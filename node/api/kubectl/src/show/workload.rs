@@ -44,7 +44,7 @@ fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Val
         .collect();
     let updated = tasks.iter().filter(|it| it.template_version == service.template_version).count();
     let (all, ready) = (tasks.len(), tasks.iter().filter(|it| it.takes_work()).count());
-    // The service of a workload that waits for other objects has an earlier version.
+    // While a workload waits for missing objects, its service is older than its record.
     let is_behind = record.object.waits && service.meta.version < record.meta.version;
     let (generation, since) =
         (record.meta.version.0 - u64::from(is_behind), service.meta.updated_at);

@@ -1,7 +1,8 @@
 //! The certificates of the port for kubectl.
 //!
-//! They have an authority of their own, whose key is dropped when it has signed one for the server and one for the
-//! administrator. So no certificate of a node opens the port, and the administrator's opens nothing else.
+//! They have their own certificate authority. It signs one certificate for the server and one for the
+//! administrator, and then its key is dropped. So the port refuses node certificates, and the administrator's
+//! certificate is valid nowhere else.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 /// The name in the server's certificate, so that its addresses may change.
 const SERVER_NAME: &str = "kubernetes";
 
-/// What a client needs. Certificates and the key are PEM.
+/// The address and the credentials for a kubeconfig. Certificates and the key are PEM.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Access {
@@ -44,11 +45,11 @@ impl std::fmt::Debug for Access {
     }
 }
 
-/// The content of the node's file.
+/// The content of `kubectl.json`.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Keys {
-    /// They are void when the node is in another cluster.
+    /// The keys are invalid after the node has joined another cluster.
     pub(super) cluster: ClusterId,
     pub(super) access: Access,
     server_certificate: String,

@@ -22,9 +22,9 @@ use tokio_rustls::server::TlsStream;
 use crate::reply::Reply;
 use crate::routes;
 
-/// Maximum number of connections; more wait in the system's queue.
+/// Maximum number of connections. Further ones wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 256;
-/// Time limit for a client to show its certificate.
+/// Time limit for the TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// Time limit for the head of the next request.
 const IDLE: Duration = Duration::from_secs(120);
@@ -36,28 +36,33 @@ pub(super) async fn serve(
     listener: TcpListener,
     tls: TlsAcceptor,
     native: Native,
-    turn: Arc<Semaphore>,
+    write_lock: Arc<Semaphore>,
 ) {
     let mut connections = FuturesUnordered::new();
     loop {
         tokio::select! {
             Some(()) = connections.next() => {}
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, _peer)) => connections.push(connection(stream, &tls, &native, &turn).boxed()),
+                Ok((stream, _peer)) => connections.push(connection(stream, &tls, &native, &write_lock).boxed()),
                 Err(_exhausted) => sleep(ACCEPT_PAUSE).await,
             },
         }
     }
 }
 
-async fn connection(stream: TcpStream, tls: &TlsAcceptor, native: &Native, turn: &Arc<Semaphore>) {
+async fn connection(
+    stream: TcpStream,
+    tls: &TlsAcceptor,
+    native: &Native,
+    write_lock: &Arc<Semaphore>,
+) {
     stream.set_nodelay(true).ok();
     let stream = match timeout(HANDSHAKE, tls.accept(stream)).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return tracing::debug!(%error, "a client of kubectl's port is refused"),
         Err(_elapsed) => return,
     };
-    if let Err(error) = requests(stream, native.clone(), turn.clone()).await {
+    if let Err(error) = requests(stream, native.clone(), write_lock.clone()).await {
         tracing::debug!(%error, "a connection of kubectl broke");
     }
 }
@@ -65,10 +70,12 @@ async fn connection(stream: TcpStream, tls: &TlsAcceptor, native: &Native, turn:
 fn requests(
     stream: TlsStream<TcpStream>,
     native: Native,
-    turn: Arc<Semaphore>,
+    write_lock: Arc<Semaphore>,
 ) -> BoxFuture<'static, hyper::Result<()>> {
     let answer = move |request: Request<Incoming>| {
-        routes::answer(native.clone(), turn.clone(), request).map(Ok::<Reply, Infallible>).boxed()
+        routes::answer(native.clone(), write_lock.clone(), request)
+            .map(Ok::<Reply, Infallible>)
+            .boxed()
     };
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(IDLE);

@@ -1,9 +1,10 @@
-//! The TCP port for kubectl. It is closed until an administrator opens it, and then stays open across restarts.
+//! The TCP listener for kubectl. It is closed until an administrator opens it, and then stays open across
+//! restarts.
 //!
 //! Its clients have the rights of the daemon's user, so only that user and root get the key.
 
 mod keys;
-mod port;
+mod server;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -28,41 +29,42 @@ use crate::reply::{self, Reply};
 
 pub use keys::Access;
 
-/// The path on the socket at which POST opens the port, with the parameter `listen`, and DELETE closes it.
-pub const DOOR_PATH: &str = "/swarm/port";
+/// The route on the Unix socket that manages the port: POST opens it at the address `listen`, DELETE closes it.
+pub const PORT_PATH: &str = "/swarm/port";
 /// The file with the keys in the data directory.
 const FILE: &str = "kubectl.json";
-const USUAL: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 6443);
-/// Pause before a port that was in use at the start is tried again.
+const DEFAULT_ADDRESS: SocketAddr =
+    SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 6443);
+/// Delay before binding again if the address is in use.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// What an administrator wants.
+/// A request of the administrator.
 #[derive(Debug, Clone, Copy)]
-enum Wish {
-    /// Without an address, the port stays where it is.
+enum Command {
+    /// Without an address, the listener keeps its current one.
     Open(Option<SocketAddr>),
     Close,
 }
 
-type Order = (Wish, oneshot::Sender<Result<Option<Access>, String>>);
+type Message = (Command, oneshot::Sender<Result<Option<Access>, String>>);
 
-/// The handle of the port.
+/// Sends commands to the listener.
 #[derive(Debug, Default)]
-pub(crate) struct Door(watch::Sender<Option<mpsc::Sender<Order>>>);
+pub(crate) struct ListenerHandle(watch::Sender<Option<mpsc::Sender<Message>>>);
 
-/// The port while the node runs.
-struct Keeper {
+/// Owns the TCP socket and the keys while the node runs.
+struct Listener {
     path: PathBuf,
     facts: Facts,
     native: Native,
-    turn: Arc<Semaphore>,
+    write_lock: Arc<Semaphore>,
     keys: Option<Keys>,
     /// `None` while the port is closed.
     serving: Option<BoxFuture<'static, ()>>,
 }
 
-impl Door {
-    /// Answers a request for [`DOOR_PATH`], with errors as in the native API.
+impl ListenerHandle {
+    /// Answers a request for [`PORT_PATH`], with errors as in the native API.
     pub(crate) async fn answer(
         self: Arc<Self>,
         native: Native,
@@ -79,12 +81,12 @@ impl Door {
             );
         }
         let call = Call::read(Node(native), request).await;
-        let wish = match call.as_ref().map(|it| (it.method.clone(), it.get("listen"))) {
-            Ok((Method::DELETE, _)) => Wish::Close,
+        let command = match call.as_ref().map(|it| (it.method.clone(), it.get("listen"))) {
+            Ok((Method::DELETE, _)) => Command::Close,
             Ok((Method::POST, listen))
                 if listen.is_empty() || listen.parse::<SocketAddr>().is_ok() =>
             {
-                Wish::Open(listen.parse().ok())
+                Command::Open(listen.parse().ok())
             }
             _ => {
                 return refuse(
@@ -94,9 +96,9 @@ impl Door {
                 );
             }
         };
-        let ((sender, result), orders) = (oneshot::channel(), self.0.borrow().clone());
-        if let Some(orders) = orders {
-            orders.send((wish, sender)).await.ok();
+        let ((sender, result), messages) = (oneshot::channel(), self.0.borrow().clone());
+        if let Some(messages) = messages {
+            messages.send((command, sender)).await.ok();
         } else {
             drop(sender);
         }
@@ -111,62 +113,67 @@ impl Door {
         }
     }
 
-    /// Keeps the port open if it should be, and carries out orders.
-    pub(crate) async fn run(self: Arc<Self>, native: Native, facts: Facts, turn: Arc<Semaphore>) {
-        let (sender, mut orders) = mpsc::channel::<Order>(1);
+    /// Opens the port if keys are stored, and executes commands.
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        native: Native,
+        facts: Facts,
+        write_lock: Arc<Semaphore>,
+    ) {
+        let (sender, mut messages) = mpsc::channel::<Message>(1);
         self.0.send_replace(Some(sender));
         let path = facts.data_dir.join(FILE);
         let stored = blocking(path.clone(), |path| swarm_file::read(&path)).await.ok();
         let keys = stored.and_then(|it| serde_json::from_slice::<Keys>(&it).ok());
         let keys = keys.filter(|it| it.cluster == facts.cluster_id);
-        let mut keeper = Keeper { path, facts, native, turn, keys, serving: None };
+        let mut listener = Listener { path, facts, native, write_lock, keys, serving: None };
         loop {
-            if keeper.keys.is_some()
-                && keeper.serving.is_none()
-                && let Err(error) = keeper.open(None).await
+            if listener.keys.is_some()
+                && listener.serving.is_none()
+                && let Err(error) = listener.open(None).await
             {
                 tracing::warn!(error, "the port for kubectl is not open yet");
             }
             let work = async {
-                match (&mut keeper.serving, &keeper.keys) {
+                match (&mut listener.serving, &listener.keys) {
                     (Some(serving), _) => serving.await,
                     (None, Some(_)) => sleep(RETRY).await,
                     (None, None) => pending().await,
                 }
             };
-            let (wish, answer) = tokio::select! {
+            let (command, answer) = tokio::select! {
                 () = work => continue,
-                order = orders.recv() => match order { Some(order) => order, None => return },
+                message = messages.recv() => match message { Some(message) => message, None => return },
             };
-            let done = match wish {
-                Wish::Open(listen) => keeper.open(listen).await.map(Some),
-                Wish::Close => keeper.close().await.map(|()| None),
+            let done = match command {
+                Command::Open(listen) => listener.open(listen).await.map(Some),
+                Command::Close => listener.close().await.map(|()| None),
             };
             answer.send(done).ok();
         }
     }
 }
 
-impl Keeper {
+impl Listener {
     async fn open(&mut self, listen: Option<SocketAddr>) -> Result<Access, String> {
         let known = self.keys.as_ref().map(|it| it.access.listen);
-        let listen = listen.or(known).unwrap_or(USUAL);
+        let listen = listen.or(known).unwrap_or(DEFAULT_ADDRESS);
         if let Some(keys) =
             self.keys.as_ref().filter(|_| self.serving.is_some() && known == Some(listen))
         {
             return Ok(keys.access.clone());
         }
-        // The new address may include the old one. If it cannot be used, the old one is opened again.
+        // The new address may overlap the old one, so close first. If binding fails, `run` reopens the old one.
         self.serving = None;
         let failed = |error| {
             format!("cannot listen on {listen}: {error}: choose another address with --listen")
         };
-        let listener = TcpListener::bind(listen).await.map_err(failed)?;
+        let socket = TcpListener::bind(listen).await.map_err(failed)?;
         let mut keys = match self.keys.clone() {
             Some(keys) => keys,
             None => Keys::new(self.facts.cluster_id, listen).map_err(|error| error.to_string())?,
         };
-        keys.access.listen = listener.local_addr().map_err(failed)?;
+        keys.access.listen = socket.local_addr().map_err(failed)?;
         let tls = keys.acceptor().map_err(|error| error.to_string())?;
         if known != Some(keys.access.listen) {
             let text = serde_json::to_vec_pretty(&keys).map_err(|error| error.to_string())?;
@@ -174,11 +181,11 @@ impl Keeper {
         }
         tracing::info!(listen = %keys.access.listen, "the port for kubectl is open");
         self.serving =
-            Some(port::serve(listener, tls, self.native.clone(), self.turn.clone()).boxed());
+            Some(server::serve(socket, tls, self.native.clone(), self.write_lock.clone()).boxed());
         Ok(self.keys.insert(keys).access.clone())
     }
 
-    /// Also makes the keys void.
+    /// Closes the port and deletes the keys.
     async fn close(&mut self) -> Result<(), String> {
         (self.serving, self.keys) = (None, None);
         tracing::info!("the port for kubectl is closed");
