@@ -40,12 +40,12 @@ fn names(root: &Cursor<'_>, is_free: bool) {
     if key.name.is_empty() {
         name.refuse("is required");
     } else if needs_label && !is_label(&key.name) {
-        name.refuse(format!("has at most 63 {RULE}"));
+        name.refuse(format!("must have at most 63 {RULE}"));
     } else if !is_free && !is_dns(&key.name, 253) {
-        name.refuse(format!("has at most 253 {RULE}, in parts between dots"));
+        name.refuse(format!("must have at most 253 {RULE}, in parts between dots"));
     }
     if !key.namespace.is_empty() && !is_label(&key.namespace) {
-        root.get("metadata.namespace").refuse(format!("has at most 63 {RULE}"));
+        root.get("metadata.namespace").refuse(format!("must have at most 63 {RULE}"));
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) fn volume(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
         if let Some(other) = others.iter().find(shares) {
             let (volume, other) = (volume.key().title(), other.key().title());
             root.get("spec.volumeName")
-                .refuse(format!("is required: {other} has {volume} already"));
+                .refuse(format!("is required: {volume} is already bound to {other}"));
         }
         return Vec::new();
     }

@@ -28,7 +28,7 @@ pub(crate) fn bytes<'a>(root: &Cursor<'a>) -> BTreeMap<&'a str, Vec<u8>> {
         for (key, value) in root.get(field).fields() {
             let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
             if !key.chars().all(is_plain) || matches!(key, "" | ".") || key.starts_with("..") {
-                value.refuse("a key consists of letters, digits, '-', '_' and '.'");
+                value.refuse("a key must consist of letters, digits, '-', '_' and '.'");
             }
             let decode = || STANDARD.decode(value.str().replace(['\n', '\r'], ""));
             let bytes = if is_encoded { decode() } else { Ok(value.str().into()) };

@@ -20,7 +20,7 @@ const NO_API: Effect = Ignored("pods cannot use the API of Kubernetes");
 const NO_ROUTER: Effect =
     Ignored("no HTTP router runs: publish the Service with type NodePort or LoadBalancer");
 const NO_EXTENSIONS: Effect = Refused("there is no API of Kubernetes that it could extend");
-const BY_SELECTOR: Effect = Refused("a Service leads only to the pods that it selects");
+const BY_SELECTOR: Effect = Refused("a Service only routes to the pods that it selects");
 const REPLICATED: Effect = Differs("a replicated service");
 
 const fn kind(name: &'static str, versions: &'static str, effect: Effect) -> Kind {
@@ -95,7 +95,7 @@ pub(crate) fn find(name: &str, version: &str) -> Result<&'static Kind, (&'static
         _ if name == "Kustomization" => {
             "kustomize is not built in: use `kubectl kustomize DIR | swarm apply -f -`".to_owned()
         }
-        _ if is_custom => format!("{version} has custom resources, and no operators run here"),
+        _ if is_custom => format!("{version} is not supported: custom resources need an operator"),
         (_, Some(right)) if version.contains("beta") || version.contains("alpha") => {
             return Err((
                 "apiVersion",
@@ -103,7 +103,7 @@ pub(crate) fn find(name: &str, version: &str) -> Result<&'static Kind, (&'static
             ));
         }
         (_, Some(right)) => {
-            return Err(("apiVersion", format!("a {name} has {right}, not {version}")));
+            return Err(("apiVersion", format!("must be {right} for a {name}, not {version}")));
         }
         (_, None) => match meant(name, &KINDS.iter().map(|kind| kind.name).collect::<Vec<_>>()) {
             Some(meant) => format!("this kind is unknown: did you mean {meant}?"),

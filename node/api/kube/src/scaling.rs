@@ -26,7 +26,7 @@ fn only<'a>(world: &'a World<'_>, kind: &str, workload: &Cursor<'_>) -> Option<C
     let mut rules = world.all(&[kind], &workload.key().namespace);
     rules.retain(|rule| is_for(rule, workload));
     if let [first, second, ..] = &rules[..] {
-        second.refuse(format!("{} has {} already", workload.key().title(), first.key().title()));
+        second.refuse(format!("{} already has {}", workload.key().title(), first.key().title()));
     }
     rules.first().map(|rule| rule.get("spec"))
 }
@@ -46,12 +46,12 @@ pub(crate) fn check(world: &World<'_>, root: &Cursor<'_>) {
             kind.refuse("must be a kind that has replicas");
         }
     } else if spec.get("minAvailable").node.is_some() && spec.get("maxUnavailable").node.is_some() {
-        spec.refuse("has either minAvailable or maxUnavailable");
+        spec.refuse("must have either minAvailable or maxUnavailable");
     }
     match workloads.len() {
-        0 => root.warn("has no effect yet: it has no workload"),
+        0 => root.warn("has no effect yet: no workload matches"),
         1 => {}
-        _ => root.warn("holds for each of the selected workloads, not for their sum"),
+        _ => root.warn("applies to each selected workload separately"),
     }
 }
 
@@ -65,8 +65,8 @@ fn target(spec: &Cursor<'_>) -> u32 {
     let found = metrics.iter().find_map(percent);
     for other in metrics.iter().filter(|it| percent(it).is_none()) {
         match found {
-            Some(_) => other.warn("has no effect: only the utilization of CPUs counts"),
-            None => other.refuse("not supported: only the utilization of CPUs counts"),
+            Some(_) => other.warn("has no effect: only CPU utilization is used"),
+            None => other.refuse("not supported: only CPU utilization is used"),
         }
     }
     found.or(spec.get("targetCPUUtilizationPercentage").count()).unwrap_or(80)

@@ -27,11 +27,11 @@ pub(crate) fn balancer(
     let (spec, key) = (root.get("spec"), root.key());
     let selector = spec.get("selector");
     if spec.get("type").str() == "ExternalName" {
-        spec.get("type").refuse("not supported: a Service leads only to the pods that it selects");
+        spec.get("type").refuse("not supported: a Service only routes to the pods that it selects");
         return Vec::new();
     }
     if selector.is_empty() {
-        selector.refuse("is required: a Service leads only to the pods that it selects");
+        selector.refuse("is required: a Service only routes to the pods that it selects");
         return Vec::new();
     }
     let pods = selected(world, &selector);

@@ -35,7 +35,8 @@ pub(crate) fn policy(root: &Cursor<'_>, mode: ServiceMode) -> UpdatePolicy {
     }
     let start = spec.get("podManagementPolicy");
     if kind == "StatefulSet" && replicas > 1 && start.str() != "Parallel" {
-        start.warn("the pods start together, not one after the other: say so with Parallel");
+        start
+            .warn("the pods start together, not one after the other: set Parallel to confirm that");
     }
     UpdatePolicy {
         parallelism,

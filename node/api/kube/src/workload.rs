@@ -117,7 +117,7 @@ fn schedule(spec: &Cursor<'_>, service: &mut ServiceSpec) {
         (kept("successfulJobsHistoryLimit", 3) + kept("failedJobsHistoryLimit", 1)).max(1);
     let text = spec.get("schedule");
     if text.str().split_whitespace().count() > 5 {
-        return text.refuse("has five fields: minute, hour, day, month and weekday");
+        return text.refuse("must have five fields: minute, hour, day, month and weekday");
     }
     let cron = match text.str().replace('?', "*").parse() {
         Ok(cron) => cron,

@@ -36,13 +36,11 @@ impl Call {
     pub(crate) async fn read(node: Node, request: Request<Incoming>) -> Result<Self, Error> {
         let (head, body) = request.into_parts();
         if head.headers.contains_key("impersonate-user") {
-            return Err(Error::new(
-                StatusCode::FORBIDDEN,
-                "there are no other users than the administrator",
-            ));
+            return Err(Error::new(StatusCode::FORBIDDEN, "impersonation is not supported"));
         }
-        let too_large =
-            |_error| Error::new(StatusCode::PAYLOAD_TOO_LARGE, "a request has at most 3 MiB");
+        let too_large = |_error| {
+            Error::new(StatusCode::PAYLOAD_TOO_LARGE, "the request body is larger than 3 MiB")
+        };
         let body = Limited::new(body, BODY_MAX).collect().await.map_err(too_large)?.to_bytes();
         let text =
             |name| head.headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();

@@ -85,7 +85,7 @@ fn list(value: &mut Value, changes: &[Value], keys: &[&str]) {
 /// # Errors
 /// The first operation that is not possible.
 pub(crate) fn operations(value: &mut Value, patch: &Value) -> Result<(), String> {
-    for step in patch.as_array().ok_or("a JSON patch is a list")? {
+    for step in patch.as_array().ok_or("a JSON patch must be a list")? {
         let [op, path, from] =
             ["op", "path", "from"].map(|name| step[name].as_str().unwrap_or_default());
         let given = || step["value"].clone();

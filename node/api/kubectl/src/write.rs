@@ -41,7 +41,7 @@ pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Err
     let record = snapshot.records.iter().find(is_meant).filter(|_| shown.is_some());
     if kind == "Pod" && record.is_none() && shown.is_some() {
         return Err(Error::unsupported(
-            "the pod belongs to a workload: change that, or use `kubectl rollout restart`",
+            "the pod belongs to a workload: change the workload, or use `kubectl rollout restart`",
         ));
     }
     let base = record.map(|it| show::declared(&snapshot, it));
@@ -125,7 +125,7 @@ fn check(target: &Target, object: &Value, shown: Option<&Value>) -> Result<(), E
         || !is_placed
     {
         return Err(Error::bad(
-            "the kind, the name or the namespace of the object is not that of the path",
+            "the kind, name or namespace of the object does not match the path",
         ));
     }
     match (metadata("resourceVersion"), shown) {
@@ -152,9 +152,7 @@ async fn delete(
     }
     let options: Value = if call.body.is_empty() { Value::Null } else { body(call)? };
     if options["propagationPolicy"] == "Orphan" || !options["preconditions"].is_null() {
-        return Err(Error::bad(
-            "pods end with their workload, and preconditions are not supported",
-        ));
+        return Err(Error::bad("orphaning pods and preconditions are not supported"));
     }
     let inside = snapshot.records.iter().filter(|it| is_namespace && it.namespace() == target.name);
     let objects: Vec<Value> = inside.chain(record).map(|it| it.object.json.clone()).collect();

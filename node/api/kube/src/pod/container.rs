@@ -18,7 +18,7 @@ impl<'a> Pod<'a> {
     pub(super) fn container(&mut self, at: &Cursor<'a>, is_first: bool) -> CompanionSpec {
         let name = at.get("name");
         if name.non_empty().is_some_and(|it| !is_dns(it, 63) || it.contains('.')) {
-            name.refuse("has at most 63 lower-case letters, digits and '-'");
+            name.refuse("must have at most 63 lower-case letters, digits and '-'");
         }
         let image = at.get("image");
         if image.str().contains(['$', '<', '{', ' ']) {
@@ -82,7 +82,7 @@ impl<'a> Pod<'a> {
         match (user, group.count()) {
             (Some(user), Some(group)) => Some(format!("{user}:{group}")),
             (None, Some(number)) => {
-                group.warn("is only a further group of all containers: set runAsUser, too");
+                group.warn("is only a supplementary group of all containers: set runAsUser, too");
                 self.program.groups.push(number.to_string());
                 None
             }

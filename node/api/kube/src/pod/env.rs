@@ -33,7 +33,7 @@ impl Env {
                 Err(_binary) => at.refuse(format!("the value of {name} is not a text")),
             },
             Content::Secret(_) if name.contains(['/', '=']) => {
-                at.refuse("the name of a variable has no '/' or '='")
+                at.refuse("the name of a variable must not contain '/' or '='")
             }
             Content::Secret(secret) => {
                 self.plain.remove(name);
@@ -114,7 +114,7 @@ impl<'a> Pod<'a> {
             return env.set(name, env.expand(&variable.get("value")));
         }
         if variable.get("value").non_empty().is_some() || from.fields().len() > 1 {
-            variable.refuse("has either a value or one source");
+            variable.refuse("must have either a value or exactly one source");
         }
         if let Some(value) = self.downward(container, &from, false) {
             env.set(name, value);

@@ -31,7 +31,7 @@ impl Pod<'_> {
         for selector in self.volume_affinities.iter().chain([&affinity.get(REQUIRED)]) {
             let terms = selector.get("nodeSelectorTerms").items();
             terms.get(1).inspect(|it| {
-                it.refuse("not supported: a node has to meet all rules, not one of them")
+                it.refuse("not supported: use a single term; alternatives are not possible")
             });
             required.extend(
                 terms.iter().flat_map(|at| term(at).into_iter().map(|it| (it, at.clone()))),
@@ -42,7 +42,7 @@ impl Pod<'_> {
                 [rule] => {
                     preferred.push((format!("affinity={rule}:{}", at.get("weight").str()), at))
                 }
-                _ => at.warn("has no effect: a preference has one rule"),
+                _ => at.warn("has no effect: a preference must have exactly one rule"),
             }
         }
         let mut placement = Placement::default();

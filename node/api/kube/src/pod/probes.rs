@@ -77,7 +77,7 @@ fn check(container: &Cursor<'_>, probe: &Cursor<'_>) -> Option<Check> {
     }
     let (host, name) = (at.get("host"), at.get("port").given()?);
     if !matches!(host.str(), "" | "localhost" | "127.0.0.1") {
-        host.refuse("not supported: a probe asks its own pod");
+        host.refuse("not supported: a probe can only connect to its own pod");
     }
     let Some(port) = name.port().or_else(|| named_port(container, name.str())) else {
         name.refuse(format!("the container has no port called {}", name.str()));
@@ -92,7 +92,7 @@ fn check(container: &Cursor<'_>, probe: &Cursor<'_>) -> Option<Check> {
         });
     }
     if *kind != "tcpSocket" {
-        at.warn("only connects to the port: probes know no TLS, headers or gRPC");
+        at.warn("only connects to the port: probes do not support TLS, headers or gRPC");
     }
     Some(Check::Tcp { port })
 }

@@ -64,7 +64,7 @@ impl<'a> Pod<'a> {
         let mut kinds = volume.fields();
         kinds.retain(|(name, at)| *name != "name" && at.node.is_some());
         if kinds.len() > 1 {
-            volume.refuse("has only one source");
+            volume.refuse("must have only one source");
         }
         match kinds.first() {
             Some(("hostPath", at)) => Some(bind(at, &how)),
@@ -170,7 +170,7 @@ fn volume(name: &str, how: MountOptions<'_>) -> VolumeSource {
 fn bind(source: &Cursor<'_>, how: &MountOptions<'_>) -> MountSource {
     let (kind, propagation) = (source.get("type"), how.at.get("mountPropagation"));
     if propagation.str() == "Bidirectional" {
-        propagation.refuse("not supported: mounts of a pod stay in it");
+        propagation.refuse("not supported: mounts of a pod do not propagate to the node");
     }
     if kind.str() == "FileOrCreate" {
         kind.warn("the file is not created: the pod does not start on a node without it");

@@ -54,7 +54,7 @@ fn what_would_change_the_meaning_is_refused_by_name() {
             "custom resources",
         ),
         (object("Servce", "a", "spec: {}"), "did you mean Service?"),
-        (object("ConfigMap", "A_b", "data: {}"), "metadata.name: has at most 253 lower-case"),
+        (object("ConfigMap", "A_b", "data: {}"), "metadata.name: must have at most 253 lower-case"),
         ("services: {web: {}}".to_owned(), "it has no apiVersion"),
         ("apiVersion: v1\nkind: Pod\nspec: {{ .Values.spec }}".to_owned(), "`helm template`"),
         (object("Secret", "a", &format!("data: {{a: {}}}", crate::HIDDEN)), "is a placeholder"),

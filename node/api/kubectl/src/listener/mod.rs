@@ -108,7 +108,7 @@ impl ListenerHandle {
             Err(_ended) => refuse(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "unavailable",
-                "the node starts or stops: try again",
+                "the node is starting or stopping: try again",
             ),
         }
     }

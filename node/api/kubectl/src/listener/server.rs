@@ -59,11 +59,13 @@ async fn connection(
     stream.set_nodelay(true).ok();
     let stream = match timeout(HANDSHAKE, tls.accept(stream)).await {
         Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return tracing::debug!(%error, "a client of kubectl's port is refused"),
+        Ok(Err(error)) => {
+            return tracing::debug!(%error, "the TLS handshake with a kubectl client failed");
+        }
         Err(_elapsed) => return,
     };
     if let Err(error) = requests(stream, native.clone(), write_lock.clone()).await {
-        tracing::debug!(%error, "a connection of kubectl broke");
+        tracing::debug!(%error, "a connection to a kubectl client failed");
     }
 }
 
