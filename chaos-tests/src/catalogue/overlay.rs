@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use swarm_network::control::{Ask as Request, Client};
+use swarm_network::control::{Client, Request};
 use swarm_runtime::process::DATA_PLANE;
 use tokio::time::sleep;
 

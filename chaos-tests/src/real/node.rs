@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use rustix::process::Signal;
 use swarm_net::task::TaskGroup;
-use swarm_network::control::{Ask, Client as Networks};
+use swarm_network::control::{Client as Networks, Request};
 use swarm_node::api::types::Info;
 use swarm_runtime::process::DATA_PLANE;
 
@@ -229,7 +229,7 @@ impl Drop for NodeProcess {
         // The daemon ends first, because it would restart its data plane. If this fails, the error recurs below.
         self.kill().ok();
         // Most nodes have no networks of containers.
-        Networks::new(&self.dir.join(DATA_PLANE)).ask(&Ask::Remove, STOPS_WITHIN).ok();
+        Networks::new(&self.dir.join(DATA_PLANE)).ask(&Request::Remove, STOPS_WITHIN).ok();
         if let Err(error) = self.lose_machine() {
             tracing::error!(dir = %self.dir.display(), %error, "processes may be left");
         }

@@ -9,7 +9,7 @@ use swarm_model::id::{NodeId, ObjectId, TaskId};
 
 use crate::topology::{LocalTask, Network, PublishedPort, Service, Topology};
 
-/// What differs in the next topology. Entries of lists are named by their positions, and `None` removes an entry.
+/// The difference to the next topology. List entries are identified by position, and `None` removes a map entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Change {
     services: BTreeMap<ObjectId, Vec<(usize, Service)>>,
@@ -46,7 +46,7 @@ fn picked<T: Clone>(list: &[T], entries: &[(usize, T)]) -> Vec<T> {
     entries.iter().filter_map(|(at, _)| list.get(*at).cloned()).collect()
 }
 
-/// A network with other services.
+/// A copy of `network` with these services.
 fn with(network: &Network, services: Vec<Service>) -> Network {
     let Network { ref name, subnet, is_internal, is_isolated, services: _ } = *network;
     Network { name: name.clone(), subnet, is_internal, is_isolated, services }
@@ -80,8 +80,8 @@ impl Change {
         self.services.get(&network).into_iter().flatten().map(|(at, _)| *at)
     }
 
-    /// Changes a topology. Returns its changed part before and afterwards: topologies with all networks, but only
-    /// with the services, ports and tasks of this change.
+    /// Applies the change. Returns the affected part of the topology before and after it. Each part has all
+    /// networks, but only the services, ports and tasks of this change.
     pub(crate) fn apply(&self, topology: &mut Topology) -> [Topology; 2] {
         let mut before = self.part(topology);
         for (id, network) in &mut topology.networks {

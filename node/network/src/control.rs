@@ -26,7 +26,7 @@ const MESSAGE_MAX: u32 = 64 << 20;
 
 /// A request.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Ask {
+pub enum Request {
     /// Reports the state.
     Status,
     /// Measures the paths to all nodes, and reports the state.
@@ -42,9 +42,9 @@ pub enum Ask {
         /// Its addresses by network.
         addresses: BTreeMap<ObjectId, Ipv4Addr>,
     },
-    /// Draws a ticket for a node.
+    /// Issues a ticket to a node.
     Offer(NodeId),
-    /// Accepts the ticket of a node that asked first, and draws one for it.
+    /// Accepts the ticket in a node's offer, and issues one in return.
     Answer(NodeId, Hello),
     /// Accepts the ticket in the answer to an offer.
     Accept(NodeId, Hello),
@@ -56,21 +56,21 @@ pub enum Ask {
     Remove,
 }
 
-/// What two data planes tell each other before they exchange frames. It contains a secret.
+/// The handshake message between two data planes. It contains a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// The start of the sender.
+    /// The random number of the sender's process.
     pub start: Start,
     /// Allows frames to the sender.
     pub ticket: Ticket,
 }
 
-/// An answer.
+/// The response to a request.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Told {
-    /// The answer to [`Ask::Status`] and [`Ask::Measure`].
+pub enum Response {
+    /// The answer to [`Request::Status`] and [`Request::Measure`].
     Status(Status),
-    /// The answer to [`Ask::Offer`] and [`Ask::Answer`].
+    /// The answer to [`Request::Offer`] and [`Request::Answer`].
     Hello(Hello),
     /// The request was performed, except for the listed problems.
     Done(Vec<String>),
@@ -90,15 +90,15 @@ pub struct Status {
     pub peers: BTreeMap<NodeId, PeerStatus>,
     /// Packets without a known destination.
     pub lost_packets: u64,
-    /// What does not work at the moment. It is repeated until it does.
+    /// The current failures. The data plane retries these steps until they succeed.
     pub problems: Vec<String>,
-    /// Ports that are not published on this node, because other programs have them.
+    /// Ports that are not published on this node, because other programs use them.
     pub taken_ports: Vec<TakenPort>,
     /// The networks of the cluster by name.
     pub networks: BTreeMap<String, Subnet>,
 }
 
-/// A published port that another program of the host has.
+/// A published port that another program of the host uses.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TakenPort {
     /// Its protocol.
@@ -121,9 +121,9 @@ pub struct PeerStatus {
     pub is_silent: bool,
     /// The round trip in microseconds; `None` before the first answer.
     pub round_trip_us: Option<u64>,
-    /// The lost ones of a thousand frames to it.
+    /// The share of frames to the node that are lost, in thousandths.
     pub lost_permille: Option<u64>,
-    /// The largest packets that the links on the way carry, in bytes; `None` while that is being measured.
+    /// The path MTU in bytes; `None` while it is being measured.
     pub mtu: Option<usize>,
     /// Seconds since the key for frames to it was agreed on; `None` without a key.
     pub key_age_s: Option<u64>,
@@ -133,7 +133,7 @@ pub struct PeerStatus {
     pub sent_bytes: u64,
     /// Bytes of frames from it.
     pub received_bytes: u64,
-    /// Frames from it that were forged, repeated or not allowed.
+    /// Frames from the node that were forged, replayed or not allowed.
     pub refused_frames: u64,
 }
 
@@ -178,27 +178,31 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn ask(&self, ask: &Ask, patience: Duration) -> Result<Told, Error> {
-        self.exchange(ask, patience).map(|(told, _)| told)
+    pub fn ask(&self, request: &Request, timeout: Duration) -> Result<Response, Error> {
+        self.exchange(request, timeout).map(|(response, _)| response)
     }
 
-    /// Opens a connection on which a byte arrives now, and each time [`Status::taken_ports`] changes. It is closed
-    /// when the data plane ends.
+    /// Opens a connection for notifications. One byte arrives at once, and another one whenever
+    /// [`Status::taken_ports`] changes. The connection closes when the data plane exits.
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn watch(&self, patience: Duration) -> Result<UnixStream, Error> {
-        self.exchange(&Ask::Watch, patience).map(|(_, stream)| stream)
+    pub fn watch(&self, timeout: Duration) -> Result<UnixStream, Error> {
+        self.exchange(&Request::Watch, timeout).map(|(_, stream)| stream)
     }
 
-    fn exchange(&self, ask: &Ask, patience: Duration) -> Result<(Told, UnixStream), Error> {
+    fn exchange(
+        &self,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<(Response, UnixStream), Error> {
         let mut stream = UnixStream::connect(&self.socket)?;
-        stream.set_read_timeout(Some(patience))?;
-        stream.set_write_timeout(Some(patience))?;
-        write(&mut stream, ask)?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
+        write(&mut stream, request)?;
         match read(&mut stream)? {
-            Told::Failed(why) => Err(Error::Refused(why)),
-            told => Ok((told, stream)),
+            Response::Failed(why) => Err(Error::Refused(why)),
+            response => Ok((response, stream)),
         }
     }
 
@@ -211,8 +215,8 @@ impl Client {
         task: TaskId,
         addresses: BTreeMap<ObjectId, Ipv4Addr>,
     ) -> Result<(), Error> {
-        const PATIENCE: Duration = Duration::from_secs(6);
-        self.ask(&Ask::Attach { task, addresses }, PATIENCE).map(drop)
+        const TIMEOUT: Duration = Duration::from_secs(6);
+        self.ask(&Request::Attach { task, addresses }, TIMEOUT).map(drop)
     }
 }
 

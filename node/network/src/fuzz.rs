@@ -2,8 +2,8 @@
 
 use swarm_model::fuzz::Target;
 
-use crate::{frames, names};
+use crate::{dns, frames};
 
 /// The decoders of this crate.
 pub const TARGETS: &[Target] =
-    &[names::fuzz::QUESTION, names::fuzz::ANSWER, frames::fuzz::FRAME, frames::fuzz::CONTENTS];
+    &[dns::fuzz::QUESTION, dns::fuzz::ANSWER, frames::fuzz::FRAME, frames::fuzz::CONTENTS];

@@ -6,10 +6,10 @@
 
 mod change;
 pub mod control;
+mod dns;
 mod frames;
 pub mod fuzz;
 mod kernel;
-mod names;
 mod plane;
 pub mod requirements;
 mod shared;
@@ -18,11 +18,11 @@ mod time;
 pub mod topology;
 
 pub use change::Change;
+pub use dns::DNS_SERVER;
 pub use frames::{Cipher, Start, Ticket};
-pub use names::DNS_SERVER;
 pub use plane::{ARGUMENT, interface, run_if_asked};
 pub use start::start;
 pub use topology::hostname;
 
-/// The file in the data plane's directory that says why it could not start, or why it ended.
+/// The file in the data plane's directory with the reason for a failed start or a crash.
 pub const FAILURE: &str = "failure";

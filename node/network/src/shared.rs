@@ -1,4 +1,4 @@
-//! The state that the threads of a data plane share. It is replaced as a whole when the topology changes.
+//! The state that the threads of a data plane share: DNS names and resolvers of the newest topology.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -10,7 +10,7 @@ use swarm_model::id::TaskId;
 use swarm_model::subnet::Subnet;
 
 use crate::Change;
-use crate::names::Zone;
+use crate::dns::Zone;
 use crate::topology::Topology;
 
 /// The newest topology, and what follows from it.
@@ -25,7 +25,7 @@ struct Current {
 #[derive(Debug, Default)]
 pub(crate) struct Shared {
     current: RwLock<Current>,
-    /// The tasks in the newest topology, for those that wait until theirs is there.
+    /// The local tasks in the newest topology. Starting containers wait for their entry.
     known: Mutex<Vec<TaskId>>,
     changed: Condvar,
     turns: AtomicUsize,
@@ -52,7 +52,7 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    /// The same for a change, with the parts of the topology before and after it.
+    /// Applies a change. `before` and `after` are the affected parts of the topology.
     pub(crate) fn change(&self, change: &Change, [before, after]: [&Topology; 2]) {
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
         Arc::make_mut(&mut current.zone).change(change, [before, after]);
@@ -70,15 +70,15 @@ impl Shared {
         self.current.read().unwrap_or_else(PoisonError::into_inner).zone.clone()
     }
 
-    /// All names, as soon as `asker` is known, or when the time is over.
-    pub(crate) fn zone_for(&self, asker: Ipv4Addr, patience: Duration) -> Arc<Zone> {
+    /// All names. Waits until `asker` is known, at most for `timeout`.
+    pub(crate) fn zone_for(&self, asker: Ipv4Addr, timeout: Duration) -> Arc<Zone> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let is_missing = |_: &mut Vec<TaskId>| !self.zone().knows(asker);
-        drop(self.changed.wait_timeout_while(known, patience, is_missing));
+        drop(self.changed.wait_timeout_while(known, timeout, is_missing));
         self.zone()
     }
 
-    /// The DNS servers that a container wants for other names; empty for those of the host.
+    /// The upstream DNS servers of a container; empty if it uses those of the host.
     pub(crate) fn resolvers(&self, asker: Ipv4Addr) -> Vec<IpAddr> {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         current.resolvers.get(&asker).cloned().unwrap_or_default()
@@ -95,10 +95,10 @@ impl Shared {
     }
 
     /// Waits until the topology contains a task. Returns whether it does.
-    pub(crate) fn wait_for(&self, task: TaskId, patience: Duration) -> bool {
+    pub(crate) fn wait_for(&self, task: TaskId, timeout: Duration) -> bool {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let is_missing = |known: &mut Vec<TaskId>| !known.contains(&task);
-        let waited = self.changed.wait_timeout_while(known, patience, is_missing);
+        let waited = self.changed.wait_timeout_while(known, timeout, is_missing);
         !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
     }
 }

@@ -22,7 +22,7 @@ pub struct Topology {
     pub remote: BTreeMap<Ipv4Addr, NodeId>,
     /// Where the other nodes can be reached.
     pub peers: BTreeMap<NodeId, SocketAddr>,
-    /// The published ports of this node. Each protocol has a port once.
+    /// The published ports of this node. Each pair of protocol and port occurs once.
     pub ports: Vec<PublishedPort>,
     /// Ports of virtual addresses that lead to other ports. `published` is the port of the address.
     pub forwards: Vec<(Ipv4Addr, PublishedPort)>,
@@ -34,9 +34,9 @@ pub struct Topology {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Closed {
-    /// Those of this node, at each address of its machine.
+    /// The ports of this node, at all addresses of its machine.
     pub own: BTreeSet<u16>,
-    /// Those of all nodes, at the addresses that the cluster knows.
+    /// The ports of all nodes, at the addresses that the cluster knows.
     pub known: BTreeSet<SocketAddrV4>,
 }
 
@@ -47,8 +47,7 @@ impl Topology {
         local.chain(self.remote.keys()).copied()
     }
 
-    /// The same topology, in which the tasks on some nodes are not ready. Ports only lead to them if there are no
-    /// others.
+    /// A copy in which the tasks on `nodes` are not ready. A port only leads to such tasks if it has no others.
     pub(crate) fn avoiding(&self, nodes: &BTreeSet<NodeId>) -> Cow<'_, Self> {
         if nodes.is_empty() {
             return Cow::Borrowed(self);
@@ -99,7 +98,7 @@ pub struct Service {
     /// Its other names in this network.
     #[serde(default)]
     pub aliases: Vec<String>,
-    /// How its virtual address chooses one of them.
+    /// How its virtual address chooses a task.
     #[serde(default)]
     pub balance: Balance,
     /// Its running tasks.
@@ -160,7 +159,7 @@ pub struct PublishedPort {
     pub targets: Vec<SocketAddrV4>,
 }
 
-/// The host name of a task that its service does not name.
+/// The default host name of a task.
 pub fn hostname(service: &str, slot: &str) -> String {
     /// The longest label of a name.
     const LONGEST: usize = 63;

@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use swarm_model::subnet::Subnet;
 use swarm_net::ca::Identity;
-use swarm_network::control::{Ask, Status, Told};
+use swarm_network::control::{Request, Response, Status};
 use swarm_network::requirements::{HostFirewall, Missing, closed_firewalls, missing};
 
 use super::Finding;
@@ -38,8 +38,8 @@ pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
 }
 
 fn status(data_dir: &Path) -> Option<Status> {
-    match client(data_dir).ask(&Ask::Status, PATIENCE) {
-        Ok(Told::Status(status)) => Some(status),
+    match client(data_dir).ask(&Request::Status, PATIENCE) {
+        Ok(Response::Status(status)) => Some(status),
         Ok(_) | Err(_) => None,
     }
 }

@@ -14,7 +14,7 @@ use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::Peer;
-use swarm_network::control::{Ask, Hello, Told};
+use swarm_network::control::{Hello, Request, Response};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -83,16 +83,16 @@ async fn renew(core: &Core, heard: &BTreeSet<NodeId>) -> Option<Duration> {
 }
 
 async fn agree(core: &Core, node: NodeId) -> Result<(), String> {
-    let offer = hello(ask(core, Ask::Offer(node)).await)?;
+    let offer = hello(ask(core, Request::Offer(node)).await)?;
     let call = core.transport.call(node, Method::NetworkKeys, frame::encode(&offer), DEADLINE);
     let answer = call.await.map_err(|error| error.to_string())?;
     let answer: Hello = frame::decode(&answer).map_err(|error| error.to_string())?;
-    ask(core, Ask::Accept(node, answer)).await.map(drop).map_err(|error| error.to_string())
+    ask(core, Request::Accept(node, answer)).await.map(drop).map_err(|error| error.to_string())
 }
 
-fn hello(told: Result<Told, swarm_network::control::Error>) -> Result<Hello, String> {
+fn hello(told: Result<Response, swarm_network::control::Error>) -> Result<Hello, String> {
     match told {
-        Ok(Told::Hello(hello)) => Ok(hello),
+        Ok(Response::Hello(hello)) => Ok(hello),
         Ok(_) => Err("the data plane gave another answer".to_owned()),
         Err(error) => Err(error.to_string()),
     }
@@ -105,7 +105,7 @@ fn hello(told: Result<Told, swarm_network::control::Error>) -> Result<Hello, Str
 pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<Bytes, Refusal> {
     let theirs = frame::decode(&body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
-    let answer = hello(ask(&core, Ask::Answer(from.node_id, theirs)).await);
+    let answer = hello(ask(&core, Request::Answer(from.node_id, theirs)).await);
     let answer = answer.map_err(|why| Refusal::new(RefusalCode::Unavailable, why))?;
     Ok(frame::encode(&answer))
 }

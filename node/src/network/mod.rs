@@ -21,7 +21,7 @@ use std::time::Duration;
 use futures::future::join;
 use swarm_model::id::NodeId;
 use swarm_model::view::View;
-use swarm_network::control::{Ask, Client, Error, PeerStatus, Status, Told};
+use swarm_network::control::{Client, Error, PeerStatus, Request, Response, Status};
 use swarm_network::topology::Topology;
 use swarm_network::{Change, FAILURE};
 use swarm_runtime::process::DATA_PLANE as DIR;
@@ -52,15 +52,15 @@ pub(crate) fn client(data_dir: &Path) -> Client {
 }
 
 /// Performs a request on a thread for blocking work.
-async fn ask(core: &Core, ask: Ask) -> Result<Told, Error> {
+async fn ask(core: &Core, ask: Request) -> Result<Response, Error> {
     let client = client(&core.data_dir);
     core.work.run(move || client.ask(&ask, PATIENCE)).await
 }
 
 /// The state of the data plane; `None` if it does not run.
 pub(crate) async fn status(core: &Core) -> Option<Status> {
-    match ask(core, Ask::Status).await {
-        Ok(Told::Status(status)) => Some(status),
+    match ask(core, Request::Status).await {
+        Ok(Response::Status(status)) => Some(status),
         Ok(_) | Err(_) => None,
     }
 }
@@ -70,8 +70,8 @@ pub(crate) async fn status(core: &Core) -> Option<Status> {
 /// # Errors
 /// The reason, if the data plane does not answer.
 pub(crate) async fn paths(core: &Core) -> Result<BTreeMap<NodeId, PeerStatus>, String> {
-    match ask(core, Ask::Measure).await {
-        Ok(Told::Status(status)) => Ok(status.peers),
+    match ask(core, Request::Measure).await {
+        Ok(Response::Status(status)) => Ok(status.peers),
         Ok(_) => Err("the data plane gave another answer".to_owned()),
         Err(error) => {
             let why = std::fs::read_to_string(core.data_dir.join(DIR).join(FAILURE));
@@ -156,11 +156,11 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
 /// answers.
 async fn set(core: &Core, last: Option<&Topology>, topology: &Topology) -> bool {
     let request = match last.and_then(|last| Change::between(last, topology)) {
-        Some(change) => Ask::Change(Box::new(change)),
-        None => Ask::Set(Box::new(topology.clone())),
+        Some(change) => Request::Change(Box::new(change)),
+        None => Request::Set(Box::new(topology.clone())),
     };
     match ask(core, request).await {
-        Ok(Told::Done(problems)) => {
+        Ok(Response::Done(problems)) => {
             for problem in problems {
                 tracing::error!(problem, "a network of containers is incomplete");
             }
@@ -175,7 +175,7 @@ async fn set(core: &Core, last: Option<&Topology>, topology: &Topology) -> bool 
 }
 
 async fn remove(core: &Core) {
-    if let Err(error) = ask(core, Ask::Remove).await {
+    if let Err(error) = ask(core, Request::Remove).await {
         tracing::warn!(%error, "the last network of containers is not removed");
     }
 }
@@ -186,7 +186,7 @@ async fn start(core: &Core, listen: SocketAddr) -> Result<UnixStream, String> {
     match status(core).await {
         Some(status) if status.version == env!("CARGO_PKG_VERSION") => return connect(core).await,
         // Its successor takes over the devices, so connections continue.
-        Some(_older) => drop(ask(core, Ask::End).await),
+        Some(_older) => drop(ask(core, Request::End).await),
         None => {}
     }
     let (dir, node) = (core.data_dir.join(DIR), core.id);
@@ -223,5 +223,5 @@ fn launch(dir: &Path, node: NodeId, listen: SocketAddr) -> std::io::Result<()> {
 /// Removes the networks of a node that has left its cluster. Blocking.
 pub(crate) fn clean_up(data_dir: &Path) {
     // Usually there are none.
-    client(data_dir).ask(&Ask::Remove, PATIENCE).ok();
+    client(data_dir).ask(&Request::Remove, PATIENCE).ok();
 }

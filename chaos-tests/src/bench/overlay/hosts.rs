@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context as _, Result, bail, ensure};
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::subnet::Subnet;
-use swarm_network::control::{Ask, Client, Hello, Told};
+use swarm_network::control::{Client, Hello, Request, Response};
 use swarm_network::topology::{Endpoint, LocalTask, Network, Service, Topology};
 
 use crate::real::site::ip;
@@ -55,7 +55,7 @@ impl Host {
         host.children
             .push(plane.arg(&dir).arg(node.to_string()).arg(format!("0.0.0.0:{PORT}")).spawn()?);
         let began = Stopwatch::start();
-        while let Err(error) = host.ask(&Ask::Status) {
+        while let Err(error) = host.ask(&Request::Status) {
             let failure = std::fs::read_to_string(dir.join(swarm_network::FAILURE));
             ensure!(failure.is_err() && began.elapsed() < PATIENCE, "{error}: {failure:?}");
             std::thread::yield_now();
@@ -82,9 +82,9 @@ impl Host {
     }
 
     /// Sends a request to its data plane. Any reported problem is an error.
-    pub(super) fn ask(&self, ask: &Ask) -> Result<Told> {
+    pub(super) fn ask(&self, ask: &Request) -> Result<Response> {
         match self.client.ask(ask, PATIENCE)? {
-            Told::Done(problems) if !problems.is_empty() => bail!("{}", problems.join("; ")),
+            Response::Done(problems) if !problems.is_empty() => bail!("{}", problems.join("; ")),
             told => Ok(told),
         }
     }
@@ -138,7 +138,7 @@ impl Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        self.client.ask(&Ask::Remove, PATIENCE).ok();
+        self.client.ask(&Request::Remove, PATIENCE).ok();
         for child in &mut self.children {
             child.kill().and_then(|()| child.wait()).ok();
         }
@@ -159,18 +159,18 @@ pub(super) fn connected(home: &Path) -> Result<[Host; 2]> {
             ip(&format!("-n {name} address add {}/24 dev {interface}", host.address(way)))?;
             ip(&format!("-n {name} link set {interface} up"))?;
         }
-        host.ask(&Ask::Set(Box::new(host.topology(other, 1, 1))))?;
+        host.ask(&Request::Set(Box::new(host.topology(other, 1, 1))))?;
     }
-    let answer = b.ask(&Ask::Answer(a.node, hello(a.ask(&Ask::Offer(b.node))?)?))?;
-    a.ask(&Ask::Accept(b.node, hello(answer)?))?;
+    let answer = b.ask(&Request::Answer(a.node, hello(a.ask(&Request::Offer(b.node))?)?))?;
+    a.ask(&Request::Accept(b.node, hello(answer)?))?;
     a.start_task(home)?;
     b.start_task(home)?;
     Ok([a, b])
 }
 
-fn hello(told: Told) -> Result<Hello> {
+fn hello(told: Response) -> Result<Hello> {
     match told {
-        Told::Hello(hello) => Ok(hello),
+        Response::Hello(hello) => Ok(hello),
         other => bail!("the data plane answers {other:?}"),
     }
 }

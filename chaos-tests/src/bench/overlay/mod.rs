@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use swarm_network::control::Ask;
+use swarm_network::control::Request;
 use swarm_network::{Change, DNS_SERVER};
 
 use self::flows::{echo, flow, ping};
@@ -78,7 +78,7 @@ pub(super) fn run(runs: usize, report: &mut Report) -> Result<()> {
         ..Row::default()
     });
     // Data planes on one machine slow down each other's changes: see `Watch::listen` in `node/network`.
-    b.ask(&Ask::Remove)?;
+    b.ask(&Request::Remove)?;
     balancing([a, b], runs, report)?;
     names(a, report)
 }
@@ -90,14 +90,14 @@ fn micros(time: Duration) -> String {
 /// Loads many services, and then replaces their tasks one by one. Measures how long the daemon waits.
 fn balancing([a, b]: [&Host; 2], runs: usize, report: &mut Report) -> Result<()> {
     let (mut loads, mut changes) = (Samples::new(), Samples::new());
-    let timed = |ask: Ask| {
+    let timed = |ask: Request| {
         let began = Stopwatch::start();
         a.ask(&ask).map(|_done| began.elapsed())
     };
     let mut now = a.topology(b, SERVICES, TASKS);
     for _ in 0..runs {
-        a.ask(&Ask::Set(Box::new(a.topology(b, 1, 1))))?;
-        loads.push(timed(Ask::Set(Box::new(now.clone())))?);
+        a.ask(&Request::Set(Box::new(a.topology(b, 1, 1))))?;
+        loads.push(timed(Request::Set(Box::new(now.clone())))?);
     }
     for number in 1..=40 {
         let (mut next, new) = (now.clone(), Ipv4Addr::new(10, 77, 1, number));
@@ -109,7 +109,7 @@ fn balancing([a, b]: [&Host; 2], runs: usize, report: &mut Report) -> Result<()>
         let change = Change::between(&now, &next).context("it is no change of tasks")?;
         // The daemon gathers changes for this time.
         std::thread::park_timeout(Duration::from_millis(20));
-        changes.push(timed(Ask::Change(Box::new(change)))?);
+        changes.push(timed(Request::Change(Box::new(change)))?);
         now = next;
     }
     report.add(Row::alone(

@@ -2,7 +2,9 @@
 
 use swarm_model::fuzz::Target;
 
-use super::{Cipher, FACTS, Joined, Message, Opener, Sealer, Start, Ticket, addresses, cut};
+use super::{
+    Cipher, Joined, Message, OFFLOAD_LENGTH, Opener, Sealer, Start, Ticket, addresses, cut,
+};
 use crate::kernel::TUN_HEADER;
 
 const TICKET: Ticket = Ticket { number: 7, cipher: Cipher::Aes, secret: [7; 32] };
@@ -49,7 +51,7 @@ fn join(mut all: &[u8]) -> bool {
     {
         if Message::decode(content).is_some() {
             messages += 1;
-        } else if content.get(FACTS..).and_then(addresses).is_some() {
+        } else if content.get(OFFLOAD_LENGTH..).and_then(addresses).is_some() {
             joined.add((TICKET.number, counter), content, &mut give);
         }
         (all, counter) = (rest, counter + 1);

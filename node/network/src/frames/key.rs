@@ -3,7 +3,7 @@
 use ring::aead::{Algorithm, LessSafeKey, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Prk, Salt};
 
-/// Separates these keys from all others.
+/// The HKDF context, for domain separation.
 const CONTEXT: &[u8] = b"swarm frames of containers, version 1";
 /// The number of counters with the same key. TLS 1.3 allows 2^24.5 larger records with AES-GCM (RFC 8446, 5.5).
 pub(super) const EPOCH: u64 = 1 << 24;

@@ -1,32 +1,32 @@
 //! Messages between data planes about the path between them. They travel as frames. Pure.
 
-use super::packet::FACTS;
+use super::packet::OFFLOAD_LENGTH;
 
-/// In the first byte of the facts: a question or an answer follows instead of a packet.
-const QUESTION: u8 = 0x40;
+/// Values of the first byte that mark a probe or an answer instead of a packet.
+const PROBE: u8 = 0x40;
 const ANSWER: u8 = 0x41;
 /// Length of a message.
-const LENGTH: usize = FACTS + 12;
+const LENGTH: usize = OFFLOAD_LENGTH + 12;
 
 /// A message between two data planes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Message {
-    /// Asks whether this frame arrives. Zeros may follow, to test the size of a datagram.
-    Question(u32),
-    /// Confirms the question with this id. Then comes the number of frames that have arrived with the same key.
+    /// A probe with its id. Padding may follow, to test the path MTU.
+    Probe(u32),
+    /// The id of the probe, and the number of frames that have arrived with the same key.
     Answer(u32, u64),
 }
 
 impl Message {
     pub(crate) fn encode(self) -> [u8; LENGTH] {
         let (kind, id, count) = match self {
-            Self::Question(id) => (QUESTION, id, 0),
+            Self::Probe(id) => (PROBE, id, 0),
             Self::Answer(id, count) => (ANSWER, id, count),
         };
         let mut bytes = [0; LENGTH];
         bytes[0] = kind;
-        bytes[FACTS..FACTS + 4].copy_from_slice(&id.to_be_bytes());
-        bytes[FACTS + 4..].copy_from_slice(&count.to_be_bytes());
+        bytes[OFFLOAD_LENGTH..OFFLOAD_LENGTH + 4].copy_from_slice(&id.to_be_bytes());
+        bytes[OFFLOAD_LENGTH + 4..].copy_from_slice(&count.to_be_bytes());
         bytes
     }
 
@@ -35,7 +35,7 @@ impl Message {
         let (bytes, _padding) = content.split_first_chunk::<LENGTH>()?;
         let id = u32::from_be_bytes([bytes[4], bytes[5], bytes[6], bytes[7]]);
         match bytes[0] {
-            QUESTION => Some(Self::Question(id)),
+            PROBE => Some(Self::Probe(id)),
             ANSWER => Some(Self::Answer(id, u64::from_be_bytes(*bytes.last_chunk()?))),
             _ => None,
         }
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn messages_are_told_from_packets() {
-        for message in [Message::Question(7), Message::Answer(u32::MAX, 1 << 40)] {
+        for message in [Message::Probe(7), Message::Answer(u32::MAX, 1 << 40)] {
             let padded = [&message.encode()[..], &[0; 99]].concat();
             assert_eq!(Message::decode(&padded), Some(message));
             assert_eq!(Message::decode(&padded[..LENGTH - 1]), None);

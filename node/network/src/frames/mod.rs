@@ -2,17 +2,17 @@
 //!
 //! See docs/design/network.md for the format and its rules.
 
+mod checksum;
 pub(crate) mod fuzz;
 mod key;
 mod message;
+mod oversized;
 mod packet;
 mod replay;
 mod seal;
-mod smaller;
-mod sum;
 
 pub(crate) use message::Message;
-pub(crate) use packet::{FACTS, Joined, addresses, cut};
-pub(crate) use seal::{AROUND, Opener, Sealer};
+pub(crate) use oversized::{Oversized, oversized};
+pub(crate) use packet::{Joined, OFFLOAD_LENGTH, addresses, cut};
 pub use seal::{Cipher, Start, Ticket};
-pub(crate) use smaller::{Smaller, smaller};
+pub(crate) use seal::{OVERHEAD, Opener, Sealer};

@@ -1,17 +1,18 @@
 //! Cuts large TCP segments into frames, and joins them again. Pure.
 //!
-//! The kernel gives TCP data of up to 64 KiB in one packet, without a checksum of the payload. Each frame has a
-//! whole packet, so a lost one costs one segment. Four bytes before the packet tell the receiver how to join the
-//! frames, and where the checksum belongs; nobody computes the checksum of a payload.
+//! The kernel passes TCP data of up to 64 KiB as one packet, without a checksum of the payload (segmentation
+//! offload). Each frame holds a whole packet, so a lost frame costs one segment. Four bytes before the packet tell
+//! the receiver how to join the frames, and where the checksum belongs. The checksum of the payload is never
+//! computed.
 
 use std::net::Ipv4Addr;
 
-use super::sum;
+use super::checksum;
 use crate::kernel::TUN_HEADER;
 
-/// Length of the [`Facts`] before each packet.
-pub(crate) const FACTS: usize = 4;
-/// The largest packet of containers.
+/// Length of the [`Offload`] before each packet.
+pub(crate) const OFFLOAD_LENGTH: usize = 4;
+/// The MTU of containers.
 const MTU: usize = 1420;
 /// The largest packet that is joined again.
 const JOINED_MAX: usize = 65_500;
@@ -21,7 +22,7 @@ pub(super) const TCP: u8 = 6;
 /// `VIRTIO_NET_HDR_F_NEEDS_CSUM` and `VIRTIO_NET_HDR_GSO_TCPV4`.
 pub(super) const NEEDS_SUM: u8 = 1;
 const TCP_SEGMENTS: u8 = 1;
-/// In [`Facts::flags`]: this frame continues the packet of the frame before it.
+/// In [`Offload::flags`]: this frame continues the packet of the frame before it.
 const CONTINUES: u8 = 0x80;
 /// TCP's flags, and those that only the last segment has: FIN and PSH.
 const TCP_FLAGS: usize = 13;
@@ -36,34 +37,34 @@ pub(crate) fn addresses(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
     (header[0] >> 4 == 4).then(|| (at(12), at(16)))
 }
 
-/// The four bytes before the packet in a frame.
+/// The four bytes before the packet in a frame: the state of checksum and segmentation offload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Facts {
+struct Offload {
     flags: u8,
     /// Length of the headers of a TCP segment; 0 for other packets.
     headers: u8,
-    /// Where the summed part begins, and the place of the checksum in it.
+    /// The start of the checksummed part, and the offset of the checksum in it.
     sum_start: u8,
     sum_offset: u8,
 }
 
-impl Facts {
-    fn to_bytes(self) -> [u8; FACTS] {
+impl Offload {
+    fn to_bytes(self) -> [u8; OFFLOAD_LENGTH] {
         [self.flags, self.headers, self.sum_start, self.sum_offset]
     }
 
     /// Splits and checks the content of a frame: its sender may be compromised.
     fn split(content: &[u8]) -> Option<(Self, &[u8])> {
         let (&[flags, headers, sum_start, sum_offset], packet) = content.split_first_chunk()?;
-        let facts = Self { flags, headers, sum_start, sum_offset };
+        let offload = Self { flags, headers, sum_start, sum_offset };
         let (start, offset) = (usize::from(sum_start), usize::from(sum_offset));
         let address_part = usize::from(packet.first()? & 15) * 4;
         let is_ip =
             addresses(packet).is_some() && (SHORTEST..=packet.len()).contains(&address_part);
         let has_sum =
             flags & NEEDS_SUM == 0 || start >= address_part && start + offset + 2 <= packet.len();
-        let is_valid = is_ip && has_sum && (headers == 0 || facts.fit_segment(packet));
-        is_valid.then_some((facts, packet))
+        let is_valid = is_ip && has_sum && (headers == 0 || offload.fit_segment(packet));
+        is_valid.then_some((offload, packet))
     }
 
     /// Whether this packet is a TCP segment with data, and these are its headers and the place of its checksum.
@@ -86,9 +87,9 @@ pub(super) fn word(header: &[u8; TUN_HEADER], at: usize) -> usize {
     usize::from(u16::from_le_bytes([header[at], header[at + 1]]))
 }
 
-/// Gives the contents of the frames for a packet of the TUN device to `send`, each in two parts. All have the same
-/// length except for the last one. TCP data is cut into packets of at most `most` bytes. Containers can send
-/// packets with any headers: invalid large ones are ignored.
+/// Splits a packet of the TUN device into frames, and passes the content of each to `send` in two parts. All
+/// frames but the last have the same length. TCP data is cut into packets of at most `most` bytes. Large packets
+/// with invalid headers are dropped: a container can send any header.
 pub(crate) fn cut(
     header: [u8; TUN_HEADER],
     packet: &[u8],
@@ -99,22 +100,26 @@ pub(crate) fn cut(
     let is_tcp = packet.get(9) == Some(&TCP);
     if header[1] == 0 && (packet.len() <= most || !is_tcp) {
         let (sum_start, sum_offset) = (byte(word(&header, 6)), byte(word(&header, 8)));
-        let facts = Facts { flags: header[0] & NEEDS_SUM, headers: 0, sum_start, sum_offset };
-        return send([&facts.to_bytes(), packet]);
+        let offload = Offload { flags: header[0] & NEEDS_SUM, headers: 0, sum_start, sum_offset };
+        return send([&offload.to_bytes(), packet]);
     }
     let Some(&first) = packet.first() else { return };
     let start = usize::from(first & 15) * 4;
     let Some(&length) = packet.get(start + 12) else { return };
     let headers = start + usize::from(length >> 4) * 4;
-    let facts =
-        Facts { flags: NEEDS_SUM, headers: byte(headers), sum_start: byte(start), sum_offset: 16 };
+    let offload = Offload {
+        flags: NEEDS_SUM,
+        headers: byte(headers),
+        sum_start: byte(start),
+        sum_offset: 16,
+    };
     let size = most.saturating_sub(headers);
-    if header[1] & !TCP_SEGMENTS != 0 || size == 0 || !facts.fit_segment(packet) {
+    if header[1] & !TCP_SEGMENTS != 0 || size == 0 || !offload.fit_segment(packet) {
         return;
     }
     let (head, payload) = packet.split_at(headers);
-    let mut head = [&facts.to_bytes()[..], head].concat();
-    let tcp = FACTS + start;
+    let mut head = [&offload.to_bytes()[..], head].concat();
+    let tcp = OFFLOAD_LENGTH + start;
     let sequence = |head: &[u8]| {
         u32::from_be_bytes([head[tcp + 4], head[tcp + 5], head[tcp + 6], head[tcp + 7]])
     };
@@ -125,7 +130,7 @@ pub(crate) fn cut(
         head[tcp + 4..tcp + 8].copy_from_slice(&first.wrapping_add(passed).to_be_bytes());
         let is_last = number + 1 == count;
         head[tcp + TCP_FLAGS] = if is_last { flags } else { flags & !LAST_ONLY };
-        head[0] = facts.flags | if number == 0 { 0 } else { CONTINUES };
+        head[0] = offload.flags | if number == 0 { 0 } else { CONTINUES };
         send([&head, part]);
     }
 }
@@ -134,7 +139,7 @@ pub(crate) fn cut(
 #[derive(Debug, Default)]
 pub(crate) struct Joined {
     packet: Vec<u8>,
-    facts: Facts,
+    offload: Offload,
     /// Length of the segments.
     size: usize,
     /// The frame that may continue it: its ticket and counter.
@@ -152,23 +157,23 @@ impl Joined {
         content: &[u8],
         give: &mut impl FnMut([u8; TUN_HEADER], &[u8]),
     ) {
-        let Some((facts, packet)) = Facts::split(content) else { return };
-        let headers = usize::from(facts.headers);
+        let Some((offload, packet)) = Offload::split(content) else { return };
+        let headers = usize::from(offload.headers);
         let payload = &packet[headers..];
         let fits = self.packet.len() + payload.len() < JOINED_MAX && payload.len() <= self.size;
-        let continues = facts.flags & CONTINUES != 0
+        let continues = offload.flags & CONTINUES != 0
             && self.next == (ticket, counter)
-            && facts.headers == self.facts.headers
-            && facts.sum_start == self.facts.sum_start;
+            && offload.headers == self.offload.headers
+            && offload.sum_start == self.offload.sum_start;
         if continues && fits && !self.is_complete && !self.packet.is_empty() {
             self.packet.extend_from_slice(payload);
-            let flags = usize::from(facts.sum_start) + TCP_FLAGS;
+            let flags = usize::from(offload.sum_start) + TCP_FLAGS;
             self.packet[flags] |= packet[flags];
             self.is_complete = payload.len() < self.size;
         } else {
             self.finish(give);
             self.packet.extend_from_slice(packet);
-            self.facts = facts;
+            self.offload = offload;
             (self.size, self.is_complete) = (payload.len(), headers == 0);
         }
         self.next = (ticket, counter.wrapping_add(1));
@@ -179,7 +184,7 @@ impl Joined {
         if self.packet.is_empty() {
             return;
         }
-        let Facts { flags, headers, sum_start, sum_offset } = self.facts;
+        let Offload { flags, headers, sum_start, sum_offset } = self.offload;
         let mut header = [0; TUN_HEADER];
         if flags & NEEDS_SUM != 0 {
             (header[0], header[6], header[8]) = (NEEDS_SUM, sum_start, sum_offset);
@@ -199,15 +204,15 @@ impl Joined {
     }
 }
 
-/// Sets the length and the checksum of the IP header, and the sum of the addresses in that of TCP, which the
-/// kernel completes.
+/// Sets the length and the checksum of the IP header. Writes the sum of the pseudo-header to the TCP checksum,
+/// which the kernel completes.
 fn complete(packet: &mut [u8], start: usize, offset: usize) {
     let length = u16::try_from(packet.len()).unwrap_or_default();
     packet[2..4].copy_from_slice(&length.to_be_bytes());
     packet[10..12].fill(0);
-    sum::write(&mut packet[..start], 10);
+    checksum::write(&mut packet[..start], 10);
     let segment = u32::try_from(packet.len() - start).unwrap_or_default();
-    let sum = sum::fold(sum::sum(&packet[12..20]) + u32::from(TCP) + segment);
+    let sum = checksum::fold(checksum::sum(&packet[12..20]) + u32::from(TCP) + segment);
     packet[start + offset..start + offset + 2].copy_from_slice(&sum.to_be_bytes());
 }
 
@@ -255,7 +260,7 @@ mod tests {
             let (header, packet) = tcp(&payload, size);
             let frames = frames(header, &packet, path);
             prop_assert_eq!(frames.len(), payload.len().div_ceil(path - 40));
-            prop_assert!(frames.iter().all(|frame| frame.len() <= FACTS + path));
+            prop_assert!(frames.iter().all(|frame| frame.len() <= OFFLOAD_LENGTH + path));
             let numbered: Vec<_> = (5..).zip(frames).collect();
             let arrived = joined(&numbered);
             prop_assert_eq!(arrived.len(), 1);
@@ -300,7 +305,7 @@ mod tests {
                 }
             }
             for frame in frames(header, &forged, 150) {
-                prop_assert!(Facts::split(&frame).is_some(), "the receiver accepts it");
+                prop_assert!(Offload::split(&frame).is_some(), "the receiver accepts it");
             }
         }
     }

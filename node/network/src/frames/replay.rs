@@ -1,4 +1,4 @@
-//! Refuses frames that arrive twice. Pure.
+//! Replay protection: a sliding window of frame counters. Pure.
 
 /// How far a frame may be behind the newest one. Several queues and paths change the order of frames.
 const WINDOW: u64 = 2048;
@@ -9,7 +9,7 @@ const BITS: u64 = 64;
 pub(super) struct Window {
     /// One above the highest counter.
     next: u64,
-    /// A bit for each of the last counters; its place is the counter modulo the length.
+    /// A bit for each recent counter, at the counter modulo [`WINDOW`].
     seen: Vec<u64>,
 }
 
@@ -36,7 +36,7 @@ impl Window {
             return false;
         }
         if counter >= self.next {
-            // All bits between were not received yet, but may belong to older counters.
+            // Clear the bits of the skipped counters: they may still be set for older ones.
             if counter - self.next >= WINDOW {
                 self.seen.fill(0);
             } else {

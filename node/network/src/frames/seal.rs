@@ -1,9 +1,9 @@
 //! Encryption of frames.
 //!
-//! A receiver draws a ticket for each sender: a secret, and the number by which the receiver recognizes the
-//! sender's frames. It sends the ticket over the mesh. Sender and receiver derive the key from the secret and the
-//! sender's start. The frames to a node have one counter for all its tickets. A counter is therefore never used
-//! twice with a key, even if a ticket is delivered again, before or after the sender has restarted.
+//! A receiver issues a ticket to each sender: a secret, and a number that identifies the sender's frames. The
+//! ticket travels over the mesh. Both sides derive the key from the secret and the sender's [`Start`]. All frames
+//! to a node share one counter, whatever their ticket. So a counter is never used twice with a key, even if a
+//! ticket is delivered again or the sender restarts.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,12 +17,12 @@ use super::replay::Window;
 
 /// The first byte of a frame. QUIC packets have the second highest bit set, so both can share a port.
 const KIND: u8 = 1;
-/// Length of the readable part: kind, ticket number, counter.
+/// Length of the unencrypted header: kind, ticket number, counter.
 const HEAD: usize = 12;
 /// Length of the authentication tag at the end.
 const TAG: usize = 16;
 /// Length of everything in a frame besides its content.
-pub(crate) const AROUND: usize = HEAD + TAG;
+pub(crate) const OVERHEAD: usize = HEAD + TAG;
 
 /// The cipher of frames. The receiver chooses the faster one for its processor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,7 +54,7 @@ impl Cipher {
     }
 }
 
-/// A random number that a data plane draws when it starts.
+/// A random number that identifies one data plane process. It is the salt for the keys of its frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start(pub [u8; 16]);
 
@@ -98,7 +98,7 @@ pub(crate) struct Sealer {
 }
 
 impl Sealer {
-    /// `own` is the start of this process, and `counter` that of all its frames to the node.
+    /// `own` identifies this process. `counter` is shared by all its frames to the node.
     pub(crate) fn new(ticket: &Ticket, own: Start, counter: Arc<AtomicU64>) -> Self {
         let keys = Mutex::new(ticket.keys(own));
         Self { ticket: ticket.clone(), keys, counter, count: AtomicU64::new(0) }

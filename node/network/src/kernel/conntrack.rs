@@ -1,5 +1,5 @@
-//! Forgets connections of UDP that lead to the wrong place: the kernel would send the client's packets there as
-//! long as the client sends any.
+//! Deletes stale conntrack entries of UDP. Otherwise the kernel keeps an entry, and its old destination, for as
+//! long as the client sends packets.
 
 use std::io;
 use std::net::SocketAddrV4;
@@ -23,7 +23,7 @@ impl Connections {
         Ok(Self(Netlink::firewall()?))
     }
 
-    /// Forgets the UDP connections that `is_gone` selects by the source of their answers.
+    /// Deletes the UDP entries whose reply source `is_gone` selects.
     pub(crate) fn forget(&mut self, is_gone: &dyn Fn(SocketAddrV4) -> bool) -> io::Result<()> {
         let request = Request::new(LIST, 0, &HEADER, &Attributes::default());
         for connection in self.0.list(request)? {
@@ -48,7 +48,7 @@ const REPLY: u16 = 2;
 const ADDRESSES: u16 = 1;
 const PROTOCOL: u16 = 2;
 
-/// The identity of a connection if it is one over UDP whose answers come from a place that is gone.
+/// The original tuple of a connection, if it uses UDP and its reply source is gone.
 fn to_delete(connection: &[u8], is_gone: impl Fn(SocketAddrV4) -> bool) -> Option<&[u8]> {
     const SOURCE: u16 = 1;
     const NUMBER: u16 = 1;

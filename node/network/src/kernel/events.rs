@@ -1,4 +1,4 @@
-//! Waits for changes that others make in the kernel, and for signals of other threads.
+//! Waits for changes by other programs in the kernel, and for wake-ups by other threads.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -14,8 +14,8 @@ use super::watch::Watch;
 /// `RTNLGRP_LINK` and `RTNLGRP_IPV4_NETCONF` as bits: interfaces, and their settings for IPv4.
 const GROUPS: u32 = 1 | 1 << 23;
 /// Changes within this time are reported together.
-const GATHER: Duration = Duration::from_millis(20);
-/// The longest series that is reported together.
+const DEBOUNCE: Duration = Duration::from_millis(20);
+/// Maximum number of events that are reported together.
 const SERIES_MAX: u32 = 25;
 
 /// Reports changes of the interfaces in one network namespace.
@@ -31,7 +31,7 @@ impl LinkEvents {
         Ok(Self(socket))
     }
 
-    /// Discards what has been reported. If there was too much for the kernel's buffer, that is reported as well.
+    /// Discards the pending events, and the error that reports an overflow of the kernel's buffer.
     fn forget(&self) {
         let mut message = [0; 4096];
         while !matches!(recv(&self.0, &mut message, RecvFlags::TRUNC), Err(Errno::AGAIN)) {}
@@ -57,27 +57,27 @@ impl Wake {
     }
 }
 
-/// Waits until something has happened, and then for a moment of rest; without an event, at most for `patience`.
-/// Returns whether one of the tables may have been changed by somebody else.
+/// Waits for an event, at most for `timeout`, and then until the events pause. Returns whether another program
+/// may have changed one of the tables.
 pub(crate) fn wait(
     links: &[LinkEvents],
     tables: &Watch,
     wake: &Wake,
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
 ) -> bool {
     let sockets = links.iter().map(|links| &links.0).chain([tables.socket(), &wake.0]);
     let mut sockets: Vec<_> = sockets.map(|it| PollFd::new(it, PollFlags::IN)).collect();
-    let (mut patience, mut is_changed) = (patience, false);
+    let (mut timeout, mut is_changed) = (timeout, false);
     for _ in 0..SERIES_MAX {
-        let timeout = patience.and_then(|patience| Timespec::try_from(patience).ok());
+        let timespec = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
         // An interrupted call is like an event: the caller looks at the present state.
-        if poll(&mut sockets, timeout.as_ref()).is_ok_and(|count| count == 0) {
+        if poll(&mut sockets, timespec.as_ref()).is_ok_and(|count| count == 0) {
             break;
         }
         links.iter().for_each(LinkEvents::forget);
         wake.forget();
         is_changed |= tables.is_changed();
-        patience = Some(GATHER);
+        timeout = Some(DEBOUNCE);
     }
     is_changed
 }

@@ -1,4 +1,4 @@
-//! The parts of nftables rules: each one reads or compares registers, or decides about the packet.
+//! The expressions of nftables rules. Each one loads or compares registers, or gives a verdict.
 //!
 //! Numbers are those of `include/uapi/linux/netfilter/nf_tables.h`. Registers have four bytes; a key of several
 //! fields is in neighbouring ones.
@@ -10,15 +10,15 @@ use super::netlink::Attributes;
 /// The first register of four bytes. The first four of them share their memory with register 1, which has 16
 /// bytes.
 const FIRST_REGISTER: u32 = 8;
-/// The register whose value decides about the packet.
+/// The verdict register.
 const VERDICT: u32 = 0;
 /// The marks of packets and connections.
 const MARK: u32 = 3;
 const CONNECTION_MARK: u32 = 3;
 
-/// The part of a packet or its state that can be read.
+/// A field of a packet, of its metadata or of its conntrack entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Space {
+pub(crate) enum Field {
     /// The source address.
     Source,
     /// The destination address.
@@ -27,25 +27,25 @@ pub(crate) enum Space {
     Port,
     /// The protocol above IP.
     Protocol,
-    /// The number of the interface through which the packet came.
-    From,
-    /// The number of the interface through which it leaves.
-    To,
-    /// The state of its connection.
+    /// The index of the input interface.
+    InputInterface,
+    /// The index of the output interface.
+    OutputInterface,
+    /// The conntrack state.
     State,
     /// The type of its destination address: 2 is an address of this host.
     AddressType,
-    /// The last four bytes of the Ethernet address that it came from.
-    Neighbour,
+    /// The last four bytes of the source MAC address.
+    SourceMac,
     /// The mark of its connection.
     ConnectionMark,
-    /// What is known about its connection: 32 means that its destination was changed.
+    /// The conntrack status: 32 is `DST_NAT`.
     Status,
-    /// Its direction in its connection, in one byte: 1 is an answer.
+    /// The conntrack direction, in one byte: 1 is the reply direction.
     Direction,
 }
 
-/// The answer to a refused packet.
+/// The reply to a rejected packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reply {
     /// Ends the TCP connection.
@@ -56,20 +56,19 @@ pub(crate) enum Reply {
     Prohibited,
 }
 
-/// One part of a rule. `at` is a register from 0.
+/// One expression of a rule. `at` is the number of a register, from 0.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Expression {
     /// Reads a value.
-    Read { what: Space, at: u32 },
+    Read { what: Field, at: u32 },
     /// Loads a constant of four bytes.
     Load { value: [u8; 4], at: u32 },
     /// Marks the packet, so that another routing table is used.
     Mark { at: u32 },
     /// Marks its connection.
     MarkConnection { at: u32 },
-    /// Looks for its connection among those with the same first two bytes of the register. Answers find all of
-    /// them, because the kernel changes the source port of a connection that would have the same answers as
-    /// another one.
+    /// Sets the conntrack zone of the original direction to the first two bytes of the register. Replies have no
+    /// zone, so the kernel changes the source port if two connections would have the same reply tuple.
     Zone { at: u32 },
     /// Keeps the bits of a mask.
     Mask { at: u32, mask: Ipv4Addr },
@@ -84,25 +83,25 @@ pub(crate) enum Expression {
     /// Replaces the key at `at` by its value in a map.
     Find { map: String, at: u32 },
     /// Continues in the chain that a map has for the key at `at`, if it has one.
-    Go { map: String, at: u32 },
+    Goto { map: String, at: u32 },
     /// A random number below `below`.
     Random { below: u32, at: u32 },
-    /// A number below `below` that follows from the value at `from`, the same on every node.
+    /// A hash of the value at `from`, modulo `below`. It is the same on every node.
     Hash { from: u32, below: u32, at: u32 },
     /// Sends the connection to the address at `at`, and to the port in the next register if `has_port`.
-    Redirect { at: u32, has_port: bool },
+    Dnat { at: u32, has_port: bool },
     /// Replaces the source address by that of the outgoing interface.
     Masquerade,
     /// Lets the packet pass.
     Accept,
     /// Drops the packet.
     Drop,
-    /// Refuses the packet with an answer.
-    Refuse(Reply),
+    /// Rejects the packet with a reply.
+    Reject(Reply),
 }
 
 impl Expression {
-    /// Adds this part to the list of a rule.
+    /// Adds this expression to the list of a rule.
     pub(super) fn add_to(&self, list: &mut Attributes) {
         const ELEMENT: u16 = 1;
         const NAME: u16 = 1;
@@ -160,10 +159,10 @@ impl Expression {
             Self::In { set: name, at }
             | Self::NotIn { set: name, at }
             | Self::Find { map: name, at }
-            | Self::Go { map: name, at } => return self.lookup(name, register(at)),
+            | Self::Goto { map: name, at } => return self.lookup(name, register(at)),
             Self::Random { below, at } => return random(*below, register(at)),
             Self::Hash { from, below, at } => return hash(register(from), *below, register(at)),
-            Self::Redirect { at, has_port } => {
+            Self::Dnat { at, has_port } => {
                 const DESTINATION: u32 = 1;
                 const IPV4: u32 = 2;
                 data.word(1, DESTINATION).word(2, IPV4).word(3, register(at));
@@ -175,7 +174,7 @@ impl Expression {
             Self::Masquerade => "masq",
             Self::Accept => return verdict(1),
             Self::Drop => return verdict(0),
-            Self::Refuse(reply) => return refuse(*reply),
+            Self::Reject(reply) => return refuse(*reply),
         };
         (name, data)
     }
@@ -188,7 +187,7 @@ impl Expression {
         match self {
             Self::NotIn { .. } => data.word(5, INVERTED),
             Self::Find { .. } => data.word(3, from),
-            Self::Go { .. } => data.word(3, VERDICT),
+            Self::Goto { .. } => data.word(3, VERDICT),
             _ => &mut data,
         };
         ("lookup", data)
@@ -233,7 +232,7 @@ fn refuse(reply: Reply) -> (&'static str, Attributes) {
     ("reject", data)
 }
 
-fn read(what: Space, to: u32) -> (&'static str, Attributes) {
+fn read(what: Field, to: u32) -> (&'static str, Attributes) {
     const LINK: u32 = 0;
     const NETWORK: u32 = 1;
     const TRANSPORT: u32 = 2;
@@ -241,18 +240,18 @@ fn read(what: Space, to: u32) -> (&'static str, Attributes) {
     data.word(1, to);
     let payload = |base: u32, offset: u32, length: u32| ("payload", vec![base, offset, length]);
     let (name, rest) = match what {
-        Space::Source => payload(NETWORK, 12, 4),
-        Space::Destination => payload(NETWORK, 16, 4),
-        Space::Port => payload(TRANSPORT, 2, 2),
-        Space::Neighbour => payload(LINK, 8, 4),
-        Space::Protocol => ("meta", vec![16]),
-        Space::From => ("meta", vec![4]),
-        Space::To => ("meta", vec![5]),
-        Space::State => ("ct", vec![0]),
-        Space::Direction => ("ct", vec![1]),
-        Space::Status => ("ct", vec![2]),
-        Space::ConnectionMark => ("ct", vec![CONNECTION_MARK]),
-        Space::AddressType => {
+        Field::Source => payload(NETWORK, 12, 4),
+        Field::Destination => payload(NETWORK, 16, 4),
+        Field::Port => payload(TRANSPORT, 2, 2),
+        Field::SourceMac => payload(LINK, 8, 4),
+        Field::Protocol => ("meta", vec![16]),
+        Field::InputInterface => ("meta", vec![4]),
+        Field::OutputInterface => ("meta", vec![5]),
+        Field::State => ("ct", vec![0]),
+        Field::Direction => ("ct", vec![1]),
+        Field::Status => ("ct", vec![2]),
+        Field::ConnectionMark => ("ct", vec![CONNECTION_MARK]),
+        Field::AddressType => {
             const TYPE: u32 = 3;
             const OF_DESTINATION: u32 = 2;
             ("fib", vec![TYPE, OF_DESTINATION])

@@ -9,27 +9,27 @@ use super::expression::Expression;
 use super::netlink::Netlink;
 use super::transaction::{DELETE_ELEMENT, NEW_ELEMENT, Transaction};
 
-/// The place of a chain in the path of a packet.
+/// The netfilter hook of a base chain, together with its type and priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hook {
-    /// Sees packets that arrive before the kernel looks for their connection.
-    Untracked,
-    /// Changes destinations of packets that arrive.
-    Arriving,
-    /// Decides about packets that have arrived, with their new destinations.
-    Received,
-    /// Changes destinations of packets of this host's own programs.
-    Own,
-    /// Changes sources of packets that leave.
-    Leaving,
-    /// Decides about packets that pass through.
-    Passing,
-    /// Decides about packets to this host itself.
-    Entering,
-    /// Marks packets before their route is chosen.
-    Marking,
-    /// The same for packets of this host itself.
-    OwnMarking,
+    /// Prerouting, before connection tracking.
+    Raw,
+    /// Prerouting: destination NAT.
+    PreroutingNat,
+    /// Prerouting: filters after destination NAT.
+    PreroutingFilter,
+    /// Output: destination NAT for local programs.
+    OutputNat,
+    /// Postrouting: source NAT.
+    PostroutingNat,
+    /// Filters forwarded packets.
+    Forward,
+    /// Filters packets to this host.
+    Input,
+    /// Prerouting: marks packets before the routing decision.
+    PreroutingMark,
+    /// Output: marks local packets, which are then routed again.
+    OutputMark,
 }
 
 /// A chain of rules.
@@ -63,8 +63,8 @@ pub(crate) struct Map {
 }
 
 impl Map {
-    /// The number of elements for which it is created. A map that grows by itself takes much longer to fill.
-    pub(super) fn room(&self) -> usize {
+    /// The size with which the map is created. A map without a size grows, and takes much longer to fill.
+    pub(super) fn capacity(&self) -> usize {
         (4 * self.elements.len()).max(1024)
     }
 }
@@ -83,21 +83,24 @@ pub(crate) struct Table {
     name: String,
     /// `None` until the table was written once: an earlier process may have left another one.
     content: Option<Firewall>,
-    /// The most elements of each map. More need a new table.
-    rooms: Vec<usize>,
+    /// The capacity of each map. More elements need a new table.
+    capacities: Vec<usize>,
 }
 
 impl Table {
     pub(crate) fn here(name: String) -> io::Result<Self> {
-        Ok(Self { netlink: Netlink::firewall()?, name, content: None, rooms: Vec::new() })
+        Ok(Self { netlink: Netlink::firewall()?, name, content: None, capacities: Vec::new() })
     }
 
-    /// Gives the table this content. After an error it has the former one, or somebody else has changed it: the
-    /// next call replaces the whole table.
+    /// Sets the content of the table. After an error the content is unknown, so the next call replaces the whole
+    /// table.
     pub(crate) fn set(&mut self, new: Firewall) -> io::Result<()> {
         let mut all = Transaction::new(&self.name);
-        let fits =
-            new.maps.values().zip(&self.rooms).all(|(map, room)| map.elements.len() <= *room);
+        let fits = new
+            .maps
+            .values()
+            .zip(&self.capacities)
+            .all(|(map, capacity)| map.elements.len() <= *capacity);
         match self.content.take().filter(|now| fits && now.is_like(&new)) {
             Some(now) => {
                 now.exchange(&now, &new, &mut all);
@@ -108,7 +111,7 @@ impl Table {
                 all.delete();
                 all.create();
                 new.write(&mut all);
-                self.rooms = new.maps.values().map(Map::room).collect();
+                self.capacities = new.maps.values().map(Map::capacity).collect();
             }
         }
         all.commit(&mut self.netlink)?;
@@ -138,7 +141,7 @@ impl Table {
         &self.name
     }
 
-    /// The number of the socket that changes it.
+    /// The netlink port id of the socket that changes the table.
     pub(super) fn socket(&self) -> io::Result<u32> {
         self.netlink.number()
     }

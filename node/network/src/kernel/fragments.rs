@@ -1,15 +1,15 @@
-//! Fragments of datagrams.
+//! Allows or forbids the fragmentation of a UDP socket's datagrams.
 
 use std::io;
 use std::net::UdpSocket;
 use std::os::fd::AsRawFd as _;
 
-/// Lets routers and this host cut datagrams that are larger than the packets of a link.
+/// Lets this host and routers fragment datagrams that exceed the MTU of a link.
 pub(crate) fn allow_fragments(socket: &UdpSocket) -> io::Result<()> {
     discover(socket, libc::IP_PMTUDISC_DONT, libc::IPV6_PMTUDISC_DONT)
 }
 
-/// Lets them drop such datagrams instead, whatever this host knows about the path.
+/// Sets "don't fragment", and ignores the path MTU that this host has cached.
 pub(crate) fn forbid_fragments(socket: &UdpSocket) -> io::Result<()> {
     discover(socket, libc::IP_PMTUDISC_PROBE, libc::IPV6_PMTUDISC_PROBE)
 }

@@ -23,9 +23,9 @@ const EVERYWHERE: u8 = 0;
 /// An Ethernet address.
 pub(crate) type Ethernet = [u8; 6];
 
-/// A pair of connected interfaces. One end is in this namespace, the other one in `peer_in`.
+/// A veth pair. One end is in this namespace, the other one in `peer_in`.
 #[derive(Debug)]
-pub(crate) struct Pair<'a> {
+pub(crate) struct VethPair<'a> {
     pub(crate) name: &'a str,
     pub(crate) peer: &'a str,
     pub(crate) peer_in: BorrowedFd<'a>,
@@ -47,7 +47,7 @@ impl Links {
         Ok(Self { netlink: Netlink::routes()?, any })
     }
 
-    /// The number of an interface; `None` if there is none of that name.
+    /// The index of an interface; `None` if there is none of that name.
     pub(crate) fn index(&self, name: &str) -> Option<u32> {
         name_to_index(&self.any, name).ok()
     }
@@ -57,7 +57,7 @@ impl Links {
     }
 
     /// Creates a pair of interfaces. Both are down.
-    pub(crate) fn add_pair(&mut self, pair: &Pair<'_>) -> io::Result<()> {
+    pub(crate) fn add_pair(&mut self, pair: &VethPair<'_>) -> io::Result<()> {
         const NAME: u16 = 3;
         const MTU: u16 = 4;
         const INFO: u16 = 18;
@@ -84,7 +84,7 @@ impl Links {
         let Some(index) = self.index(name) else { return Ok(()) };
         let header = interface(index, 0);
         let request = Request::new(DELETE_LINK, 0, &header, &Attributes::default());
-        // The interface of an ended container goes at any moment.
+        // The interface of an ended container can disappear at any moment.
         unless_missing(self.netlink.one(request))
     }
 
@@ -94,7 +94,7 @@ impl Links {
         self.netlink.one(Request::new(NEW_LINK, 0, &header, &Attributes::default()))
     }
 
-    /// Sets the largest packet of an interface.
+    /// Sets the MTU of an interface.
     pub(crate) fn set_mtu(&mut self, name: &str, mtu: u32) -> io::Result<()> {
         const MTU: u16 = 4;
         let header = interface(self.known_index(name)?, 0);

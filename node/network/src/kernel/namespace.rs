@@ -74,7 +74,9 @@ pub(crate) fn within<T: Send>(
 }
 
 /// Runs `work` in a new network namespace, which ends with it.
-pub(crate) fn apart<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+pub(crate) fn in_new_namespace<T: Send>(
+    work: impl FnOnce() -> io::Result<T> + Send,
+) -> io::Result<T> {
     on_own_thread(|| {
         unshare_network()?;
         work()

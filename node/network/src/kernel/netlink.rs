@@ -116,12 +116,12 @@ impl Netlink {
         let socket = socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, protocol)?;
         // Without the privilege, the default size remains.
         set_socket_send_buffer_size_force(&socket, SEND_BUFFER).ok();
-        // The kernel chooses its number.
+        // The kernel chooses the port id.
         bind(&socket, &SocketAddrNetlink::new(0, 0))?;
         Ok(Self { socket, sequence: 0 })
     }
 
-    /// Its number, by which messages name the cause of a change.
+    /// Its port id. Notifications use it to name the socket that made a change.
     pub(super) fn number(&self) -> io::Result<u32> {
         let address = SocketAddrNetlink::try_from(getsockname(&self.socket)?)?;
         Ok(address.pid())
@@ -194,7 +194,7 @@ impl Netlink {
 pub(super) struct Message<'a> {
     pub(super) kind: u16,
     sequence: u32,
-    /// The socket whose request led to it.
+    /// The port id of the socket whose request caused the message.
     pub(super) cause: u32,
     pub(super) body: &'a [u8],
 }

@@ -1,4 +1,4 @@
-//! Ports of this host: reserves them, and finds the program that has one.
+//! Ports of this host: reserves them, and finds the program that uses one.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -27,7 +27,8 @@ impl Reservation {
             Protocol::Udp => SocketType::DGRAM,
         };
         let socket = socket_with(AddressFamily::INET, kind, SocketFlags::CLOEXEC, None)?;
-        // Connections that a program has left behind do not matter. Afterwards, nobody may share the port.
+        // `SO_REUSEADDR` ignores connections in TIME_WAIT. It is turned off again so that nobody can share the
+        // port.
         set_socket_reuseaddr(&socket, protocol == Protocol::Tcp)?;
         bind(&socket, &SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port))?;
         set_socket_reuseaddr(&socket, false)?;
@@ -58,7 +59,7 @@ pub(crate) fn holder(protocol: Protocol, port: u16) -> Option<(String, u32)> {
     Some((name.trim_end().to_owned(), id))
 }
 
-/// The sockets that have a port, in the kernel's list of sockets, as links to open files show them.
+/// The sockets on a port in a table of `/proc/net`, in the form of the links in `/proc/PID/fd`.
 fn sockets(table: &str, protocol: Protocol, port: u16) -> Vec<String> {
     const LISTENS: &str = "0A";
     let socket = |line: &str| {

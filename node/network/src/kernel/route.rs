@@ -1,4 +1,4 @@
-//! Routes of one network namespace, and what chooses them: rules for marked packets, and next hops.
+//! Routes of one network namespace, and policy routing for marked packets.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -33,7 +33,7 @@ const ON_LINK: u32 = 4;
 /// The scopes of routes.
 const EVERYWHERE: u8 = 0;
 const DIRECT: u8 = 253;
-/// The order of rules: packets without a mark need not be compared with the others.
+/// Priorities of rules. The rule for unmarked packets comes first, so they skip all others.
 const FIRST: u32 = 100;
 const OTHERS: u32 = 200;
 
@@ -58,8 +58,8 @@ impl<'a> Route<'a> {
         Self { via: Some(hop), ..self }
     }
 
-    /// To an address that otherwise belongs to this namespace, like those of the loopback interface.
-    pub(crate) fn instead_of_own(self) -> Self {
+    /// Puts the route into the local table, where it overrides local addresses like those of `lo`.
+    pub(crate) fn in_local_table(self) -> Self {
         Self { table: OWN, ..self }
     }
 
@@ -73,14 +73,14 @@ impl<'a> Route<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Known {
     pub(crate) to: Subnet,
-    /// The number of its interface.
+    /// The index of its interface.
     pub(crate) interface: u32,
     table: u32,
 }
 
-/// Another way for marked packets: they all go through one next hop.
+/// Policy routing: all packets with one mark go through one next hop.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Detour<'a> {
+pub(crate) struct PolicyRoute<'a> {
     /// The mark, which is also the number of its routing table.
     pub(crate) mark: u32,
     pub(crate) interface: &'a str,
@@ -138,8 +138,8 @@ impl Links {
         self.netlink.one(request(kind, flags, header, next_hop, &attributes))
     }
 
-    /// The marks for which there is a detour.
-    pub(crate) fn detours(&mut self) -> io::Result<Vec<u32>> {
+    /// The marks that have a policy route.
+    pub(crate) fn policy_routes(&mut self) -> io::Result<Vec<u32>> {
         const MARK: u16 = 10;
         const PROTOCOL: u16 = 21;
         let all = self.netlink.list(request(LIST_RULES, 0, [0; 8], 0, &Attributes::default()))?;
@@ -151,20 +151,20 @@ impl Links {
         Ok(all.iter().filter_map(mark).collect())
     }
 
-    /// Sends marked packets another way.
-    pub(crate) fn add_detour(&mut self, detour: &Detour<'_>) -> io::Result<()> {
-        unless_there(self.change_rule(NEW_RULE, FIRST, 0, MAIN))?;
-        let Detour { mark, interface, hop, ethernet } = *detour;
+    /// Adds a policy route: its neighbour entry, its routing table and its rule.
+    pub(crate) fn add_policy_route(&mut self, policy_route: &PolicyRoute<'_>) -> io::Result<()> {
+        unless_existing(self.change_rule(NEW_RULE, FIRST, 0, MAIN))?;
+        let PolicyRoute { mark, interface, hop, ethernet } = *policy_route;
         self.change_neighbour(NEW_NEIGHBOUR, interface, hop, &ethernet)?;
         let route = Route { table: mark, ..Route::new(Subnet::ALL, interface).via(hop) };
         self.add_route(&route)?;
-        // The rule comes last: it shows that the detour is complete.
-        unless_there(self.change_rule(NEW_RULE, OTHERS, mark, mark))
+        // The rule comes last: it shows that the policy route is complete.
+        unless_existing(self.change_rule(NEW_RULE, OTHERS, mark, mark))
     }
 
-    /// Removes a detour, as far as it exists.
-    pub(crate) fn remove_detour(&mut self, detour: &Detour<'_>) -> io::Result<()> {
-        let Detour { mark, interface, hop, ethernet } = *detour;
+    /// Removes the existing parts of a policy route.
+    pub(crate) fn remove_policy_route(&mut self, policy_route: &PolicyRoute<'_>) -> io::Result<()> {
+        let PolicyRoute { mark, interface, hop, ethernet } = *policy_route;
         let route = Route { table: mark, ..Route::new(Subnet::ALL, interface).via(hop) };
         self.remove_route(&route)?;
         unless_missing(self.change_neighbour(DELETE_NEIGHBOUR, interface, hop, &ethernet))?;
@@ -210,7 +210,7 @@ fn request(
     Request::new(kind, flags, &[&header[..], &number.to_ne_bytes()].concat(), attributes)
 }
 
-fn unless_there(done: io::Result<()>) -> io::Result<()> {
+fn unless_existing(done: io::Result<()>) -> io::Result<()> {
     done.or_else(|error| match error.raw_os_error() {
         Some(libc::EEXIST) => Ok(()),
         _ => Err(error),

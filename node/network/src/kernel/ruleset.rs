@@ -5,22 +5,22 @@ use std::io;
 
 use super::netlink::{Attributes, Netlink, Request, attribute};
 
-/// Kinds of requests, and the number of the hook for packets that pass through this host. From
-/// `include/uapi/linux/netfilter/nf_tables.h` and `netfilter.h`.
+/// Kinds of requests, and the number of the forward hook. From `include/uapi/linux/netfilter/nf_tables.h` and
+/// `netfilter.h`.
 const GET_CHAINS: u16 = 10 << 8 | 4;
 const GET_RULES: u16 = 10 << 8 | 7;
-const PASSING: u32 = 2;
+const FORWARD: u32 = 2;
 const DROP: u32 = 0;
 /// `struct nfgenmsg` for all address families.
 const ALL: [u8; 4] = [0; 4];
 /// The name of the table in all messages.
 const TABLE: u16 = 1;
 
-/// What matters in a table for packets that pass through this host.
+/// The properties of a table that affect forwarded packets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Contents {
     pub(crate) chains: BTreeSet<String>,
-    /// The chain that drops such packets, unless one of its rules accepts them.
+    /// The forward chain whose policy is `drop`.
     pub(crate) dropping: Option<String>,
     /// Whether a rule names the interface.
     pub(crate) names_interface: bool,
@@ -41,7 +41,7 @@ pub(crate) fn tables(
         let Some((key, chain)) = split(&message) else { continue };
         let contents = tables.entry(key).or_default();
         let hook = attribute(chain, HOOK).and_then(|hook| word(hook, 1));
-        if hook == Some(PASSING) && word(chain, POLICY) == Some(DROP) {
+        if hook == Some(FORWARD) && word(chain, POLICY) == Some(DROP) {
             contents.dropping = Some(text(chain, NAME));
         }
         contents.chains.insert(text(chain, NAME));

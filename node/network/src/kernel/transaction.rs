@@ -1,4 +1,4 @@
-//! The messages with which nftables changes a table at once, or not at all.
+//! An nftables transaction: a batch of messages that changes one table atomically.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -82,7 +82,7 @@ impl<'a> Transaction<'a> {
                 }
             }
             it.nest(9, |description| {
-                description.word(1, u32::try_from(map.room()).unwrap_or(u32::MAX));
+                description.word(1, u32::try_from(map.capacity()).unwrap_or(u32::MAX));
             });
             it.word(10, number);
         });
@@ -95,15 +95,15 @@ impl<'a> Transaction<'a> {
             // other programs that translate addresses.
             let (kind, number, priority) = match chain.hook {
                 None => return,
-                Some(Hook::Untracked) => ("filter", 0, -300),
-                Some(Hook::Arriving) => ("nat", 0, -101),
-                Some(Hook::Received) => ("filter", 0, 0),
-                Some(Hook::Own) => ("nat", 3, -101),
-                Some(Hook::Leaving) => ("nat", 4, 99),
-                Some(Hook::Passing) => ("filter", 2, 0),
-                Some(Hook::Entering) => ("filter", 1, 0),
-                Some(Hook::Marking) => ("filter", 0, -150),
-                Some(Hook::OwnMarking) => ("route", 3, -150_i32),
+                Some(Hook::Raw) => ("filter", 0, -300),
+                Some(Hook::PreroutingNat) => ("nat", 0, -101),
+                Some(Hook::PreroutingFilter) => ("filter", 0, 0),
+                Some(Hook::OutputNat) => ("nat", 3, -101),
+                Some(Hook::PostroutingNat) => ("nat", 4, 99),
+                Some(Hook::Forward) => ("filter", 2, 0),
+                Some(Hook::Input) => ("filter", 1, 0),
+                Some(Hook::PreroutingMark) => ("filter", 0, -150),
+                Some(Hook::OutputMark) => ("route", 3, -150_i32),
             };
             it.nest(4, |hook| {
                 hook.word(1, number).bytes(2, &priority.to_be_bytes());
@@ -177,7 +177,7 @@ fn family(subsystem: u16) -> Vec<u8> {
     [&[IPV4, 0][..], &subsystem.to_be_bytes()].concat()
 }
 
-/// The begin or the end of a transaction.
+/// The message that begins or ends a transaction.
 fn mark(kind: u16) -> Request {
     const ANY: u8 = 0;
     let header = [&[ANY, 0][..], &NFTABLES.to_be_bytes()].concat();

@@ -40,10 +40,10 @@ impl Tun {
 const LINK_HEADER: usize = 14;
 const IPV4: [u8; 2] = [8, 0];
 
-/// A packet from a TAP device.
-pub(crate) type Hopping<'a> = (Ethernet, [u8; HEADER], &'a [u8]);
+/// A packet from a TAP device, with the MAC address of its next hop and its virtio header.
+pub(crate) type TapPacket<'a> = (Ethernet, [u8; HEADER], &'a [u8]);
 
-/// A TAP device. It stays, too.
+/// A TAP device. Like a [`Tun`], it stays when this process ends.
 #[derive(Debug)]
 pub(crate) struct Tap(File);
 
@@ -57,7 +57,7 @@ impl Tap {
 
     /// Waits for a packet. Returns the address of its next hop, the header as a TUN device gives it, and the
     /// packet; `None` if it is not IPv4.
-    pub(crate) fn read<'a>(&self, buffer: &'a mut [u8]) -> io::Result<Option<Hopping<'a>>> {
+    pub(crate) fn read<'a>(&self, buffer: &'a mut [u8]) -> io::Result<Option<TapPacket<'a>>> {
         let length = (&self.0).read(buffer)?;
         Ok(without_link(&buffer[..length]))
     }
@@ -77,14 +77,14 @@ impl Tap {
 }
 
 /// Removes the Ethernet header.
-fn without_link(frame: &[u8]) -> Option<Hopping<'_>> {
+fn without_link(frame: &[u8]) -> Option<TapPacket<'_>> {
     let (header, frame) = frame.split_first_chunk::<HEADER>()?;
     let (link, packet) = frame.split_first_chunk::<LINK_HEADER>()?;
     let (to, _) = link.split_first_chunk()?;
     link.ends_with(&IPV4).then(|| (*to, moved(*header, u16::saturating_sub), packet))
 }
 
-/// Changes the lengths in a device's header by that of the Ethernet header.
+/// Shifts the offsets in a virtio header by the length of the Ethernet header.
 fn moved(mut header: [u8; HEADER], by: impl Fn(u16, u16) -> u16) -> [u8; HEADER] {
     const LENGTH: u16 = 14;
     // The length of all headers, and the beginning of the summed part; 0 without them.

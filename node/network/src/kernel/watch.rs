@@ -1,4 +1,4 @@
-//! Notices when somebody else changes tables of nftables, for example with `nft flush ruleset`.
+//! Detects changes of nftables tables by other programs, for example by `nft flush ruleset`.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -15,11 +15,11 @@ use super::netlink::{attribute, messages};
 /// The group for changes of nftables: `NFNLGRP_NFTABLES`.
 const GROUP: u32 = 1 << 6;
 
-/// See the module.
+/// A subscription to the changes of some tables.
 #[derive(Debug)]
 pub(crate) struct Watch {
     socket: OwnedFd,
-    /// The names as the kernel reports them, and the sockets whose changes are no surprise.
+    /// The name of each table as the kernel reports it, and the port id of the socket that owns the table.
     tables: Vec<(Vec<u8>, u32)>,
 }
 
@@ -34,8 +34,8 @@ impl Watch {
         Ok(Self { socket, tables: tables.iter().map(known).collect::<io::Result<_>>()? })
     }
 
-    /// Stops or continues. While anybody on this machine watches, the kernel writes a message about each element
-    /// that changes in any namespace, which takes three times as long as the change.
+    /// Pauses or resumes the subscription. While any subscriber exists on the machine, the kernel writes a
+    /// notification for each changed element in any namespace. That takes three times as long as the change.
     pub(crate) fn listen(&self, is_on: bool) -> io::Result<()> {
         let own = SocketAddrNetlink::try_from(getsockname(&self.socket)?)?.pid();
         Ok(bind(&self.socket, &SocketAddrNetlink::new(own, if is_on { GROUP } else { 0 }))?)

@@ -1,24 +1,24 @@
-//! Connections from the outside to a container on another node: the packets keep the address of the client, so the
-//! answers have to return to the node at which the connection entered.
+//! The return path of connections from the outside to a container on another node. The packets keep the client's
+//! address, so replies have to return through the entry node.
 //!
-//! Each node has a number for this. The Ethernet address of a packet's sender contains it, the kernel stores it as
-//! the mark of the connection, and finds the next hop of the answers by it. So this process remembers nothing.
+//! Each node has a number, which is part of the source MAC address of its packets. The kernel stores the number as
+//! the connection mark, and routes replies by that mark. So this process keeps no state for connections.
 
 use std::net::Ipv4Addr;
 
 use swarm_model::id::NodeId;
 
-use crate::kernel::{Detour, Ethernet};
+use crate::kernel::{Ethernet, PolicyRoute};
 
 /// The interface for such packets.
 pub(super) const INTERFACE: &str = "ingress";
 /// Its own address.
 pub(super) const OWN: Ethernet = [2, 0, 0, 0, 0, 1];
-/// Numbers are also the addresses of next hops. These are never used otherwise.
+/// A number is also the address of a next hop, so it lies in the reserved range 240.0.0.0/5.
 const FIRST: u32 = u32::from_be_bytes([240, 0, 0, 0]);
 const BITS: u32 = 27;
 
-/// The number of a node. Nodes of one cluster have different ones: their ids are random.
+/// The number of a node: 27 bits of its random id, so a collision is unlikely.
 pub(super) fn number(node: NodeId) -> u32 {
     let raw = node.raw();
     let mixed = (0..4).fold(0, |mixed, part| mixed ^ raw >> (part * 32));
@@ -37,10 +37,10 @@ pub(super) fn number_in([_, _, a, b, c, d]: Ethernet) -> u32 {
     u32::from_ne_bytes([a, b, c, d])
 }
 
-/// The way of answers to a node.
-pub(super) fn detour(number: u32) -> Detour<'static> {
+/// The route for replies to the entry node with this number.
+pub(super) fn policy_route(number: u32) -> PolicyRoute<'static> {
     let (hop, ethernet) = (Ipv4Addr::from(number), ethernet(number));
-    Detour { mark: number, interface: INTERFACE, hop, ethernet }
+    PolicyRoute { mark: number, interface: INTERFACE, hop, ethernet }
 }
 
 #[cfg(test)]
@@ -52,7 +52,7 @@ mod tests {
         for raw in [0, 1, 1 << 96, u128::MAX, 0x1234_5678 << 64] {
             let number = number(NodeId::from_raw(raw));
             assert_eq!(number_in(ethernet(number)), number);
-            let hop = detour(number).hop;
+            let hop = policy_route(number).hop;
             assert!((240..248).contains(&hop.octets()[0]), "{hop}");
         }
         assert_ne!(number(NodeId::from_raw(1 << 96)), number(NodeId::from_raw(2 << 96)));

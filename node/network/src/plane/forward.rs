@@ -12,11 +12,13 @@ use rustix::event::{PollFd, PollFlags, poll};
 
 use super::entry;
 use super::network::Devices;
-use super::path::Question;
+use super::path::Probe;
 use super::paths::Paths;
 use super::peer::Peer;
-use super::peers::{Peers, Place};
-use crate::frames::{AROUND, FACTS, Joined, Message, Opener, Smaller, addresses, cut, smaller};
+use super::peers::{Destination, Peers};
+use crate::frames::{
+    Joined, Message, OFFLOAD_LENGTH, OVERHEAD, Opener, Oversized, addresses, cut, oversized,
+};
 use crate::kernel::{TUN_HEADER, allow_fragments, forbid_fragments};
 
 /// The most bytes that the kernel sends in one call.
@@ -28,7 +30,7 @@ const SOCKET_BUFFER: usize = 8 << 20;
 /// The number of buffers for one receiving call.
 const BUFFERS: usize = 4;
 
-/// The path between the containers' network and the other nodes.
+/// Moves packets between the TUN and TAP devices and the UDP socket.
 #[derive(Debug)]
 pub(super) struct Forwarder {
     devices: Devices,
@@ -89,7 +91,7 @@ impl Forwarder {
             let routes = self.peers.routes();
             let sent = packet.and_then(|(header, packet)| {
                 let (_, to) = addresses(packet)?;
-                self.send((routes.to(to)?, Place::Containers), *header, packet, &mut frames)
+                self.send((routes.to(to)?, Destination::Containers), *header, packet, &mut frames)
             });
             self.count_lost(sent);
         }
@@ -103,7 +105,7 @@ impl Forwarder {
             let routes = self.peers.routes();
             let sent = packet.and_then(|(hop, header, packet)| {
                 let number = entry::number_in(hop);
-                let place = Place::Entered(number);
+                let place = Destination::Entered(number);
                 self.send((routes.entered(number)?, place), header, packet, &mut frames)
             });
             self.count_lost(sent);
@@ -116,10 +118,10 @@ impl Forwarder {
         }
     }
 
-    /// Sends one packet to `peer` in as many frames as it needs. A refusal returns through `place`.
+    /// Sends one packet to `peer` in as many frames as it needs. An ICMP error for the sender goes to `place`.
     fn send(
         &self,
-        (peer, place): (&Peer, Place),
+        (peer, place): (&Peer, Destination),
         header: [u8; TUN_HEADER],
         packet: &[u8],
         frames: &mut Vec<u8>,
@@ -127,17 +129,18 @@ impl Forwarder {
         let sealer = peer.sealer()?;
         self.paths.note_packet();
         let (limit, is_certain) = peer.limit();
-        let most = limit - AROUND - FACTS;
-        let smaller = (packet.len() > most && is_certain).then(|| smaller(header, packet, most));
-        match smaller.flatten() {
-            Some(Smaller::Refusal(answer)) => {
+        let most = limit - OVERHEAD - OFFLOAD_LENGTH;
+        let oversized =
+            (packet.len() > most && is_certain).then(|| oversized(header, packet, most));
+        match oversized.flatten() {
+            Some(Oversized::Refusal(answer)) => {
                 self.give(place, &[0; TUN_HEADER], &answer);
                 return Some(());
             }
-            Some(Smaller::Fragments(all)) => {
+            Some(Oversized::Fragments(all)) => {
                 for fragment in all {
                     frames.clear();
-                    sealer.seal([&[0; FACTS], &fragment], frames);
+                    sealer.seal([&[0; OFFLOAD_LENGTH], &fragment], frames);
                     self.transmit(peer, frames, frames.len());
                 }
                 return Some(());
@@ -161,22 +164,22 @@ impl Forwarder {
         Some(())
     }
 
-    /// Looks at the path to a node, and asks it what has to be known. Returns the time of the next look.
-    pub(super) fn look(&self, peer: &Peer) -> Option<Instant> {
-        let (questions, next) = peer.look();
-        for question in questions {
-            if !self.ask(peer, question) {
-                peer.refuse(question);
+    /// Checks the path to a node, and sends the probes that are due. Returns the time of the next check.
+    pub(super) fn check(&self, peer: &Peer) -> Option<Instant> {
+        let (probes, next) = peer.check();
+        for probe in probes {
+            if !self.ask(peer, probe) {
+                peer.refuse(probe);
             }
         }
         next
     }
 
-    /// Sends a question that must not arrive in fragments. Returns whether this host can send this size.
-    fn ask(&self, peer: &Peer, question: Question) -> bool {
+    /// Sends a probe with "don't fragment". Returns whether this host can send a datagram of that size.
+    fn ask(&self, peer: &Peer, probe: Probe) -> bool {
         // Other threads may send at the same time. This changes nothing for frames that fit.
         forbid_fragments(&self.socket).ok();
-        let sent = self.tell(peer, Message::Question(question.id), question.size);
+        let sent = self.tell(peer, Message::Probe(probe.id), probe.size);
         allow_fragments(&self.socket).ok();
         sent.err().and_then(|error| error.raw_os_error()) != Some(libc::EMSGSIZE)
     }
@@ -184,9 +187,9 @@ impl Forwarder {
     /// Sends a message in a datagram of at least `size` bytes.
     fn tell(&self, peer: &Peer, message: Message, size: usize) -> io::Result<()> {
         let Some(sealer) = peer.sealer() else { return Ok(()) };
-        let expects_answer = matches!(message, Message::Question(_));
+        let expects_answer = matches!(message, Message::Probe(_));
         let (message, mut frame) = (message.encode(), Vec::new());
-        let padding = vec![0; size.saturating_sub(AROUND + message.len())];
+        let padding = vec![0; size.saturating_sub(OVERHEAD + message.len())];
         sealer.seal([&message, &padding], &mut frame);
         if expects_answer {
             peer.record_sent(frame.len(), 0);
@@ -220,8 +223,8 @@ impl Forwarder {
             }
         };
         if send(frames, Some(each).filter(|each| *each < frames.len())).is_err() {
-            // The frames are larger than the link's packets: one by one, they can be sent in fragments. A lost
-            // frame is repeated by the containers.
+            // The frames exceed the MTU of the link. Sent one by one, they can be fragmented. The containers
+            // retransmit what is lost.
             frames.chunks(each).for_each(|frame| drop(send(frame, None)));
         }
     }
@@ -230,13 +233,13 @@ impl Forwarder {
         let mut buffers = vec![vec![0; 65_536]; BUFFERS];
         let mut joined = Joined::default();
         loop {
-            let mut facts = [RecvMeta::default(); BUFFERS];
+            let mut metas = [RecvMeta::default(); BUFFERS];
             let mut slices: Vec<_> =
                 buffers.iter_mut().map(|buffer| IoSliceMut::new(buffer)).collect();
-            match self.state.recv((&self.socket).into(), &mut slices, &mut facts) {
+            match self.state.recv((&self.socket).into(), &mut slices, &mut metas) {
                 Ok(count) => {
-                    for (buffer, fact) in buffers.iter_mut().zip(&facts[..count]) {
-                        self.receive(&mut buffer[..fact.len], fact, &mut joined);
+                    for (buffer, meta) in buffers.iter_mut().zip(&metas[..count]) {
+                        self.receive(&mut buffer[..meta.len], meta, &mut joined);
                     }
                 }
                 // Other errors belong to frames that were sent to a node that is gone.
@@ -248,18 +251,19 @@ impl Forwarder {
         }
     }
 
-    fn receive(&self, frames: &mut [u8], fact: &RecvMeta, joined: &mut Joined) {
+    fn receive(&self, frames: &mut [u8], meta: &RecvMeta, joined: &mut Joined) {
         let routes = self.peers.routes();
-        // The place of the packet in `joined`, whose parts all have the same one.
-        let mut place = Place::Containers;
-        for frame in frames.chunks_mut(fact.stride.max(1)) {
+        // The destination of the packet in `joined`. All its segments have the same one.
+        let mut place = Destination::Containers;
+        for frame in frames.chunks_mut(meta.stride.max(1)) {
             let Some(ticket) = Opener::number(frame) else { continue };
             let Some((peer, opener)) = routes.from(ticket) else { continue };
             let bytes = u64::try_from(frame.len()).unwrap_or_default();
             let opened = opener.open(frame);
             if let Some((counter, content)) = opened {
-                let place = SocketAddr::new(fact.addr.ip().to_canonical(), fact.addr.port());
-                // Nodes may move. A frame that was held back says nothing about that.
+                let place = SocketAddr::new(meta.addr.ip().to_canonical(), meta.addr.port());
+                // A node may change its address. Only the newest frame counts: an older one may have been held
+                // back.
                 if peer.place() != place && opener.is_newest(counter) {
                     peer.move_to(place);
                 }
@@ -270,7 +274,7 @@ impl Forwarder {
                 }
             }
             let placed = opened.and_then(|(counter, content)| {
-                let both = content.get(FACTS..).and_then(addresses)?;
+                let both = content.get(OFFLOAD_LENGTH..).and_then(addresses)?;
                 Some((counter, content, routes.place(peer, both)?))
             });
             match placed {
@@ -288,11 +292,11 @@ impl Forwarder {
         joined.finish(&mut |header, packet| self.give(place, &header, packet));
     }
 
-    fn give(&self, place: Place, header: &[u8; TUN_HEADER], packet: &[u8]) {
+    fn give(&self, place: Destination, header: &[u8; TUN_HEADER], packet: &[u8]) {
         let Devices { overlay, ingress } = &self.devices;
         let given = match place {
-            Place::Containers => overlay.write(header, packet),
-            Place::Entered(number) => {
+            Destination::Containers => overlay.write(header, packet),
+            Destination::Entered(number) => {
                 ingress.write((entry::ethernet(number), entry::OWN), header, packet)
             }
         };
@@ -302,10 +306,10 @@ impl Forwarder {
 
     fn hear(&self, peer: &Peer, message: Message, opener: &Opener) {
         match message {
-            // A lost answer is the same as a lost question.
-            Message::Question(id) => {
+            // A lost answer has the same effect as a lost probe.
+            Message::Probe(id) => {
                 drop(self.tell(peer, Message::Answer(id, opener.count()), 0));
-                // The first question with a new key ends the old ones.
+                // The first probe with a new key retires the old keys.
                 self.paths.note_packet();
             }
             Message::Answer(id, count) => {

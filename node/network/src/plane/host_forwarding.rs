@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::{fs, io};
 
 use crate::kernel::{
-    Chain, Expression, Firewall, Hook, Links, Map, SETTINGS, Space, Table, Value, set,
+    Chain, Expression, Field, Firewall, Hook, Links, Map, SETTINGS, Table, Value, set,
 };
 
 /// Marks interfaces that forward only for containers.
@@ -43,12 +43,12 @@ impl HostForwarding {
         }
     }
 
-    /// The rule.
+    /// The table with the rule.
     pub(super) fn table(&self) -> &Table {
         &self.table
     }
 
-    /// Notes that somebody else has changed the rule.
+    /// Records that another program has changed the table.
     pub(super) fn forget_rules(&mut self) {
         self.table.forget();
         self.is_done = false;
@@ -114,13 +114,13 @@ fn guard(own: &BTreeSet<u32>, links: &BTreeSet<u32>) -> Firewall {
     ]);
     let not_in = |set: &str, at| Expression::NotIn { set: set.to_owned(), at };
     let rule = vec![
-        Expression::Read { what: Space::From, at: 0 },
-        Expression::Read { what: Space::To, at: 1 },
+        Expression::Read { what: Field::InputInterface, at: 0 },
+        Expression::Read { what: Field::OutputInterface, at: 1 },
         Expression::In { set: "own".to_owned(), at: 0 },
         not_in("links", 1),
         not_in("bridged", 0),
         Expression::Drop,
     ];
-    let chain = Chain { name: "guard".to_owned(), hook: Some(Hook::Passing), rules: vec![rule] };
+    let chain = Chain { name: "guard".to_owned(), hook: Some(Hook::Forward), rules: vec![rule] };
     Firewall { maps, chains: vec![chain] }
 }

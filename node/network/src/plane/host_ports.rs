@@ -1,5 +1,4 @@
-//! The published ports of this host: other programs cannot take them, and those that programs already have are not
-//! published.
+//! Reserves the published ports of this host. A port that another program already uses is not published.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, UdpSocket};
@@ -17,7 +16,7 @@ fn runs(taken: &TakenPort) -> bool {
     name.is_some_and(|name| Some(name.trim_end()) == taken.program.as_deref())
 }
 
-/// See the module.
+/// The reserved ports, and those that other programs use.
 #[derive(Debug)]
 pub(super) struct HostPorts {
     connections: Connections,
@@ -34,8 +33,8 @@ impl HostPorts {
         Ok(Self { connections: Connections::here()?, datagrams, reserved, taken })
     }
 
-    /// Reserves these ports, as far as they are free, and releases others. The UDP ports `of_node` are never
-    /// published, also while the daemon is down: a container would get the packets of the other nodes.
+    /// Reserves those of `ports` that are free, and releases all others. The node's own UDP ports `of_node` are
+    /// never published, even while the daemon is down: a container would get the packets of the other nodes.
     pub(super) fn set(&mut self, ports: &[PublishedPort], of_node: &BTreeSet<u16>) {
         let is_of_node = |port: &&PublishedPort| {
             port.protocol == Protocol::Udp && of_node.contains(&port.published)
@@ -58,7 +57,7 @@ impl HostPorts {
             match Reservation::new(protocol, port) {
                 Ok(reservation) => drop(self.reserved.insert((protocol, port), reservation)),
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                    // To find the program costs more than the rest.
+                    // Searching for the program is expensive, so reuse the last result.
                     let known = before.iter().find(|it| (it.protocol, it.port) == (protocol, port));
                     if let Some(known) = known.filter(|it| runs(it)) {
                         self.taken.push(known.clone());
@@ -77,8 +76,8 @@ impl HostPorts {
         }
     }
 
-    /// Lets clients that keep sending datagrams follow when a port is published, or no longer is. The rules for
-    /// `ports` must exist already. `behind` is the address to which they lead.
+    /// Deletes the conntrack entries of UDP ports that became published or unpublished, so that active clients
+    /// follow. The rules for `ports` must exist already. `behind` is the address to which they lead.
     pub(super) fn redirect(&mut self, ports: &[PublishedPort], behind: Ipv4Addr) -> io::Result<()> {
         let published =
             ports.iter().filter(|it| it.protocol == Protocol::Udp && !self.is_taken(it));

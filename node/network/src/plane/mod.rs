@@ -2,18 +2,18 @@
 //! queries. It continues while the daemon restarts, and needs no leader.
 
 #[cfg(test)]
-mod changes;
-mod ending;
+mod change_tests;
 mod entry;
+mod fatal;
 mod forward;
 mod host_forwarding;
 mod host_ports;
-mod keeper;
 mod network;
 mod path;
 mod paths;
 mod peer;
 mod peers;
+mod reconciler;
 mod rules;
 mod serve;
 mod signal;
@@ -33,18 +33,18 @@ use std::sync::atomic::AtomicBool;
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, setsid};
 
-use self::ending::end_with_any_thread;
+use self::fatal::exit_on_panic;
 use self::forward::Forwarder;
-use self::keeper::Keeper;
 use self::network::ContainerNetwork;
 pub use self::network::interface;
 use self::paths::Paths;
 use self::peers::Peers;
+use self::reconciler::Reconciler;
 use self::serve::Plane;
 use self::watcher::Watcher;
 use crate::control::Client;
-use crate::kernel::ignore_requests_to_end;
-use crate::names::Server;
+use crate::dns::Server;
+use crate::kernel::ignore_termination_signals;
 use crate::shared::Shared;
 
 /// The first argument with which the program becomes a data plane. The others are its directory, the node's id and
@@ -77,7 +77,7 @@ pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Exi
 fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
     setsid().ok();
     rustix::thread::set_name(NAME).ok();
-    ignore_requests_to_end();
+    ignore_termination_signals();
     fs::write("/proc/self/oom_score_adj", OOM_SCORE).ok();
     // Each published port and each open question of a container has a descriptor.
     let maximum = getrlimit(Resource::Nofile).maximum;
@@ -89,7 +89,7 @@ fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
         .truncate(false)
         .mode(0o600)
         .open(dir.join(LOCK))?;
-    end_with_any_thread(&dir.join(crate::FAILURE));
+    exit_on_panic(&dir.join(crate::FAILURE));
     // The former data plane may be ending.
     flock(&lock, FlockOperation::LockExclusive)?;
     let about = |what: &str| {
@@ -112,13 +112,13 @@ fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
     fs::set_permissions(&socket, Permissions::from_mode(0o600))?;
     fs::remove_file(dir.join(crate::FAILURE)).ok();
     let watcher = Arc::new(Watcher::default());
-    let keeper = Keeper::start(network, peers.clone(), shared.clone(), watcher.clone())
+    let reconciler = Reconciler::start(network, peers.clone(), shared.clone(), watcher.clone())
         .map_err(about("watch the networks of this host"))?;
-    let (looking, changing) = (forwarder.clone(), keeper.clone());
+    let (checking, changing) = (forwarder.clone(), reconciler.clone());
     let change = move || changing.refresh();
-    paths.clone().start(peers.clone(), move |peer| looking.look(peer), change)?;
+    paths.clone().start(peers.clone(), move |peer| checking.check(peer), change)?;
     let ends = AtomicBool::new(false);
-    Arc::new(Plane { keeper, peers, forwarder, shared, paths, watcher, ends }).serve(&listener);
+    Arc::new(Plane { reconciler, peers, forwarder, shared, paths, watcher, ends }).serve(&listener);
     fs::remove_file(&socket).ok();
     drop(lock);
     Ok(())

@@ -16,20 +16,21 @@ use super::entry;
 use super::host_ports::HostPorts;
 use super::rules::{self, Interfaces};
 use crate::control::TakenPort;
+use crate::dns::DNS_SERVER;
 use crate::kernel::{
-    Connections, Links, Namespace, Pair, Route, Table, Tap, Tun, disable_ipv6, set, within,
+    Connections, Links, Namespace, Route, Table, Tap, Tun, VethPair, disable_ipv6, set, within,
 };
-use crate::names::DNS_SERVER;
 use crate::topology::Topology;
 
 /// The address of the gateway, as every container sees it.
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
-/// The pairs of addresses between hosts and their containers' network begin here. Each interface has another pair.
+/// The first address for the veth pairs between a host and its containers' network. The interface index selects a
+/// pair of addresses.
 const LINKS: u32 = u32::from_be_bytes([169, 254, 64, 0]);
 const LINKS_MAX: u32 = 8192;
-/// The largest packet of containers: with the frame around it, it fits into the packets of usual links.
+/// The MTU of containers. With the overhead of a frame, a packet fits into an MTU of 1500.
 const MTU: u32 = 1420;
-/// The link between host and containers' network.
+/// The MTU of the link between the host and the containers' network.
 const LINK_MTU: u32 = 1500;
 /// Names of interfaces.
 const OVERLAY: &str = "overlay";
@@ -63,14 +64,15 @@ pub(super) struct ContainerNetwork {
     links: Links,
     table: Table,
     connections: Connections,
-    /// The containers to which datagrams may lead; `None` while those of an earlier process are among them.
+    /// The addresses that UDP conntrack entries may point to; `None` while entries of an earlier process may
+    /// exist.
     tasks: Option<BTreeSet<Ipv4Addr>>,
-    /// The numbers of the nodes whose detours this process has made.
-    detours: BTreeSet<u32>,
+    /// The numbers of the nodes for which this process has added policy routes.
+    policy_routes: BTreeSet<u32>,
     host_links: Links,
     host_table: Table,
     host_ports: HostPorts,
-    /// The host's link to the containers, and the address behind it.
+    /// The host's end of the link to the containers' network, and the address of the other end.
     device: String,
     behind: Ipv4Addr,
 }
@@ -82,12 +84,12 @@ pub(super) struct Devices {
     pub(super) ingress: Tap,
 }
 
-/// The name of the interface that leads to the containers of a node, and of all that it creates on its host.
+/// The name of a node's interface on the host. Its namespace and its nftables table have the same name.
 pub fn interface(node: &str) -> String {
     format!("swarm-{}", node.chars().take(8).collect::<String>())
 }
 
-/// Makes this namespace a router. Its settings are complete, because a new namespace copies those of the host.
+/// Makes this namespace a router. It sets every relevant value, because a new namespace inherits the host's.
 fn set_up_forwarding() -> io::Result<()> {
     // This setting resets others, so it comes first.
     set("ip_forward", "1")?;
@@ -142,7 +144,7 @@ impl ContainerNetwork {
             table,
             connections,
             tasks: None,
-            detours: BTreeSet::new(),
+            policy_routes: BTreeSet::new(),
             host_links,
             host_table,
             host_ports: HostPorts::here()?,
@@ -157,7 +159,7 @@ impl ContainerNetwork {
     fn connect_host(&mut self) -> io::Result<()> {
         if self.host_links.index(&self.device).is_none() {
             let peer_in = self.namespace.as_fd();
-            let pair = Pair { name: &self.device, peer: HOST, peer_in, mtu: LINK_MTU };
+            let pair = VethPair { name: &self.device, peer: HOST, peer_in, mtu: LINK_MTU };
             self.host_links.add_pair(&pair)?;
         }
         let missing = || io::Error::from(io::ErrorKind::NotFound);
@@ -187,13 +189,13 @@ impl ContainerNetwork {
     /// [`Self::set_host`] and [`Self::forget_ended`] have to follow.
     pub(super) fn set_inside(&mut self, topology: &Topology, note: Note<'_>) {
         note("set the routes to other nodes", self.set_routes(topology));
-        note("set the ways back to other nodes", self.set_detours(topology));
+        note("set the ways back to other nodes", self.set_policy_routes(topology));
         let inside = rules::inside(topology, self.interfaces);
         note("set the rules of containers", self.table.set(inside));
         self.tasks.iter_mut().for_each(|tasks| tasks.extend(topology.addresses()));
     }
 
-    /// The same for the rules of the host.
+    /// Changes the rules and the reserved ports of the host for a topology.
     pub(super) fn set_host(&mut self, topology: &Topology, note: Note<'_>) {
         let device = self.host_links.index(&self.device).unwrap_or_default();
         self.host_ports.set(&topology.ports, &topology.closed.own);
@@ -229,12 +231,13 @@ impl ContainerNetwork {
         &self.host_table
     }
 
-    /// Notes that somebody else has changed the rules of the host.
+    /// Records that another program has changed the rules of the host.
     pub(super) fn forget_rules(&mut self) {
         self.host_table.forget();
     }
 
-    /// Clients that send datagrams to ended tasks get other ones. TCP connections are reset by a rule.
+    /// Deletes the UDP conntrack entries of ended tasks, so that their clients reach other tasks. A rule resets
+    /// TCP connections.
     pub(super) fn forget_ended(&mut self, topology: &Topology) -> io::Result<()> {
         let tasks: BTreeSet<Ipv4Addr> = topology.addresses().collect();
         if self.tasks.as_ref() == Some(&tasks) {
@@ -248,7 +251,7 @@ impl ContainerNetwork {
         Ok(())
     }
 
-    /// Lets the routes of all networks lead to the other nodes. Containers of this node have routes of their own.
+    /// Routes the subnets of all networks to the overlay device. Local containers have more specific routes.
     fn set_routes(&mut self, topology: &Topology) -> io::Result<()> {
         let there = self.links.routes()?;
         let there = there.into_iter().filter(|route| route.interface == self.interfaces.overlay);
@@ -262,20 +265,21 @@ impl ContainerNetwork {
             .try_for_each(|new| self.links.add_route(&Route::new(*new, OVERLAY)))
     }
 
-    /// Lets answers to clients return through the nodes at which their connections entered.
-    fn set_detours(&mut self, topology: &Topology) -> io::Result<()> {
-        let there: BTreeSet<u32> = self.links.detours()?.into_iter().collect();
+    /// Routes replies to outside clients through the nodes at which their connections entered.
+    fn set_policy_routes(&mut self, topology: &Topology) -> io::Result<()> {
+        let there: BTreeSet<u32> = self.links.policy_routes()?.into_iter().collect();
         let nodes = topology.peers.keys().filter(|_node| !topology.ports.is_empty());
         let wanted: BTreeSet<u32> = nodes.map(|node| entry::number(*node)).collect();
         for old in there.difference(&wanted) {
-            self.links.remove_detour(&entry::detour(*old))?;
+            self.links.remove_policy_route(&entry::policy_route(*old))?;
         }
-        // Those of an earlier process have lost their next hops, because the interface got its address again.
-        let is_missing = |number: &&u32| !there.contains(number) || !self.detours.contains(number);
+        // Routes of an earlier process lost their next hops when the interface got its MAC address again.
+        let is_missing =
+            |number: &&u32| !there.contains(number) || !self.policy_routes.contains(number);
         for new in wanted.iter().filter(is_missing) {
-            self.links.add_detour(&entry::detour(*new))?;
+            self.links.add_policy_route(&entry::policy_route(*new))?;
         }
-        self.detours = wanted;
+        self.policy_routes = wanted;
         Ok(())
     }
 
@@ -292,7 +296,7 @@ impl ContainerNetwork {
         self.links.remove(&name)?;
         within(inside, || {
             let mut links = Links::here()?;
-            links.add_pair(&Pair { name: INSIDE, peer: &name, peer_in, mtu: MTU })?;
+            links.add_pair(&VethPair { name: INSIDE, peer: &name, peer_in, mtu: MTU })?;
             links.set_up("lo")?;
             for address in addresses.values() {
                 links.add_address(INSIDE, *address)?;
@@ -307,7 +311,7 @@ impl ContainerNetwork {
             let first = addresses.values().next().copied().unwrap_or(GATEWAY);
             links.add_route(&through(Subnet::ALL, first))?;
             set(&format!("conf/{INSIDE}/route_localnet"), "1")?;
-            links.add_route(&through(Subnet::one(DNS_SERVER), first).instead_of_own())
+            links.add_route(&through(Subnet::one(DNS_SERVER), first).in_local_table())
         })?;
         self.links.set_up(&name)?;
         for address in addresses.values() {
@@ -316,12 +320,12 @@ impl ContainerNetwork {
         Ok(())
     }
 
-    /// The name of everything that it has created on its host.
+    /// The name of its interface, namespace and table on the host.
     pub(super) fn name(&self) -> &str {
         &self.device
     }
 
-    /// The interface that has been removed by somebody else.
+    /// The name of an interface that another program has removed, if any.
     pub(super) fn lost(&self) -> Option<&str> {
         let Interfaces { overlay, ingress, host } = self.interfaces;
         let inside = [(OVERLAY, overlay), (entry::INTERFACE, ingress), (HOST, host)];
@@ -340,7 +344,7 @@ impl ContainerNetwork {
     /// Removes everything that this node has created on its host.
     pub(super) fn remove(&mut self) -> io::Result<()> {
         self.host_table.remove()?;
-        // The other end goes with it.
+        // This also removes the other end of the pair.
         self.host_links.remove(&self.device)?;
         Namespace::remove(&self.device)
     }

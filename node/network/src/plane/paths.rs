@@ -1,5 +1,5 @@
-//! A thread that checks the paths to the other nodes while there is traffic: it asks nodes that do not answer, and
-//! tests how large datagrams may be. Without traffic, it sleeps.
+//! A thread that checks the paths to the other nodes while there is traffic. It probes nodes that do not answer,
+//! and discovers the path MTU. Without traffic, it sleeps.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::path::LOOK;
+use super::path::CHECK_INTERVAL;
 use super::peer::Peer;
 use super::peers::Peers;
 use super::signal::Signal;
@@ -30,23 +30,22 @@ impl Paths {
     /// Wakes the thread for a packet to another node.
     pub(super) fn note_packet(&self) {
         if self.rests.load(Ordering::Relaxed) {
-            self.look();
+            self.check();
         }
     }
 
     /// Makes the thread check all paths now.
-    pub(super) fn look(&self) {
+    pub(super) fn check(&self) {
         self.rests.store(false, Ordering::Relaxed);
         self.news.notify();
     }
 
-    /// A node has answered a question.
+    /// Records that a node has answered a probe.
     pub(super) fn note_answer(&self) {
         self.answers.notify();
     }
 
-    /// Starts the thread. It sends questions with `ask`, and calls `change` when the set of silent nodes has
-    /// changed.
+    /// Starts the thread. It calls `ask` to probe a node, and `change` when the set of silent nodes has changed.
     pub(super) fn start(
         self: Arc<Self>,
         peers: Arc<Peers>,
@@ -63,7 +62,7 @@ impl Paths {
                     change();
                 }
                 // The long pauses for a silent node must not delay the checks of the others.
-                let rests = next.is_none_or(|next| next > now() + LOOK);
+                let rests = next.is_none_or(|next| next > now() + CHECK_INTERVAL);
                 self.rests.store(rests, Ordering::Relaxed);
                 let next = next.into_iter().chain(peers.retire(now())).min();
                 known = self.news.wait(known, next);
@@ -76,8 +75,8 @@ impl Paths {
     pub(super) fn measure(&self, peers: &Peers) {
         let (start, mut known) = (now(), self.answers.count());
         let routes = peers.routes();
-        routes.all().for_each(|peer| peer.greet());
-        self.look();
+        routes.all().for_each(|peer| peer.request_probe());
+        self.check();
         let is_open = |peer: &Arc<Peer>| peer.may_answer() && !peer.has_answered_since(start);
         while routes.all().any(is_open) && start.elapsed() < MEASURED_WITHIN {
             known = self.answers.wait(known, Some(start + MEASURED_WITHIN));

@@ -7,12 +7,12 @@ use std::time::Instant;
 
 use swarm_model::id::NodeId;
 
-use super::path::{self, Path, Question, Traffic};
+use super::path::{self, Path, Probe, Traffic};
 use crate::control::PeerStatus;
 use crate::frames::{Sealer, Ticket};
 use crate::time::now;
 
-/// Frames count as large if the path carries at most this many bytes more.
+/// A frame counts as large if it is within this many bytes of the path's limit.
 const NEARLY: usize = 64;
 
 /// The keys for frames to a node.
@@ -85,8 +85,8 @@ impl Peer {
         *lock(&self.place)
     }
 
-    /// Sets the address that the cluster knows. Unless it is new, it is ignored while the node is heard at another
-    /// one: then the node has moved, and the cluster learns that later.
+    /// Sets the address that the cluster knows. An unchanged address is ignored while the node answers at another
+    /// one: the node has moved, and the cluster learns that later.
     pub(super) fn expect_at(&self, place: SocketAddr) {
         let is_new = std::mem::replace(&mut *lock(&self.expected), place) != place;
         if is_new || self.is_silent() {
@@ -134,8 +134,8 @@ impl Peer {
         [&sealers.current, &sealers.next].into_iter().flatten().any(|it| it.is_for(ticket))
     }
 
-    /// Takes over a new key. Without `confirms`, the node certainly has it; otherwise its first frame with this
-    /// ticket proves that.
+    /// Installs a new key. Without `confirms`, it is used at once. Otherwise it is used after the node's first
+    /// frame with that ticket number, which proves that the node has the key.
     pub(super) fn install(&self, sealer: Sealer, confirms: Option<u32>) {
         let mut sealers = lock(&self.sealers);
         sealers.since = Some(now());
@@ -146,7 +146,7 @@ impl Peer {
         }
         self.confirms.store(confirms.unwrap_or_default(), Ordering::Relaxed);
         drop(sealers);
-        lock(&self.path).greet();
+        lock(&self.path).request_probe();
     }
 
     fn change_path<T>(&self, change: impl FnOnce(&mut Path) -> T) -> T {
@@ -168,9 +168,9 @@ impl Peer {
         lock(&self.path).is_silent()
     }
 
-    /// See [`Path::greet`].
-    pub(super) fn greet(&self) {
-        lock(&self.path).greet();
+    /// See [`Path::request_probe`].
+    pub(super) fn request_probe(&self) {
+        lock(&self.path).request_probe();
     }
 
     /// Whether an answer can be expected.
@@ -178,14 +178,14 @@ impl Peer {
         !self.is_silent() && self.sealer().is_some()
     }
 
-    /// Whether the node has answered a question since `time`.
+    /// Whether the node has answered a probe since `time`.
     pub(super) fn has_answered_since(&self, time: Instant) -> bool {
         lock(&self.path).answered_at().is_some_and(|at| at >= time)
     }
 
-    /// See [`Path::look`].
-    pub(super) fn look(&self) -> (Vec<Question>, Option<Instant>) {
-        // Without a key, nothing can be asked.
+    /// See [`Path::check`].
+    pub(super) fn check(&self) -> (Vec<Probe>, Option<Instant>) {
+        // Probes need a key.
         let Some(sealer) = self.sealer() else { return (Vec::new(), None) };
         let load = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let traffic = Traffic {
@@ -193,15 +193,15 @@ impl Peer {
             received: load(&self.received),
             large: load(&self.large),
         };
-        self.change_path(|path| path.look(now(), traffic, sealer.count()))
+        self.change_path(|path| path.check(now(), traffic, sealer.count()))
     }
 
-    /// This host cannot send such a question.
-    pub(super) fn refuse(&self, question: Question) {
-        self.change_path(|path| path.refuse(question, now()));
+    /// Records that this host cannot send this probe.
+    pub(super) fn refuse(&self, probe: Probe) {
+        self.change_path(|path| path.refuse(probe, now()));
     }
 
-    /// Records the answer to a question.
+    /// Records the answer to a probe.
     pub(super) fn answered(&self, id: u32, count: u64) {
         self.change_path(|path| path.answered(id, count, now()));
     }

@@ -18,13 +18,13 @@ use crate::topology::Topology;
 
 /// The number of tickets for one node that are valid at the same time.
 const TICKETS_MAX: usize = 4;
-/// How long a replaced ticket stays valid. Tickets that were drawn within this time do not replace each other: if
-/// two nodes ask each other at once, either of them may be the last to arrive.
+/// How long a replaced ticket stays valid. Tickets that were issued within this time do not replace each other: if
+/// two nodes start an exchange at once, the tickets may arrive in either order.
 const OVERLAP: Duration = Duration::from_secs(30);
 
-/// A ticket that this node drew.
+/// A ticket that this node has issued.
 #[derive(Debug, Clone)]
-struct Drawn {
+struct Issued {
     ticket: Ticket,
     at: Instant,
     peer: Arc<Peer>,
@@ -36,14 +36,14 @@ struct Drawn {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Routes {
     peers: BTreeMap<NodeId, Arc<Peer>>,
-    /// By the number with which the kernel names them.
+    /// The peers by their [`entry::number`].
     numbers: HashMap<u32, Arc<Peer>>,
     remote: HashMap<Ipv4Addr, Arc<Peer>>,
     local: HashSet<Ipv4Addr>,
     subnets: Vec<Subnet>,
     /// The tickets by their numbers.
-    drawn: HashMap<u32, Drawn>,
-    /// The numbers of `drawn`, the oldest first.
+    issued: HashMap<u32, Issued>,
+    /// The numbers of `issued`, the oldest first.
     order: Vec<u32>,
 }
 
@@ -72,38 +72,42 @@ impl Routes {
 
     /// The sender of frames with this ticket, and the key for them.
     pub(super) fn from(&self, ticket: u32) -> Option<(&Arc<Peer>, &Arc<Opener>)> {
-        let drawn = self.drawn.get(&ticket)?;
-        Some((&drawn.peer, drawn.opener.as_ref()?))
+        let issued = self.issued.get(&ticket)?;
+        Some((&issued.peer, issued.opener.as_ref()?))
     }
 
-    /// Where a packet from `peer` with these addresses belongs; `None` if it may not have them.
-    pub(super) fn place(&self, peer: &Peer, (from, to): (Ipv4Addr, Ipv4Addr)) -> Option<Place> {
+    /// The destination of a packet from `peer`; `None` if the peer may not use these addresses.
+    pub(super) fn place(
+        &self,
+        peer: &Peer,
+        (from, to): (Ipv4Addr, Ipv4Addr),
+    ) -> Option<Destination> {
         let is_container =
             |address| self.local.contains(&address) || self.remote.contains_key(&address);
         let is_answer = || !is_container(to);
         match self.remote.get(&from) {
             Some(owner) if owner.node != peer.node => None,
-            Some(_) => (self.local.contains(&to) || is_answer()).then_some(Place::Containers),
+            Some(_) => (self.local.contains(&to) || is_answer()).then_some(Destination::Containers),
             None if !self.local.contains(&to) || !self.may_be_outside(from) => None,
-            None => Some(Place::Entered(entry::number(peer.node))),
+            None => Some(Destination::Entered(entry::number(peer.node))),
         }
     }
 
-    /// Whether a client can have this address. Another one of a network is forged, or belongs to a task that this
-    /// node does not know yet, and which sends its packet again.
+    /// Whether an outside client can have this address. An unknown address inside a network is either forged, or
+    /// belongs to a task that this node does not know yet. Such a task sends its packet again.
     fn may_be_outside(&self, address: Ipv4Addr) -> bool {
         let is_in_network = self.subnets.iter().any(|subnet| subnet.contains(address));
         !is_in_network && !address.is_loopback() && !self.local.contains(&address)
     }
 }
 
-/// Where a packet from another node belongs.
+/// The device that gets a packet from another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
-    /// A container has sent it to one of this node, or as an answer to a client outside. The kernel only lets
-    /// answers pass that belong to a connection through this node.
+pub(super) enum Destination {
+    /// The overlay device: the packet is for a local container, or is a reply to an outside client. The kernel
+    /// only passes replies that belong to a connection through this node.
     Containers,
-    /// A client outside has sent it, through the node with this number.
+    /// The ingress device: an outside client has sent the packet through the node with this number.
     Entered(u32),
 }
 
@@ -115,7 +119,7 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    /// Draws the start of this process.
+    /// Generates the [`Start`] of this process.
     ///
     /// # Errors
     /// When the machine has no randomness.
@@ -132,7 +136,7 @@ impl Peers {
         change(Arc::make_mut(&mut routes))
     }
 
-    /// Takes over addresses and members. The keys of removed nodes are dropped.
+    /// Sets the peers and the addresses of tasks. The keys of removed nodes are dropped.
     pub(super) fn set(&self, topology: &Topology) {
         self.change(|routes| {
             routes.peers.retain(|node, _| topology.peers.contains_key(node));
@@ -140,11 +144,11 @@ impl Peers {
                 let new = || Arc::new(Peer::new(*node, *place));
                 routes.peers.entry(*node).or_insert_with(new).expect_at(*place);
             }
-            let Routes { peers, numbers, drawn, order, .. } = routes;
+            let Routes { peers, numbers, issued, order, .. } = routes;
             let number = |(node, peer): (&NodeId, &Arc<Peer>)| (entry::number(*node), peer.clone());
             *numbers = peers.iter().map(number).collect();
-            drawn.retain(|_, drawn| peers.contains_key(&drawn.peer.node));
-            order.retain(|number| drawn.contains_key(number));
+            issued.retain(|_, issued| peers.contains_key(&issued.peer.node));
+            order.retain(|number| issued.contains_key(number));
             routes.remote.clear();
             routes.local.clear();
             routes.add_tasks(topology);
@@ -152,7 +156,8 @@ impl Peers {
         });
     }
 
-    /// Replaces the addresses of one part of the topology by those of another. `places` are those of all nodes.
+    /// Replaces the addresses of one part of the topology by those of another. `places` are the addresses of all
+    /// nodes.
     pub(super) fn change_tasks(
         &self,
         [before, after]: [&Topology; 2],
@@ -164,19 +169,19 @@ impl Peers {
                 routes.local.remove(&address);
             }
             routes.add_tasks(after);
-            // The change may be the news that a silent node is back.
+            // The change may mean that a silent node is back.
             routes.all().zip(places.values()).for_each(|(peer, place)| peer.expect_at(*place));
         });
     }
 
-    /// Draws a ticket for a node. Its key is known when the node has answered.
+    /// Issues a ticket to a node. Its key is known when the node has answered.
     pub(super) fn offer(&self, node: NodeId) -> Result<Hello, String> {
-        self.draw(node, None)
+        self.issue(node, None)
     }
 
-    /// Accepts the ticket of a node that asked first, and draws one for it.
+    /// Accepts the ticket in a node's offer, and issues one in return.
     pub(super) fn answer(&self, node: NodeId, hello: &Hello) -> Result<Hello, String> {
-        let own = self.draw(node, Some(hello.start))?;
+        let own = self.issue(node, Some(hello.start))?;
         self.install(node, &hello.ticket, Some(own.ticket.number))?;
         Ok(own)
     }
@@ -184,40 +189,42 @@ impl Peers {
     /// Accepts the ticket in the answer to an offer.
     pub(super) fn accept(&self, node: NodeId, hello: &Hello) -> Result<(), String> {
         self.change(|routes| {
-            for drawn in routes.drawn.values_mut() {
-                if drawn.peer.node == node && drawn.opener.is_none() {
-                    drawn.opener = Some(Arc::new(Opener::new(&drawn.ticket, hello.start)));
+            for issued in routes.issued.values_mut() {
+                if issued.peer.node == node && issued.opener.is_none() {
+                    issued.opener = Some(Arc::new(Opener::new(&issued.ticket, hello.start)));
                 }
             }
         });
         self.install(node, &hello.ticket, None)
     }
 
-    fn draw(&self, node: NodeId, sender: Option<Start>) -> Result<Hello, String> {
+    fn issue(&self, node: NodeId, sender: Option<Start>) -> Result<Hello, String> {
         let (secret, numbers) = (random()?, random::<16>()?);
         self.change(|routes| {
             let peer = routes.peers.get(&node).ok_or_else(unknown)?.clone();
             let candidates =
                 numbers.windows(3).map(|it| u32::from_be_bytes([0, it[0], it[1], it[2]]));
-            // 0 means that there is none.
-            let free = |number: &u32| *number > 0 && !routes.drawn.contains_key(number);
+            // The number 0 stands for no ticket.
+            let free = |number: &u32| *number > 0 && !routes.issued.contains_key(number);
             let number =
                 candidates.into_iter().find(free).ok_or("no ticket number is free: try again")?;
             let ticket = Ticket { number, cipher: Cipher::here(), secret };
             let opener = sender.map(|start| Arc::new(Opener::new(&ticket, start)));
-            let Routes { drawn, order, .. } = routes;
+            let Routes { issued, order, .. } = routes;
             if sender.is_none() {
                 // The last offer was not answered. It must not displace keys that the node still uses.
-                drawn.retain(|_, it| it.peer.node != node || it.opener.is_some());
-                order.retain(|number| drawn.contains_key(number));
+                issued.retain(|_, it| it.peer.node != node || it.opener.is_some());
+                order.retain(|number| issued.contains_key(number));
             }
             let own: Vec<u32> =
-                order.iter().copied().filter(|it| drawn[it].peer.node == node).collect();
+                order.iter().copied().filter(|it| issued[it].peer.node == node).collect();
             for oldest in own.iter().rev().skip(TICKETS_MAX - 1) {
-                drawn.remove(oldest);
+                issued.remove(oldest);
                 order.retain(|number| number != oldest);
             }
-            routes.drawn.insert(number, Drawn { ticket: ticket.clone(), at: now(), peer, opener });
+            routes
+                .issued
+                .insert(number, Issued { ticket: ticket.clone(), at: now(), peer, opener });
             routes.order.push(number);
             Ok(Hello { start: self.start, ticket })
         })
@@ -236,10 +243,10 @@ impl Peers {
     /// Drops the tickets whose node has changed to a newer one. Returns the time at which the next one is due.
     pub(super) fn retire(&self, now: Instant) -> Option<Instant> {
         let routes = self.routes();
-        let all = || routes.order.iter().filter_map(|number| routes.drawn.get(number));
+        let all = || routes.order.iter().filter_map(|number| routes.issued.get(number));
         let used = all().filter(|it| it.opener.as_ref().is_some_and(|opener| opener.count() > 0));
         let newest: BTreeMap<NodeId, Instant> = used.map(|it| (it.peer.node, it.at)).collect();
-        let end = |old: &Drawn| {
+        let end = |old: &Issued| {
             let successor = newest.get(&old.peer.node).filter(|at| old.at + OVERLAP <= **at)?;
             Some((old.ticket.number, *successor + OVERLAP))
         };
@@ -248,7 +255,7 @@ impl Peers {
         drop(routes);
         for (number, _) in due {
             self.change(|routes| {
-                routes.drawn.remove(&number);
+                routes.issued.remove(&number);
                 routes.order.retain(|other| *other != number);
             });
         }
@@ -272,8 +279,8 @@ fn unknown() -> String {
 
 fn random<const LENGTH: usize>() -> Result<[u8; LENGTH], String> {
     let mut bytes = [0; LENGTH];
-    let drawn = SystemRandom::new().fill(&mut bytes);
-    drawn.map(|()| bytes).map_err(|_unspecified| "this machine has no random numbers".to_owned())
+    let issued = SystemRandom::new().fill(&mut bytes);
+    issued.map(|()| bytes).map_err(|_unspecified| "this machine has no random numbers".to_owned())
 }
 
 #[cfg(test)]
@@ -312,9 +319,9 @@ mod tests {
             at_a.accept(b, &answer).unwrap();
             assert!(send(&at_a, &at_b, b) && send(&at_b, &at_a, a));
         }
-        assert_eq!(at_a.routes().drawn.len(), TICKETS_MAX);
+        assert_eq!(at_a.routes().issued.len(), TICKETS_MAX);
         at_a.set(&Topology::default());
-        assert!(at_a.routes().drawn.is_empty(), "the keys of a removed node are dropped");
+        assert!(at_a.routes().issued.is_empty(), "the keys of a removed node are dropped");
         assert!(at_a.offer(b).is_err());
     }
 
@@ -348,9 +355,9 @@ mod tests {
         });
         let routes = peers.routes();
         let place = |from, to| routes.place(&routes.peers[&a], (from, to));
-        assert_eq!(place(of_a, local), Some(Place::Containers));
-        assert_eq!(place(of_a, outside), Some(Place::Containers), "the answer to a client");
-        assert_eq!(place(outside, local), Some(Place::Entered(entry::number(a))));
+        assert_eq!(place(of_a, local), Some(Destination::Containers));
+        assert_eq!(place(of_a, outside), Some(Destination::Containers), "the answer to a client");
+        assert_eq!(place(outside, local), Some(Destination::Entered(entry::number(a))));
         assert!(routes.entered(entry::number(b)).is_some_and(|peer| peer.node == b));
         for (from, to) in
             [(of_b, local), (of_a, of_b), (local, local), (outside, other), (outside, of_b)]
@@ -388,14 +395,14 @@ mod tests {
         let (at_a, at_b) = (knowing(b), knowing(a));
         let answer = || at_b.answer(a, &at_a.offer(b).unwrap()).unwrap();
         at_a.accept(b, &answer()).unwrap();
-        at_b.change(|routes| routes.drawn.values_mut().for_each(|it| it.at -= OVERLAP));
+        at_b.change(|routes| routes.issued.values_mut().for_each(|it| it.at -= OVERLAP));
         let new = answer();
         assert_eq!(at_b.retire(now() + 9 * OVERLAP), None);
         assert!(send(&at_a, &at_b, b), "the new key has not arrived");
         at_a.accept(b, &new).unwrap();
         assert!(send(&at_a, &at_b, b));
         let end = at_b.retire(now()).expect("frames with the old key may be on their way");
-        assert_eq!(at_b.routes().drawn.len(), 2);
+        assert_eq!(at_b.routes().issued.len(), 2);
         assert_eq!(at_b.retire(end), None);
         assert_eq!(at_b.routes().order, [new.ticket.number]);
         assert!(send(&at_a, &at_b, b));

@@ -1,4 +1,4 @@
-//! Answers the daemon, and the containers that start.
+//! Serves the control socket, for the daemon and for starting containers.
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -14,22 +14,22 @@ use rustix::net::sockopt::socket_peercred;
 use rustix::process::{Pid, getuid};
 
 use super::forward::Forwarder;
-use super::keeper::Keeper;
 use super::paths::Paths;
 use super::peers::Peers;
+use super::reconciler::Reconciler;
 use super::watcher::Watcher;
-use crate::control::{Ask, Status, Told, read, write};
+use crate::control::{Request, Response, Status, read, write};
 use crate::shared::Shared;
 
 /// How long a client may take for its request.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a container waits until the daemon has reported its addresses.
 const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 
 /// The parts of a data plane.
 #[derive(Debug)]
 pub(super) struct Plane {
-    pub(super) keeper: Arc<Keeper>,
+    pub(super) reconciler: Arc<Reconciler>,
     pub(super) peers: Arc<Peers>,
     pub(super) forwarder: Arc<Forwarder>,
     pub(super) shared: Arc<Shared>,
@@ -46,12 +46,12 @@ impl Plane {
             let Ok((mut stream, _)) = listener.accept() else { continue };
             let plane = self.clone();
             let answer = move || {
-                stream.set_read_timeout(Some(PATIENCE))?;
-                stream.set_write_timeout(Some(PATIENCE))?;
-                let ask = read(&mut stream)?;
-                let is_watcher = matches!(ask, Ask::Watch);
-                let told = plane.answer(ask, &stream).unwrap_or_else(Told::Failed);
-                write(&mut stream, &told)?;
+                stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+                stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
+                let request = read(&mut stream)?;
+                let is_watcher = matches!(request, Request::Watch);
+                let response = plane.answer(request, &stream).unwrap_or_else(Response::Failed);
+                write(&mut stream, &response)?;
                 if plane.ends.load(Ordering::Relaxed) {
                     // Wakes the thread that accepts.
                     drop(UnixStream::connect_addr(&stream.local_addr()?)?);
@@ -61,7 +61,7 @@ impl Plane {
                 }
                 io::Result::Ok(())
             };
-            // A client that goes away asks again.
+            // Errors are ignored: a client without an answer retries.
             let thread =
                 thread::Builder::new().name("control".to_owned()).spawn(move || drop(answer()));
             thread.map(drop).unwrap_or_default();
@@ -69,7 +69,7 @@ impl Plane {
     }
 
     fn status(&self) -> io::Result<Status> {
-        let (problems, taken_ports) = self.keeper.troubles();
+        let (problems, taken_ports) = self.reconciler.problems();
         Ok(Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             port: self.forwarder.port()?,
@@ -81,68 +81,68 @@ impl Plane {
         })
     }
 
-    fn answer(&self, ask: Ask, from: &UnixStream) -> Result<Told, String> {
+    fn answer(&self, request: Request, from: &UnixStream) -> Result<Response, String> {
         let why = |error: io::Error| error.to_string();
         let client = socket_peercred(from).map_err(|error| why(error.into()))?;
         if client.uid != getuid() {
             return Err("only the user of this process may ask".to_owned());
         }
-        match ask {
-            Ask::Status => self.status().map(Told::Status).map_err(why),
-            Ask::Measure => {
+        match request {
+            Request::Status => self.status().map(Response::Status).map_err(why),
+            Request::Measure => {
                 self.paths.measure(&self.peers);
-                self.status().map(Told::Status).map_err(why)
+                self.status().map(Response::Status).map_err(why)
             }
-            Ask::Set(mut topology) => {
-                // If another program has the intended port, it is another one.
+            Request::Set(mut topology) => {
+                // The actual port differs from the configured one if that was in use.
                 topology.closed.own.extend(self.forwarder.port().ok());
                 self.peers.set(&topology);
-                let problems = self.keeper.set(*topology);
-                self.paths.look();
-                Ok(Told::Done(problems))
+                let problems = self.reconciler.set(*topology);
+                self.paths.check();
+                Ok(Response::Done(problems))
             }
-            Ask::Change(change) => {
+            Request::Change(change) => {
                 let problems =
-                    self.keeper.change(&change).ok_or("there is no topology to change")?;
-                self.paths.look();
-                Ok(Told::Done(problems))
+                    self.reconciler.change(&change).ok_or("there is no topology to change")?;
+                self.paths.check();
+                Ok(Response::Done(problems))
             }
-            Ask::Attach { task, addresses } => {
-                // This comes before the wait: the process may end meanwhile, and another one may get its number.
+            Request::Attach { task, addresses } => {
+                // Open the namespace before waiting: the client may exit meanwhile, and its pid may be reused.
                 let namespace = namespace_of(client.pid, from).map_err(why)?;
                 if !self.shared.wait_for(task, KNOWN_WITHIN) {
                     return Err("the node has not got the addresses of this task yet".to_owned());
                 }
-                self.keeper.attach(task, &addresses, &namespace).map_err(why)?;
-                Ok(Told::Done(Vec::new()))
+                self.reconciler.attach(task, &addresses, &namespace).map_err(why)?;
+                Ok(Response::Done(Vec::new()))
             }
-            Ask::Offer(node) => self.peers.offer(node).map(Told::Hello),
-            Ask::Answer(node, hello) => self.peers.answer(node, &hello).map(Told::Hello),
-            Ask::Accept(node, hello) => {
+            Request::Offer(node) => self.peers.offer(node).map(Response::Hello),
+            Request::Answer(node, hello) => self.peers.answer(node, &hello).map(Response::Hello),
+            Request::Accept(node, hello) => {
                 self.peers.accept(node, &hello)?;
                 // The other node uses its new key when it has heard this one.
-                self.paths.look();
-                Ok(Told::Done(Vec::new()))
+                self.paths.check();
+                Ok(Response::Done(Vec::new()))
             }
-            Ask::Watch => Ok(Told::Done(Vec::new())),
-            Ask::End => {
+            Request::Watch => Ok(Response::Done(Vec::new())),
+            Request::End => {
                 self.ends.store(true, Ordering::Relaxed);
-                Ok(Told::Done(Vec::new()))
+                Ok(Response::Done(Vec::new()))
             }
-            Ask::Remove => {
-                self.keeper.remove().map_err(why)?;
+            Request::Remove => {
+                self.reconciler.remove().map_err(why)?;
                 self.ends.store(true, Ordering::Relaxed);
-                Ok(Told::Done(Vec::new()))
+                Ok(Response::Done(Vec::new()))
             }
         }
     }
 }
 
-/// The network namespace of the client. It must be another one than this process's, whose routes would be
-/// replaced.
+/// The network namespace of the client. It must differ from that of this process, or attaching would replace the
+/// host's routes.
 fn namespace_of(client: Pid, stream: &UnixStream) -> io::Result<File> {
     let namespace = File::open(format!("/proc/{}/ns/net", client.as_raw_nonzero()))?;
-    // While the connection is open, the number still belongs to the client.
+    // While the connection is open, the pid still belongs to the client.
     let mut connection = [PollFd::new(stream, PollFlags::empty())];
     if poll(&mut connection, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }))? > 0 {
         return Err(io::ErrorKind::ConnectionAborted.into());

@@ -4,12 +4,12 @@ use std::io::Write as _;
 use std::os::unix::net::UnixStream;
 use std::sync::{Mutex, PoisonError};
 
-/// See the module.
+/// Notifies the daemon over that connection.
 #[derive(Debug, Default)]
 pub(super) struct Watcher(Mutex<Option<UnixStream>>);
 
 impl Watcher {
-    /// Takes over a new connection. There is one daemon: the former one has ended.
+    /// Replaces the connection. There is only one daemon, so the previous one has exited.
     pub(super) fn set(&self, stream: UnixStream) {
         stream.set_nonblocking(true).ok();
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(stream);
@@ -19,7 +19,7 @@ impl Watcher {
     /// Tells the daemon that the status has changed.
     pub(super) fn notify(&self) {
         let stream = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // If the buffer is full, the daemon has not asked for a long time, and will.
+        // If the buffer is full, the daemon already has a pending notification.
         stream.iter().for_each(|mut stream| drop(stream.write(&[0])));
     }
 }

@@ -28,7 +28,7 @@ pub fn closed_firewalls(interface: &str) -> io::Result<Vec<HostFirewall>> {
     Ok(tables.iter().filter_map(|((family, name), table)| judge(*family, name, table)).collect())
 }
 
-/// Whether a rule is about an interface, or about all with such names. Pure.
+/// Whether a rule names this interface, or matches `swarm-*`. Pure.
 fn names(rule: &[u8], interface: &str) -> bool {
     /// The value for `swarm-*`. Values are filled up with zeros.
     const ALL: &[u8] = b"swarm-\0";

@@ -1,11 +1,11 @@
-//! Tries the features of the kernel.
+//! Tests whether the kernel has the features that networks need.
 
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd as _;
 
 use crate::kernel::{
-    Chain, Expression, Firewall, Hook, Links, Pair, Reply, Space, Table, Tun, apart,
+    Chain, Expression, Field, Firewall, Hook, Links, Reply, Table, Tun, VethPair, in_new_namespace,
 };
 
 /// The name of the device and the table that are created for the trial.
@@ -14,11 +14,11 @@ const TRIAL: &str = "trial";
 /// A feature that the kernel does not have, or does not give to this process.
 #[derive(Debug)]
 pub struct Missing {
-    /// What it is, for people.
+    /// Its name in messages.
     pub feature: &'static str,
-    /// The option with which kernels are built.
+    /// The kernel's build option, without `CONFIG_`.
     pub option: &'static str,
-    /// The kernel's answer.
+    /// The error of the test.
     pub why: io::Error,
 }
 
@@ -27,7 +27,7 @@ pub struct Missing {
 /// # Errors
 /// When this process cannot have a network namespace, for example without root.
 pub fn missing() -> io::Result<Vec<Missing>> {
-    apart(|| {
+    in_new_namespace(|| {
         let mut tried = vec![
             ("TUN devices", "TUN", Tun::open(TRIAL).map(drop)),
             ("pairs of interfaces", "VETH", pair()),
@@ -38,7 +38,7 @@ pub fn missing() -> io::Result<Vec<Missing>> {
             let table = table.as_mut().map_err(|error| io::Error::from(error.kind()))?;
             table.set(Firewall { chains: vec![chain], ..Firewall::default() })
         };
-        let nftables = attempt(Hook::Passing, vec![Expression::Accept]);
+        let nftables = attempt(Hook::Forward, vec![Expression::Accept]);
         let has_nftables = nftables.is_ok();
         tried.push(("nftables", "NF_TABLES_IPV4", nftables));
         if has_nftables {
@@ -56,31 +56,46 @@ pub fn missing() -> io::Result<Vec<Missing>> {
 /// Creates a pair of interfaces in the namespace of the calling thread.
 fn pair() -> io::Result<()> {
     let here = File::open("/proc/thread-self/ns/net")?;
-    Links::here()?.add_pair(&Pair { name: "one", peer: "other", peer_in: here.as_fd(), mtu: 1500 })
+    Links::here()?.add_pair(&VethPair {
+        name: "one",
+        peer: "other",
+        peer_in: here.as_fd(),
+        mtu: 1500,
+    })
 }
 
 /// A rule for each feature of nftables that is a module of its own.
 fn rules() -> [(&'static str, &'static str, Hook, Vec<Expression>); 8] {
     let read = |what| Expression::Read { what, at: 0 };
-    let redirect = Expression::Redirect { at: 0, has_port: false };
+    let redirect = Expression::Dnat { at: 0, has_port: false };
     let hash = Expression::Hash { from: 0, below: 2, at: 0 };
     let random = Expression::Random { below: 2, at: 0 };
     let zone = Expression::Zone { at: 0 };
-    let refuse = Expression::Refuse(Reply::Prohibited);
+    let refuse = Expression::Reject(Reply::Prohibited);
     [
-        ("new destinations", "NFT_NAT", Hook::Arriving, vec![read(Space::Destination), redirect]),
-        ("new sources", "NFT_MASQ", Hook::Leaving, vec![Expression::Masquerade]),
-        ("random numbers", "NFT_NUMGEN", Hook::Arriving, vec![random]),
-        ("hashes", "NFT_HASH", Hook::Arriving, vec![read(Space::Source), hash]),
-        ("states of connections", "NFT_CT", Hook::Passing, vec![read(Space::State)]),
+        (
+            "new destinations",
+            "NFT_NAT",
+            Hook::PreroutingNat,
+            vec![read(Field::Destination), redirect],
+        ),
+        ("new sources", "NFT_MASQ", Hook::PostroutingNat, vec![Expression::Masquerade]),
+        ("random numbers", "NFT_NUMGEN", Hook::PreroutingNat, vec![random]),
+        ("hashes", "NFT_HASH", Hook::PreroutingNat, vec![read(Field::Source), hash]),
+        ("states of connections", "NFT_CT", Hook::Forward, vec![read(Field::State)]),
         (
             "zones of connections",
             "NF_CONNTRACK_ZONES",
-            Hook::Untracked,
-            vec![read(Space::From), zone],
+            Hook::Raw,
+            vec![read(Field::InputInterface), zone],
         ),
-        ("types of addresses", "NFT_FIB_IPV4", Hook::Received, vec![read(Space::AddressType)]),
-        ("refused packets", "NFT_REJECT_IPV4", Hook::Received, vec![refuse]),
+        (
+            "types of addresses",
+            "NFT_FIB_IPV4",
+            Hook::PreroutingFilter,
+            vec![read(Field::AddressType)],
+        ),
+        ("refused packets", "NFT_REJECT_IPV4", Hook::PreroutingFilter, vec![refuse]),
     ]
 }
 

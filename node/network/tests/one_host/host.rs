@@ -14,7 +14,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use swarm_model::endpoint::Balance;
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
-use swarm_network::control::{Ask, Client, Told};
+use swarm_network::control::{Client, Request, Response};
 use swarm_network::topology::{Closed, Endpoint, LocalTask, Network, Service, Topology};
 use tempfile::TempDir;
 
@@ -78,7 +78,7 @@ impl Host {
         let plane = plane.arg(format!("127.0.0.1:{FRAMES}")).stdin(Stdio::null()).spawn().unwrap();
         let client = Client::new(dir.path());
         let began = std::time::Instant::now();
-        while client.ask(&Ask::Status, PATIENCE).is_err() {
+        while client.ask(&Request::Status, PATIENCE).is_err() {
             let failure = std::fs::read_to_string(dir.path().join(swarm_network::FAILURE));
             assert!(failure.is_err() && began.elapsed() < PATIENCE, "{failure:?}");
             thread::yield_now();
@@ -120,8 +120,12 @@ impl Host {
             let addresses = BTreeMap::from([(id(network), address)]);
             let resolvers = servers.iter().map(|server| server.parse().unwrap()).collect();
             topology.tasks.insert(task, LocalTask { addresses, resolvers, ..LocalTask::default() });
-            let told = self.client.ask(&Ask::Set(Box::new(topology.clone())), PATIENCE).unwrap();
-            assert!(matches!(&told, Told::Done(problems) if problems.is_empty()), "{told:?}");
+            let response =
+                self.client.ask(&Request::Set(Box::new(topology.clone())), PATIENCE).unwrap();
+            assert!(
+                matches!(&response, Response::Done(problems) if problems.is_empty()),
+                "{response:?}"
+            );
             (task, address)
         };
         let mut command = Command::new("nsenter");
@@ -144,7 +148,7 @@ impl Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        self.client.ask(&Ask::Remove, PATIENCE).ok();
+        self.client.ask(&Request::Remove, PATIENCE).ok();
         self.plane.wait().ok();
         Command::new("ip").args(["netns", "del", &self.name]).status().ok();
     }

@@ -1,4 +1,4 @@
-//! Whom containers reach outside of their networks.
+//! What containers can reach outside their networks.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, UdpSocket};

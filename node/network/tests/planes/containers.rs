@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 
 use swarm_model::id::TaskId;
-use swarm_network::control::Ask;
+use swarm_network::control::Request;
 
 use crate::hosts::{
     BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, is_able, network, on, program,
@@ -87,7 +87,7 @@ fn containers_of_two_hosts_reach_each_other_by_name() {
     assert!(traffic.sent_bytes > 0 && traffic.received_bytes > 0 && traffic.refused_frames == 0);
 
     // Another data plane takes over, with new keys, and corrects settings.
-    a.client.ask(&Ask::End, PATIENCE).unwrap();
+    a.client.ask(&Request::End, PATIENCE).unwrap();
     a.plane.wait().unwrap();
     let inside = a.inside();
     let in_network = |script: &str| {

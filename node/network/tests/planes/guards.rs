@@ -1,10 +1,10 @@
-//! What keeps containers and neighbours away from the host.
+//! The rules that protect the host from containers and from neighbours.
 
 use std::io::Write as _;
 use std::path::Path;
 use std::process::Stdio;
 
-use swarm_network::control::{Ask, Told};
+use swarm_network::control::{Request, Response};
 
 use crate::hosts::{PATIENCE, Plan, eventually, exchange_keys, is_able, on, run, two_hosts};
 use crate::outsider::Outsider;
@@ -108,9 +108,9 @@ fn no_container_starts_without_the_rules_that_isolate_it() {
         let tables = nft().args(["list", "tables"]).output().unwrap().stdout;
         if tables.is_empty() { Err("there is none".to_owned()) } else { Ok(()) }
     });
-    let set = Ask::Set(Box::new(plan.topology(&a, &b, &[])));
-    let told = a.client.ask(&set, PATIENCE).unwrap();
-    assert!(matches!(&told, Told::Done(problems) if !problems.is_empty()), "{told:?}");
+    let set = Request::Set(Box::new(plan.topology(&a, &b, &[])));
+    let response = a.client.ask(&set, PATIENCE).unwrap();
+    assert!(matches!(&response, Response::Done(problems) if !problems.is_empty()), "{response:?}");
     let start = || a.asks(plan.tasks[0], &["echo", "started"]);
     assert!(start().contains("cannot isolate containers: set the rules of containers"));
     drop(commands);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use swarm_model::endpoint::Balance;
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
-use swarm_network::control::{Ask, Client, Status, Told};
+use swarm_network::control::{Client, Request, Response, Status};
 use swarm_network::topology::{Endpoint, LocalTask, Network, PublishedPort, Service, Topology};
 
 use crate::sockets::ip;
@@ -85,12 +85,12 @@ impl Host {
         eventually("the data plane answers", || {
             let failure = std::fs::read_to_string(self.dir.join(swarm_network::FAILURE));
             assert!(failure.is_err(), "{failure:?}");
-            self.client.ask(&Ask::Status, PATIENCE).map(drop).map_err(|error| error.to_string())
+            self.client.ask(&Request::Status, PATIENCE).map(drop).map_err(|error| error.to_string())
         });
     }
 
     pub(crate) fn status(&self) -> Status {
-        let Told::Status(status) = self.client.ask(&Ask::Status, PATIENCE).unwrap() else {
+        let Response::Status(status) = self.client.ask(&Request::Status, PATIENCE).unwrap() else {
             panic!()
         };
         status
@@ -103,8 +103,8 @@ impl Host {
 
     /// Replaces the topology.
     pub(crate) fn set(&self, topology: Topology) {
-        match self.client.ask(&Ask::Set(Box::new(topology)), PATIENCE).unwrap() {
-            Told::Done(problems) => assert_eq!(problems, Vec::<String>::new()),
+        match self.client.ask(&Request::Set(Box::new(topology)), PATIENCE).unwrap() {
+            Response::Done(problems) => assert_eq!(problems, Vec::<String>::new()),
             other => panic!("{other:?}"),
         }
     }
@@ -149,7 +149,7 @@ impl Drop for Host {
         for child in &mut self.children {
             child.kill().and_then(|()| child.wait()).ok();
         }
-        self.client.ask(&Ask::Remove, PATIENCE).ok();
+        self.client.ask(&Request::Remove, PATIENCE).ok();
         self.plane.wait().ok();
         Command::new("ip").args(["netns", "del", &self.name]).status().ok();
     }
@@ -200,13 +200,13 @@ pub(crate) fn two_hosts(home: &Path) -> [Host; 2] {
 }
 
 pub(crate) fn exchange_keys([a, b]: [&Host; 2]) {
-    let hello = |told| match told {
-        Told::Hello(hello) => hello,
+    let hello = |response| match response {
+        Response::Hello(hello) => hello,
         other => panic!("{other:?}"),
     };
-    let offer = hello(a.client.ask(&Ask::Offer(b.node), PATIENCE).unwrap());
-    let answer = hello(b.client.ask(&Ask::Answer(a.node, offer), PATIENCE).unwrap());
-    a.client.ask(&Ask::Accept(b.node, answer), PATIENCE).unwrap();
+    let offer = hello(a.client.ask(&Request::Offer(b.node), PATIENCE).unwrap());
+    let answer = hello(b.client.ask(&Request::Answer(a.node, offer), PATIENCE).unwrap());
+    a.client.ask(&Request::Accept(b.node, answer), PATIENCE).unwrap();
 }
 
 /// Tasks by number: the first two run on the first host.

@@ -1,6 +1,6 @@
 //! What other members can send, and the connections that enter through them.
 
-use swarm_network::control::Ask;
+use swarm_network::control::Request;
 
 use crate::hosts::{
     Host, PATIENCE, Plan, eventually, exchange_keys, is_able, third_host, two_hosts,
@@ -90,7 +90,7 @@ fn answers_return_through_their_node_after_the_data_plane_was_replaced() {
     let client = outsider.socket(5000);
     client.send_to(b"question", "10.98.0.1:81").unwrap();
     let asker = receives(&server, "question");
-    b.client.ask(&Ask::End, PATIENCE).unwrap();
+    b.client.ask(&Request::End, PATIENCE).unwrap();
     b.plane.wait().unwrap();
     b.plane = Host::start_plane(&b.name, b.address, b.node, &b.dir);
     b.wait_for_plane();

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use crate::hosts::{Host, eventually, on, program, run};
 use crate::sockets::Place;
 
-/// See the module. The host is its router.
+/// A client machine in its own network namespace. The host is its router.
 pub(crate) struct Outsider(String);
 
 impl Outsider {

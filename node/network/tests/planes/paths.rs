@@ -2,7 +2,7 @@
 
 use std::io::Read as _;
 
-use swarm_network::control::{Ask, PeerStatus, Told};
+use swarm_network::control::{PeerStatus, Request, Response};
 
 use crate::hosts::{
     BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, is_able, on, program, run, two_hosts,
@@ -11,8 +11,8 @@ use crate::outsider::Outsider;
 
 /// The path from one host to the other.
 fn path(from: &Host, to: &Host) -> PeerStatus {
-    match from.client.ask(&Ask::Measure, PATIENCE).unwrap() {
-        Told::Status(status) => status.peers[&to.node],
+    match from.client.ask(&Request::Measure, PATIENCE).unwrap() {
+        Response::Status(status) => status.peers[&to.node],
         other => panic!("{other:?}"),
     }
 }
@@ -136,7 +136,7 @@ fn a_host_routes_for_containers_and_otherwise_only_if_its_owner_wants_that() {
     expect("a container without a router", &container, "outside for 10.99.0.1");
     assert_eq!(machine(), "");
 
-    a.client.ask(&Ask::Remove, PATIENCE).unwrap();
+    a.client.ask(&Request::Remove, PATIENCE).unwrap();
     assert_eq!(sysctl("cat /proc/sys/net/ipv4/conf/wire/forwarding"), "0");
 }
 

@@ -9,7 +9,7 @@ use swarm_model::endpoint::Balance;
 use swarm_model::id::ObjectId;
 use swarm_model::port::Protocol;
 use swarm_network::Change;
-use swarm_network::control::{Ask, Told};
+use swarm_network::control::{Request, Response};
 use swarm_network::topology::{Network, PublishedPort};
 
 use crate::hosts::{
@@ -98,7 +98,7 @@ fn each_way_of_balancing_chooses_its_task() {
     plan.end(2);
     let change = Change::between(&before, &plan.topology(&a, &b, &[0, 1])).unwrap();
     a.serves(plan.tasks[0], "one");
-    a.client.ask(&Ask::Change(Box::new(change)), PATIENCE).unwrap();
+    a.client.ask(&Request::Change(Box::new(change)), PATIENCE).unwrap();
     eventually("another task", || match ask() {
         answer if answer.starts_with("one") => Ok(()),
         answer => Err(answer),
@@ -194,8 +194,8 @@ fn two_hundred_services_leave_nothing_behind() {
         let task = Ipv4Addr::new(10, 78, number, 3);
         many.remote.insert(task, b.node);
     }
-    let set = a.client.ask(&Ask::Set(Box::new(many)), PATIENCE).unwrap();
-    assert!(matches!(set, Told::Done(problems) if problems.is_empty()));
+    let set = a.client.ask(&Request::Set(Box::new(many)), PATIENCE).unwrap();
+    assert!(matches!(set, Response::Done(problems) if problems.is_empty()));
     assert_ne!(state(), before);
     plan.set([&a, &b], &[]);
     for (after, before) in state().into_iter().zip(before) {

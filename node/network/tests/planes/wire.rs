@@ -1,4 +1,4 @@
-//! What can be read and changed on the way between two hosts.
+//! Tests that frames between two hosts cannot be read, changed or replayed.
 
 use std::net::UdpSocket;
 

@@ -1,5 +1,4 @@
-//! What is known about the path to another node: whether it answers, the size of its packets, its round trip and
-//! its losses. Pure.
+//! The state of the path to another node: liveness, MTU, round-trip time and loss. Pure.
 
 mod silence;
 mod sizes;
@@ -12,12 +11,12 @@ pub(super) use self::sizes::LEAST;
 use self::sizes::Sizes;
 
 /// How often a path is checked while there is traffic.
-pub(super) const LOOK: Duration = Duration::from_millis(100);
-/// The shortest and longest time for which an answer is awaited before a size is tried again.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Bounds of the timeout for an MTU probe.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
-/// The number of questions whose answers are awaited.
-const QUESTIONS_MAX: usize = 64;
-/// The counts for the loss are halved at this number, so that the loss is that of the latest frames.
+/// Maximum number of unanswered probes.
+const PROBES_MAX: usize = 64;
+/// The loss counters are halved at this number of frames, so that they reflect recent traffic.
 const FRAMES_MAX: u64 = 10_000;
 
 /// The traffic between this node and another one so far.
@@ -30,19 +29,19 @@ pub(super) struct Traffic {
     pub(super) large: u64,
 }
 
-/// A question to send to the other node, in a datagram of this size; 0 for a small one.
+/// A probe for the other node, in a datagram of this size; 0 for a small one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Question {
+pub(super) struct Probe {
     pub(super) id: u32,
     pub(super) size: usize,
 }
 
-/// A question that was not answered yet.
+/// A probe that is not answered yet.
 #[derive(Debug)]
 struct Awaited {
-    question: Question,
+    probe: Probe,
     at: Instant,
-    /// The number of frames with the present key, including this question.
+    /// The number of frames with the present key, including this probe.
     frames: u64,
 }
 
@@ -61,8 +60,8 @@ pub(super) struct Path {
     last: Traffic,
     awaited: VecDeque<Awaited>,
     next_id: u32,
-    /// Whether the next check sends a question even without traffic.
-    greets: bool,
+    /// Whether the next check sends a probe even without traffic.
+    is_probe_requested: bool,
     round_trip: Option<Duration>,
     answered_at: Option<Instant>,
     /// The newest counts, and how much they have grown recently.
@@ -79,7 +78,7 @@ impl Path {
             last: Traffic::default(),
             awaited: VecDeque::new(),
             next_id: 0,
-            greets: false,
+            is_probe_requested: false,
             round_trip: None,
             answered_at: None,
             counted: Counted::default(),
@@ -87,12 +86,12 @@ impl Path {
         }
     }
 
-    /// The largest datagrams that arrive, and whether even larger ones may.
+    /// The size of the largest datagram that arrives, and whether the search for a larger one still runs.
     pub(super) fn limit(&self) -> (usize, bool) {
         (self.sizes.limit(), self.sizes.is_searching())
     }
 
-    /// The largest packets of the links on the way.
+    /// The path MTU.
     pub(super) fn mtu(&self) -> usize {
         self.sizes.limit() + self.sizes.headers()
     }
@@ -117,14 +116,14 @@ impl Path {
         (sent > 0).then(|| 1000 - received * 1000 / sent)
     }
 
-    /// Asks a silent node again at once: there is news about it.
+    /// Probes a silent node again at once, because it may be back.
     pub(super) fn hurry(&mut self, now: Instant) {
         self.silence.hurry(now);
     }
 
-    /// Makes the next check send a question even without traffic. The answer shows the present round trip.
-    pub(super) fn greet(&mut self) {
-        self.greets = true;
+    /// Makes the next check send a probe even without traffic. The answer gives the current round-trip time.
+    pub(super) fn request_probe(&mut self) {
+        self.is_probe_requested = true;
     }
 
     /// The node has another address, so the packets may take another path.
@@ -132,14 +131,14 @@ impl Path {
         self.sizes = Sizes::new(is_ipv4, now);
     }
 
-    /// Checks the path. Returns the questions to send, and the time of the next check; without one, the next check
+    /// Checks the path. Returns the probes to send, and the time of the next check; without one, the next check
     /// follows the next packet to the node. `frames` is the number of frames with the present key.
-    pub(super) fn look(
+    pub(super) fn check(
         &mut self,
         now: Instant,
         traffic: Traffic,
         frames: u64,
-    ) -> (Vec<Question>, Option<Instant>) {
+    ) -> (Vec<Probe>, Option<Instant>) {
         let round_trip = self.round_trip.unwrap_or_default();
         let last = std::mem::replace(&mut self.last, traffic);
         let (has_sent, has_received) =
@@ -150,40 +149,40 @@ impl Path {
             false => {}
         }
         let mut sizes = Vec::new();
-        if self.silence.asks(now, round_trip) | std::mem::take(&mut self.greets) {
+        if self.silence.asks(now, round_trip) | std::mem::take(&mut self.is_probe_requested) {
             sizes.push(0);
         }
         if !self.silence.is_silent() {
             let pause = (3 * round_trip).clamp(PAUSE.0, PAUSE.1);
             sizes.extend(self.sizes.due(now, pause, traffic.large != last.large));
         }
-        // Each question is a frame, too.
-        let questions = (frames + 1..).zip(sizes).map(|(frames, size)| self.ask(now, size, frames));
-        let questions = questions.collect();
-        let traffic = (has_sent || has_received).then(|| now + LOOK);
+        // Each probe is a frame, too.
+        let probes = (frames + 1..).zip(sizes).map(|(frames, size)| self.ask(now, size, frames));
+        let probes = probes.collect();
+        let traffic = (has_sent || has_received).then(|| now + CHECK_INTERVAL);
         let sizes = self.sizes.next().filter(|_| !self.silence.is_silent());
         let next = [traffic, self.silence.next(), sizes].into_iter().flatten().min();
-        (questions, next)
+        (probes, next)
     }
 
-    fn ask(&mut self, now: Instant, size: usize, frames: u64) -> Question {
+    fn ask(&mut self, now: Instant, size: usize, frames: u64) -> Probe {
         self.next_id = self.next_id.wrapping_add(1);
-        let question = Question { id: self.next_id, size };
-        if self.awaited.len() == QUESTIONS_MAX {
+        let probe = Probe { id: self.next_id, size };
+        if self.awaited.len() == PROBES_MAX {
             self.awaited.pop_front();
         }
-        self.awaited.push_back(Awaited { question, at: now, frames });
-        question
+        self.awaited.push_back(Awaited { probe, at: now, frames });
+        probe
     }
 
-    /// The node has answered a question, and has received this number of frames with the present key.
+    /// The node has answered a probe, and has received this number of frames with the present key.
     pub(super) fn answered(&mut self, id: u32, received: u64, now: Instant) {
-        let Some(place) = self.awaited.iter().position(|it| it.question.id == id) else { return };
-        let Some(Awaited { question, at, frames }) = self.awaited.remove(place) else { return };
+        let Some(place) = self.awaited.iter().position(|it| it.probe.id == id) else { return };
+        let Some(Awaited { probe, at, frames }) = self.awaited.remove(place) else { return };
         let took = now.saturating_duration_since(at);
         self.round_trip = Some(self.round_trip.map_or(took, |before| (before * 7 + took) / 8));
         self.answered_at = Some(now);
-        self.sizes.answered(question.size, now);
+        self.sizes.answered(probe.size, now);
         self.count(Counted { sent: frames, received });
     }
 
@@ -200,12 +199,12 @@ impl Path {
         }
     }
 
-    /// This host cannot send a question of this size.
-    pub(super) fn refuse(&mut self, question: Question, now: Instant) {
-        self.awaited.retain(|it| it.question != question);
+    /// Records that this host cannot send a probe of this size.
+    pub(super) fn refuse(&mut self, probe: Probe, now: Instant) {
+        self.awaited.retain(|it| it.probe != probe);
         // It was counted as a frame.
         self.counted.sent += 1;
-        self.sizes.refuse(question.size, now);
+        self.sizes.refuse(probe.size, now);
     }
 }
 
@@ -219,9 +218,9 @@ mod tests {
         let start = now();
         let at = |millis| start + Duration::from_millis(millis);
         let mut path = Path::new(true, start);
-        let (questions, next) = path.look(start, Traffic::default(), 0);
-        assert!(questions.len() > 1 && next.is_some());
-        let [jumbo, ethernet, ..] = questions[..] else { panic!() };
+        let (probes, next) = path.check(start, Traffic::default(), 0);
+        assert!(probes.len() > 1 && next.is_some());
+        let [jumbo, ethernet, ..] = probes[..] else { panic!() };
         path.refuse(jumbo, start);
         assert_eq!(path.loss(), None);
         path.answered(ethernet.id, 1, at(4));
@@ -231,21 +230,21 @@ mod tests {
         assert_eq!(path.round_trip(), Some(Duration::from_millis(4)), "a repeated answer");
 
         // 100 frames more, of which 75 arrive.
-        path.greet();
-        let (questions, _) = path.look(at(100), Traffic::default(), 101);
-        path.answered(questions[0].id, 76, at(104));
+        path.request_probe();
+        let (probes, _) = path.check(at(100), Traffic::default(), 101);
+        path.answered(probes[0].id, 76, at(104));
         assert_eq!(path.loss(), Some(248));
 
         // Without traffic, nothing is asked. Then the node no longer answers.
-        assert_eq!(path.look(at(200), Traffic::default(), 102), (Vec::new(), None));
+        assert_eq!(path.check(at(200), Traffic::default(), 102), (Vec::new(), None));
         let mut time = 300;
         while !path.is_silent() {
             let traffic = Traffic { sent: time, ..Traffic::default() };
-            path.look(at(time), traffic, 102);
+            path.check(at(time), traffic, 102);
             time += 100;
         }
         assert!((1000..2000).contains(&time), "{time}");
-        path.look(at(time), Traffic { received: 1, ..Traffic::default() }, 102);
+        path.check(at(time), Traffic { received: 1, ..Traffic::default() }, 102);
         assert!(!path.is_silent());
     }
 }

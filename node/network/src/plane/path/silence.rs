@@ -1,15 +1,15 @@
 //! Notices that another node does not answer any more. Pure.
 //!
-//! Only a node to which this one sends something has to answer, so idle nodes exchange nothing.
+//! A node only has to answer after this node has sent it something, so idle nodes exchange nothing.
 
 use std::time::{Duration, Instant};
 
 /// How long a node may need for its answer, in addition to the round trip.
-const PATIENCE: Duration = Duration::from_millis(200);
-/// A node is silent after this time, and at least this number of questions.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(200);
+/// A node is silent after this time, and at least this number of probes.
 const SILENT_AFTER: Duration = Duration::from_millis(900);
-const QUESTIONS: u32 = 4;
-/// The longest pause between questions to a silent node.
+const PROBES: u32 = 4;
+/// The longest pause between probes to a silent node.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Whether another node answers.
@@ -27,7 +27,7 @@ impl Silence {
         self.is_silent
     }
 
-    /// The time of the next question.
+    /// The time of the next probe.
     pub(super) fn next(&self) -> Option<Instant> {
         self.next
     }
@@ -37,32 +37,32 @@ impl Silence {
         *self = Self::default();
     }
 
-    /// Asks a silent node again at once.
+    /// Probes a silent node again at once.
     pub(super) fn hurry(&mut self, now: Instant) {
         if self.is_silent {
-            (self.asked, self.next) = (QUESTIONS, Some(now));
+            (self.asked, self.next) = (PROBES, Some(now));
         }
     }
 
     /// Something was sent to the node, and nothing has arrived.
     pub(super) fn wait(&mut self, now: Instant, round_trip: Duration) {
         if self.since.is_none() {
-            (self.since, self.next) = (Some(now), Some(now + PATIENCE + round_trip));
+            (self.since, self.next) = (Some(now), Some(now + ANSWER_TIMEOUT + round_trip));
         }
     }
 
-    /// Whether to ask the node now.
+    /// Whether a probe is due. If so, it counts as sent.
     pub(super) fn asks(&mut self, now: Instant, round_trip: Duration) -> bool {
         let Some((since, next)) = self.since.zip(self.next) else { return false };
         if now < next {
             return false;
         }
-        if self.asked >= QUESTIONS && now >= since + SILENT_AFTER + 2 * round_trip {
+        if self.asked >= PROBES && now >= since + SILENT_AFTER + 2 * round_trip {
             self.is_silent = true;
         }
         self.asked = self.asked.saturating_add(1);
-        let doublings = self.asked.saturating_sub(QUESTIONS).min(6);
-        self.next = Some(now + ((PATIENCE + round_trip) * (1 << doublings)).min(PAUSE_MAX));
+        let doublings = self.asked.saturating_sub(PROBES).min(6);
+        self.next = Some(now + ((ANSWER_TIMEOUT + round_trip) * (1 << doublings)).min(PAUSE_MAX));
         true
     }
 }
@@ -86,10 +86,10 @@ mod tests {
             }
             let took = time - start;
             assert!(took <= Duration::from_millis(1200) + 6 * round_trip, "{took:?}");
-            assert!(asked > QUESTIONS);
+            assert!(asked > PROBES);
             // It is asked less and less, and counts again with its first sign.
-            let questions = (0..6000).filter(|step| silence.asks(time + STEP * *step, round_trip));
-            assert!((120..140).contains(&questions.count()));
+            let probes = (0..6000).filter(|step| silence.asks(time + STEP * *step, round_trip));
+            assert!((120..140).contains(&probes.count()));
             silence.hurry(time + STEP * 6000);
             assert!(silence.asks(time + STEP * 6000, round_trip));
             silence.end();

@@ -1,10 +1,10 @@
-//! Finds the largest datagrams that reach another node. Pure.
+//! Path MTU discovery: finds the largest datagram that reaches another node. Pure.
 //!
-//! Many routers drop larger ones without telling the sender, so sizes are tried, as in RFC 8899.
+//! Many routers drop larger datagrams without an ICMP error, so the sizes are probed, as in RFC 8899.
 
 use std::time::{Duration, Instant};
 
-/// The largest packets of usual links: jumbo frames, Ethernet, PPPoE, tunnels, and the minimum of IPv6.
+/// Common MTUs: jumbo frames, Ethernet, PPPoE, tunnels, and the minimum of IPv6.
 const LINKS: [usize; 11] = [9000, 1500, 1492, 1472, 1440, 1420, 1400, 1360, 1320, 1300, 1280];
 /// Datagrams of this size reach every node: the mesh needs them, too.
 pub(in crate::plane) const LEAST: usize = 1200;
@@ -82,7 +82,8 @@ impl Sizes {
         sizes.filter(move |size| *size > above && *size < below)
     }
 
-    /// The sizes to try now. Answers take less than `pause`. `is_used`: whether there are datagrams of this size.
+    /// The sizes to probe now. `pause` is the timeout of a probe. `is_used` says whether datagrams of the limit's
+    /// size were sent since the last call.
     pub(super) fn due(&mut self, now: Instant, pause: Duration, is_used: bool) -> Vec<usize> {
         self.is_used |= is_used;
         match &mut self.state {

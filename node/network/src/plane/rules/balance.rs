@@ -7,13 +7,13 @@ use std::net::SocketAddrV4;
 use swarm_model::endpoint::Balance;
 
 use super::{Interfaces, Maps, bytes, except, only, port, read, rule};
-use crate::kernel::{Chain, Expression, Hook, Space, Value};
+use crate::kernel::{Chain, Expression, Field, Hook, Value};
 use crate::topology::Topology;
 
-/// The tasks of [`Balance::Client`] share this number of places.
-const PLACES: u32 = 1024;
+/// The number of hash buckets for [`Balance::Client`].
+const BUCKETS: u32 = 1024;
 
-/// What leads to tasks: virtual addresses, published ports, or ports of virtual addresses.
+/// The kind of front end: a virtual address, a published port, or a port of a virtual address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Origin {
     Address,
@@ -41,10 +41,10 @@ impl Origin {
     /// The fields of its keys.
     fn key(self) -> Vec<Expression> {
         match self {
-            Self::Address => vec![read(Space::Destination, 0)],
-            Self::Port => vec![read(Space::Protocol, 0), read(Space::Port, 1)],
+            Self::Address => vec![read(Field::Destination, 0)],
+            Self::Port => vec![read(Field::Protocol, 0), read(Field::Port, 1)],
             Self::Forward => {
-                vec![read(Space::Destination, 0), read(Space::Protocol, 1), read(Space::Port, 2)]
+                vec![read(Field::Destination, 0), read(Field::Protocol, 1), read(Field::Port, 2)]
             }
         }
     }
@@ -65,13 +65,13 @@ impl Origin {
             Choice::Random(below) => rule.push(Expression::Random { below, at }),
             Choice::ByClient => {
                 let from = at + 1;
-                let below = PLACES;
-                rule.extend([read(Space::Source, from), Expression::Hash { from, below, at }]);
+                let below = BUCKETS;
+                rule.extend([read(Field::Source, from), Expression::Hash { from, below, at }]);
             }
         }
         rule.extend([
             Expression::Find { map: self.maps()[1].to_owned(), at: 0 },
-            Expression::Redirect { at: 0, has_port: self != Self::Address },
+            Expression::Dnat { at: 0, has_port: self != Self::Address },
         ]);
         Chain { name: self.chain(choice), hook: None, rules: vec![rule] }
     }
@@ -125,19 +125,19 @@ pub(super) fn balance(topology: &Topology, interfaces: Interfaces, maps: &mut Ma
     }
     let go = |origin: Origin, start: [Expression; 2]| {
         let map = origin.maps()[0].to_owned();
-        let go = Expression::Go { map, at: 0 };
+        let go = Expression::Goto { map, at: 0 };
         rule(start, []).into_iter().chain(origin.key()).chain([go]).collect()
     };
     let rules = vec![
-        go(Origin::Port, only(Space::From, interfaces.host)),
-        go(Origin::Address, except(Space::From, interfaces.host)),
-        go(Origin::Forward, except(Space::From, interfaces.host)),
+        go(Origin::Port, only(Field::InputInterface, interfaces.host)),
+        go(Origin::Address, except(Field::InputInterface, interfaces.host)),
+        go(Origin::Forward, except(Field::InputInterface, interfaces.host)),
     ];
     let chains = choices.into_iter().map(|(origin, choice)| origin.choose(choice));
-    chains.chain([super::chain("arriving", Hook::Arriving, rules)]).collect()
+    chains.chain([super::chain("arriving", Hook::PreroutingNat, rules)]).collect()
 }
 
-/// The tasks in the order of their numbers, and how to draw one.
+/// How the chain picks an index, and the task for each index.
 fn choose(
     how: Balance,
     mut tasks: Vec<SocketAddrV4>,
@@ -145,8 +145,8 @@ fn choose(
 ) -> (Choice, Vec<SocketAddrV4>) {
     match how {
         Balance::Client => {
-            let places = (0..PLACES).filter_map(|place| highest(place, &tasks));
-            return (Choice::ByClient, places.collect());
+            let buckets = (0..BUCKETS).filter_map(|bucket| highest(bucket, &tasks));
+            return (Choice::ByClient, buckets.collect());
         }
         Balance::Near if tasks.iter().any(|task| !is_remote(task)) => {
             tasks.retain(|task| !is_remote(task));
@@ -156,11 +156,11 @@ fn choose(
     (Choice::Random(u32::try_from(tasks.len()).unwrap_or(u32::MAX)), tasks)
 }
 
-/// The task with the highest weight for a place (rendezvous hashing): if a task starts or ends, only its own
-/// places change. All nodes come to the same result.
-fn highest(place: u32, tasks: &[SocketAddrV4]) -> Option<SocketAddrV4> {
+/// The task with the highest weight for a bucket (rendezvous hashing). If a task starts or ends, only its own
+/// buckets change. All nodes get the same result.
+fn highest(bucket: u32, tasks: &[SocketAddrV4]) -> Option<SocketAddrV4> {
     let weight = |task: &&SocketAddrV4| {
-        let seed = u64::from(place) << 32 | u64::from(u32::from(*task.ip()));
+        let seed = u64::from(bucket) << 32 | u64::from(u32::from(*task.ip()));
         // The finalizer of SplitMix64 (Steele et al., 2014).
         let mixed = (seed ^ seed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -181,16 +181,16 @@ mod tests {
 
     #[test]
     fn clients_keep_their_task_when_another_one_starts_or_ends() {
-        let places = |tasks: Vec<SocketAddrV4>| choose(Balance::Client, tasks, |_| false).1;
-        let ten = places((1..=10).map(task).collect());
-        let nine = places((1..=9).map(task).collect());
+        let buckets = |tasks: Vec<SocketAddrV4>| choose(Balance::Client, tasks, |_| false).1;
+        let ten = buckets((1..=10).map(task).collect());
+        let nine = buckets((1..=9).map(task).collect());
         for last in 1..=10 {
             let count = ten.iter().filter(|it| **it == task(last)).count();
-            assert!((60..=145).contains(&count), "task {last} has {count} of {PLACES} places");
+            assert!((60..=145).contains(&count), "task {last} has {count} of {BUCKETS} buckets");
         }
         let moved = ten.iter().zip(&nine).filter(|(one, other)| one != other);
         assert!(moved.clone().all(|(one, _)| *one == task(10)), "only those of the ended task");
-        assert!(places(Vec::new()).is_empty());
+        assert!(buckets(Vec::new()).is_empty());
     }
 
     #[test]

@@ -1,17 +1,17 @@
-//! Keeps containers from the ports of nodes: those of the mesh and of frames.
+//! Blocks containers from the UDP ports of nodes: those of the mesh and of frames.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 
 use super::{UDP, bytes, chain, only, read, rule};
-use crate::kernel::{Expression, Firewall, Hook, Map, Reply, Space, Value};
+use crate::kernel::{Expression, Field, Firewall, Hook, Map, Reply, Value};
 use crate::topology::Closed;
 
-/// Ports of this host, and addresses with ports.
+/// Names of the sets: the ports of this host, and the addresses and ports of all nodes.
 const PORTS: &str = "closed-ports";
 const PLACES: &str = "closed-places";
 
-/// Adds this to the rules of the host's own network. `device` leads to the containers.
+/// Adds the blocking rules to the table of the host. `device` leads to the containers.
 pub(in crate::plane) fn close(host: &mut Firewall, closed: &Closed, device: u32) {
     let set = |key, elements: Vec<Vec<u8>>| {
         let elements: BTreeMap<_, _> = elements.into_iter().map(|it| (it, Value::None)).collect();
@@ -22,16 +22,16 @@ pub(in crate::plane) fn close(host: &mut Firewall, closed: &Closed, device: u32)
     let place = |at: &SocketAddrV4| [bytes(*at.ip()), port(&at.port())].concat();
     host.maps.insert(PORTS.to_owned(), set(4, closed.own.iter().map(port).collect()));
     host.maps.insert(PLACES.to_owned(), set(8, closed.known.iter().map(place).collect()));
-    let udp = [read(Space::Protocol, 0), Expression::Is { at: 0, value: vec![UDP] }];
-    let from_containers = rule(only(Space::From, device), udp);
+    let udp = [read(Field::Protocol, 0), Expression::Is { at: 0, value: vec![UDP] }];
+    let from_containers = rule(only(Field::InputInterface, device), udp);
     let refuse = |to: &[Expression]| {
-        let end = [Expression::Refuse(Reply::Prohibited)];
+        let end = [Expression::Reject(Reply::Prohibited)];
         [&from_containers[..], to, &end].concat()
     };
     let in_set = |set: &str| Expression::In { set: set.to_owned(), at: 0 };
-    let here = [read(Space::Port, 0), in_set(PORTS)];
-    let anywhere = [read(Space::Destination, 0), read(Space::Port, 1), in_set(PLACES)];
-    host.chains.push(chain("closed", Hook::Received, vec![refuse(&anywhere)]));
+    let here = [read(Field::Port, 0), in_set(PORTS)];
+    let anywhere = [read(Field::Destination, 0), read(Field::Port, 1), in_set(PLACES)];
+    host.chains.push(chain("closed", Hook::PreroutingFilter, vec![refuse(&anywhere)]));
     // Broadcasts arrive there, too.
-    host.chains.push(chain("closed-here", Hook::Entering, vec![refuse(&here)]));
+    host.chains.push(chain("closed-here", Hook::Input, vec![refuse(&here)]));
 }

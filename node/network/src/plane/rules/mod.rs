@@ -13,7 +13,7 @@ use std::net::Ipv4Addr;
 
 use swarm_model::port::Protocol;
 
-use crate::kernel::{Chain, Expression, Hook, Map, Space, Value};
+use crate::kernel::{Chain, Expression, Field, Hook, Map, Value};
 
 pub(super) use closed::close;
 pub(super) use inside::inside;
@@ -28,7 +28,7 @@ const NEW: u32 = 8;
 /// The connection status DST_NAT: its destination was changed.
 const REDIRECTED: u32 = 32;
 
-/// The numbers of the interfaces in the containers' network.
+/// The indexes of the interfaces in the containers' network.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Interfaces {
     /// To the other nodes.
@@ -70,22 +70,22 @@ fn port(protocol: Protocol, number: u16) -> Vec<u8> {
     vec![protocol, 0, 0, 0, high, low, 0, 0]
 }
 
-fn read(what: Space, at: u32) -> Expression {
+fn read(what: Field, at: u32) -> Expression {
     Expression::Read { what, at }
 }
 
 /// The beginning of a rule for packets with this value.
-fn only(what: Space, value: u32) -> [Expression; 2] {
+fn only(what: Field, value: u32) -> [Expression; 2] {
     [read(what, 0), Expression::Is { at: 0, value: value.to_ne_bytes().to_vec() }]
 }
 
 /// The beginning of a rule for packets with another value.
-fn except(what: Space, value: u32) -> [Expression; 2] {
+fn except(what: Field, value: u32) -> [Expression; 2] {
     [read(what, 0), Expression::IsNot { at: 0, value: value.to_ne_bytes().to_vec() }]
 }
 
 /// The beginning of a rule for connections in any of these states.
-fn any(what: Space, states: u32) -> [Expression; 3] {
+fn any(what: Field, states: u32) -> [Expression; 3] {
     let mask = Ipv4Addr::from(states.to_ne_bytes());
     let some = Expression::IsNot { at: 0, value: vec![0; 4] };
     [read(what, 0), Expression::Mask { at: 0, mask }, some]

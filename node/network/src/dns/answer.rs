@@ -1,7 +1,7 @@
 //! Answers to DNS queries, and their encoding. Pure.
 //!
 //! Rules that resolvers need (glibc, musl, busybox, Go, Java): a name that exists has an empty answer for other
-//! types and is never reported as missing. An answer that was cut says so, and is complete over TCP.
+//! types and is never reported as missing. A truncated answer has the TC flag, and is complete over TCP.
 
 use std::net::Ipv4Addr;
 
@@ -9,25 +9,24 @@ use super::message::{
     CLASS_INTERNET, Question, TYPE_A, TYPE_OPTIONS, TYPE_POINTER, TYPE_SERVICE, encoded,
 };
 
-/// How long resolvers may cache an answer, and the fact that a name has no records of a type. Both are short,
-/// because a task may start at any moment.
-const LIFETIME: u32 = 5;
-const NEGATIVE_LIFETIME: u32 = 1;
+/// TTLs in seconds of positive and of negative answers. Both are short, because a task may start at any moment.
+const TTL: u32 = 5;
+const NEGATIVE_TTL: u32 = 1;
 const TYPE_AUTHORITY: u16 = 6;
 /// The largest message over UDP that is accepted.
 const SIZE: u16 = 1232;
-/// Names in records: that of the question, and the root.
+/// Encoded names for records: a pointer to the name in the question, and the root.
 const ASKED: [u8; 2] = [0xc0, 0x0c];
 const ROOT: [u8; 1] = [0];
 
-/// What a question can be answered with.
+/// The result of a query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Answer {
     /// The records of a name; empty if it has none of the wanted type.
     Found(Vec<Record>),
     /// There is no such name.
     Missing,
-    /// The servers for other names do not answer.
+    /// The upstream servers do not answer.
     Failed,
 }
 
@@ -64,7 +63,7 @@ impl Question {
         const ANSWERS: usize = 6;
         const AUTHORITIES: usize = 9;
         const ADDITIONAL: usize = 11;
-        const CUT: u8 = 2;
+        const TRUNCATED: u8 = 2;
         let mut message = self.asked.clone();
         // A response from the authority; recursion is available if it was asked for.
         message[2] = message[2] & 1 | 0x84;
@@ -81,10 +80,10 @@ impl Question {
                 for record in records {
                     let before = message.len();
                     let (kind, data) = record.encode();
-                    write(&mut message, &ASKED, kind, LIFETIME, &data);
+                    write(&mut message, &ASKED, kind, TTL, &data);
                     if message.len() + options.len() > self.longest {
                         message.truncate(before);
-                        message[2] |= CUT;
+                        message[2] |= TRUNCATED;
                         break;
                     }
                     count += 1;
@@ -104,24 +103,24 @@ impl Question {
 }
 
 /// Adds a record.
-fn write(message: &mut Vec<u8>, name: &[u8], kind: u16, lifetime: u32, data: &[u8]) {
+fn write(message: &mut Vec<u8>, name: &[u8], kind: u16, ttl: u32, data: &[u8]) {
     let length = u16::try_from(data.len()).unwrap_or_default();
     message.extend(name);
     message.extend([kind, CLASS_INTERNET].into_iter().flat_map(u16::to_be_bytes));
-    message.extend(lifetime.to_be_bytes());
+    message.extend(ttl.to_be_bytes());
     message.extend(length.to_be_bytes());
     message.extend(data);
 }
 
-/// Says how long resolvers may remember that there is no record.
+/// Adds the SOA record that sets the TTL of a negative answer.
 fn write_authority(message: &mut Vec<u8>) {
-    let numbers = [1, 3600, 600, 86_400, NEGATIVE_LIFETIME].into_iter().flat_map(u32::to_be_bytes);
+    let numbers = [1, 3600, 600, 86_400, NEGATIVE_TTL].into_iter().flat_map(u32::to_be_bytes);
     let names = [encoded("swarm.internal"), encoded("admin.swarm.internal")].concat();
     let data: Vec<u8> = names.into_iter().chain(numbers).collect();
-    write(message, &ROOT, TYPE_AUTHORITY, NEGATIVE_LIFETIME, &data);
+    write(message, &ROOT, TYPE_AUTHORITY, NEGATIVE_TTL, &data);
 }
 
-/// The record that clients with options expect: the size of questions that this server accepts.
+/// The OPT record for EDNS clients, with the size of the queries that this server accepts.
 fn options() -> Vec<u8> {
     [&ROOT[..], &TYPE_OPTIONS.to_be_bytes(), &SIZE.to_be_bytes(), &[0; 6]].concat()
 }
@@ -159,7 +158,7 @@ mod tests {
         };
         let empty = of(Answer::Found(Vec::new()));
         assert_eq!((outline(&empty).1, outline(&empty).3), (0, [0, 1, 0]));
-        assert!(empty.ends_with(&NEGATIVE_LIFETIME.to_be_bytes()));
+        assert!(empty.ends_with(&NEGATIVE_TTL.to_be_bytes()));
         let missing = of(Answer::Missing);
         assert_eq!((outline(&missing).1, outline(&missing).3), (3, [0, 1, 0]));
         let failed = of(Answer::Failed);

@@ -14,12 +14,12 @@ use crate::topology::{Network, Service, hostname as hostname_of};
 
 /// The domain of all names, which may be left out.
 pub(super) const DOMAIN: &str = "swarm.internal";
-/// The first part of the names for the addresses of all tasks.
+/// The prefix of the names that resolve to all tasks of a service.
 const TASKS: &str = "tasks.";
 
 type Addresses = BTreeMap<(String, usize), BTreeSet<Ipv4Addr>>;
 
-/// See the module.
+/// The forward and reverse records of one network.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Names {
     addresses: Addresses,
@@ -28,7 +28,7 @@ pub(super) struct Names {
     hosts: BTreeMap<(Ipv4Addr, usize), Host>,
 }
 
-/// What an address belongs to: a service or a task.
+/// The service or task that has an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Host {
     /// Its full name.
@@ -64,7 +64,7 @@ impl Names {
         self.hosts.extend(after.hosts);
     }
 
-    /// What an address belongs to, according to the last service that has it.
+    /// The owner of an address. If several services have the address, the last one wins.
     pub(super) fn host(&self, address: Ipv4Addr) -> Option<&Host> {
         self.hosts.range((address, 0)..=(address, usize::MAX)).next_back().map(|(_, host)| host)
     }

@@ -1,38 +1,40 @@
-//! Treats packets that are too large for the path to another node as a router does (RFC 791, RFC 1191). Pure.
+//! Handles packets above the path MTU as a router does: fragments or refuses them (RFC 791, RFC 1191). Pure.
 //!
 //! TCP data does not need this: it is cut to any size.
 
+use super::checksum;
 use super::packet::{NEEDS_SUM, TCP, word};
-use super::sum;
 use crate::kernel::TUN_HEADER;
 
 const HEADER: usize = 20;
 /// Flags beside the fragment offset in the IPv4 header.
-const MORE: u16 = 0x2000;
-const NONE: u16 = 0x4000;
+const MORE_FRAGMENTS: u16 = 0x2000;
+const DONT_FRAGMENT: u16 = 0x4000;
 const ICMP: u8 = 1;
-/// ICMP's requests and answers of `ping`. The other messages report errors, which are not answered.
+/// The ICMP types of echo reply and echo request. Other types count as errors, which are never answered.
 const ECHOES: [u8; 2] = [0, 8];
 
 /// What to do with a packet that is too large.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Smaller {
-    /// Drop the packet, and send this one to its sender, which learns the right size from it.
+pub(crate) enum Oversized {
+    /// Drop the packet, and send this ICMP error with the path MTU to its sender.
     Refusal(Vec<u8>),
     /// Send these fragments instead.
     Fragments(Vec<Vec<u8>>),
 }
 
 /// Decides about a packet of more than `most` bytes; `None` if it is TCP or invalid.
-pub(crate) fn smaller(header: [u8; TUN_HEADER], packet: &[u8], most: usize) -> Option<Smaller> {
+pub(crate) fn oversized(header: [u8; TUN_HEADER], packet: &[u8], most: usize) -> Option<Oversized> {
     let start = usize::from(packet.first()? & 15) * 4;
     let content = packet.get(start..).filter(|_| start >= HEADER)?;
-    let place = u16::from_be_bytes([packet[6], packet[7]]);
+    let offset = u16::from_be_bytes([packet[6], packet[7]]);
     let is_error = packet[9] == ICMP && !ECHOES.contains(content.first()?);
     match packet[9] {
         TCP => None,
-        _ if place & NONE != 0 => (!is_error).then(|| Smaller::Refusal(refusal(packet, most))),
-        _ => fragments(header, packet, start, most).map(Smaller::Fragments),
+        _ if offset & DONT_FRAGMENT != 0 => {
+            (!is_error).then(|| Oversized::Refusal(refusal(packet, most)))
+        }
+        _ => fragments(header, packet, start, most).map(Oversized::Fragments),
     }
 }
 
@@ -48,12 +50,12 @@ fn refusal(packet: &[u8], most: usize) -> Vec<u8> {
     answer.extend([0, 0, 0x40, 0, 64, ICMP, 0, 0]);
     answer.extend(&packet[16..20]);
     answer.extend(&packet[12..16]);
-    sum::write(&mut answer, 10);
+    checksum::write(&mut answer, 10);
     answer.extend(KIND);
     answer.extend([0; 4]);
     answer.extend(most.to_be_bytes());
     answer.extend(quoted);
-    sum::write(&mut answer[HEADER..], 2);
+    checksum::write(&mut answer[HEADER..], 2);
     answer
 }
 
@@ -67,11 +69,11 @@ fn fragments(
     if header[0] & NEEDS_SUM != 0 {
         let (from, at) = (word(&header, 6), word(&header, 8));
         let summed = whole.get_mut(from..).filter(|rest| rest.len() >= at + 2)?;
-        sum::write(summed, at);
+        checksum::write(summed, at);
     }
-    // The places of fragments are multiples of 8.
+    // Fragment offsets are multiples of 8.
     let each = (most - HEADER) / 8 * 8;
-    let place = u16::from_be_bytes([packet[6], packet[7]]);
+    let offset = u16::from_be_bytes([packet[6], packet[7]]);
     let content = &whole[start..];
     let count = content.len().div_ceil(each);
     let fragment = |(number, part): (usize, &[u8])| {
@@ -79,11 +81,11 @@ fn fragments(
         let mut fragment = [&[0x45], &whole[1..HEADER], part].concat();
         let length = u16::try_from(fragment.len()).unwrap_or_default();
         let passed = u16::try_from(number * each / 8).unwrap_or_default();
-        let more = if number + 1 < count { MORE } else { 0 };
+        let more = if number + 1 < count { MORE_FRAGMENTS } else { 0 };
         fragment[2..4].copy_from_slice(&length.to_be_bytes());
-        fragment[6..8].copy_from_slice(&((place + passed) | more).to_be_bytes());
+        fragment[6..8].copy_from_slice(&((offset + passed) | more).to_be_bytes());
         fragment[10..12].fill(0);
-        sum::write(&mut fragment[..HEADER], 10);
+        checksum::write(&mut fragment[..HEADER], 10);
         fragment
     };
     Some(content.chunks(each).enumerate().map(fragment).collect())
@@ -98,19 +100,19 @@ mod tests {
     const UDP: u8 = 17;
 
     /// A packet with this protocol, place and content, with a valid header.
-    fn packet(protocol: u8, place: u16, content: &[u8]) -> Vec<u8> {
+    fn packet(protocol: u8, offset: u16, content: &[u8]) -> Vec<u8> {
         let mut packet = vec![0x45, 0, 0, 0, 1, 2, 0, 0, 64, protocol, 0, 0];
         packet.extend([10, 0, 0, 1, 10, 0, 0, 2]);
         packet.extend(content);
         let length = u16::try_from(packet.len()).unwrap();
         packet[2..4].copy_from_slice(&length.to_be_bytes());
-        packet[6..8].copy_from_slice(&place.to_be_bytes());
-        sum::write(&mut packet[..HEADER], 10);
+        packet[6..8].copy_from_slice(&offset.to_be_bytes());
+        checksum::write(&mut packet[..HEADER], 10);
         packet
     }
 
     fn is_summed(bytes: &[u8]) -> bool {
-        sum::fold(sum::sum(bytes)) == u16::MAX
+        checksum::fold(checksum::sum(bytes)) == u16::MAX
     }
 
     proptest! {
@@ -122,18 +124,18 @@ mod tests {
             let mut header = [0; TUN_HEADER];
             (header[0], header[6], header[8]) = (NEEDS_SUM, 20, 6);
             let whole = packet(UDP, start, &content);
-            let Some(Smaller::Fragments(all)) = smaller(header, &whole, most) else { panic!() };
+            let Some(Oversized::Fragments(all)) = oversized(header, &whole, most) else { panic!() };
             let mut joined = Vec::new();
             for (number, one) in all.iter().enumerate() {
                 prop_assert!(one.len() <= most && is_summed(&one[..HEADER]));
-                let place = u16::from_be_bytes([one[6], one[7]]);
-                prop_assert_eq!(place & MORE != 0, number + 1 < all.len());
-                prop_assert_eq!(usize::from((place & !MORE) - start) * 8, joined.len());
+                let offset = u16::from_be_bytes([one[6], one[7]]);
+                prop_assert_eq!(offset & MORE_FRAGMENTS != 0, number + 1 < all.len());
+                prop_assert_eq!(usize::from((offset & !MORE_FRAGMENTS) - start) * 8, joined.len());
                 joined.extend(&one[HEADER..]);
             }
             // The kernel has written the sum of the addresses there.
             let addresses = u32::from(u16::from_be_bytes([content[6], content[7]]));
-            prop_assert_eq!(sum::fold(sum::sum(&joined) + addresses), u16::MAX);
+            prop_assert_eq!(checksum::fold(checksum::sum(&joined) + addresses), u16::MAX);
             joined[6..8].copy_from_slice(&content[6..8]);
             prop_assert_eq!(joined, content);
         }
@@ -143,22 +145,22 @@ mod tests {
             if let Some(first) = packet.first_mut() {
                 *first = 0x40 | *first & 15;
             }
-            smaller(header, &packet, 68);
+            oversized(header, &packet, 68);
         }
     }
 
     #[test]
     fn a_packet_that_must_stay_whole_is_refused_with_the_right_size() {
-        let large = packet(UDP, NONE, &[7; 1400]);
-        let Some(Smaller::Refusal(answer)) = smaller([0; TUN_HEADER], &large, 1200) else {
+        let large = packet(UDP, DONT_FRAGMENT, &[7; 1400]);
+        let Some(Oversized::Refusal(answer)) = oversized([0; TUN_HEADER], &large, 1200) else {
             panic!()
         };
         assert!(is_summed(&answer[..HEADER]) && is_summed(&answer[HEADER..]));
         assert_eq!((&answer[12..16], &answer[16..20]), (&large[16..20], &large[12..16]));
         assert_eq!((answer[20], answer[21], &answer[26..28]), (3, 4, &1200_u16.to_be_bytes()[..]));
         assert_eq!(answer[28..], large[..68]);
-        let error = packet(ICMP, NONE, &[3; 1400]);
-        assert_eq!(smaller([0; TUN_HEADER], &error, 1200), None);
-        assert_eq!(smaller([0; TUN_HEADER], &packet(TCP, NONE, &[0; 1400]), 1200), None);
+        let error = packet(ICMP, DONT_FRAGMENT, &[3; 1400]);
+        assert_eq!(oversized([0; TUN_HEADER], &error, 1200), None);
+        assert_eq!(oversized([0; TUN_HEADER], &packet(TCP, DONT_FRAGMENT, &[0; 1400]), 1200), None);
     }
 }

@@ -9,7 +9,7 @@ pub(super) fn sum(bytes: &[u8]) -> u32 {
     bytes.chunks(2).map(pair).sum()
 }
 
-/// A sum in two bytes. A checksum is its complement.
+/// Folds a sum into 16 bits. The checksum is the complement of the result.
 pub(super) fn fold(mut sum: u32) -> u16 {
     while let Err(_too_large) = u16::try_from(sum) {
         sum = (sum & 0xffff) + (sum >> 16);
@@ -17,8 +17,8 @@ pub(super) fn fold(mut sum: u32) -> u16 {
     u16::try_from(sum).unwrap_or_default()
 }
 
-/// Writes the checksum of `bytes` to the two bytes at `at`. Before, these contain the initial value of the sum: 0,
-/// or the sum of the addresses.
+/// Writes the checksum of `bytes` to the two bytes at `at`. They must hold the initial value: 0, or the sum of the
+/// pseudo-header.
 pub(super) fn write(bytes: &mut [u8], at: usize) {
     // 0 would mean that UDP has no checksum.
     let sum = match !fold(sum(bytes)) {

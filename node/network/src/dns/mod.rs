@@ -5,7 +5,7 @@
 mod answer;
 pub(crate) mod fuzz;
 mod message;
-mod places;
+mod quota;
 mod records;
 mod resolve;
 mod server;

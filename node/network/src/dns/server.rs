@@ -1,7 +1,7 @@
 //! The DNS server of a node's containers, at one address inside their network.
 //!
-//! Questions about the cluster are answered at once. Each other question has its own thread, which waits for the
-//! host's DNS servers.
+//! Queries for names of the cluster are answered at once. Each other query gets a thread that waits for the
+//! upstream servers.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -11,19 +11,19 @@ use std::time::Duration;
 
 use super::answer::{Answer, Record};
 use super::message::{Question, Transport, refused};
-use super::places::{Place, Places};
+use super::quota::{Permit, Quota};
 use super::resolve::Source;
 use super::{DNS_SERVER, stream, upstream};
 use crate::shared::Shared;
 use crate::time::now;
 
 const PORT: u16 = 53;
-/// Maximum number of questions for other servers, and of TCP connections, at the same time.
-const PLACES: usize = 256;
+/// Maximum number of forwarded queries and TCP connections at the same time.
+const PERMITS: usize = 256;
 /// Stack size of the threads for these, in bytes.
 const STACK: usize = 128 << 10;
-/// Time limit for other servers: clients wait for 5 s, and may ask again.
-const PATIENCE: Duration = Duration::from_millis(1900);
+/// Time limit for the upstream servers. Clients wait for 5 s, and may ask again.
+const UPSTREAM_TIMEOUT: Duration = Duration::from_millis(1900);
 /// Time limit for the next question on a TCP connection, and for sending an answer.
 const IDLE: Duration = Duration::from_secs(10);
 /// The longest question over UDP.
@@ -35,13 +35,13 @@ pub(crate) struct Server {
     datagrams: UdpSocket,
     connections: TcpListener,
     shared: Arc<Shared>,
-    places: Arc<Places>,
+    quota: Arc<Quota>,
 }
 
 /// What to do with a message.
 enum Next {
     Answer(Vec<u8>),
-    /// Others have to be asked, or the topology of this node is not there yet.
+    /// The query goes to the upstream servers, or its container is not in the topology yet.
     Wait(Question),
     Ignore,
 }
@@ -51,7 +51,7 @@ impl Server {
     pub(crate) fn bind(shared: Arc<Shared>) -> io::Result<Self> {
         let datagrams = UdpSocket::bind((DNS_SERVER, PORT))?;
         let connections = TcpListener::bind((DNS_SERVER, PORT))?;
-        Ok(Self { datagrams, connections, shared, places: Places::new(PLACES) })
+        Ok(Self { datagrams, connections, shared, quota: Quota::new(PERMITS) })
     }
 
     /// Starts the threads that answer. They run in the namespace of the calling thread, which must be the host's.
@@ -85,11 +85,11 @@ impl Server {
             };
             let (server, message) = (self.clone(), message.to_vec());
             let failure = question.answer(&Answer::Failed);
-            let work = move |_place: Place| {
+            let work = move |_permit: Permit| {
                 let answer = server.wait(*client.ip(), &question, &message, Transport::Udp);
                 server.datagrams.send_to(&answer, client).ok();
             };
-            if !self.beside(*client.ip(), work) {
+            if !self.spawn_for(*client.ip(), work) {
                 self.datagrams.send_to(&failure, client).ok();
             }
         }
@@ -101,7 +101,7 @@ impl Server {
             let Ok((stream, SocketAddr::V4(client))) = self.connections.accept() else { continue };
             let server = self.clone();
             let client = *client.ip();
-            self.beside(client, move |_place| drop(server.serve_connection(stream, client)));
+            self.spawn_for(client, move |_permit| drop(server.serve_connection(stream, client)));
         }
     }
 
@@ -119,10 +119,10 @@ impl Server {
     }
 
     /// Runs `work` for a client on its own thread. Returns false if the client has too many threads.
-    fn beside(&self, client: Ipv4Addr, work: impl FnOnce(Place) + Send + 'static) -> bool {
-        let Some(place) = self.places.take(client) else { return false };
+    fn spawn_for(&self, client: Ipv4Addr, work: impl FnOnce(Permit) + Send + 'static) -> bool {
+        let Some(permit) = self.quota.take(client) else { return false };
         let thread = thread::Builder::new().name("names-other".to_owned()).stack_size(STACK);
-        thread.spawn(move || work(place)).is_ok()
+        thread.spawn(move || work(permit)).is_ok()
     }
 
     /// Answers a message, if that is possible at once.
@@ -132,7 +132,7 @@ impl Server {
         };
         match self.shared.zone().answer(asker, &question) {
             Source::Own(answer) => Next::Answer(self.write(&question, answer)),
-            Source::Others | Source::Unknown => Next::Wait(question),
+            Source::Upstream | Source::Unknown => Next::Wait(question),
         }
     }
 
@@ -145,12 +145,12 @@ impl Server {
         message: &[u8],
         transport: Transport,
     ) -> Vec<u8> {
-        let until = now() + PATIENCE;
-        let source = self.shared.zone_for(asker, PATIENCE).answer(asker, question);
+        let until = now() + UPSTREAM_TIMEOUT;
+        let source = self.shared.zone_for(asker, UPSTREAM_TIMEOUT).answer(asker, question);
         match source {
             Source::Own(answer) => self.write(question, answer),
             Source::Unknown => question.answer(&Answer::Failed),
-            Source::Others => {
+            Source::Upstream => {
                 let given = self.shared.resolvers(asker);
                 let servers = if given.is_empty() { upstream::of_host() } else { given };
                 let answer = upstream::ask(&servers, question, message, transport, until);
@@ -163,7 +163,7 @@ impl Server {
         if let Answer::Found(records) = &mut answer
             && !matches!(records[..], [] | [Record::Name(_)])
         {
-            // Clients that take the first address spread over all of them.
+            // Rotate the records, so that clients that take the first address spread over all of them.
             let first = self.shared.turn() % records.len();
             records.rotate_left(first);
         }

@@ -10,7 +10,7 @@ use swarm_model::port::Protocol;
 
 use super::rules::{Interfaces, inside};
 use crate::Change;
-use crate::names::Zone;
+use crate::dns::Zone;
 use crate::topology::{Endpoint, LocalTask, Network, PublishedPort, Service, Topology};
 
 const NETWORK: ObjectId = ObjectId::from_raw(1);

@@ -15,7 +15,7 @@ use crate::topology::{Network, Topology};
 /// All names that a node knows.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Zone {
-    /// Each with the name of its network in lower case, which several networks may have.
+    /// The lower-case name and the records of each network. Several networks may have the same lower-case name.
     networks: BTreeMap<ObjectId, (String, Names)>,
     subnets: Vec<Subnet>,
     /// The local containers, by their addresses.
@@ -26,18 +26,18 @@ pub(crate) struct Zone {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Member {
     networks: Vec<ObjectId>,
-    /// Whether it can connect to the outside, and so look up other names.
+    /// Whether it can connect to the outside, and so may use the upstream servers.
     is_outward: bool,
 }
 
-/// Who answers a question.
+/// The source of the answer to a query.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Source {
     /// This node.
     Own(Answer),
-    /// The servers for other names.
-    Others,
-    /// Nobody yet: the container is not known.
+    /// The upstream servers.
+    Upstream,
+    /// None yet: the container is not in the topology.
     Unknown,
 }
 
@@ -51,7 +51,7 @@ impl Zone {
         }
     }
 
-    /// Follows a change, with the parts of the topology before and after it.
+    /// Applies a change. `before` and `after` are the affected parts of the topology.
     pub(crate) fn change(&mut self, change: &Change, [before, after]: [&Topology; 2]) {
         let both = before.networks.values().zip(after.networks.values());
         for ((id, (_, names)), (before, after)) in self.networks.iter_mut().zip(both) {
@@ -79,7 +79,7 @@ impl Zone {
         };
         match own {
             Some(answer) => Source::Own(answer),
-            None if member.is_outward => Source::Others,
+            None if member.is_outward => Source::Upstream,
             None => Source::Own(Answer::Missing),
         }
     }
@@ -107,7 +107,7 @@ impl Zone {
         if is_in_domain && self.networks_of(member).any(|(network, _)| network == name) {
             return empty();
         }
-        // No domain of the Internet is a number, so this is a task that does not run.
+        // No top-level domain is a number, so this is the name of a task that does not run.
         let is_task = name.rsplit('.').next().is_some_and(|last| last.parse::<u64>().is_ok());
         // Other servers do not know the names below a network like `cluster.local`.
         let is_below = |(network, _): (&str, &Names)| {
@@ -240,7 +240,7 @@ mod tests {
             }
             Source::Own(Answer::Missing) => "missing".to_owned(),
             Source::Own(Answer::Failed) => panic!("the zone cannot fail"),
-            Source::Others => "others".to_owned(),
+            Source::Upstream => "others".to_owned(),
             Source::Unknown => "unknown".to_owned(),
         }
     }

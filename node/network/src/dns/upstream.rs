@@ -1,4 +1,4 @@
-//! Asks other DNS servers, for names outside of the cluster.
+//! Forwards queries for names outside the cluster to upstream DNS servers.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -16,8 +16,8 @@ const PORT: u16 = 53;
 /// The host's list of servers, and how many of them the C library uses.
 const LIST: &str = "/etc/resolv.conf";
 const SERVERS_MAX: usize = 3;
-/// The next server is asked after this time, although the first one may still answer. A single one is asked again:
-/// links lose packets.
+/// The next server is asked after this time, although the first one may still answer. A single server is asked
+/// again, because packets get lost.
 const NEXT_AFTER: Duration = Duration::from_millis(450);
 
 /// The servers that this host uses.
@@ -62,7 +62,7 @@ enum Verdict {
 }
 
 fn judge(question: &Question, message: &[u8]) -> Verdict {
-    /// Codes for a bad format, failure, not implemented, and refused.
+    /// FORMERR, SERVFAIL, NOTIMP and REFUSED.
     const FAILURES: [u8; 4] = [1, 2, 4, 5];
     if !question.is_answered_by(message) {
         Verdict::Noise
@@ -80,7 +80,7 @@ struct Server {
 }
 
 impl Server {
-    /// Asks, with a socket of its own for each question: its random port protects against forged answers.
+    /// Sends the query. Each query has its own socket, whose random port protects against forged answers.
     fn ask(&mut self, message: &[u8]) -> io::Result<()> {
         if self.socket.is_none() {
             let any: IpAddr = match self.address {
@@ -106,7 +106,7 @@ impl Server {
     }
 }
 
-/// Asks one server after the other, again and again, and accepts the answer of each.
+/// Asks the servers in turn until the deadline. A late answer of an earlier server is still accepted.
 fn by_udp(
     servers: impl Iterator<Item = SocketAddr>,
     question: &Question,
@@ -182,9 +182,9 @@ fn wait(servers: &VecDeque<Server>, until: Instant) -> bool {
     let left = until.saturating_duration_since(now());
     let sockets = servers.iter().filter_map(|server| server.socket.as_ref());
     let mut sockets: Vec<_> = sockets.map(|socket| PollFd::new(socket, PollFlags::IN)).collect();
-    let Ok(patience) = Timespec::try_from(left) else { return false };
+    let Ok(timeout) = Timespec::try_from(left) else { return false };
     // An interrupted call is repeated. A server that never stops sending must not extend the time limit.
-    !left.is_zero() && poll(&mut sockets, Some(&patience)).map_or(true, |ready| ready > 0)
+    !left.is_zero() && poll(&mut sockets, Some(&timeout)).map_or(true, |ready| ready > 0)
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Keeps the kernel's state as the newest topology wants it: repeats what failed, restores what others remove, and
-//! avoids nodes that do not answer.
+//! Reconciles the kernel's state with the newest topology. It retries failed steps, restores what other programs
+//! remove, and avoids silent nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use swarm_model::id::{NodeId, ObjectId, TaskId};
 
-use super::ending::end;
+use super::fatal::fail;
 use super::host_forwarding::HostForwarding;
 use super::network::ContainerNetwork;
 use super::peers::Peers;
@@ -22,14 +22,14 @@ use crate::kernel::{LinkEvents, Wake, Watch, wait};
 use crate::shared::Shared;
 use crate::topology::Topology;
 
-/// What failed is repeated after this time.
+/// Delay before failed steps are retried.
 const RETRY: Duration = Duration::from_secs(2);
-/// From this number of new or ended tasks on, writing the host's tables again costs less than watching them.
+/// If this many tasks start or end at once, rewriting the host's tables is cheaper than watching them.
 const MANY: usize = 1000;
 
-/// The network with the state that it should have.
+/// The network and its desired state.
 #[derive(Debug)]
-struct Kept {
+struct State {
     network: ContainerNetwork,
     forwarding: HostForwarding,
     /// `None` until the daemon has sent it. Until then, the kernel keeps what an earlier process has set.
@@ -38,13 +38,13 @@ struct Kept {
     avoided: BTreeSet<NodeId>,
     /// The number of tasks on other nodes at the last complete change.
     size: usize,
-    /// Whether tasks may have ended whose datagrams are not forgotten yet. That takes longer than the change.
+    /// Whether ended tasks may still have UDP conntrack entries. Deleting them is slow, so it is deferred.
     has_ended: bool,
     problems: Vec<String>,
     is_removed: bool,
 }
 
-impl Kept {
+impl State {
     fn forget_ended(&mut self) {
         let wanted = self.wanted.as_ref().filter(|_| std::mem::take(&mut self.has_ended));
         if let Some(Err(error)) = wanted.map(|topology| self.network.forget_ended(topology)) {
@@ -52,7 +52,7 @@ impl Kept {
         }
     }
 
-    fn has_troubles(&self) -> bool {
+    fn has_problems(&self) -> bool {
         !self.problems.is_empty() || !self.network.taken().is_empty()
     }
 }
@@ -61,10 +61,10 @@ fn needs_forwarding(topology: &Topology) -> bool {
     !topology.tasks.is_empty() || !topology.ports.is_empty()
 }
 
-/// See the module.
+/// Applies topologies and changes, and repairs the kernel's state in a thread.
 #[derive(Debug)]
-pub(super) struct Keeper {
-    kept: Mutex<Kept>,
+pub(super) struct Reconciler {
+    state: Mutex<State>,
     peers: Arc<Peers>,
     shared: Arc<Shared>,
     watcher: Arc<Watcher>,
@@ -72,8 +72,8 @@ pub(super) struct Keeper {
     wake: Wake,
 }
 
-impl Keeper {
-    /// Starts the thread that repairs.
+impl Reconciler {
+    /// Starts the repair thread.
     pub(super) fn start(
         network: ContainerNetwork,
         peers: Arc<Peers>,
@@ -84,7 +84,7 @@ impl Keeper {
         let links = [LinkEvents::here()?, network.within(LinkEvents::here)?];
         let tables = Watch::new(&[network.host_table(), forwarding.table()])?;
         let (wanted, avoided, size, has_ended, problems, is_removed) = Default::default();
-        let kept = Mutex::new(Kept {
+        let state = Mutex::new(State {
             network,
             forwarding,
             wanted,
@@ -94,46 +94,47 @@ impl Keeper {
             problems,
             is_removed,
         });
-        let keeper = Arc::new(Self { kept, peers, shared, watcher, tables, wake: Wake::new()? });
-        let repairing = keeper.clone();
+        let reconciler =
+            Arc::new(Self { state, peers, shared, watcher, tables, wake: Wake::new()? });
+        let repairing = reconciler.clone();
         let repair = move || repairing.repair(&links);
-        thread::Builder::new().name("keeper".to_owned()).spawn(repair)?;
-        Ok(keeper)
+        thread::Builder::new().name("reconciler".to_owned()).spawn(repair)?;
+        Ok(reconciler)
     }
 
-    /// Repairs what needs it until the network is removed. Sleeps if nothing happens.
+    /// Repairs the state after each event until the network is removed.
     fn repair(&self, links: &[LinkEvents]) {
-        let mut patience = None;
+        let mut timeout = None;
         loop {
-            let is_changed = wait(links, &self.tables, &self.wake, patience);
-            let mut kept = self.lock();
-            if kept.is_removed {
+            let is_changed = wait(links, &self.tables, &self.wake, timeout);
+            let mut state = self.lock();
+            if state.is_removed {
                 return;
             }
-            if let Some(name) = kept.network.lost() {
-                end(&format!("the interface {name} of the containers' network was removed"));
+            if let Some(name) = state.network.lost() {
+                fail(&format!("the interface {name} of the containers' network was removed"));
             }
             if is_changed {
-                kept.network.forget_rules();
-                kept.forwarding.forget_rules();
+                state.network.forget_rules();
+                state.forwarding.forget_rules();
             }
             // The next event or topology tries again.
-            kept.forwarding.update().ok();
-            if is_changed || kept.has_troubles() {
-                self.apply(&mut kept);
+            state.forwarding.update().ok();
+            if is_changed || state.has_problems() {
+                self.apply(&mut state);
             }
-            kept.forget_ended();
-            patience = kept.has_troubles().then_some(RETRY);
+            state.forget_ended();
+            timeout = state.has_problems().then_some(RETRY);
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adapts the kernel and the names to the wanted topology. Tasks on silent nodes get no new connections.
-    fn apply(&self, kept: &mut Kept) {
-        let Kept { network, forwarding, wanted, avoided, size, has_ended, problems, .. } = kept;
+    fn apply(&self, state: &mut State) {
+        let State { network, forwarding, wanted, avoided, size, has_ended, problems, .. } = state;
         let Some(topology) = wanted else { return };
         *avoided = self.peers.silent();
         let topology = topology.avoiding(avoided);
@@ -165,19 +166,19 @@ impl Keeper {
         }
     }
 
-    /// Changes everything for a new topology. Returns what did not work and is repeated.
+    /// Applies a new topology. Returns the failed steps, which are retried.
     pub(super) fn set(&self, topology: Topology) -> Vec<String> {
-        let mut kept = self.lock();
-        kept.wanted = Some(topology);
-        self.apply(&mut kept);
+        let mut state = self.lock();
+        state.wanted = Some(topology);
+        self.apply(&mut state);
         self.wake.notify();
-        kept.problems.clone()
+        state.problems.clone()
     }
 
-    /// The same for a change of the topology; `None` if there is no topology.
+    /// Like [`Self::set`] for a change of the topology; `None` if there is no topology yet.
     pub(super) fn change(&self, change: &Change) -> Option<Vec<String>> {
-        let mut kept = self.lock();
-        let Kept { network, forwarding, wanted, avoided, has_ended, problems, .. } = &mut *kept;
+        let mut state = self.lock();
+        let State { network, forwarding, wanted, avoided, has_ended, problems, .. } = &mut *state;
         let topology = wanted.as_mut()?;
         let [before, after] = change.apply(topology);
         self.peers.change_tasks([&before, &after], &topology.peers);
@@ -189,24 +190,24 @@ impl Keeper {
             && forwarding.set(needs_forwarding(topology)).is_ok();
         match is_done {
             true => self.shared.change(change, parts),
-            false => self.apply(&mut kept),
+            false => self.apply(&mut state),
         }
-        if kept.has_ended {
+        if state.has_ended {
             self.wake.notify();
         }
-        Some(kept.problems.clone())
+        Some(state.problems.clone())
     }
 
-    /// Adapts everything after other nodes have become silent, or answer again.
+    /// Applies the topology again after the set of silent nodes has changed.
     pub(super) fn refresh(&self) {
         self.apply(&mut self.lock());
         self.wake.notify();
     }
 
-    /// What does not work at the moment, and the published ports that other programs have.
-    pub(super) fn troubles(&self) -> (Vec<String>, Vec<TakenPort>) {
-        let kept = self.lock();
-        (kept.problems.clone(), kept.network.taken().to_vec())
+    /// The current failures, and the published ports that other programs use.
+    pub(super) fn problems(&self) -> (Vec<String>, Vec<TakenPort>) {
+        let state = self.lock();
+        (state.problems.clone(), state.network.taken().to_vec())
     }
 
     /// Creates the interface of a container. `inside` is its network namespace.
@@ -216,8 +217,8 @@ impl Keeper {
         addresses: &BTreeMap<ObjectId, Ipv4Addr>,
         inside: &File,
     ) -> io::Result<()> {
-        let mut kept = self.lock();
-        let Kept { network, wanted, problems, .. } = &mut *kept;
+        let mut state = self.lock();
+        let State { network, wanted, problems, .. } = &mut *state;
         if !network.has_rules() {
             let problems = problems.join("; ");
             return Err(io::Error::other(format!(
@@ -231,11 +232,11 @@ impl Keeper {
 
     /// Removes everything that this node has created on its host.
     pub(super) fn remove(&self) -> io::Result<()> {
-        let mut kept = self.lock();
-        kept.wanted = None;
-        kept.forwarding.set(false)?;
-        kept.network.remove()?;
-        kept.is_removed = true;
+        let mut state = self.lock();
+        state.wanted = None;
+        state.forwarding.set(false)?;
+        state.network.remove()?;
+        state.is_removed = true;
         Ok(())
     }
 }

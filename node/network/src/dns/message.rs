@@ -2,7 +2,7 @@
 
 /// Length of a message's header.
 pub(super) const HEADER: usize = 12;
-/// The longest answer over UDP, unless the client accepts more; and the longest one that never needs fragments.
+/// Size limits of answers over UDP: without EDNS, and the largest one that never needs fragments.
 const SHORT: usize = 512;
 const LONG: usize = 1232;
 /// The longest message over TCP.
@@ -50,7 +50,7 @@ pub(super) struct Question {
     pub(super) asked: Vec<u8>,
     /// The longest answer that the client accepts.
     pub(super) longest: usize,
-    /// Whether it contains an option record, so the answer needs one, too.
+    /// Whether the query has an OPT record (EDNS). Then the answer needs one, too.
     pub(super) has_options: bool,
 }
 
@@ -71,7 +71,7 @@ impl Question {
         if class != CLASS_INTERNET {
             return None;
         }
-        // An option record begins with an empty name; its class is the size that the client accepts.
+        // An OPT record begins with an empty name. Its class is the size that the client accepts.
         let options = end + 4;
         let has_options = word(10)? > 0
             && message.get(options) == Some(&0)
@@ -125,7 +125,7 @@ pub(super) fn encoded(name: &str) -> Vec<u8> {
     bytes
 }
 
-/// The name at a place, and the place after it. Questions contain no references to other names.
+/// The name at an offset, and the offset after it. Questions have no compressed names.
 fn name(message: &[u8], mut at: usize) -> Option<(String, usize)> {
     const LONGEST: usize = 255;
     let mut name = String::new();

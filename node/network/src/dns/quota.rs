@@ -1,33 +1,33 @@
-//! Limits the work that the clients of a server cause at the same time.
+//! Limits the concurrent work of a server, and shares it fairly among the clients.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The places, and how many of them each client has.
+/// A fixed number of permits, and how many of them each client holds.
 ///
-/// A client can have at most as many places as stay free for others. So the first greedy client gets half of them,
-/// and the second a quarter: 256 places last for nine such clients.
+/// A client can hold at most as many permits as stay free for others. So the first greedy client gets half of
+/// them, and the second a quarter: 256 permits last for nine such clients.
 #[derive(Debug)]
-pub(super) struct Places {
+pub(super) struct Quota {
     number: usize,
     taken: Mutex<BTreeMap<Ipv4Addr, usize>>,
 }
 
-/// A place, until it is dropped.
+/// One permit. Dropping it returns it to the quota.
 #[derive(Debug)]
-pub(super) struct Place {
-    of: Arc<Places>,
+pub(super) struct Permit {
+    of: Arc<Quota>,
     client: Ipv4Addr,
 }
 
-impl Places {
+impl Quota {
     pub(super) fn new(number: usize) -> Arc<Self> {
         Arc::new(Self { number, taken: Mutex::default() })
     }
 
-    /// Takes a place for `client`; `None` if it has too many.
-    pub(super) fn take(self: &Arc<Self>, client: Ipv4Addr) -> Option<Place> {
+    /// Takes a permit for `client`; `None` if the client holds too many.
+    pub(super) fn take(self: &Arc<Self>, client: Ipv4Addr) -> Option<Permit> {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let free = self.number.saturating_sub(taken.values().sum());
         let own = taken.entry(client).or_default();
@@ -38,11 +38,11 @@ impl Places {
             return None;
         }
         *own += 1;
-        Some(Place { of: self.clone(), client })
+        Some(Permit { of: self.clone(), client })
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         let mut taken = self.of.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let own = taken.remove(&self.client).unwrap_or_default();
@@ -57,11 +57,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_client_takes_the_places_of_others() {
-        let places = Places::new(256);
+    fn no_client_takes_the_permits_of_others() {
+        let quota = Quota::new(256);
         let take_all = |last| {
             let mut taken = Vec::new();
-            taken.extend(std::iter::from_fn(|| places.take([10, 0, 0, last].into())));
+            taken.extend(std::iter::from_fn(|| quota.take([10, 0, 0, last].into())));
             taken
         };
         let one = take_all(1);
@@ -71,7 +71,7 @@ mod tests {
         let others: Vec<_> = (3..9).map(take_all).collect();
         assert!(others.iter().all(|taken| !taken.is_empty()), "{}", others.len());
         drop((one, two, others));
-        assert!(places.taken.lock().unwrap().is_empty());
+        assert!(quota.taken.lock().unwrap().is_empty());
         assert_eq!(take_all(1).len(), 128);
     }
 }
