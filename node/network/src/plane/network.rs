@@ -189,7 +189,7 @@ impl ContainerNetwork {
     /// [`Self::set_host`] and [`Self::forget_ended`] have to follow.
     pub(super) fn set_inside(&mut self, topology: &Topology, note: Note<'_>) {
         note("set the routes to other nodes", self.set_routes(topology));
-        note("set the ways back to other nodes", self.set_policy_routes(topology));
+        note("set the return routes to other nodes", self.set_policy_routes(topology));
         let inside = rules::inside(topology, self.interfaces);
         note("set the rules of containers", self.table.set(inside));
         self.tasks.iter_mut().for_each(|tasks| tasks.extend(topology.addresses()));
@@ -204,7 +204,7 @@ impl ContainerNetwork {
         rules::close(&mut outside, &topology.closed, device);
         note("set the rules of this host", self.host_table.set(outside));
         note(
-            "forget datagrams to published ports",
+            "delete conntrack entries of published ports",
             self.host_ports.redirect(&topology.ports, self.behind),
         );
     }

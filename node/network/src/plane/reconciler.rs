@@ -48,7 +48,7 @@ impl State {
     fn forget_ended(&mut self) {
         let wanted = self.wanted.as_ref().filter(|_| std::mem::take(&mut self.has_ended));
         if let Some(Err(error)) = wanted.map(|topology| self.network.forget_ended(topology)) {
-            self.problems.push(format!("forget datagrams to ended tasks: {error}"));
+            self.problems.push(format!("delete conntrack entries of ended tasks: {error}"));
         }
     }
 

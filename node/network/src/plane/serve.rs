@@ -85,7 +85,7 @@ impl Plane {
         let why = |error: io::Error| error.to_string();
         let client = socket_peercred(from).map_err(|error| why(error.into()))?;
         if client.uid != getuid() {
-            return Err("only the user of this process may ask".to_owned());
+            return Err("only the user of the data plane may send requests".to_owned());
         }
         match request {
             Request::Status => self.status().map(Response::Status).map_err(why),
@@ -111,7 +111,7 @@ impl Plane {
                 // Open the namespace before waiting: the client may exit meanwhile, and its pid may be reused.
                 let namespace = namespace_of(client.pid, from).map_err(why)?;
                 if !self.shared.wait_for(task, KNOWN_WITHIN) {
-                    return Err("the node has not got the addresses of this task yet".to_owned());
+                    return Err("the node does not know the addresses of this task yet".to_owned());
                 }
                 self.reconciler.attach(task, &addresses, &namespace).map_err(why)?;
                 Ok(Response::Done(Vec::new()))

@@ -30,7 +30,7 @@ pub fn missing() -> io::Result<Vec<Missing>> {
     in_new_namespace(|| {
         let mut tried = vec![
             ("TUN devices", "TUN", Tun::open(TRIAL).map(drop)),
-            ("pairs of interfaces", "VETH", pair()),
+            ("veth pairs", "VETH", pair()),
         ];
         let mut table = Table::here(TRIAL.to_owned());
         let mut attempt = |hook, rule: Vec<Expression>| {
@@ -74,28 +74,23 @@ fn rules() -> [(&'static str, &'static str, Hook, Vec<Expression>); 8] {
     let refuse = Expression::Reject(Reply::Prohibited);
     [
         (
-            "new destinations",
+            "destination NAT",
             "NFT_NAT",
             Hook::PreroutingNat,
             vec![read(Field::Destination), redirect],
         ),
-        ("new sources", "NFT_MASQ", Hook::PostroutingNat, vec![Expression::Masquerade]),
+        ("masquerading", "NFT_MASQ", Hook::PostroutingNat, vec![Expression::Masquerade]),
         ("random numbers", "NFT_NUMGEN", Hook::PreroutingNat, vec![random]),
         ("hashes", "NFT_HASH", Hook::PreroutingNat, vec![read(Field::Source), hash]),
-        ("states of connections", "NFT_CT", Hook::Forward, vec![read(Field::State)]),
+        ("connection tracking", "NFT_CT", Hook::Forward, vec![read(Field::State)]),
         (
-            "zones of connections",
+            "conntrack zones",
             "NF_CONNTRACK_ZONES",
             Hook::Raw,
             vec![read(Field::InputInterface), zone],
         ),
-        (
-            "types of addresses",
-            "NFT_FIB_IPV4",
-            Hook::PreroutingFilter,
-            vec![read(Field::AddressType)],
-        ),
-        ("refused packets", "NFT_REJECT_IPV4", Hook::PreroutingFilter, vec![refuse]),
+        ("FIB lookups", "NFT_FIB_IPV4", Hook::PreroutingFilter, vec![read(Field::AddressType)]),
+        ("reject rules", "NFT_REJECT_IPV4", Hook::PreroutingFilter, vec![refuse]),
     ]
 }
 
