@@ -45,8 +45,8 @@ use crate::router::Router;
 use crate::session::MeshSessions;
 use crate::volumes;
 use swarm_runtime::Registry;
+use swarm_runtime::blocking::Blocking;
 use swarm_runtime::logs::LogStore;
-use swarm_runtime::work::Work;
 
 /// Time limit for the first node to become the leader of its own group.
 const BOOTSTRAP_PATIENCE: Duration = Duration::from_secs(10);
@@ -94,7 +94,7 @@ pub struct Parts {
     /// Owns all running tasks.
     pub tasks: TaskGroup,
     /// Runs disk work: in threads, or inline in a simulation.
-    pub work: Work,
+    pub work: Blocking,
     /// Seed for random choices that need not be secret.
     pub seed: u64,
     /// The reason why the disk cannot be written; otherwise `None`. The node then refuses changes with this
@@ -148,7 +148,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         tables: Tables { log, vote, meta, snapshots },
         transport: parts.transport.clone(),
         tasks: parts.tasks.clone(),
-        inline_io: parts.work == Work::Inline,
+        inline_io: parts.work == Blocking::Inline,
         seed: parts.seed,
         gate: Gate::shut_at_first(),
         max_learners: parts.max_learners,
@@ -284,10 +284,10 @@ async fn notes(parts: &mut Parts) -> Result<Notes, ConfigError> {
 
 /// Monitors the free disk space. A simulation must not depend on the free space of this machine, so it monitors no
 /// directory.
-fn guard(work: Work, data_dir: &Path) -> DiskGuard {
+fn guard(work: Blocking, data_dir: &Path) -> DiskGuard {
     DiskGuard::new(match work {
-        Work::Threads => data_dir.to_owned(),
-        Work::Inline => PathBuf::new(),
+        Blocking::Threads => data_dir.to_owned(),
+        Blocking::Inline => PathBuf::new(),
     })
 }
 

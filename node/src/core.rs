@@ -33,8 +33,8 @@ use crate::recovery::loss::Loss;
 use crate::recovery::order::Order;
 use crate::recovery::peer_incarnations::PeerIncarnations;
 use swarm_runtime::Registry;
+use swarm_runtime::blocking::Blocking;
 use swarm_runtime::logs::LogStore;
-use swarm_runtime::work::Work;
 
 /// A shared source of ids.
 pub type Ids = Mutex<Box<dyn IdSource + Send>>;
@@ -90,7 +90,7 @@ pub struct Core {
     /// Monitors the free disk space.
     pub disk: DiskGuard,
     /// Runs the blocking access to small files and the agent's table.
-    pub work: Work,
+    pub work: Blocking,
     /// Cancelled when this node no longer belongs to the cluster: the daemon then ends with all its tasks.
     pub dismissed: CancellationToken,
     /// Cancelled when a sync of a table fails, because only a restart can find out what is on the disk.

@@ -14,9 +14,9 @@ use swarm_net::quic::{Mesh, MeshConfig};
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::LateHandler;
 use swarm_raft::{DEFAULT_MAX_LEARNERS, Timing};
+use swarm_runtime::blocking::Blocking;
 use swarm_runtime::logs::LogStore;
 use swarm_runtime::process::{ProcessConfig, ProcessRuntime};
-use swarm_runtime::work::Work;
 use swarm_runtime::{Adopted, Fallback, Registry, TaskRuntime};
 use swarm_state::store::disk::Overlay;
 use swarm_state::store::{self, LogOptions, Store};
@@ -81,7 +81,7 @@ pub(crate) async fn live(
         tracing::warn!(task, "did not end in time");
     }
     if let Err(DaemonError::Recovering(order)) = ended {
-        let performed = Work::Threads.run(move || recover::perform(&dir, &order)).await;
+        let performed = Blocking::Threads.run(move || recover::perform(&dir, &order)).await;
         if let Err(error) = performed {
             // The replica has not changed, so the next start can use it.
             tracing::error!(error = &error as &dyn std::error::Error, "the recovery failed");
@@ -103,7 +103,7 @@ pub(crate) async fn clean_up(dir: &Path) -> Result<(), DaemonError> {
         end_tasks(&dir.join(images::BUILDS)).await;
     }
     let networks = dir.clone();
-    Work::Threads.run(move || network::clean_up(&networks)).await;
+    Blocking::Threads.run(move || network::clean_up(&networks)).await;
     // Most nodes have no files in memory.
     swarm_runtime::remove_tree(&disk::memory_dir(&dir)).ok();
     setup::directory_lock::clear(&dir).map_err(io_error(format!("empty {}", dir.display())))
@@ -213,7 +213,7 @@ async fn writable_again(dir: PathBuf, least: u64) {
         tokio::time::sleep(WRITE_TRIAL).await;
         let dir = dir.clone();
         let look = move || disk::free_bytes(&dir) >= least && disk::takes_writes(&dir);
-        if Work::Threads.run(look).await {
+        if Blocking::Threads.run(look).await {
             tracing::info!("the disk takes writes again");
             return;
         }
@@ -289,7 +289,7 @@ async fn start(
         max_learners: DEFAULT_MAX_LEARNERS,
         gossip: GossipConfig::default(),
         tasks: tasks.clone(),
-        work: Work::Threads,
+        work: Blocking::Threads,
         seed: u64::try_from(RandomIds.draw() >> 64).unwrap_or_default(),
         read_only,
     })

@@ -24,6 +24,7 @@ use swarm_state::store::Position;
 use tokio::sync::{Notify, broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::blocking::{Blocking, users};
 use crate::coherence::Held;
 use crate::contact::Contact;
 use crate::error::{Error, stopped};
@@ -43,7 +44,6 @@ use crate::steward;
 use crate::tail::{Archive, Tail, TailServer};
 use crate::timing::Timing;
 use crate::types::Id;
-use crate::work::{Work, users};
 
 /// Consensus on this node. Clones are handles to the same one.
 #[derive(Clone)]
@@ -89,7 +89,7 @@ async fn restore(
     peers: Peers,
     tables: Tables,
     pace: &Pace,
-    work: Work,
+    work: Blocking,
 ) -> Result<Restored, Error> {
     let (user, store_closed) = users();
     let held = Held::look(&tables.log, &tables.vote, &tables.snapshots);
@@ -135,7 +135,7 @@ impl Consensus {
 
     async fn restore_and_run(options: Options) -> Result<Self, Error> {
         let config = options.config().validate().map_err(start_error)?;
-        let work = if options.inline_io { Work::Inline } else { Work::Threads };
+        let work = if options.inline_io { Blocking::Inline } else { Blocking::Threads };
         let pace = Pace::new(options.snapshot_interval.max(1));
         let peers = Peers::new(options.transport.clone());
         let restoring = restore(Id(options.node_id), config, peers, options.tables, &pace, work);

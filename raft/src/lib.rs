@@ -6,6 +6,7 @@
 pub mod fuzz;
 pub mod membership;
 
+mod blocking;
 mod coherence;
 mod consensus;
 mod contact;
@@ -32,7 +33,6 @@ mod tail;
 mod timing;
 mod types;
 mod wire;
-mod work;
 
 pub use consensus::Consensus;
 pub use error::Error;

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use swarm_net::frame;
 use swarm_state::store::{Error, SnapshotTable};
 
+use crate::blocking::{Blocking, User, is_full, wait_for_room};
 use crate::types::{Snapshot, SnapshotMeta};
 use crate::wire::SnapshotHead;
-use crate::work::{User, Work, is_full, wait_for_room};
 
 /// Bytes written at once.
 const CHUNK: usize = 256 * 1024;
@@ -20,19 +20,19 @@ const CHUNK: usize = 256 * 1024;
 #[derive(Debug, Clone)]
 pub(crate) struct Snapshots {
     table: SnapshotTable,
-    work: Work,
+    work: Blocking,
     /// The snapshot that is known to be on disk.
     stored: Arc<Mutex<Option<SnapshotMeta>>>,
     _user: User,
 }
 
 impl Snapshots {
-    pub(crate) fn new(table: SnapshotTable, work: Work, user: User) -> Self {
+    pub(crate) fn new(table: SnapshotTable, work: Blocking, user: User) -> Self {
         Self { table, work, stored: Arc::default(), _user: user }
     }
 
     /// How this node runs blocking work.
-    pub(crate) fn work(&self) -> Work {
+    pub(crate) fn work(&self) -> Blocking {
         self.work
     }
 

@@ -7,7 +7,7 @@ use futures::stream;
 use http::header;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use swarm_runtime::work::Work;
+use swarm_runtime::blocking::Blocking;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Client, Lines, connection};
@@ -51,7 +51,7 @@ impl Client {
                 chunks.blocking_send(Err(io::ErrorKind::Other.into())).ok();
             }
         };
-        self.tasks.spawn("request body", Work::Threads.run(write));
+        self.tasks.spawn("request body", Blocking::Threads.run(write));
         let body = StreamBody::new(stream::poll_fn(move |context| body.poll_recv(context)));
         let request = http::Request::post(path).header(header::HOST, "swarm").body(body);
         let request = request

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use clap::Args;
 use swarm_node::api::ExecSpec;
 use swarm_options::key_value;
+use swarm_runtime::blocking::Blocking;
 use swarm_runtime::chunk::{Chunk, ChunkWriter, DATA_MAX, Ended};
-use swarm_runtime::work::Work;
 use tokio::io::{AsyncReadExt as _, AsyncWrite};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -113,10 +113,10 @@ async fn transfer(session: Session, input: bool, tty: bool) -> Result<Ended, Fai
             match reader.next().await {
                 // A blocked stdout occupies a thread, but signals are still handled.
                 Ok(Some(Chunk::Output(data))) => {
-                    Work::Threads.run(move || output::raw(&data)).await?;
+                    Blocking::Threads.run(move || output::raw(&data)).await?;
                 }
                 Ok(Some(Chunk::Errors(data))) => {
-                    Work::Threads.run(move || output::raw_error(&data)).await;
+                    Blocking::Threads.run(move || output::raw_error(&data)).await;
                 }
                 Ok(Some(Chunk::Ended(ended))) => return Ok(ended),
                 Ok(Some(_)) => {}

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use swarm_node::setup::directory_lock::DAEMON_LOG;
-use swarm_runtime::work::Work;
+use swarm_runtime::blocking::Blocking;
 use tokio::time::sleep;
 
 /// Maximum size in bytes. A longer log loses its oldest lines.
@@ -41,7 +41,7 @@ pub(crate) async fn keep_short(data_dir: &Path) -> Infallible {
     let path = data_dir.join(DAEMON_LOG);
     loop {
         let log: PathBuf = path.clone();
-        let cut = Work::Threads.run(move || cut(&log, BYTES_MAX, BYTES_KEPT)).await;
+        let cut = Blocking::Threads.run(move || cut(&log, BYTES_MAX, BYTES_KEPT)).await;
         match cut {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(%error, path = %path.display(), "the log cannot be cut");

@@ -10,8 +10,8 @@ use swarm_file::RESERVE_BYTES;
 use swarm_images::build::CACHE_AGE;
 use swarm_images::{Digest, Images, Reference};
 use swarm_model::clock::Clock;
+use swarm_runtime::blocking::Blocking;
 use swarm_runtime::logs::LogStore;
-use swarm_runtime::work::Work;
 use swarm_runtime::{ProcessConfig, ProcessRuntime, TaskRuntime as _, remove_tree};
 use tokio::sync::OnceCell;
 
@@ -74,7 +74,7 @@ impl Builder {
             }
             let dirs = [WORK, LOGS].map(|name| self.dir.join(name));
             if let Err(error) =
-                Work::Threads.run(move || dirs.iter().try_for_each(|it| remove_tree(it))).await
+                Blocking::Threads.run(move || dirs.iter().try_for_each(|it| remove_tree(it))).await
             {
                 tracing::warn!(%error, "cannot remove the files of earlier builds");
             }

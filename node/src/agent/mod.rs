@@ -46,7 +46,7 @@ use self::renewal::Renewer;
 use self::secrets::Secrets;
 use self::task::{Beginning, End, TaskActor};
 use crate::agent::offers::Devices;
-use swarm_runtime::work::Work;
+use swarm_runtime::blocking::Blocking;
 use swarm_runtime::{AdoptedState, Exit, Failure, Registry, Started, TaskRuntime};
 
 /// Maximum number of queued messages from the leader.
@@ -88,7 +88,7 @@ pub struct Options {
     /// The owner of the actors.
     pub tasks: TaskGroup,
     /// Runs the blocking access to the table.
-    pub work: Work,
+    pub work: Blocking,
     /// Whether this node may have been excluded from its cluster. If so, tasks from before a reboot are not
     /// started again.
     pub epoch_unclear: watch::Receiver<bool>,

@@ -12,7 +12,7 @@ use swarm_model::assignment::SecretContent;
 use swarm_model::config::Data;
 use swarm_net::ca::{NodeKey, SealKey};
 use swarm_runtime::ConfigFile;
-use swarm_runtime::work::Work;
+use swarm_runtime::blocking::Blocking;
 use swarm_state::store::{SecretTable, SecretVersion, SecretWrite};
 use tokio::sync::watch;
 
@@ -31,7 +31,7 @@ pub struct Secrets(Arc<Inner>);
 struct Inner {
     table: SecretTable,
     key: SealKey,
-    work: Work,
+    work: Blocking,
     /// Encrypted values that could not be written to disk.
     unwritten: Mutex<BTreeMap<SecretVersion, Vec<u8>>>,
     /// Notifies tasks that wait for a secret.
@@ -45,7 +45,7 @@ fn context((secret, version): SecretVersion) -> String {
 
 impl Secrets {
     /// Uses the secrets in `table`, with the private key of this node.
-    pub fn new(table: SecretTable, key: &NodeKey, work: Work) -> Self {
+    pub fn new(table: SecretTable, key: &NodeKey, work: Blocking) -> Self {
         let key = SealKey::of_node(key, PURPOSE);
         let (unwritten, arrived) = (Mutex::default(), watch::Sender::new(()));
         Self(Arc::new(Inner { table, key, work, unwritten, arrived }))
@@ -167,7 +167,7 @@ mod tests {
 
     fn open(dir: &Path, key: &NodeKey) -> Secrets {
         let table = Store::open(dir).expect("a store").agent_tasks.secrets();
-        Secrets::new(table, key, Work::Inline)
+        Secrets::new(table, key, Blocking::Inline)
     }
 
     /// Whether a file below `dir` contains the secret in plain text.

@@ -83,19 +83,19 @@ impl Machine {
             node: NodeId::from_raw(1),
             hostname: "here".to_owned(),
             table: store.agent_tasks.clone(),
-            secrets: Secrets::new(store.agent_tasks.secrets(), &self.key, Work::Inline),
+            secrets: Secrets::new(store.agent_tasks.secrets(), &self.key, Blocking::Inline),
             devices: self.devices.clone(),
             runtimes: Registry::new([Arc::new(self.runtime.clone()) as Arc<dyn TaskRuntime>]),
             images: Arc::new(container::NoImages),
             volumes: VolumeDisk {
                 volumes: Arc::new(swarm_volumes::Volumes::new(Path::new("/none"))),
-                work: Work::Inline,
+                work: Blocking::Inline,
             },
             board: board.clone(),
             views: self.views.subscribe(),
             clock: self.clock.clone(),
             tasks: tasks.clone(),
-            work: Work::Inline,
+            work: Blocking::Inline,
             epoch_unclear: self.epoch_unclear.subscribe(),
         })
         .await

@@ -7,7 +7,7 @@ use std::io::{self, BufWriter, Read, Write};
 use axum::body::{Body, Bytes};
 use futures::{StreamExt as _, stream};
 use swarm_net::task::TaskGroup;
-use swarm_runtime::work::Work;
+use swarm_runtime::blocking::Blocking;
 use tokio::sync::mpsc;
 
 /// Maximum number of chunks that wait for the other end.
@@ -103,7 +103,7 @@ where
         // The reader may be gone.
         let _unread = sender.blocking_send(end);
     };
-    tasks.spawn("answer body", Work::Threads.run(write));
+    tasks.spawn("answer body", Blocking::Threads.run(write));
     let first = match chunks.recv().await {
         Some(Err(error)) => return Err(error),
         first => first,
@@ -138,7 +138,7 @@ mod tests {
                 let mut text = String::new();
                 body.read_to_string(&mut text).map(|_length| text)
             };
-            Work::Threads.run(read).await
+            Blocking::Threads.run(read).await
         };
         let chunk = |text: &'static str| Ok(Bytes::from_static(text.as_bytes()));
         assert_eq!(read(vec![chunk("a"), chunk(""), chunk("bc")]).await.expect("whole"), "abc");

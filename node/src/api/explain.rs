@@ -13,7 +13,7 @@ use super::request::Params;
 use super::resolve;
 use super::state::Api;
 use super::types::ErrorBody;
-use swarm_runtime::work::Work;
+use swarm_runtime::blocking::Blocking;
 
 /// Explains where tasks of a service can run: the filter that refuses each node, or the node's score.
 #[utoipa::path(get, path = "/v1/services/{ref}/explain", tag = "services",
@@ -36,7 +36,7 @@ pub(super) async fn explain(
     // This examines all nodes, so it does not run on a thread that serves other requests.
     let (view, service, now) = (read.view.clone(), service.id, api.backend.now());
     let explain = move || explain_with(&view, service, now, &platforms);
-    let explanation = Work::Threads.run(explain).await;
+    let explanation = Blocking::Threads.run(explain).await;
     let missing = || ApiError::not_found(Kind::Service, &reference);
     Ok(read.answer(&explanation.ok_or_else(missing)?))
 }

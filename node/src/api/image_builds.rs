@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use swarm_build::{Caller, Error, Event, Supply};
 use swarm_images::{Digest, Platform, Reference};
-use swarm_runtime::work::Work;
+use swarm_runtime::blocking::Blocking;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
@@ -47,7 +47,7 @@ pub(super) async fn build(
     images.builder().recover().await;
     let own = images.clone();
     let received =
-        Work::Threads.run(move || own.builder().receive(&mut body)).await.map_err(failed)?;
+        Blocking::Threads.run(move || own.builder().receive(&mut body)).await.map_err(failed)?;
     let ((events, progress), (end, ended)) = (mpsc::channel(LINES), oneshot::channel());
     let cancel = api.ending.child_token();
     // The answer owns this guard, so a client that leaves cancels the build.
@@ -55,7 +55,7 @@ pub(super) async fn build(
     let supply = Box::new(Bases(images.clone()));
     let caller = Caller { supply, events, cancel, handle: Handle::current() };
     let build = move || drop(end.send(images.builder().build(received, &caller)));
-    api.tasks.spawn("image build", Work::Threads.run(build));
+    api.tasks.spawn("image build", Blocking::Threads.run(build));
     let progress =
         stream::unfold(progress, |mut from| async { Some((Ok(from.recv().await?), from)) });
     let last = async move {

@@ -7,7 +7,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::errors::ApiError;
-use swarm_runtime::work::Work;
+use swarm_runtime::blocking::Blocking;
 
 /// How long a plan waits for earlier plans.
 const PATIENCE: Duration = Duration::from_secs(8);
@@ -35,7 +35,7 @@ impl Planning {
             let _turn = turn;
             work()
         };
-        Ok(Work::Threads.run(work).await)
+        Ok(Blocking::Threads.run(work).await)
     }
 }
 

@@ -18,12 +18,12 @@ use swarm_state::store::disk::MemDisk;
 use swarm_state::store::{LogOptions, Store};
 
 use super::{LogStore, Reader, half_open};
+use crate::blocking::{Blocking, users};
 use crate::machine::StateMachine;
 use crate::news;
 use crate::pace::Pace;
 use crate::snapshot::Snapshots;
 use crate::types::{Entry, LogId, Payload, Types, Vote, log_id};
-use crate::work::{Work, users};
 
 /// The log without the added records.
 struct Filled {
@@ -107,7 +107,7 @@ impl RaftLogStorage<Types> for Filled {
     }
 }
 
-fn open(store: Store, work: Work) -> (Filled, StateMachine) {
+fn open(store: Store, work: Blocking) -> (Filled, StateMachine) {
     let (user, _) = users();
     let opened = LogStore::open(store.log, store.vote, store.meta, work, user.clone());
     let log_store = opened.expect("an empty store");
@@ -122,7 +122,7 @@ impl StoreBuilder<Types, Filled, StateMachine> for OnMemory {
     async fn build(&self) -> Result<((), Filled, StateMachine), StorageError<Types>> {
         let disk = Arc::new(MemDisk::new(1));
         let store = Store::open_on(disk, Path::new("/data"), LogOptions::default());
-        let (log, machine) = open(store.expect("an empty disk"), Work::Inline);
+        let (log, machine) = open(store.expect("an empty disk"), Blocking::Inline);
         Ok(((), log, machine))
     }
 }
@@ -135,7 +135,7 @@ impl StoreBuilder<Types, Filled, StateMachine, tempfile::TempDir> for OnDisk {
     ) -> Result<(tempfile::TempDir, Filled, StateMachine), StorageError<Types>> {
         let dir = tempfile::tempdir().expect("a folder for temporary files");
         let store = Store::open(dir.path()).expect("an empty folder");
-        let (log, machine) = open(store, Work::Threads);
+        let (log, machine) = open(store, Blocking::Threads);
         Ok((dir, log, machine))
     }
 }

@@ -8,10 +8,10 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use crate::blocking::{Blocking, User, is_full, wait_for_room};
 use crate::payload;
 use crate::types::{self, Entry, LogId, Types, Vote};
 use crate::wire::{Ballot, LogAt};
-use crate::work::{User, Work, is_full, wait_for_room};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::{LogState, OptionalSend};
@@ -31,7 +31,7 @@ pub(crate) struct LogStore {
     table: Arc<Mutex<LogTable>>,
     meta: MetaTable,
     writer: Writer,
-    work: Work,
+    work: Blocking,
     reader: Reader,
     /// Records below this index are committed, as far as openraft has reported.
     agreed: u64,
@@ -52,7 +52,7 @@ impl LogStore {
         log: LogTable,
         vote: VoteTable,
         meta: MetaTable,
-        work: Work,
+        work: Blocking,
         user: User,
     ) -> io::Result<Self> {
         let known = match vote.read()? {

@@ -16,8 +16,8 @@ use swarm_state::store::{SyncHandle, VoteTable};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::blocking::{Blocking, User};
 use crate::types::Types;
-use crate::work::{User, Work};
 
 /// Requests that may wait for the disk before the core has to wait itself.
 const QUEUE: usize = 1024;
@@ -98,18 +98,18 @@ impl Writer {
     pub(super) fn start(
         log: SyncHandle,
         vote: VoteTable,
-        work: Work,
+        work: Blocking,
         user: User,
     ) -> io::Result<Self> {
         let disk = Disk { log, vote, _user: user };
         match work {
-            Work::Inline => {
+            Blocking::Inline => {
                 let (jobs, waiting) = mpsc::channel(QUEUE);
                 let tasks = TaskGroup::new();
                 tasks.spawn("raft log", disk.serve_simulated(waiting));
                 Ok(Self::Task(jobs, tasks))
             }
-            Work::Threads => {
+            Blocking::Threads => {
                 let (jobs, waiting) = sync_channel(QUEUE);
                 let thread = std::thread::Builder::new().name("raft-log".into());
                 thread.spawn(move || disk.serve(&waiting))?;
@@ -282,14 +282,14 @@ mod tests {
     use swarm_state::store::{LogOptions, Store};
 
     use super::*;
+    use crate::blocking::users;
     use crate::log_store::LogStore;
     use crate::types::{Entry, Payload, log_id};
-    use crate::work::users;
 
     fn open(disk: &Arc<MemDisk>) -> LogStore {
         let store = Store::open_on(disk.clone(), Path::new("/data"), LogOptions::default());
         let (store, (user, _)) = (store.expect("a sound disk"), users());
-        let opened = LogStore::open(store.log, store.vote, store.meta, Work::Inline, user);
+        let opened = LogStore::open(store.log, store.vote, store.meta, Blocking::Inline, user);
         opened.expect("readable")
     }
 

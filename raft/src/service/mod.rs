@@ -19,6 +19,7 @@ use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream, Peer};
 use swarm_state::mistake::{Mistake, plant};
 use tokio::sync::RwLock;
 
+use crate::blocking::Blocking;
 use crate::contact::Contact;
 use crate::gate::Gate;
 use crate::machine::Raft;
@@ -28,7 +29,6 @@ use crate::types::AppendRequest;
 use crate::wire::{
     Append, AppendAnswer, Ballot, TransferAnswer, TransferAsk, VoteAnswer, VoteAsk, log_at,
 };
-use crate::work::Work;
 
 pub(crate) use guard::Guard;
 pub(crate) use snapshot::install;
@@ -39,7 +39,7 @@ pub(crate) struct Service {
     raft: Raft,
     contact: Contact,
     gate: Gate,
-    work: Work,
+    work: Blocking,
     tail_server: TailServer,
     records: Records,
     guard: Guard,
@@ -52,7 +52,7 @@ impl Service {
         raft: Raft,
         contact: Contact,
         gate: Gate,
-        work: Work,
+        work: Blocking,
         tail_server: TailServer,
         records: Records,
         guard: Guard,

@@ -11,10 +11,10 @@ use swarm_state::codec::SNAPSHOT_BYTES_MAX;
 use swarm_state::machine::Machine;
 
 use super::{Guard, Raft, speaks_for_itself};
+use crate::blocking::Blocking;
 use crate::network::within;
 use crate::types::{Snapshot, SnapshotMeta, Vote};
 use crate::wire::{SnapshotAnswer, SnapshotHello};
-use crate::work::Work;
 
 /// Time limit for the next chunk.
 const CHUNK_DEADLINE: Duration = Duration::from_secs(30);
@@ -23,7 +23,7 @@ const CHUNK_DEADLINE: Duration = Duration::from_secs(30);
 pub(super) async fn receive(
     raft: &Raft,
     guard: &Guard,
-    work: Work,
+    work: Blocking,
     from: Peer,
     hello: &[u8],
     mut stream: MessageStream,
@@ -62,7 +62,7 @@ pub(super) async fn receive(
 pub(crate) async fn install(
     raft: &Raft,
     guard: &Guard,
-    work: Work,
+    work: Blocking,
     from: NodeId,
     hello: SnapshotHello,
     stream: &mut MessageStream,

@@ -26,6 +26,7 @@ pub(crate) use archive::Archive;
 pub(crate) use serve::TailServer;
 pub use sources::Sources;
 
+use crate::blocking::Blocking;
 use crate::contact::Contact;
 use crate::gate::Gate;
 use crate::machine::Raft;
@@ -36,7 +37,6 @@ use crate::status::Status;
 use crate::timing::Timing;
 use crate::types::{AppendRequest, LogId};
 use crate::wire::{Append, Ballot, SnapshotAnswer, SnapshotHello, TailAsk, TailNews, log_at};
-use crate::work::Work;
 
 /// After this many leases of silence, a node assumes that the leader sends it no records.
 const UNFED: u32 = 2;
@@ -60,7 +60,7 @@ pub(crate) struct Tail {
     pub(crate) gate: Gate,
     pub(crate) guard: Guard,
     pub(crate) sources: Sources,
-    pub(crate) work: Work,
+    pub(crate) work: Blocking,
     pub(crate) random: Random,
     pub(crate) cancel: CancellationToken,
 }

@@ -202,6 +202,7 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
+    use crate::blocking::{Blocking, users};
     use crate::log_store::LogStore;
     use crate::machine::StateMachine;
     use crate::network::Peers;
@@ -211,7 +212,6 @@ mod tests {
     use crate::types::{
         COMMAND, Encoded, Entry, Id, Payload, Snapshot, SnapshotMeta, StoredMembership, log_id,
     };
-    use crate::work::{Work, users};
 
     struct Nobody;
 
@@ -226,10 +226,10 @@ mod tests {
         let disk = Arc::new(disk.clone());
         let store = Store::open_on(disk, Path::new("/data"), LogOptions::default());
         let (store, (user, _)) = (store.expect("an empty disk"), users());
-        let log = LogStore::open(store.log, store.vote, store.meta, Work::Inline, user.clone());
+        let log = LogStore::open(store.log, store.vote, store.meta, Blocking::Inline, user.clone());
         let log = log.expect("an empty store");
         let archive = Archive::new(log.reader());
-        let snapshots = Snapshots::new(store.snapshots, Work::Inline, user);
+        let snapshots = Snapshots::new(store.snapshots, Blocking::Inline, user);
         let machine = StateMachine::new(news::channel().0, snapshots, Pace::new(1000));
         let (id, handler) = (Id::from(1), Arc::new(LateHandler::default()));
         let transport = Network::new(1).node(id.0, Role::Manager, Arc::new(Nobody), handler);

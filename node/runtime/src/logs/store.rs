@@ -16,7 +16,7 @@ use swarm_model::units;
 use super::line::LogLine;
 use super::query::{self, LogQuery};
 use super::ring;
-use crate::work::Work;
+use crate::blocking::Blocking;
 
 /// Why logs cannot be read or removed. Nothing was changed, except that a removal may be incomplete.
 #[derive(Debug, thiserror::Error)]
@@ -59,7 +59,7 @@ pub struct LogStore {
     dir: Arc<Path>,
     /// Rings of tasks that were started while the disk was not writable.
     memory: Option<Arc<Path>>,
-    work: Work,
+    work: Blocking,
 }
 
 impl LogStore {
@@ -70,7 +70,7 @@ impl LogStore {
     pub fn open(dir: impl Into<PathBuf>) -> Result<Self, Error> {
         let dir = dir.into();
         match fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir) {
-            Ok(()) => Ok(Self { dir: dir.into(), memory: None, work: Work::Threads }),
+            Ok(()) => Ok(Self { dir: dir.into(), memory: None, work: Blocking::Threads }),
             Err(source) => Err(Error::Open { dir, source }),
         }
     }
@@ -78,7 +78,7 @@ impl LogStore {
     /// The same store without threads for maintenance: for simulations.
     #[must_use]
     pub fn inline(self) -> Self {
-        Self { work: Work::Inline, ..self }
+        Self { work: Blocking::Inline, ..self }
     }
 
     /// The same store, with additional rings below `memory` that take precedence.
@@ -89,7 +89,7 @@ impl LogStore {
 
     /// Uses `dir`, which is created with the first ring.
     pub fn at(dir: PathBuf) -> Self {
-        Self { dir: dir.into(), memory: None, work: Work::Threads }
+        Self { dir: dir.into(), memory: None, work: Blocking::Threads }
     }
 
     /// The directory of a task's ring.

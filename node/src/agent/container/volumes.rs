@@ -7,7 +7,7 @@ use std::sync::Arc;
 use swarm_model::container::ContainerSpec;
 use swarm_model::id::ObjectId;
 use swarm_model::mount::MountSource;
-use swarm_runtime::work::Work;
+use swarm_runtime::blocking::Blocking;
 use swarm_runtime::{Launch, Propagation, Source, is_half_filled};
 use swarm_volumes::Volumes;
 
@@ -17,7 +17,7 @@ pub struct VolumeDisk {
     /// The directories of the volumes.
     pub volumes: Arc<Volumes>,
     /// Runs the blocking operations on the disk.
-    pub work: Work,
+    pub work: Blocking,
 }
 
 /// A new volume, which gets a copy of the image's files when the task starts.

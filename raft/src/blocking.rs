@@ -11,14 +11,14 @@ const ROOM_RETRY: Duration = Duration::from_millis(500);
 
 /// The way in which blocking work is run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Work {
+pub(crate) enum Blocking {
     /// On the runtime's threads for blocking work.
     Threads,
     /// At once, in the calling task: for simulations.
     Inline,
 }
 
-impl Work {
+impl Blocking {
     /// Does `work` and waits for it.
     pub(crate) async fn run<T: Send + 'static>(
         self,

@@ -2,14 +2,14 @@
 
 /// The way in which blocking work is run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Work {
+pub enum Blocking {
     /// On the runtime's threads for blocking work.
     Threads,
     /// At once, in the calling task: for simulations, whose time stands still while threads work.
     Inline,
 }
 
-impl Work {
+impl Blocking {
     /// Does `work` and waits for it.
     pub async fn run<T: Send + 'static>(self, work: impl FnOnce() -> T + Send + 'static) -> T {
         match self {
