@@ -64,11 +64,11 @@ pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
     let fresh: Vec<_> = others.into_iter().filter(|manager| manager.reachable).collect();
 
     let available = answering.len() + silent.len() + fresh.len() + gone.len();
-    let mut seats = Seats::new(largest_odd(available.min(max.clamp(1, MAX_VOTERS))));
+    let mut selection = VoterSelection::new(largest_odd(available.min(max.clamp(1, MAX_VOTERS))));
     for group in [answering, silent, fresh, gone] {
-        seats.fill(group);
+        selection.fill(group);
     }
-    let mut voters = seats.taken;
+    let mut voters = selection.taken;
     if let Some((from, to)) = exchange(candidates, &voters) {
         voters.remove(&from);
         voters.insert(to);
@@ -110,13 +110,13 @@ fn largest_odd(limit: usize) -> usize {
 }
 
 /// The voters chosen so far and how many each zone has.
-struct Seats<'a> {
+struct VoterSelection<'a> {
     free: usize,
     taken: BTreeSet<NodeId>,
     zones: BTreeMap<Option<&'a str>, usize>,
 }
 
-impl<'a> Seats<'a> {
+impl<'a> VoterSelection<'a> {
     fn new(free: usize) -> Self {
         Self { free, taken: BTreeSet::new(), zones: BTreeMap::new() }
     }

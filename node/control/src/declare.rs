@@ -98,7 +98,7 @@ pub fn declare(
     declared: &Declared,
     ids: &mut dyn IdSource,
 ) -> Result<Steps, Rejection> {
-    let mut work = Work {
+    let mut planner = Planner {
         view,
         set: declared.set.as_ref(),
         ids,
@@ -109,18 +109,19 @@ pub fn declare(
         done: Steps::default(),
     };
     for spec in &declared.objects {
-        work.object(spec.clone())?;
+        planner.object(spec.clone())?;
     }
     for spec in in_order(view, &declared.services) {
-        work.service(spec.clone())?;
+        planner.service(spec.clone())?;
     }
     if declared.prune || !declared.removed.is_empty() {
-        work.prune(declared);
+        planner.prune(declared);
     }
-    Ok(work.done)
+    Ok(planner.done)
 }
 
-struct Work<'a> {
+/// Collects the steps for one declaration.
+struct Planner<'a> {
     view: &'a View,
     set: Option<&'a Set>,
     ids: &'a mut dyn IdSource,
@@ -135,7 +136,7 @@ struct Work<'a> {
     done: Steps,
 }
 
-impl Work<'_> {
+impl Planner<'_> {
     fn step(&mut self, kind: Kind, name: &Name, id: String, edit: Option<Edit>) {
         self.done.steps.push(Step { kind, name: name.clone(), id, edit, is_ending: false });
     }

@@ -20,7 +20,7 @@ use crate::homes;
 use crate::orchestrator::{Need, Needs, Old, Seed, Trial};
 use crate::reasons;
 use crate::restart::delayed_until;
-use crate::scheduler::{Fate, Room, Scheduler};
+use crate::scheduler::{Fate, PreemptionResult, Scheduler};
 
 /// Delay before the next round looks for room again for tasks of lower precedence, if this round examined many
 /// nodes.
@@ -316,14 +316,16 @@ impl<'a> Placing<'a> {
         let fate = |task: &Task| draft.fate(task);
         let left = draft.changes_left();
         match self.scheduler.make_room(task, need.service, &need.wish, &fate) {
-            Room::None => {}
-            Room::Later => {
+            PreemptionResult::None => {}
+            PreemptionResult::Later => {
                 let now = self.scheduler.now();
                 self.draft.wake(need.service.id, now.after(LATER));
             }
             // Stopping only some of them would not free enough.
-            Room::Made(victims) if victims.len() > left => self.draft.leave(need.service.id),
-            Room::Made(victims) => {
+            PreemptionResult::Victims(victims) if victims.len() > left => {
+                self.draft.leave(need.service.id)
+            }
+            PreemptionResult::Victims(victims) => {
                 victims.into_iter().for_each(|victim| self.draft.preempt(victim, task.id));
             }
         }

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::thread;
 
 use swarm_images::Digest;
-use swarm_images::build::{Draft, Layer, Made};
+use swarm_images::build::{Draft, Layer, StepResult};
 
 use super::executor::Executor;
 use super::inputs::Layers;
@@ -102,7 +102,7 @@ impl<'a> Stages<'a> {
         step: &Step,
         origins: &[Layers],
         below: &[Layer],
-    ) -> Result<Option<Made>, Error> {
+    ) -> Result<Option<StepResult>, Error> {
         let (executor, Some(action)) = (self.executor, &step.action) else { return Ok(None) };
         let ids = |layers: &[Layer]| layers.iter().map(|layer| layer.diff_id).collect::<Vec<_>>();
         let hosts = matches!(action, Action::Run(_))
@@ -137,7 +137,7 @@ impl<'a> Stages<'a> {
                     executor.directory(path, owner, &stack.tree)?
                 }
             };
-            let made = Made { layer, created: executor.shared.clock.now().to_string() };
+            let made = StepResult { layer, created: executor.shared.clock.now().to_string() };
             key.into_iter().for_each(|key| executor.workspace.remember(key, &made));
             made
         };

@@ -37,7 +37,7 @@ pub(crate) use class::{REJECTIONS_MAX, is_rejection};
 use filter::Refusal;
 use node_info::NodeSet;
 use preempt::Preemption;
-pub(crate) use preempt::Room;
+pub(crate) use preempt::PreemptionResult;
 pub(crate) use releases::Fate;
 
 /// A requirement for the node of a task, besides those of its service.
@@ -194,10 +194,12 @@ impl<'a> Scheduler<'a> {
         service: &'a Service,
         wish: &Wish,
         fate: &dyn Fn(&Task) -> Fate,
-    ) -> Room<'a> {
+    ) -> PreemptionResult<'a> {
         let facts = self.facts;
         let nodes = self.nodes.get_or_insert_with(|| NodeSet::new(facts.view, &self.gone));
-        let Some(class) = self.classes.get_mut(&key(service)) else { return Room::None };
+        let Some(class) = self.classes.get_mut(&key(service)) else {
+            return PreemptionResult::None;
+        };
         self.preemption.make_room(facts, nodes, class, task, wish.only, fate)
     }
 

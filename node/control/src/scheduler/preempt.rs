@@ -28,13 +28,13 @@ const EXAMINED_IN_ORDER: usize = EXAMINED_MAX / 2;
 
 /// The result of a search for room.
 #[derive(Debug)]
-pub(crate) enum Room<'a> {
+pub(crate) enum PreemptionResult<'a> {
     /// No room can be made, or it becomes free without preemption.
     None,
     /// The limit of this round was reached by other tasks.
     Later,
     /// These tasks must be stopped, all on one node.
-    Made(Vec<&'a Task>),
+    Victims(Vec<&'a Task>),
 }
 
 /// The state of preemption in one round.
@@ -74,12 +74,12 @@ impl Preemption {
         task: &Task,
         only: Option<NodeId>,
         fate: &dyn Fn(&Task) -> Fate,
-    ) -> Room<'a> {
+    ) -> PreemptionResult<'a> {
         let priority = class.service.spec.priority;
         let services = || facts.view.services.values().map(|service| service.spec.priority).min();
         let lowest = *self.lowest.get_or_insert_with(|| services().unwrap_or(priority));
         if priority <= lowest || task.restart.displaced {
-            return Room::None;
+            return PreemptionResult::None;
         }
         let asker = Asker { task: Some(task), fate };
         let held = nodes.held_for(task.id);
@@ -88,15 +88,15 @@ impl Preemption {
             let comes = coming(facts, nodes, class, at, asker);
             if is_nothing(&nodes.lacks(at, &class.needs, &comes)) {
                 nodes.hold(at, task, &class.needs, ending, comes);
-                return Room::None;
+                return PreemptionResult::None;
             }
             // Some of the tasks that were to be stopped for it will not end, so the room will not be sufficient.
             // The search starts again at once: in another round, other tasks could take the room that becomes
             // free.
         } else if class.yields_nowhere {
-            return Room::None;
+            return PreemptionResult::None;
         } else if only.is_none() && !self.has_turn(facts, class, nodes.len()) {
-            return Room::Later;
+            return PreemptionResult::Later;
         }
         let places = match only {
             Some(node) => nodes.position(node).map_or(0..0, |at| at..at + 1),
@@ -116,7 +116,7 @@ impl Preemption {
                             let comes = coming(facts, nodes, class, at, asker);
                             nodes.hold(at, task, &class.needs, ending, comes);
                         }
-                        Room::Later
+                        PreemptionResult::Later
                     }
                 };
             }
@@ -135,7 +135,7 @@ impl Preemption {
             Some((harm, tasks)) => made(facts, nodes, class, harm, tasks, asker),
             None => {
                 class.yields_nowhere = only.is_none();
-                Room::None
+                PreemptionResult::None
             }
         }
     }
@@ -160,15 +160,15 @@ fn made<'a>(
     harm: Harm,
     tasks: Vec<&'a Task>,
     asker: Asker<'_>,
-) -> Room<'a> {
+) -> PreemptionResult<'a> {
     let (_, _, _, at) = harm;
-    let Some(task) = asker.task else { return Room::None };
+    let Some(task) = asker.task else { return PreemptionResult::None };
     let mut comes = coming(facts, nodes, class, at, asker);
     for victim in &tasks {
         comes.add(&victim.needs());
     }
     nodes.hold(at, task, &class.needs, tasks.len(), comes);
-    if tasks.is_empty() { Room::None } else { Room::Made(tasks) }
+    if tasks.is_empty() { PreemptionResult::None } else { PreemptionResult::Victims(tasks) }
 }
 
 /// Reserves the room that was being made for `before` for one more task of `class`, if it is sufficient.

@@ -7,13 +7,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use super::draft::Made;
+use super::draft::StepResult;
 use crate::{Digest, Images};
 
 /// The cache keeps what builds have used within this time, unless the disk is nearly full.
 pub const CACHE_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
 
-fn read(path: &Path) -> Option<Made> {
+fn read(path: &Path) -> Option<StepResult> {
     serde_json::from_slice(&swarm_file::read(path).ok()?).ok()
 }
 
@@ -23,7 +23,7 @@ impl Images {
     }
 
     /// The step with this key, which then counts as used.
-    pub(super) fn cached_step(&self, key: Digest, now: SystemTime) -> Option<Made> {
+    pub(super) fn cached_step(&self, key: Digest, now: SystemTime) -> Option<StepResult> {
         let path = self.steps().join(key.hex());
         let made = read(&path)?;
         // If this fails, the step only expires earlier.
@@ -31,7 +31,7 @@ impl Images {
         Some(made)
     }
 
-    pub(super) fn cache_step(&self, key: Digest, made: &Made) -> io::Result<()> {
+    pub(super) fn cache_step(&self, key: Digest, made: &StepResult) -> io::Result<()> {
         let text = serde_json::to_vec(made).expect("texts are JSON");
         fs::create_dir_all(self.steps())?;
         fs::write(self.steps().join(key.hex()), swarm_file::with_checksum(&text))

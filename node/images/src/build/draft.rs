@@ -28,7 +28,7 @@ impl Layer {
 /// The result of a step that may change files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Made {
+pub struct StepResult {
     /// `None` if the step has changed nothing.
     pub layer: Option<Layer>,
     /// When it was performed, in RFC 3339.
@@ -101,7 +101,7 @@ impl Draft {
     }
 
     /// Adds the result of `instruction`. `made` is `None` if the instruction only changes settings.
-    pub fn add(&mut self, instruction: &str, made: Option<Made>) {
+    pub fn add(&mut self, instruction: &str, made: Option<StepResult>) {
         let mut step = json!({ "created_by": instruction });
         let layer = made.and_then(|made| {
             self.created = Some(made.created);

@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 pub use cache::CACHE_AGE;
-pub use draft::{Draft, Layer, Made};
+pub use draft::{Draft, Layer, StepResult};
 pub use writer::LayerWriter;
 
 pub use crate::digest::Hasher;
@@ -90,7 +90,7 @@ impl Workspace {
     }
 
     /// The result of an earlier step with this key, if its layer is still stored.
-    pub fn cached(&self, key: Digest, now: SystemTime) -> Option<Made> {
+    pub fn cached(&self, key: Digest, now: SystemTime) -> Option<StepResult> {
         let made = self.images.cached_step(key, now)?;
         let Some(layer) = &made.layer else { return Some(made) };
         layer.keep(&mut self.lease());
@@ -98,7 +98,7 @@ impl Workspace {
     }
 
     /// Stores the result of a step for later builds.
-    pub fn remember(&self, key: Digest, made: &Made) {
+    pub fn remember(&self, key: Digest, made: &StepResult) {
         if let Err(error) = self.images.cache_step(key, made) {
             tracing::warn!(%error, "a step of a build is not cached");
         }

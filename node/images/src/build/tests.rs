@@ -8,10 +8,10 @@ use crate::Settings;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-fn made(workspace: &Workspace) -> Made {
+fn made(workspace: &Workspace) -> StepResult {
     let mut writer = workspace.writer().unwrap();
     writer.write_all(&[0; 1024]).unwrap();
-    Made { layer: Some(writer.finish().unwrap()), created: "2026-01-31T12:00:00Z".to_owned() }
+    StepResult { layer: Some(writer.finish().unwrap()), created: "2026-01-31T12:00:00Z".to_owned() }
 }
 
 #[test]
