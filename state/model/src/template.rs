@@ -205,6 +205,16 @@ pub fn written(text: &str) -> String {
     fields.fold(braces, |text, (written, stored)| text.replace(stored, written))
 }
 
+/// Escapes `text`, so that it reaches the program unchanged. The result is a template as users write it.
+pub fn literal(text: &str) -> String {
+    text.replace("{{", BRACES)
+}
+
+/// Reverses [`literal`] for a stored template. Fields stay as users write them.
+pub fn plain(text: &str) -> String {
+    written(text).replace(BRACES, "{{")
+}
+
 /// Whether `text` can be expanded.
 ///
 /// # Errors

@@ -1,8 +1,9 @@
 //! Commands of Compose files: a list of words, or a text that is split into words. No shell is started.
 
+use swarm_model::template::literal;
+
 use super::item::{Item, Value};
 use super::place::{Fault, Notes};
-use crate::docker::templates::literal;
 use crate::words;
 
 /// The characters at which Docker Compose ends a command that is a text.

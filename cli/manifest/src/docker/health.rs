@@ -1,8 +1,7 @@
 //! Health checks in Docker's form.
 
 use swarm_model::probe::{Check, Probe};
-
-use super::templates::literal;
+use swarm_model::template::literal;
 
 /// Docker's defaults in milliseconds.
 const INTERVAL: u64 = 30_000;

@@ -3,20 +3,8 @@
 
 use swarm_model::template;
 
-/// Two opening braces in a text in which templates are expanded.
-const BRACES: &str = r#"{{"{{"}}"#;
 /// The starts of Docker's templates.
 const OBJECTS: [&str; 3] = [".Service.", ".Node.", ".Task."];
-
-/// A text that reaches the program unchanged.
-pub fn literal(text: &str) -> String {
-    text.replace("{{", BRACES)
-}
-
-/// The text that reaches the program, if `text` has no templates.
-pub fn plain(text: &str) -> String {
-    template::written(text).replace(BRACES, "{{")
-}
 
 /// A text in which Docker Swarm's templates are expanded. Other braces reach the program unchanged.
 ///
@@ -31,7 +19,7 @@ pub fn expanded(text: &str) -> Result<String, String> {
         OBJECTS.iter().any(|object| field.starts_with(object))
     });
     if !is_template {
-        return Ok(literal(text));
+        return Ok(template::literal(text));
     }
     template::check(&template::stored(text)).map_err(|error| error.to_string())?;
     Ok(text.to_owned())
@@ -53,9 +41,9 @@ mod tests {
             let read = expanded(text).expect(text);
             let shown = template::expand(&template::stored(&read), &context);
             assert_eq!(shown.as_deref(), Ok(want), "{text}");
-            let read = template::stored(&literal(text));
+            let read = template::stored(&template::literal(text));
             assert_eq!(template::expand(&read, &context).as_deref(), Ok(text));
-            assert_eq!(plain(&read), text);
+            assert_eq!(template::plain(&read), text);
         }
         assert!(expanded("{{.Node.Platform.OS}}").is_err_and(|reason| reason.contains("unknown")));
     }

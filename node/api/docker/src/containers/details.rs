@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use swarm_manifest::docker::templates::plain;
 use swarm_model::container::ContainerSpec;
 use swarm_model::port::Port;
 use swarm_model::restart::RestartCondition;
 use swarm_model::standalone::Input;
+use swarm_model::template::plain;
 use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
 

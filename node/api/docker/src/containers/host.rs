@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use swarm_manifest::docker::templates::literal;
 use swarm_manifest::docker::{capability, mounts};
 use swarm_model::container::{ContainerSpec, DeviceMapping, Dns, HostEntry, Seccomp};
 use swarm_model::mount::{Mount, MountSource};
 use swarm_model::port::{ANY, Port, PublishMode};
 use swarm_model::resources::ResourceRequirements;
 use swarm_model::restart::{RestartCondition, RestartPolicy};
+use swarm_model::template::literal;
 use swarm_model::units::{Bytes, MilliCpu};
 
 use super::request::{Binding, Host, Restart};

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use swarm_manifest::docker::templates::plain;
 use swarm_model::container::{ContainerSpec, Network};
 use swarm_model::mount::{Mount, MountSource, Propagation};
 use swarm_model::port::Port;
 use swarm_model::probe::HealthState;
+use swarm_model::template::plain;
 use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
 

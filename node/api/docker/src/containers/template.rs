@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
-use swarm_manifest::docker::templates::literal;
 use swarm_model::container::ContainerSpec;
 use swarm_model::labels::validate_labels;
 use swarm_model::probe::PROBE_INTERVAL_MIN_MS;
 use swarm_model::runtime::{Program, RuntimeSpec, Signal};
 use swarm_model::standalone::{Input, StandaloneSpec};
 use swarm_model::task_template::{STOP_GRACE_MAX_MS, TaskTemplate};
+use swarm_model::template::literal;
 use swarm_node::api::types::ImageDetails;
 
 use super::host;

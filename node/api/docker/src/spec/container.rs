@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use swarm_manifest::docker::capability;
 use swarm_manifest::docker::health::{self, Timing};
-use swarm_manifest::docker::templates::{expanded, literal};
+use swarm_manifest::docker::templates::expanded;
 use swarm_model::container::{self, Dns, HostEntry};
 use swarm_model::probe::Probe;
 use swarm_model::runtime::{ConfigReference, Program, RuntimeSpec, SecretReference, Signal};
 use swarm_model::task_template::{DEFAULT_STOP_GRACE_MS, TaskTemplate};
+use swarm_model::template::literal;
 
 use super::merge::merge_list;
 use super::mounts;

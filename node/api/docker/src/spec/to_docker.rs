@@ -1,6 +1,5 @@
 //! Translates a native spec into Docker's form.
 
-use swarm_manifest::docker::templates::plain;
 use swarm_model::container::{ContainerSpec as Container, Network, Seccomp as Filter};
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::placement::Preference as Goal;
@@ -11,6 +10,7 @@ use swarm_model::restart;
 use swarm_model::runtime::{NetworkReference, Program, RuntimeSpec, Signal};
 use swarm_model::service::{self, ServiceMode};
 use swarm_model::task_template::TaskTemplate;
+use swarm_model::template::plain;
 use swarm_model::template::written;
 use swarm_model::update::{FailureAction, Order, UpdatePolicy};
 

@@ -1,8 +1,9 @@
 //! The downward API: what a pod knows about itself.
 
 use swarm_model::container::NODE_ADDRESS;
+use swarm_model::template::literal;
 
-use super::draft::{Pod, literal};
+use super::draft::Pod;
 use super::resources::amount;
 use crate::cursor::Cursor;
 use crate::quantity;

@@ -26,11 +26,6 @@ pub(crate) struct Pod<'a> {
     pub(super) volume_affinities: Vec<Cursor<'a>>,
 }
 
-/// Escapes a text, so that template expansion leaves it unchanged.
-pub(super) fn literal(text: &str) -> String {
-    text.replace("{{", r#"{{"{{"}}"#)
-}
-
 impl<'a> Pod<'a> {
     pub(super) fn new(world: &'a World<'a>, root: &Cursor<'a>, mode: ServiceMode) -> Self {
         let (root, spec) = (root.clone(), template(root).get("spec"));

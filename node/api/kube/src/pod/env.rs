@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 
 use swarm_model::companion::VARIABLES;
 use swarm_model::name::Name;
+use swarm_model::template::literal;
 
-use super::draft::{Pod, literal};
+use super::draft::Pod;
 use crate::cursor::Cursor;
 use crate::data::{Content, contents};
 

@@ -5,8 +5,9 @@ use swarm_model::id::ObjectId;
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::runtime::NetworkReference;
 use swarm_model::task_template::TaskTemplate;
+use swarm_model::template::literal;
 
-use super::draft::{Pod, literal};
+use super::draft::Pod;
 use crate::cursor::Cursor;
 use crate::names::NETWORK;
 

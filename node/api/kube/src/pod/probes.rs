@@ -2,8 +2,9 @@
 
 use swarm_model::probe::{Check, PROBE_RETRIES_MAX, PROBE_TIME_MAX_MS, Probe};
 use swarm_model::task_template::TaskTemplate;
+use swarm_model::template::literal;
 
-use super::draft::{Pod, literal};
+use super::draft::Pod;
 use super::network::named_port;
 use crate::cursor::Cursor;
 

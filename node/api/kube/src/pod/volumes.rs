@@ -2,9 +2,10 @@
 
 use swarm_model::mount::{BindSource, Mount, MountSource, Propagation, TmpfsSource, VolumeSource};
 use swarm_model::service::ServiceMode;
+use swarm_model::template::literal;
 use swarm_model::units::Bytes;
 
-use super::draft::{Pod, literal};
+use super::draft::Pod;
 use super::env::Env;
 use crate::cursor::Cursor;
 use crate::names::{OWNER_LABEL, valid_name};
