@@ -12,6 +12,9 @@ const SHARED: [&str; 5] = ["version", "edition", "rust-version", "license", "pub
 /// A crate that replaces one from the registry. It has the version of the replaced crate.
 const STAND_IN: &str = "raft/histogram/Cargo.toml";
 
+/// The page that explains all dependencies.
+const PAGE: &str = "docs/design/dependencies.md";
+
 /// The manifests of the workspace's members.
 fn members() -> Vec<Text> {
     let mut all = files(&["Cargo.toml"]);
@@ -105,7 +108,7 @@ fn every_crate_is_a_member() {
 
 #[test]
 fn every_dependency_between_crates_is_explained() {
-    let text = std::fs::read_to_string(root().join("ARCHITECTURE.md")).expect("ARCHITECTURE.md");
+    let text = std::fs::read_to_string(root().join(PAGE)).expect("the page");
     let told: BTreeSet<String> = text
         .lines()
         .filter_map(|line| line.strip_prefix("- `")?.split_once("`: "))
@@ -113,8 +116,8 @@ fn every_dependency_between_crates_is_explained() {
         .filter(|edge| edge.contains(" → "))
         .collect();
     let real = edges();
-    let untold = real.difference(&told).map(|edge| format!("{edge} is not in ARCHITECTURE.md"));
-    let unreal = told.difference(&real).map(|edge| format!("{edge} is only in ARCHITECTURE.md"));
+    let untold = real.difference(&told).map(|edge| format!("{edge} is not in {PAGE}"));
+    let unreal = told.difference(&real).map(|edge| format!("{edge} is only in {PAGE}"));
     expect_none("edges between crates", &untold.chain(unreal).collect::<Vec<_>>());
 }
 
@@ -122,8 +125,7 @@ fn every_dependency_between_crates_is_explained() {
 fn every_dependency_has_its_reason() {
     let manifest = files(&["Cargo.toml"]).into_iter().find(|file| file.path == "Cargo.toml");
     let manifest = manifest.expect("the root manifest");
-    let page = root().join("docs/design/dependencies.md");
-    let text = std::fs::read_to_string(page).expect("the page");
+    let text = std::fs::read_to_string(root().join(PAGE)).expect("the page");
     let missing: Vec<_> = entries(&manifest)
         .into_iter()
         .filter(|(table, name, _)| table == "workspace.dependencies" && !name.starts_with("swarm-"))
