@@ -147,12 +147,17 @@ async fn attempt(core: &Core, forward: &Forward, left: Duration) -> Attempt {
         }
         Err(Error::Unreadable { reason }) => Attempt::Failed(ProposeError::Unreadable { reason }),
         Err(Error::Stopped { reason }) => Attempt::Failed(ProposeError::Unavailable { reason }),
-        // According to this leader, the command is committed.
-        Err(Error::Unknown { .. }) if planted(Mistake::AnswerBeforeCommit) => {
-            Attempt::Answered(core.consensus.view().revision, Ok(Done::Nothing))
-        }
+        Err(Error::Unknown { .. }) => unknown_outcome(core),
         Err(_) => Attempt::Unsure,
     }
+}
+
+/// Always [`Attempt::Unsure`], except for a planted mistake: the leader takes the command for committed.
+fn unknown_outcome(core: &Core) -> Attempt {
+    if planted(Mistake::AnswerBeforeCommit) {
+        return Attempt::Answered(core.consensus.view().revision, Ok(Done::Nothing));
+    }
+    Attempt::Unsure
 }
 
 async fn local(

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::storage::IOFlushed;
 use swarm_net::task::TaskGroup;
-use swarm_state::mistake::{Mistake, planted};
+use swarm_state::mistake::{Mistake, plant, planted};
 use swarm_state::store::{SyncHandle, VoteTable};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -214,6 +214,14 @@ impl Disk {
         };
     }
 
+    fn save_vote(&self, vote: &[u8]) -> io::Result<()> {
+        if planted(Mistake::ForgetVote) {
+            return Ok(());
+        }
+        self.vote.save(vote)?;
+        Ok(())
+    }
+
     fn note(&self) {
         if let Err(error) = self.log.hint_committed() {
             tracing::debug!(%error, "commit position not written; the next high-water mark includes it");
@@ -232,15 +240,14 @@ impl Disk {
             match job {
                 Job::Flush(flushed) => flushed.io_completed(repeat(&synced)),
                 Job::Vote(vote, tell) => {
-                    let forget = planted(Mistake::ForgetVote);
-                    let save = || if forget { Ok(()) } else { self.vote.save(&vote) };
-                    let saved = repeat(&synced).and_then(|()| Ok(save()?));
-                    voted |= saved.is_ok() && !forget;
+                    let saved = repeat(&synced).and_then(|()| self.save_vote(&vote));
+                    voted |= saved.is_ok();
                     // The receiver is gone if the core has stopped meanwhile.
                     drop(tell.send(saved));
                 }
             }
         }
+        plant(Mistake::ForgetVote, &mut voted, false);
         if voted && let Err(error) = self.vote.witness() {
             tracing::warn!(%error, "vote not recorded in the second file; the next vote does it and is slower");
         }

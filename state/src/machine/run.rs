@@ -199,11 +199,8 @@ impl Change<'_> {
         match task.status.state {
             ObservedState::Complete if service.is_some_and(|it| always_restarts(it)) => return,
             ObservedState::Complete => {
-                let again = !run.succeeded.insert(index) && planted(Mistake::CountTwice);
-                let other = run.succeeded.missing(run.completions).next().filter(|_| again);
-                other.into_iter().for_each(|index| {
-                    run.succeeded.insert(index);
-                });
+                let is_new = run.succeeded.insert(index);
+                plant_count_twice(&mut run, is_new);
             }
             ObservedState::Failed | ObservedState::Rejected
                 if task.desired <= DesiredState::Running =>
@@ -258,5 +255,16 @@ impl Change<'_> {
             ("due", run.due.map(|due| due.to_string()).unwrap_or_default()),
         ];
         self.emit(Subject::Service(run.service), Action::Update, &name, &more);
+    }
+}
+
+/// Does nothing, except for a planted mistake: a repeated success counts for another index.
+fn plant_count_twice(run: &mut Run, is_new: bool) {
+    if !planted(Mistake::CountTwice) {
+        return;
+    }
+    let other = run.succeeded.missing(run.completions).next().filter(|_| !is_new);
+    if let Some(other) = other {
+        run.succeeded.insert(other);
     }
 }

@@ -2,7 +2,7 @@
 
 use swarm_model::command::{RELOCATIONS_MAX, REPORTS_MAX, Relocation, StatusReport};
 use swarm_model::event::{Action, Subject};
-use swarm_model::id::NodeId;
+use swarm_model::id::{NodeId, TaskId};
 use swarm_model::outcome::{Done, Kind, Outcome, Rejection};
 use swarm_model::slot::Slot;
 use swarm_model::spec_error::SpecError;
@@ -48,11 +48,22 @@ impl Change<'_> {
                     self.count_end(&task);
                     self.remove_at_end(&task);
                 }
-            } else if task.status.state == ObservedState::Complete && planted(Mistake::CountTwice) {
-                self.count_end(&Task::clone(task));
+            } else {
+                self.plant_count_twice(report.task);
             }
         }
         DONE
+    }
+
+    /// Does nothing, except for a planted mistake: an ignored report counts a complete task again.
+    fn plant_count_twice(&mut self, id: TaskId) {
+        if !planted(Mistake::CountTwice) {
+            return;
+        }
+        let Some(task) = self.view.tasks.get(&id) else { return };
+        if task.status.state == ObservedState::Complete {
+            self.count_end(&Task::clone(task));
+        }
     }
 
     /// Requests that running tasks are replaced by tasks on other nodes.
