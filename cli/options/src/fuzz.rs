@@ -3,13 +3,13 @@
 
 use jiff::tz::TimeZone;
 use serde_json::json;
+use swarm_file::encoding;
 use swarm_manifest::{duration, quantity, words};
 use swarm_model::fuzz::Target;
 use swarm_model::units::Timestamp;
 
 use crate::{
-    address, command, config_mount, encoding, generic, key_value, moment, mount, network, publish,
-    template,
+    address, command, config_mount, generic, key_value, moment, mount, network, publish, template,
 };
 
 /// The parsers of option values.

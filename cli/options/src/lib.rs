@@ -6,7 +6,6 @@
 pub mod address;
 pub mod command;
 pub mod config_mount;
-pub mod encoding;
 pub mod fuzz;
 pub mod generic;
 pub mod key_value;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_docker::Docker;
+use swarm_file::encoding::MARK;
 use swarm_kubectl::Kubernetes;
 use swarm_model::clock::Clock as _;
 use swarm_model::id::{IdSource as _, NodeId};
@@ -24,7 +25,6 @@ use swarm_node::recovery::recover::{self, RecoverError};
 use swarm_node::setup::error::SetupError;
 use swarm_node::setup::{self, InitOptions, JoinOptions, Prepared, running};
 use swarm_options::address::LocalAddress;
-use swarm_options::encoding::MARK;
 use swarm_runtime::logs::LogStore;
 use swarm_runtime::process::{ProcessConfig, ProcessRuntime};
 use swarm_runtime::{AdoptedState, TaskRuntime as _};

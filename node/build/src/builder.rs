@@ -15,11 +15,10 @@ use swarm_runtime::logs::LogStore;
 use swarm_runtime::{ProcessConfig, ProcessRuntime, TaskRuntime as _, remove_tree};
 use tokio::sync::OnceCell;
 
-use crate::dockerfile::{Dockerfile, TEXT_MAX, decode};
+use crate::dockerfile::{Dockerfile, TEXT_MAX, decode, decode_ignore};
 use crate::error::Error;
 use crate::execute::{self, CONTEXT, Caches, Caller, Scratch, Shared, free_bytes};
 use crate::files::TreeNode;
-use crate::ignore::Ignore;
 use crate::options::Options;
 
 /// Size limit of the line with the options.
@@ -100,7 +99,9 @@ impl Builder {
             serde_json::from_slice(&line).map_err(|why| format!("invalid build options: {why}"))?;
         let tags = options.tags.iter().map(|tag| name(tag)).collect::<Result<_, _>>()?;
         options.platform.as_deref().map(crate::plan::platform).transpose()?;
-        let parse = |bytes: &[u8]| Dockerfile::parse(options.file(), &decode(bytes));
+        let parse = |bytes: &[u8]| {
+            decode(options.file(), bytes).and_then(|text| Dockerfile::parse(options.file(), &text))
+        };
         let given = options.text.as_ref().map(|text| parse(text.as_bytes())).transpose()?;
         // Fail early if the image store is not writable.
         self.shared.images.workspace()?;
@@ -155,8 +156,11 @@ fn take_dockerfile(context: &Path, name: &str) -> Result<Vec<u8>, Error> {
     let root = TreeNode::of_directory(context)?;
     let text = root.read(name, TEXT_MAX + 1)?;
     let text = text.ok_or_else(|| format!("Cannot locate specified Dockerfile: {name}"))?;
-    let rules = root.read(".dockerignore", TEXT_MAX)?.unwrap_or_default();
-    let ignore = Ignore::parse(&decode(&rules));
+    let rules = root.read(".dockerignore", TEXT_MAX + 1)?.unwrap_or_default();
+    if rules.len() > TEXT_MAX {
+        return Err(Error::Invalid(".dockerignore is larger than 1 MiB".to_owned()));
+    }
+    let ignore = decode_ignore(".dockerignore", &rules)?;
     for name in [name, ".dockerignore"] {
         let path: PathBuf = crate::pattern::names(name).into_iter().collect();
         // `at` follows no link, so the file is in the context.

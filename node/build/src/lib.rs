@@ -17,7 +17,7 @@ mod pattern;
 mod plan;
 
 pub use builder::{Builder, Received};
-pub use dockerfile::{Dockerfile, TEXT_MAX, decode};
+pub use dockerfile::{Dockerfile, TEXT_MAX, decode, decode_ignore};
 pub use error::Error;
 pub use event::Event;
 pub use execute::{Caller, Supply};

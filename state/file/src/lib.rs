@@ -5,9 +5,11 @@
 //! checksum, so it is in a second file. A file without a checksum is accepted. One flipped bit is corrected; more
 //! damage is an error.
 //!
-//! [`DiskReserve`] keeps space on the disk free for these files.
+//! [`DiskReserve`] keeps space on the disk free for these files. [`encoding`] decodes the text files that users
+//! write.
 
 mod disk_reserve;
+pub mod encoding;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};

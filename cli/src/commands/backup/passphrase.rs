@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use swarm_file::encoding::MARK;
 use swarm_node::backup::{BackupError, envelope};
-use swarm_options::encoding::MARK;
 
 use crate::commands::text_file;
 use crate::exit::Failure;

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use swarm_options::encoding;
+use swarm_file::encoding;
 
 use crate::exit::Failure;
 

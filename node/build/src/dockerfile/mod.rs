@@ -9,7 +9,7 @@ mod words;
 
 pub(crate) use instruction::{Heredoc, Instruction, Keyword, location};
 pub(crate) use lines::instructions;
-pub use text::{TEXT_MAX, decode};
+pub use text::{TEXT_MAX, decode, decode_ignore};
 pub(crate) use words::{first_word, list, words};
 
 use crate::error::Error;

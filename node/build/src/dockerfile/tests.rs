@@ -6,6 +6,10 @@ fn parse(text: &str) -> Result<Dockerfile, Error> {
     Dockerfile::parse("Dockerfile", text)
 }
 
+fn read(bytes: &[u8]) -> Result<Dockerfile, Error> {
+    parse(&decode("Dockerfile", bytes)?)
+}
+
 const SAMPLE: &str = "# syntax=docker/dockerfile:1\nARG V=1\nfrom base:$V as One\nRUN a \\\n  # note\n\n  b \\  \n c\n\
     COPY --link --chown=\"a b\" <<-'A' <<B /d/\n\tä\n\tA\n# kept\nB\nCMD [\"x\"]\n";
 
@@ -27,10 +31,13 @@ fn files_of_all_editors_mean_the_same() {
     let windows = format!("\u{feff}{}", SAMPLE.replace('\n', "\r\n"));
     let wide: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [windows.as_bytes(), &wide, SAMPLE.replace('\n', "\r").as_bytes()] {
-        assert_eq!(parse(&decode(bytes)), parse(SAMPLE));
+        assert_eq!(read(bytes), parse(SAMPLE));
     }
-    assert!(parse(&decode(b"# caf\xe9\nFROM a")).is_ok());
-    let error = parse(&decode(b"FROM a\nENV A=caf\xe9")).unwrap_err().to_string();
+    assert!(read(b"# caf\xe9\nFROM a").is_ok());
+    let error = read(b"FROM a\nENV A=caf\xe9").unwrap_err().to_string();
+    assert!(error.starts_with("Dockerfile, line 2: ") && error.contains("UTF-8"), "{error}");
+    // In a here-document, such a line is content.
+    let error = read(b"FROM a\nCOPY <<A /a\n# caf\xe9\nA").unwrap_err().to_string();
     assert!(error.starts_with("Dockerfile:2: ") && error.contains("UTF-8"), "{error}");
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
+use swarm_file::encoding;
 
 use super::helper;
 
@@ -173,11 +174,11 @@ impl Credentials {
         registry: &str,
         patience: Duration,
     ) -> Result<Option<Self>, String> {
-        let text = match tokio::fs::read_to_string(config).await {
+        let bytes = match tokio::fs::read(config).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            text => text.map_err(|error| error.to_string())?,
+            bytes => bytes.map_err(|error| error.to_string())?,
         };
-        match Kept::find(&text, registry)? {
+        match Kept::find(&encoding::text(&bytes)?, registry)? {
             Some(Kept::By { program, server }) => {
                 helper::ask(Path::new(&program), &server, home, patience).await
             }
@@ -261,5 +262,26 @@ mod tests {
         assert!(misplaced.is_err_and(|why| why.contains("line 1") && !why.contains("c2Vj")));
         assert_eq!(Kept::find("\u{feff}{}", "x"), Ok(None));
         assert!(!format!("{:?}", find("host:5000")).contains("\"p\""));
+    }
+
+    #[tokio::test]
+    async fn the_file_of_docker_is_decoded_like_other_text_files() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let config = dir.path().join("config.json");
+        let read = async |bytes: Vec<u8>| {
+            std::fs::write(&config, bytes).expect("written");
+            Credentials::of_docker(&config, dir.path(), "host", Duration::from_secs(1)).await
+        };
+        let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+        let text = r#"{"auths": {"host": {"username": "me", "password": "p"}}}"#;
+        let login = Credentials::Password { user: "me".to_owned(), password: "p".to_owned() };
+        assert_eq!(read(wide(&format!("\u{feff}{text}"))).await, Ok(Some(login)));
+        for (bytes, expected) in [
+            (wide(text), "line 1: a NUL byte"),
+            (b"{\n\"caf\xe9\": 1}".to_vec(), "line 2: the byte 0xe9 is not UTF-8"),
+        ] {
+            let why = read(bytes).await.expect_err(expected);
+            assert!(why.starts_with(expected), "{why}");
+        }
     }
 }

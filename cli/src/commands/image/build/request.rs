@@ -4,7 +4,9 @@ use std::collections::VecDeque;
 use std::io::{self, Read as _, Write};
 use std::path::{Path, PathBuf};
 
-use swarm_build::{Dockerfile, Event, Ignore, Options, TEXT_MAX, decode, pack_context};
+use swarm_build::{
+    Dockerfile, Event, Ignore, Options, TEXT_MAX, decode, decode_ignore, pack_context,
+};
 
 use crate::client::{Client, Lines, Producer};
 use crate::commands::text_file;
@@ -92,15 +94,21 @@ impl Request {
             let file = self.file.clone().or_else(usual).ok_or_else(|| {
                 Failure::usage(format!("{} has no Dockerfile: name one with -f", dir.display()))
             })?;
-            self.options.text = Some(decode(&text_file::bytes(&file)?));
+            let bytes = text_file::bytes(&file)?;
             self.options.file = match file.strip_prefix(".").unwrap_or(&file) {
                 stdin if is_stdin(stdin) => "stdin".to_owned(),
                 file => file.display().to_string(),
             };
+            self.options.text = Some(decode(&self.options.file, &bytes).map_err(failure)?);
             rules.insert(0, file.with_added_extension("dockerignore"));
         }
-        let rules = rules.iter().find(|file| file.exists()).map(|file| text_file::bytes(file));
-        let ignore = Ignore::parse(&decode(&rules.transpose()?.unwrap_or_default()));
+        let ignore = match rules.iter().find(|file| file.exists()) {
+            Some(file) => {
+                let bytes = text_file::bytes(file)?;
+                decode_ignore(&file.display().to_string(), &bytes).map_err(failure)?
+            }
+            None => Ignore::default(),
+        };
         Ok(Box::new(move |out| pack_context(&dir, &ignore, out).map_err(failure)))
     }
 
@@ -121,7 +129,8 @@ impl Request {
             }
             (None, true) => {}
             (None, false) => {
-                (self.options.file, self.options.text) = ("stdin".to_owned(), Some(decode(&start)));
+                let text = decode("stdin", &start).map_err(failure)?;
+                (self.options.file, self.options.text) = ("stdin".to_owned(), Some(text));
                 let empty = tempfile::tempdir()?;
                 return Ok(Box::new(move |out| {
                     pack_context(empty.path(), &Ignore::default(), out).map_err(failure)

@@ -5,35 +5,67 @@
 /// The byte-order mark that Windows writes at the start of a file. It is not part of the text.
 pub const MARK: char = '\u{feff}';
 
+/// The rules of a file format that affect decoding.
+#[derive(Debug, Clone, Copy)]
+pub struct Syntax {
+    /// Whether a line is a comment. In a comment, bytes that are not UTF-8 are accepted and become U+FFFD.
+    pub is_comment: fn(&str) -> bool,
+    /// Whether a carriage return within a line is data, as in a script. It still ends the lines of a file that has
+    /// no line feed.
+    pub keeps_carriage_returns: bool,
+}
+
 /// Decodes `bytes`. Removes byte-order marks at the start of lines, since joined files have several, and ends each
 /// line with `\n` alone.
 ///
 /// # Errors
 /// The message names the line that cannot be read, the reason, and how to save the file.
 pub fn text(bytes: &[u8]) -> Result<String, String> {
+    text_with(bytes, Syntax { is_comment: |_line| false, keeps_carriage_returns: false })
+}
+
+/// Like [`text`], for a format with this `syntax`.
+///
+/// # Errors
+/// The same as for [`text`].
+pub fn text_with(bytes: &[u8], syntax: Syntax) -> Result<String, String> {
     let text = match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
             return Err("line 1: it is saved as UTF-32: save the file as UTF-8".to_owned());
         }
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        _ => utf8(bytes)?.to_owned(),
+        _ => utf8(bytes, syntax.is_comment)?,
     };
     if let Some(at) = text.find('\0') {
         let line = line_of(&text.as_bytes()[..at]);
         return Err(format!("line {line}: a NUL byte, as in UTF-16: save the file as UTF-8"));
     }
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let lines: Vec<_> = text.split('\n').map(|line| line.trim_start_matches(MARK)).collect();
+    let text = if syntax.keeps_carriage_returns && text.contains('\n') {
+        text
+    } else {
+        text.replace("\r\n", "\n").replace('\r', "\n")
+    };
+    let lines: Vec<_> =
+        text.split('\n').map(|line| line.trim_start_matches(MARK).trim_end_matches('\r')).collect();
     Ok(lines.join("\n"))
 }
 
-fn utf8(bytes: &[u8]) -> Result<&str, String> {
-    std::str::from_utf8(bytes).map_err(|error| {
-        let (good, bad) = bytes.split_at(error.valid_up_to());
-        let (line, byte) = (line_of(good), bad.first().copied().unwrap_or_default());
-        format!("line {line}: the byte 0x{byte:02x} is not UTF-8: save the file as UTF-8")
-    })
+fn utf8(bytes: &[u8], is_comment: fn(&str) -> bool) -> Result<String, String> {
+    let mut text = String::with_capacity(bytes.len());
+    for line in bytes.split_inclusive(|byte| matches!(*byte, b'\n' | b'\r')) {
+        let read = String::from_utf8_lossy(line);
+        if let Err(error) = std::str::from_utf8(line)
+            && !is_comment(read.trim_start_matches(MARK))
+        {
+            let (number, byte) = (line_of(text.as_bytes()), line[error.valid_up_to()]);
+            return Err(format!(
+                "line {number}: the byte 0x{byte:02x} is not UTF-8: save the file as UTF-8"
+            ));
+        }
+        text.push_str(&read);
+    }
+    Ok(text)
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
