@@ -10,8 +10,7 @@ use swarm_model::restart;
 use swarm_model::runtime::{NetworkReference, Program, RuntimeSpec, Signal};
 use swarm_model::service::{self, ServiceMode};
 use swarm_model::task_template::TaskTemplate;
-use swarm_model::template::plain;
-use swarm_model::template::written;
+use swarm_model::template::{plain, written};
 use swarm_model::update::{FailureAction, Order, UpdatePolicy};
 
 use super::mounts;
