@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
 use std::fs;
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command};
@@ -23,6 +23,17 @@ impl Drop for Registry {
 
 fn has(program: &str) -> bool {
     Command::new(program).arg("--version").output().is_ok()
+}
+
+/// Reports that a test cannot run on this machine, also in the file in `SWARM_SKIPPED`.
+#[expect(clippy::print_stderr, reason = "a skipped test says so where it is run")]
+fn skip(why: &str) {
+    eprintln!("skipped: {why}");
+    if let Some(path) = std::env::var_os("SWARM_SKIPPED") {
+        let mut file = fs::File::options().create(true).append(true).open(path).unwrap();
+        let test = std::thread::current().name().unwrap_or("a test").to_owned();
+        file.write_all(format!("{test}: {why}\n").as_bytes()).unwrap();
+    }
 }
 
 async fn registry(dir: &Path) -> (Registry, String) {
@@ -60,8 +71,10 @@ fn busybox() -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn images_are_exchanged_with_dockers_registry_and_skopeo() {
-    if !has("docker-registry") || !has("skopeo") || !rustix::process::geteuid().is_root() {
-        eprintln!("skipped: it needs docker-registry, skopeo and root");
+    let has_programs =
+        has("docker-registry") && has("skopeo") && Path::new("/bin/busybox").exists();
+    if !has_programs || !rustix::process::geteuid().is_root() {
+        skip("needs docker-registry, skopeo, /bin/busybox and root");
         return;
     }
     let dir = tempfile::tempdir().unwrap();

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::PathBuf;
 
-use ::tar::EntryType;
+use ::tar::{EntryType, GnuExtSparseHeader, GnuSparseHeader, Header};
 use proptest::prelude::*;
 
 use super::*;
@@ -206,6 +206,61 @@ fn an_archive_inside_an_archive_stays_a_file() {
     for dir in [unpacked(&archive, &[]).unwrap().0, plain(&archive).unwrap()] {
         assert_eq!(fs::read(dir.path().join("inner.tar")).unwrap(), inner);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+    }
+}
+
+/// The entry of `tar --sparse --format=gnu` for the file `holes`, whose data are the blocks of 512 bytes at
+/// `offsets`. The header lists four parts, and each additional header 21.
+fn gnu_sparse(file: &[u8], offsets: &[usize]) -> Vec<u8> {
+    let list = |parts: &mut [GnuSparseHeader], offsets: &[usize]| {
+        for (part, offset) in parts.iter_mut().zip(offsets) {
+            part.set_offset(*offset as u64);
+            part.set_length(512);
+        }
+    };
+    let (first, rest) = offsets.split_at(offsets.len().min(4));
+    let mut header = Header::new_gnu();
+    header.set_path("holes").unwrap();
+    header.set_entry_type(EntryType::GNUSparse);
+    header.set_mode(0o644);
+    header.set_size(512 * offsets.len() as u64);
+    let gnu = header.as_gnu_mut().unwrap();
+    gnu.set_real_size(file.len() as u64);
+    gnu.set_is_extended(!rest.is_empty());
+    list(&mut gnu.sparse, first);
+    header.set_cksum();
+    let mut entry = header.as_bytes().to_vec();
+    for (at, listed) in rest.chunks(21).enumerate() {
+        let mut more = GnuExtSparseHeader::new();
+        more.set_is_extended((at + 1) * 21 < rest.len());
+        list(&mut more.sparse, listed);
+        entry.extend_from_slice(more.as_bytes());
+    }
+    entry.extend(offsets.iter().flat_map(|offset| &file[*offset..*offset + 512]));
+    entry
+}
+
+#[test]
+fn a_sparse_file_in_the_old_form_of_gnu_tar_keeps_its_holes() {
+    if !is_root() {
+        return;
+    }
+    // The list of parts needs no, one and two additional headers. The file begins and ends with a hole.
+    for count in [4_u8, 5, 30] {
+        let offsets: Vec<usize> = (1..=usize::from(count)).map(|part| part << 16).collect();
+        let mut file = vec![0_u8; 4 << 20];
+        for (byte, offset) in (1..=count).zip(&offsets) {
+            file[*offset..*offset + 512].fill(byte);
+        }
+        let archive = [gnu_sparse(&file, &offsets), Tar::new().file("next", "x").bytes()].concat();
+        for dir in [unpacked(&archive, &[]).unwrap().0, plain(&archive).unwrap()] {
+            let path = dir.path().join("holes");
+            let is_same = fs::read(&path).unwrap() == file;
+            assert!(is_same, "the file of {count} parts has another content");
+            let stored = fs::metadata(&path).unwrap().blocks() * 512;
+            assert!(stored < 3 << 20, "{count} parts take {stored} bytes");
+            assert_eq!(fs::read_to_string(dir.path().join("next")).unwrap(), "x");
+        }
     }
 }
 

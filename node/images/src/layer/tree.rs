@@ -456,3 +456,33 @@ impl Tree {
 pub(super) fn drain(mut rest: impl Read) -> io::Result<u64> {
     io::copy(&mut rest, &mut io::sink())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Tar, is_root};
+
+    #[test]
+    fn only_a_layer_has_a_limit_for_its_entries() {
+        if !is_root() {
+            return;
+        }
+        let archive = Tar::new().dir("a").file("b", "").file("last", "").bytes();
+        let write = |form: Form, left: u64| {
+            let dir = tempfile::tempdir().unwrap();
+            let room = DiskReserve::new(0);
+            let mut tree = Tree::new(form, dir.path(), Below::default(), room).unwrap();
+            // Writing millions of entries would take minutes.
+            tree.contents.members = MEMBERS_MAX - left;
+            let written = tree.write(&mut Members::new(archive.as_slice()));
+            (written.map_err(|error| error.to_string()), dir.path().join("last").exists())
+        };
+        let layer = Form::Layer(Digest::of(&archive));
+        assert_eq!(write(layer, 3).0.unwrap().members, MEMBERS_MAX);
+        let (written, has_last) = write(layer, 2);
+        let error = written.unwrap_err();
+        assert!(error.contains("the layer has more than 10000000 files"), "{error}");
+        assert!(!has_last, "an entry beyond the limit was written");
+        assert_eq!(write(Form::Files, 2).0.unwrap().members, MEMBERS_MAX + 1);
+    }
+}
