@@ -105,6 +105,19 @@ async fn a_set_removes_only_objects_that_it_created() {
 }
 
 #[tokio::test]
+async fn a_set_keeps_a_volume_that_is_no_longer_declared() {
+    let it = Fixture::new(1);
+    let declared =
+        json!({"Configs": [{"Name": "conf", "Data": "YQ=="}], "Volumes": [{"Name": "data"}]});
+    let done = apply(&it, "?set=shop", &declared).await;
+    assert_eq!(done, ["config conf created", "volume data created"]);
+    assert_eq!(apply(&it, "?set=shop&prune=true", &json!({})).await, ["config conf removed"]);
+    let volume = it.client.get("/v1/volumes/data").await.body;
+    assert_eq!(volume["Spec"]["Labels"], json!({"swarm.set": "shop"}), "{volume}");
+    assert_eq!(volume["Status"]["Removing"], json!(false), "{volume}");
+}
+
+#[tokio::test]
 async fn an_object_belongs_to_one_set() {
     let it = Fixture::new(1);
     apply(&it, "?set=shop", &shop(2, "YQ==")).await;
