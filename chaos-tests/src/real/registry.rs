@@ -156,9 +156,19 @@ impl Registry {
     /// Adds an image for `architecture`, and returns its name. Each layer consists of its descriptor and the
     /// digest of its uncompressed content.
     fn image_of(&self, architecture: &str, layers: &[(Value, String)]) -> String {
+        self.configured_image(architecture, layers, &json!({"Cmd": ["/bin/app"]}))
+    }
+
+    /// The same as [`Self::image_of`], with these defaults for containers.
+    fn configured_image(
+        &self,
+        architecture: &str,
+        layers: &[(Value, String)],
+        defaults: &Value,
+    ) -> String {
         let parts: Vec<_> = layers.iter().map(|(_, content)| content).collect();
         let config = json!({"os": "linux", "architecture": architecture,
-            "config": {"Cmd": ["/bin/app"]}, "rootfs": {"type": "layers", "diff_ids": parts}});
+            "config": defaults, "rootfs": {"type": "layers", "diff_ids": parts}});
         let layers: Vec<_> = layers.iter().map(|(layer, _)| layer).collect();
         let config = self.add(config.to_string());
         let image = json!({"schemaVersion": 2, "config": config, "layers": layers});
@@ -188,6 +198,14 @@ impl Registry {
             (json!({"digest": digest, "size": 1000}), digest)
         };
         self.image_of(architecture, &(0..layers).map(layer).collect::<Vec<_>>())
+    }
+
+    /// Adds an image with a `VOLUME` at `path`, whose layer is never sent, and returns its name.
+    pub fn hollow_image_with_volume(&self, path: &str) -> String {
+        let digest = digest_of(path.as_bytes());
+        let layer = (json!({"digest": digest, "size": 1000}), digest);
+        let defaults = json!({"Cmd": ["/bin/app"], "Volumes": {path: {}}});
+        self.configured_image(architecture(), &[layer], &defaults)
     }
 
     fn answer(&self, stream: TcpStream) -> Result<()> {

@@ -45,7 +45,8 @@ async fn invalid_tokens_are_refused_and_no_files_are_left() -> Result<()> {
     client.post::<Value>("/v1/tokens/worker/rotate", &Value::Null).await.context("rotate")?;
     fails(&join(&token, &manager).await?, 1, "token")?;
     let token = cluster.token(Role::Worker).await?;
-    join(&token, &manager).await?.ok()?;
+    let piped = ["join", "--token-file", "-", "--listen-addr", &addr, &manager];
+    Swarm::at(&dir, &piped).run_with(format!("{token}\n").as_bytes()).await?.ok()?;
     let again = join(&token, &manager).await?;
     ensure!(again.code != 0 && again.stderr.contains("already"), "{again:?}");
     swarm_chaos::real::processes::kill_all(&dir)

@@ -64,6 +64,22 @@ async fn an_image_that_was_loaded_on_one_node_runs_on_all() -> Result<()> {
     for slot in ["web.1", "web.2", "web.3"] {
         assert_eq!(run(0, &["exec", slot, "cat", "/version"]).await?.ok()?, "one");
     }
+
+    // No task has used `app:old`, and it is in neither the current nor the previous version of the service.
+    for name in ["old", "unused"] {
+        let files = busybox(cluster.scratch(), name, "")?;
+        run(0, &["image", "import", &files.to_string_lossy(), &format!("app:{name}")])
+            .await?
+            .ok()?;
+    }
+    let idle = ["service", "create", "-d", "--name", "idle", "--replicas", "0", "app:old", "app"];
+    run(0, &idle).await?.ok()?;
+    for image in ["app:one", "app:two"] {
+        run(0, &["service", "update", "-d", "--image", image, "idle"]).await?.ok()?;
+    }
+    run(0, &["image", "prune", "--all"]).await?.ok()?;
+    let left = run(0, &["image", "ls", "--format", "{{.Repository}}:{{.Tag}}"]).await?.ok()?;
+    ensure!(left.contains("app:old") && !left.contains("app:unused"), "these are left: {left}");
     Ok(())
 }
 

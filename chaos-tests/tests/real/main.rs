@@ -17,6 +17,7 @@ mod bad_tokens;
 mod builds;
 mod commands;
 mod configs;
+mod container_options;
 mod copies;
 mod dependencies;
 mod docker;

@@ -1,0 +1,136 @@
+//! The options of `service create` for containers, from the command line to what the container sees.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use swarm_chaos::real::{Cluster, Output, Registry, Swarm, busybox, wait_until};
+
+use crate::images::can_run;
+use crate::support::{SOON, skip};
+
+/// Creates a service without waiting longer than its tasks need to start or stop.
+const CREATE: &str = "service create --monitor 0s --stop-grace-period 0s";
+
+/// Options, a command in the container, and words that its output has only because of the options.
+const OPTIONS: [(&str, &str, &str); 13] = [
+    ("--read-only", "cat /proc/mounts", "overlay / overlay ro,"),
+    ("--init", "cat /proc/1/comm", "task-init"),
+    ("--cap-drop ALL --cap-add CHOWN", "cat /proc/self/status", "CapBnd: 0000000000000001"),
+    ("--security-opt no-new-privileges=false", "cat /proc/self/status", "NoNewPrivs: 0"),
+    ("--security-opt seccomp=unconfined", "cat /proc/self/status", "Seccomp: 0"),
+    ("--network none --sysctl net.core.somaxconn=777", "cat /proc/sys/net/core/somaxconn", "777"),
+    ("--ulimit nofile=100:200", "cat /proc/self/limits", "Max open files 100 200"),
+    ("--device /dev/zero:/dev/z", "busybox stat -c %t:%T /dev/z", "1:5"),
+    ("--dns 127.0.0.9", "cat /etc/resolv.conf", "nameserver 127.0.0.9"),
+    ("--add-host db:127.0.0.7", "cat /etc/hosts", "127.0.0.7 db"),
+    ("--shm-size 8m", "busybox df -k /dev/shm", "tmpfs 8192"),
+    ("--tmpfs /t:size=1m", "busybox df -k /t", "tmpfs 1024"),
+    ("--mount type=tmpfs,target=/x{{.Task.Slot}}", "cat /proc/mounts", "tmpfs /x1 tmpfs"),
+];
+
+/// Runs a command line, whose words have no spaces, on the first node.
+async fn run(cluster: &Cluster, line: &str) -> Result<Output> {
+    Swarm::at(&cluster.nodes()[0].dir, &line.split(' ').collect::<Vec<_>>()).run().await
+}
+
+/// Repeats a command until its output contains each of `texts`.
+async fn shows(cluster: &Cluster, line: &str, texts: &[&str]) -> Result<()> {
+    let mut last = String::new();
+    wait_until(&format!("`{line}` shows {texts:?}"), SOON, async || {
+        let output = run(cluster, line).await.ok()?;
+        last = format!("{output:?}");
+        texts.iter().all(|text| output.stdout.contains(text)).then_some(())
+    })
+    .await
+    .map_err(|error| error.context(last))
+}
+
+/// Imports the image `app:NAME`, whose program `/bin/app` is `script`.
+async fn import(cluster: &Cluster, name: &str, script: &str) -> Result<()> {
+    let files = busybox(cluster.scratch(), name, script)?;
+    let words = ["image", "import", &files.to_string_lossy(), &format!("app:{name}")];
+    Swarm::at(&cluster.nodes()[0].dir, &words).run().await?.ok()?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_options_of_a_service_reach_its_containers() -> Result<()> {
+    if !can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let cluster = Cluster::start(1, 0).await?;
+    import(&cluster, "main", "echo \"entered with $1\"; exec sleep 86400").await?;
+    import(&cluster, "side", "echo image $(cat /version); exec sleep 86401").await?;
+    let options = OPTIONS.map(|(options, _command, _words)| options).join(" ");
+    let sidecar = "--sidecar helper=/bin/app --sidecar-image helper=app:side";
+    let program = "--tty --entrypoint /bin/app app:main word";
+    run(&cluster, &format!("{CREATE} --name web {options} {sidecar} {program}")).await?.ok()?;
+    // Only a terminal ends lines with a carriage return.
+    let logged = ["entered with word\r\n", "[helper] image side"];
+    shows(&cluster, "service logs --raw web", &logged).await?;
+    let processes = ["web.1:sleep 86400", "web.1:sleep 86401"];
+    shows(&cluster, "top web --format {{.Name}}:{{.Command}}", &processes).await?;
+    for (options, command, words) in OPTIONS {
+        let output = run(&cluster, &format!("exec web {command}")).await?.ok()?;
+        let found = output.split_whitespace().collect::<Vec<_>>().join(" ");
+        ensure!(found.contains(words), "with {options}, `{command}` shows:\n{output}");
+    }
+
+    let job = "--name job --mode replicated-job --replicas 2 app:main busybox echo {{.Task.Slot}}!";
+    run(&cluster, &format!("{CREATE} {job}")).await?.ok()?;
+    shows(&cluster, "service logs --raw job", &["1!\n", "2!\n"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_create_warns_about_a_volume_of_an_image_that_no_node_has() -> Result<()> {
+    if !can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let cluster = Cluster::start(1, 0).await?;
+    let registry = Registry::start()?;
+    let (mut attempt, mut last) = (0, String::new());
+    // A busy node omits the warning if the registry takes too long. Each attempt has a new service and image.
+    wait_until("the volume is named in a warning", SOON, async || {
+        attempt += 1;
+        let image = registry.hollow_image_with_volume(&format!("/data{attempt}"));
+        let line = format!("service create -d --name db{attempt} --replicas 0 {image}");
+        let output = run(&cluster, &line).await.ok()?;
+        last = format!("{output:?}");
+        let warning = format!("files in /data{attempt} are lost when a task is replaced");
+        (output.code == 0 && output.stderr.contains(&warning)).then_some(())
+    })
+    .await
+    .map_err(|error| error.context(last))
+}
+
+/// Without the `unified` mount, a hybrid machine has only cgroup v1. Other machines keep the version they have.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_is_limited_and_stopped_without_the_unified_mount() -> Result<()> {
+    const UNIFIED: &str = "/sys/fs/cgroup/unified";
+    if !can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let mut cluster = Cluster::empty()?;
+    let node = cluster.add_place()?;
+    let unmount = format!("! mountpoint -q {UNIFIED} || umount {UNIFIED} && exec \"$@\"");
+    node.wrap(["unshare", "--mount", "sh", "-c", &unmount, "sh"].map(str::to_owned).to_vec());
+    let addr = node.addr.to_string();
+    node.spawn(&["init", "--foreground", "--listen-addr", &addr, "--advertise-addr", &addr])?;
+    node.serving().await?;
+    let mounts = fs::read_to_string(format!("/proc/{}/mounts", node.pid().unwrap_or_default()))?;
+    ensure!(!mounts.contains(UNIFIED), "the daemon sees {UNIFIED}");
+    cluster.settled().await?;
+
+    let limits = "cd /sys/fs/cgroup; cat memory/memory.limit_in_bytes pids/pids.max || \
+                  cat memory.max pids.max";
+    import(&cluster, "main", &format!("{limits}; sleep 86401 & exec sleep 86400")).await?;
+    let service = "--name web --limit-memory 64m --limit-pids 50 app:main /bin/app";
+    run(&cluster, &format!("{CREATE} {service}")).await?.ok()?;
+    shows(&cluster, "service logs --raw web", &["67108864\n", "50\n"]).await?;
+    shows(&cluster, "top web --format {{.Command}}", &["sleep 86400", "sleep 86401"]).await?;
+    run(&cluster, "service rm web").await?.ok()?;
+    wait_until("no process of the task is left", SOON, async || {
+        cluster.nodes()[0].task_processes().ok()?.is_empty().then_some(())
+    })
+    .await
+}
