@@ -65,6 +65,7 @@ async fn the_page_on_updates_shows_what_happens() -> Result<()> {
         "rolled back to ",
         "+ TaskTemplate.Runtime.Process.Command: [",
         "exit 3: the history has no such version",
+        "I am task 1 of member\n",
     ];
     page_says("updates", &expected).await
 }
@@ -119,6 +120,7 @@ async fn the_page_on_services_shows_what_happens() -> Result<()> {
         "1 node: port 8080/tcp in use",
         "exit 2: only tasks in networks have ports on all nodes",
         "80       many.2   ",
+        "3 servers\n",
         "\nhello\n",
         "service db, which it depends on, does not exist",
         "One more task of front waits for service db: none of its tasks is running.",
@@ -317,6 +319,20 @@ async fn the_page_on_the_api_shows_what_happens() -> Result<()> {
     page_says("api", &[r#""Name":"motd""#, r#""Revision":"#, r#""Action":"create""#]).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_examples_with_real_images_work_with_stand_ins() -> Result<()> {
+    let isolated = Command::new("unshare").args(["--net", "--", "true"]).output().await;
+    let may_isolate = isolated.is_ok_and(|done| done.status.success());
+    if !can_run() || !may_isolate || !Path::new("/dev/net/tun").exists() {
+        return skip("the examples need root, namespaces, /dev/net/tun and /bin/busybox");
+    }
+    let scratch = tempfile::Builder::new().prefix("swarm-").tempdir()?;
+    let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci/examples"));
+    script.arg(swarm_chaos::real::swarm()?).env("TMPDIR", scratch.path());
+    output_of(&mut script, scratch.path()).await?;
+    Ok(())
+}
+
 /// Runs the commands of a page. Their output has to contain all of `expected`.
 async fn page_says(name: &str, expected: &[&str]) -> Result<()> {
     let said = run_page(name).await?;
@@ -340,14 +356,17 @@ async fn run_page(name: &str) -> Result<String> {
     let swarm = swarm_chaos::real::swarm()?;
     let folder = swarm.parent().context("the program is not in a folder")?;
     let path = std::env::var("PATH").unwrap_or_default();
-    let run = Command::new("bash")
-        .args(["-euo", "pipefail", "-c", &script])
-        .env("PATH", format!("{}:{path}", folder.display()))
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .output();
+    let mut shell = Command::new("bash");
+    shell.args(["-euo", "pipefail", "-c", &script]);
+    shell.env("PATH", format!("{}:{path}", folder.display()));
+    output_of(&mut shell, scratch.path()).await
+}
+
+/// Runs a script that has to succeed, and returns its output. Ends the processes that it leaves in `scratch`.
+async fn output_of(script: &mut Command, scratch: &Path) -> Result<String> {
+    let run = script.stdin(Stdio::null()).kill_on_drop(true).output();
     let ended = timeout(PATIENCE, run).await;
-    let left = processes::kill_all(scratch.path());
+    let left = processes::kill_all(scratch);
     let output = ended.context("the page takes too long")??;
     left?;
     let said = [output.stdout, output.stderr].concat();

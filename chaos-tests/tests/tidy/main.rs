@@ -1,6 +1,7 @@
 //! Project rules that can be checked automatically. ARCHITECTURE.md explains them. Style rules that the compiler
 //! or clippy can check are not repeated here.
 
+mod commands;
 mod cycles;
 mod documents;
 mod examples;

@@ -1,0 +1,109 @@
+//! Checks that a test runs each code block of the manual that has commands of `swarm`, `docker` or `kubectl`.
+//!
+//! `real/documents.rs` runs the blocks that are marked `console`. A test or a script in `.ci` runs another block
+//! by naming its page and its heading. The rule does not check that the test runs every line of the block.
+
+use super::expect_none;
+use super::tree::{Text, files};
+
+/// Page and heading of the blocks that no test runs, with the reason.
+const EXCEPTIONS: [(&str, &str, &str); 3] = [
+    ("docs/images.md", "A registry of the cluster", "needs ssh and a machine with Docker's engine"),
+    ("docs/operations.md", "From version 0.3.0 and older", "needs ssh and other machines"),
+    ("docs/operations.md", "From version 0.1.0", "needs systemd and replaces installed files"),
+];
+/// The scripts that run blocks with `example` of `.ci/examples.sh`.
+const SCRIPTS: [&str; 3] = [".ci/examples", ".ci/compose", ".ci/kubectl"];
+/// The directory of the tests with real daemons.
+const TESTS: &str = "chaos-tests/tests/real/";
+
+/// A code block of a page.
+struct Block<'a> {
+    /// The number of the line that opens it.
+    line: usize,
+    /// The nearest heading above it.
+    heading: &'a str,
+    /// The text after the opening backticks.
+    language: &'a str,
+    /// Its lines.
+    lines: Vec<&'a str>,
+}
+
+fn blocks(page: &str) -> Vec<Block<'_>> {
+    let mut found = Vec::new();
+    let mut heading = "";
+    let mut lines = page.lines().enumerate();
+    while let Some((index, line)) = lines.next() {
+        if let Some(language) = line.trim_start().strip_prefix("```") {
+            let rest = lines.by_ref().map(|(_, line)| line);
+            let inside = rest.take_while(|line| line.trim() != "```").collect();
+            found.push(Block { line: index + 1, heading, language, lines: inside });
+        } else if line.starts_with('#') {
+            heading = line.trim_start_matches('#').trim();
+        }
+    }
+    found
+}
+
+/// Whether a line calls one of the programs, also by the name of a downloaded file like `./swarm-0.5.0-arm64`.
+fn has_command(line: &str) -> bool {
+    let code = line.split(" # ").next().unwrap_or(line);
+    let words: Vec<&str> = code.split([' ', '(', ';', '|', '&']).collect();
+    let is_program =
+        |word: &str| ["swarm", "docker", "kubectl"].contains(&word) || word.starts_with("./swarm-");
+    words.windows(2).any(|pair| is_program(pair[0]) && !pair[1].is_empty())
+}
+
+/// Whether `runner`, a test or a script, runs this block of `page`.
+fn runs(runner: &Text, page: &str, block: &Block<'_>) -> bool {
+    let has = |text: String| runner.content.contains(&text);
+    let heading = block.heading;
+    if block.language == "console" {
+        let name = page.trim_start_matches("docs/").trim_end_matches(".md");
+        has(format!("page_says(\"{name}\""))
+    } else if SCRIPTS.contains(&runner.path.as_str()) {
+        block.language.is_empty() && has(format!("example {page} \"{heading}\""))
+    } else if block.lines.first().is_some_and(|line| line.starts_with("$ ")) {
+        runner.path.ends_with("/shown_session.rs") && has(format!("/{page}\""))
+    } else {
+        has(format!("page(\"{page}\")")) && has(format!(", \"{heading}\")"))
+    }
+}
+
+fn is_manual(path: &str) -> bool {
+    let name = path.strip_prefix("docs/");
+    path == "README.md" || name.is_some_and(|name| name != "cli.md" && !name.contains('/'))
+}
+
+#[test]
+fn a_test_runs_every_block_of_commands() {
+    let mut runners = files(&[".rs", "examples", "compose", "kubectl"]);
+    runners.retain(|file| file.path.starts_with(TESTS) || SCRIPTS.contains(&file.path.as_str()));
+    let mut findings = Vec::new();
+    let mut unused = EXCEPTIONS.to_vec();
+    for page in files(&[".md"]).iter().filter(|file| is_manual(&file.path)) {
+        for block in blocks(&page.content) {
+            let has_commands = block.lines.iter().any(|line| has_command(line));
+            if !has_commands || runners.iter().any(|runner| runs(runner, &page.path, &block)) {
+                continue;
+            }
+            let covers = |it: &(&str, &str, &str)| it.0 == page.path && it.1 == block.heading;
+            unused.retain(|it| !covers(it));
+            if !EXCEPTIONS.iter().any(covers) {
+                findings.push(format!("{} below \"{}\"", page.at(block.line), block.heading));
+            }
+        }
+    }
+    expect_none("blocks that no test runs; mark them `console` or see .ci/examples", &findings);
+    let unused: Vec<_> = unused.iter().map(|it| format!("{it:?}")).collect();
+    expect_none("exceptions that no block needs", &unused);
+}
+
+#[test]
+fn commands_are_recognized() {
+    assert!(has_command("sudo swarm init"));
+    assert!(has_command("eval \"$(swarm docker-env)\""));
+    assert!(has_command("./swarm-0.5.0-arm64 upgrade --all"));
+    assert!(!has_command("sudo install swarm-0.5.0-arm64 /usr/local/bin/swarm"));
+    assert!(!has_command("cargo run -p swarm-chaos # as docker does"));
+}
