@@ -33,6 +33,9 @@ const UNDO_ATTEMPTS: u32 = 3;
 /// Maximum duration of a departure, including undoing it: each of its three commands may take 10 s.
 pub(crate) const LONGEST: Duration = Duration::from_secs(30 + 20 + 30 + 9);
 
+/// The detail of the refusal that the last manager gets.
+pub(crate) const LAST_MANAGER: &[u8] = b"last-manager";
+
 /// The request of a leaving node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LeaveRequest {
@@ -48,9 +51,24 @@ pub(crate) enum Failed {
     /// This node no longer leads, or has no majority: another leader may succeed.
     #[error(transparent)]
     Lead(swarm_raft::Error),
+    /// The cluster would have no manager left.
+    #[error("{}", Rejection::LastManager { node: *.0 })]
+    LastManager(NodeId),
     /// Another leader would fail, too.
     #[error("{0}")]
     Because(String),
+}
+
+impl Failed {
+    /// The answer for the leaving node; `None` if another leader may succeed.
+    pub(crate) fn refusal(&self) -> Option<Refusal> {
+        let refusal = Refusal::new(RefusalCode::Conflict, self.to_string());
+        match self {
+            Self::Lead(_) => None,
+            Self::LastManager(_) => Some(refusal.with_detail(Bytes::from_static(LAST_MANAGER))),
+            Self::Because(_) => Some(refusal),
+        }
+    }
 }
 
 impl From<swarm_raft::Error> for Failed {
@@ -108,12 +126,12 @@ async fn depart(
     let Err(failed) = part(core, node, &actor, request).await else { return Ok(()) };
     tracing::warn!(node_id = %node, reason = %failed, "a node could not leave");
     // Proposals begin to fail slightly before the end of the term is reported.
-    let Failed::Because(reason) = failed else { return Err(not_leader()) };
+    let Some(refusal) = failed.refusal() else { return Err(not_leader()) };
     if leadership.ended.is_cancelled() || spec_of(core, node).is_none() {
         return Err(not_leader());
     }
     undo(core, node, &actor, &before).await;
-    Err(Refusal::new(RefusalCode::Conflict, reason))
+    Err(refusal)
 }
 
 pub(crate) fn spec_of(core: &Core, node: NodeId) -> Option<NodeSpec> {
@@ -128,7 +146,7 @@ async fn part(
     request: LeaveRequest,
 ) -> Result<(), Failed> {
     if is_last_manager(core, node) {
-        return Err(refused(&Rejection::LastManager { node }));
+        return Err(Failed::LastManager(node));
     }
     drain(core, node, actor).await?;
     give_up_vote(core, node).await?;
@@ -139,6 +157,9 @@ async fn part(
 }
 
 fn refused(rejection: &Rejection) -> Failed {
+    if let Rejection::LastManager { node } = rejection {
+        return Failed::LastManager(*node);
+    }
     Failed::Because(rejection.to_string())
 }
 

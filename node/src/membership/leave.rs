@@ -11,7 +11,6 @@ use std::time::Duration;
 use swarm_model::actor::Actor;
 use swarm_model::id::{NodeId, RequestId};
 use swarm_model::node::{Node, NodeSpec, Role};
-use swarm_model::outcome::Rejection;
 use swarm_model::view::View;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
@@ -135,14 +134,6 @@ enum Kept {
     Because(String),
 }
 
-impl Kept {
-    /// The leader may know before `node` that the other managers have left.
-    fn refused(node: NodeId, reason: String) -> Self {
-        let is_last = reason == Rejection::LastManager { node }.to_string();
-        if is_last { Self::LastManager } else { Self::Because(reason) }
-    }
-}
-
 /// Asks the leader to remove this node. The leader may change in the meantime, and this node may become the
 /// leader.
 async fn depart(core: &Core, actor: Actor) -> Result<(), Kept> {
@@ -164,7 +155,8 @@ async fn depart(core: &Core, actor: Actor) -> Result<(), Kept> {
             match step_down(core).await {
                 Ok(()) => Answer::Again("no other node leads".to_owned()),
                 Err(Failed::Lead(error)) => Answer::Again(error.to_string()),
-                Err(Failed::Because(reason)) => Answer::Refused(reason),
+                Err(Failed::LastManager(_)) => Answer::Refused(Kept::LastManager),
+                Err(Failed::Because(reason)) => Answer::Refused(Kept::Because(reason)),
             }
         } else if is_last_manager(&core.consensus.view(), core.id) {
             return Err(Kept::LastManager);
@@ -174,7 +166,7 @@ async fn depart(core: &Core, actor: Actor) -> Result<(), Kept> {
         };
         let reason = match answer {
             Answer::LetGo => return Ok(()),
-            Answer::Refused(reason) => return Err(Kept::refused(core.id, reason)),
+            Answer::Refused(kept) => return Err(kept),
             Answer::Again(reason) => reason,
         };
         if trouble_since.get_or_insert_with(Instant::now).elapsed() > FIND_LEADER {
@@ -207,7 +199,7 @@ async fn step_down(core: &Core) -> Result<(), Failed> {
 enum Answer {
     LetGo,
     /// A retry is useless.
-    Refused(String),
+    Refused(Kept),
     /// No leader could answer: try again.
     Again(String),
 }
@@ -237,7 +229,11 @@ fn meaning(refusal: Refusal) -> Answer {
     match refusal.code {
         // The leader removed this node before it could answer.
         RefusalCode::Removed => Answer::LetGo,
-        RefusalCode::Conflict => Answer::Refused(refusal.message),
+        // The leader may know before this node that the other managers have left.
+        RefusalCode::Conflict if refusal.detail == departure::LAST_MANAGER => {
+            Answer::Refused(Kept::LastManager)
+        }
+        RefusalCode::Conflict => Answer::Refused(Kept::Because(refusal.message)),
         _ => Answer::Again(refusal.message),
     }
 }
@@ -289,6 +285,12 @@ mod tests {
         let of = |code| meaning(Refusal::new(code, "why"));
         assert_eq!(of(RefusalCode::Removed), Answer::LetGo);
         assert_eq!(of(RefusalCode::NotLeader), Answer::Again("why".to_owned()));
-        assert_eq!(of(RefusalCode::Conflict), Answer::Refused("why".to_owned()));
+        assert_eq!(of(RefusalCode::Conflict), Answer::Refused(Kept::Because("why".to_owned())));
+    }
+
+    #[test]
+    fn a_node_learns_from_the_leader_that_it_is_the_last_manager() {
+        let refusal = Failed::LastManager(NodeId::from_raw(1)).refusal().expect("it is final");
+        assert_eq!(meaning(refusal), Answer::Refused(Kept::LastManager));
     }
 }
