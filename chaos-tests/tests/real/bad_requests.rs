@@ -83,9 +83,8 @@ async fn an_update_whose_only_node_is_drained_is_rolled_back_and_fails() -> Resu
         Swarm::at(&cluster.nodes()[0].dir, &line.split(' ').collect::<Vec<_>>()).run().await
     };
     let create = "service create --name web --constraint node.role==worker --runtime process";
-    run(&format!("{create} --update-start-timeout 2s -- /bin/sleep 86400")).await?.ok()?;
+    run(&format!("{create} -- /bin/sleep 86400")).await?.ok()?;
     run(&format!("node update --availability drain {worker}")).await?.ok()?;
-    // The wait ends because of the service's start timeout. The command itself has no timeout.
     let watch = Stopwatch::start();
     fails(&run("service update --force web").await?, 1, "service web was rolled back")?;
     ensure!(watch.elapsed() < SOON, "the update took {:?}", watch.elapsed());

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use swarm_model::node::Availability;
 use swarm_model::restart::RestartRecord;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -11,11 +12,13 @@ use swarm_model::update::{UpdateKind, UpdateState};
 use super::clock::{ahead, heard_at, over_at};
 use super::overlap::{Overlap, time_alone};
 use super::slot::{self, Next, SlotPlan};
-use crate::enforcer::Stance;
+use crate::enforcer::{Stance, meets_constraints};
 use crate::facts::{Facts, Gate, is_current};
 
 /// How long a rollback waits for a node for a task in a slot without a running task.
 const PLACE_WITHIN: Duration = Duration::from_secs(5);
+/// How long a new task waits while all suitable nodes are drained or paused: until the scheduler has recorded that.
+const ALL_CLOSED: Duration = Duration::from_secs(1);
 
 /// The progress of one slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -177,12 +180,23 @@ fn start(
             None => Stage::Unplaced,
         };
     }
-    let timeout = Duration::from_millis(service.update_policy().start_timeout_ms);
+    let mut timeout = Duration::from_millis(service.update_policy().start_timeout_ms);
+    if update.kind == UpdateKind::Update && task.node.is_none() && are_all_closed(facts, service) {
+        timeout = timeout.min(ALL_CLOSED);
+    }
     let due = begun.after(timeout).max(heard_at(facts, begun).unwrap_or_default());
     if due <= facts.now {
         return Stage::Failed;
     }
     Stage::Moving { until: Some(due.min(facts.now.after(timeout))), proven: false }
+}
+
+/// Whether users have drained or paused every node that meets the constraints of `service`. Waiting does not help
+/// then, unlike for a node that is down or full.
+fn are_all_closed(facts: Facts<'_>, service: &Service) -> bool {
+    let nodes = facts.view.nodes.values();
+    let mut suitable = nodes.filter(|node| meets_constraints(service, node)).peekable();
+    suitable.peek().is_some() && suitable.all(|node| node.spec.availability != Availability::Active)
 }
 
 /// The progress of a slot to which the previous version returns. If that fails as well, or finds no node in time,

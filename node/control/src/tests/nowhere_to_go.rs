@@ -24,7 +24,10 @@ fn update_without_a_node_is_rolled_back_although_the_old_version_has_none_either
         confined.placement.constraints.push(rule);
         let mut spec = spec("web", Some(1), confined);
         (spec.update, spec.rollback) = (UpdatePolicy::default(), UpdatePolicy::default());
-        spec.update.start_timeout_ms = 3000;
+        if name == "lost" {
+            // The update waits for a lost node, but not for a drained one.
+            spec.update.start_timeout_ms = 3000;
+        }
         let web = cluster.create(spec);
         cluster.settle();
         let before = cluster.running(web)[0].id;
