@@ -20,7 +20,7 @@ pub(crate) fn volume(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
         modes.warn("only pods on one node share the data");
     }
     if let Some(volume) = bound(world, root) {
-        let others = world.all(&[CLAIM], &root.key().namespace);
+        let others = world.everywhere(CLAIM);
         let shares = |other: &&Cursor<'_>| {
             other.key() < root.key()
                 && bound(world, other).is_some_and(|it| it.key() == volume.key())

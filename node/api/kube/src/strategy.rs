@@ -19,7 +19,15 @@ pub(crate) fn policy(root: &Cursor<'_>, mode: ServiceMode) -> UpdatePolicy {
     let strategy = spec.get(if kind == "Deployment" { "strategy" } else { "updateStrategy" });
     let number = |field: &str, default: Share| {
         let share = strategy.get("rollingUpdate").get(field).str().parse().unwrap_or(default);
-        u32::try_from(share.of(replicas.max(1) as usize)).unwrap_or(u32::MAX)
+        let total = replicas.max(1) as usize;
+        let count = match (kind, field, share) {
+            // Kubernetes rounds only this share down.
+            ("Deployment", "maxUnavailable", Share::Percent(percent)) => {
+                total * usize::from(percent) / 100
+            }
+            _ => share.of(total),
+        };
+        u32::try_from(count).unwrap_or(u32::MAX)
     };
     let default = if kind == "Deployment" { Share::Percent(25) } else { Share::Count(0) };
     let (parallelism, order) = match (strategy.get("type").str(), number("maxSurge", default)) {

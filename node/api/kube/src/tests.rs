@@ -117,6 +117,24 @@ fn a_later_config_map_changes_its_users_but_not_their_scale() {
 }
 
 #[test]
+fn claims_in_two_namespaces_do_not_share_a_persistent_volume() {
+    let claim = |namespace: &str| {
+        let name = format!("c, namespace: {namespace}");
+        object("PersistentVolumeClaim", &name, "spec: {volumeName: pv}")
+    };
+    let spec = "spec: {capacity: {storage: 1Gi}, hostPath: {path: /srv}}";
+    let text = object("PersistentVolume", "pv", spec) + &claim("a") + &claim("b");
+    let refused = change(&mut State::default(), &request(&text).expect("is read"));
+    assert!(refused.is_err_and(|why| why.contains("is already bound")));
+}
+
+#[test]
+fn a_deployment_rounds_its_unavailable_pods_down() {
+    let rolling = "replicas: 10\n  strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 25%}}";
+    assert_eq!(service(&web("", "").replace("replicas: 2", rolling)).update.parallelism, 2);
+}
+
+#[test]
 fn values_of_secrets_are_only_in_secrets() {
     let meta = "db, annotations: {kubectl.kubernetes.io/last-applied-configuration: swordfish, \
         kapp.k14s.io/original: swordfish}";

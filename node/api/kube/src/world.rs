@@ -44,6 +44,12 @@ impl<'a> World<'a> {
         objects.map(|object| Cursor::root(object, &self.findings)).collect()
     }
 
+    /// The objects of a kind in all namespaces.
+    pub(crate) fn everywhere(&self, kind: &str) -> Vec<Cursor<'_>> {
+        let objects = self.objects.values().filter(|object| object.key.kind == kind);
+        objects.map(|object| Cursor::root(object, &self.findings)).collect()
+    }
+
     /// The object of this kind that the field `name` refers to. If it is missing and not optional, the field is
     /// refused.
     pub(crate) fn find(
