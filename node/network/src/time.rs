@@ -1,6 +1,6 @@
 //! The clock of this process.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The present moment.
 #[expect(
@@ -9,4 +9,10 @@ use std::time::Instant;
 )]
 pub(crate) fn now() -> Instant {
     Instant::now()
+}
+
+/// Waits after `accept` has failed. Without free descriptors, the next call would fail at once, too.
+#[expect(clippy::disallowed_methods, reason = "the calling thread does nothing but accept")]
+pub(crate) fn pause_after_failed_accept() {
+    std::thread::sleep(Duration::from_millis(50));
 }

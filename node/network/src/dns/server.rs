@@ -97,8 +97,10 @@ impl Server {
 
     fn serve_connections(self: &Arc<Self>) {
         loop {
-            // Without free descriptors, the next connection may succeed.
-            let Ok((stream, SocketAddr::V4(client))) = self.connections.accept() else { continue };
+            let Ok((stream, SocketAddr::V4(client))) = self.connections.accept() else {
+                crate::time::pause_after_failed_accept();
+                continue;
+            };
             let server = self.clone();
             let client = *client.ip();
             self.spawn_for(client, move |_permit| drop(server.serve_connection(stream, client)));

@@ -43,7 +43,10 @@ impl Plane {
     /// Serves until a request ends this process.
     pub(super) fn serve(self: &Arc<Self>, listener: &UnixListener) {
         while !self.ends.load(Ordering::Relaxed) {
-            let Ok((mut stream, _)) = listener.accept() else { continue };
+            let Ok((mut stream, _)) = listener.accept() else {
+                crate::time::pause_after_failed_accept();
+                continue;
+            };
             let plane = self.clone();
             let answer = move || {
                 stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
