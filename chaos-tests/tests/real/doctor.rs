@@ -50,7 +50,8 @@ async fn doctor_works_without_a_node_and_contacts_no_other_machine() -> Result<(
     let mut cluster = Cluster::empty()?;
     let dir = cluster.add_place()?.dir.clone();
     let before = findings(&dir).await?;
-    let machine = ["kernel", "cgroups", "published ports", "mtu", "networks", "clock"];
+    let machine =
+        ["kernel", "containers", "cgroups", "published ports", "mtu", "networks", "clock"];
     for check in machine.into_iter().chain(["disk kept", "disk room", "disk sync", "port"]) {
         of(&before, check)?;
     }

@@ -3,6 +3,7 @@
 //! A runtime starts one program once and reports how it ended. Other crates decide what runs, when and how often.
 
 pub mod archive;
+pub mod blocking;
 mod bpf;
 pub mod cgroup;
 pub mod chunk;
@@ -23,7 +24,6 @@ mod probe;
 pub mod process;
 mod registry;
 mod sample;
-pub mod work;
 
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
@@ -39,7 +39,8 @@ use tokio::net::TcpStream;
 
 pub use container::{
     Access, Capabilities, Container, Content, Device, Dns, Kept, Mount, Network, Propagation,
-    SHARED, Seccomp, Source, Ulimit, check_names, is_half_filled, remove as remove_tree,
+    SHARED, Seccomp, Source, Ulimit, check_names, check_user, is_half_filled,
+    remove as remove_tree,
 };
 pub use exec::{Errand, ExecInput, ExecOutput, ExecRequest, ExecSession};
 pub use failure::Failure;

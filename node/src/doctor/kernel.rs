@@ -1,9 +1,9 @@
-//! Checks whether the kernel has the features for starting tasks and their supervisors.
+//! Checks whether the kernel has the features for starting tasks, their supervisors and containers.
 
 use std::io;
 
 use rustix::io::Errno;
-use rustix::process::{PidfdFlags, getpid, pidfd_open};
+use rustix::process::{PidfdFlags, geteuid, getpid, pidfd_open};
 
 use super::Finding;
 
@@ -13,9 +13,33 @@ const INTO_CGROUP: (u32, u32) = (5, 7);
 /// The first kernel in which a process can join the namespaces of another one through a pidfd (`setns`). With
 /// older kernels, `swarm exec` and probes' commands fail in tasks with private namespaces.
 const JOIN_BY_PIDFD: (u32, u32) = (5, 8);
+/// The first kernel that changes the attributes of a tree of mounts (`mount_setattr`).
+const CONTAINERS: (u32, u32) = (5, 12);
+
+fn release() -> String {
+    rustix::system::uname().release().to_string_lossy().into_owned()
+}
+
+/// Whether this user can run containers on this machine.
+pub(super) fn containers() -> Finding {
+    judge_containers(&release(), geteuid().is_root())
+}
+
+fn judge_containers(release: &str, is_root: bool) -> Finding {
+    const CHECK: &str = "containers";
+    if version(release).is_some_and(|have| have < CONTAINERS) {
+        let found = format!("Linux {release} cannot mount images: only `--runtime process` works");
+        Finding::warn(CHECK, found, "run Linux 5.12 or later")
+    } else if is_root {
+        Finding::ok(CHECK, "images can be mounted")
+    } else {
+        let found = "only root can mount images: for this user, only `--runtime process` works";
+        Finding::warn(CHECK, found, "run the daemon as root")
+    }
+}
 
 pub(super) fn check() -> Finding {
-    let release = rustix::system::uname().release().to_string_lossy().into_owned();
+    let release = release();
     let pidfd = pidfd_open(getpid(), PidfdFlags::empty()).map(drop);
     judge(&release, pidfd.map_err(|errno| (errno == Errno::NOSYS, io::Error::from(errno))))
 }
@@ -76,6 +100,14 @@ mod tests {
         let sandboxed = judge("6.1", Err((false, Errno::PERM.into())));
         assert_eq!((old.verdict, sandboxed.verdict), (Verdict::Bad, Verdict::Bad));
         assert!(old.fix.contains("5.8") && sandboxed.fix.contains("seccomp"), "{sandboxed:?}");
+    }
+
+    #[test]
+    fn containers_need_root_and_a_newer_kernel_than_processes() {
+        let fix = |release, is_root| judge_containers(release, is_root).fix;
+        assert_eq!(fix("5.12.0", true), "");
+        assert_eq!(fix("5.10.0", true), "run Linux 5.12 or later");
+        assert_eq!(fix("6.1.0", false), "run the daemon as root");
     }
 
     #[test]

@@ -20,7 +20,7 @@ pub use finding::{Finding, Inputs, Verdict};
 
 /// Runs all checks, always in the same order. Blocks on the disk for a moment.
 pub fn examine(inputs: &Inputs) -> Vec<Finding> {
-    let mut findings = vec![kernel::check()];
+    let mut findings = vec![kernel::check(), kernel::containers()];
     findings.extend(cgroups::check());
     findings.extend(disk::check(&inputs.data_dir));
     findings.extend(network::check(inputs));

@@ -26,6 +26,8 @@ impl ImageSupply for NodeImages {
     ) -> BoxFuture<'static, Result<Image, String>> {
         let images = self.clone();
         async move {
+            // Otherwise the image is downloaded first, and fails to unpack.
+            swarm_runtime::check_user()?;
             let name: Reference = image.parse().map_err(|error: Error| error.to_string())?;
             if let Ok(digest) = images.here().find(&name)
                 && let Ok(image) = unpacked(images.here(), digest).await
@@ -33,7 +35,7 @@ impl ImageSupply for NodeImages {
                 images.suspects().start(&image.layers);
                 return Ok(image);
             }
-            progress(format!("{PULLS}{}", name.familiar()));
+            progress(format!("{PULLS}{}", short(&name)));
             let mut how = images.pull(&name).await;
             let said = Downloads::new(&name, progress);
             how.progress = Some(std::sync::Arc::new(move |it| said.note(it)));
@@ -73,6 +75,11 @@ async fn unpacked(images: &Images, digest: Digest) -> Result<Image, String> {
     })
 }
 
+/// The name for progress messages: without the digest, if there is a tag.
+fn short(name: &Reference) -> String {
+    name.tagged().as_ref().unwrap_or(name).familiar()
+}
+
 /// The progress of an image's layers, reported as one number.
 struct Downloads {
     name: String,
@@ -90,7 +97,7 @@ struct Layers {
 
 impl Downloads {
     fn new(name: &Reference, progress: Progress) -> Self {
-        Self { name: name.familiar(), progress, state: Mutex::default() }
+        Self { name: short(name), progress, state: Mutex::default() }
     }
 
     fn note(&self, it: swarm_images::Progress) {

@@ -16,12 +16,7 @@ pub(super) const LAYERS_MAX: usize = 500;
 /// # Errors
 /// The reason, and what to do.
 pub(crate) fn check(spec: &Container) -> Result<(), String> {
-    if !geteuid().is_root() {
-        let uid = geteuid().as_raw();
-        return Err(format!(
-            "the daemon runs as uid {uid}, and only root can mount an image: run the daemon as root"
-        ));
-    }
+    check_user()?;
     layers(spec)?;
     check_names(spec)?;
     let held = capabilities::of(spec)?;
@@ -34,6 +29,21 @@ pub(crate) fn check(spec: &Container) -> Result<(), String> {
         Some(word) => Err(format!("{word:?} is no host name, domain or option of a resolver")),
         None => Ok(()),
     }
+}
+
+/// Whether this process may run containers.
+///
+/// # Errors
+/// The reason, and what to do.
+pub fn check_user() -> Result<(), String> {
+    if geteuid().is_root() {
+        return Ok(());
+    }
+    let uid = geteuid().as_raw();
+    Err(format!(
+        "the daemon runs as uid {uid}, and only root can mount an image: run the daemon as root, or \
+         use --runtime process"
+    ))
 }
 
 /// Whether the capabilities and kernel parameters exist. Their names are the same on all machines.

@@ -6,6 +6,7 @@ use rustix::fs::ResolveFlags;
 use swarm_model::companion::{COMPANIONS, VARIABLES};
 
 use super::contents;
+use super::setup_error::{self, Of as _, Part};
 use super::spec::{Mount, Source};
 
 /// The prefix of a relative bind source that names a directory shared by all containers of the task. The directory
@@ -19,7 +20,7 @@ pub(super) fn is_shared(path: &Path) -> bool {
 }
 
 /// Whether a mount belongs to a companion. The task's container lists it, but does not mount it.
-pub(super) fn is_foreign(mount: &Mount) -> bool {
+pub(super) fn is_for_companion(mount: &Mount) -> bool {
     mount.target.starts_with(COMPANIONS)
 }
 
@@ -39,32 +40,37 @@ pub(crate) fn mounts_below(mounts: &[Mount], start: &str) -> Vec<Mount> {
     mounts.iter().filter_map(own).collect()
 }
 
+/// Names and values of variables.
+type Variables = Vec<(String, String)>;
+
 /// Adds the variables from files below [`VARIABLES`] to the environment, and expands `$(NAME)` in the arguments
 /// and the other variables. This process must be in the container.
 pub(crate) fn with_variables(
     mounts: &[Mount],
     arguments: &[String],
     env: &[(String, String)],
-) -> (Vec<String>, Vec<(String, String)>) {
-    let files = mounts.iter().filter(|mount| matches!(mount.source, Source::File { .. }));
-    let read = |mount: &Mount| {
-        let name = mount.target.strip_prefix(VARIABLES)?.to_owned();
-        Some((name, value(&mount.target)))
+) -> setup_error::Result<(Vec<String>, Variables)> {
+    let read = |(index, mount): (usize, &Mount)| {
+        let is_file = matches!(mount.source, Source::File { .. });
+        let name = mount.target.strip_prefix(VARIABLES).filter(|_name| is_file)?.to_owned();
+        let value = value(&mount.target).of(Part::Mount(setup_error::place(index)));
+        Some(value.map(|value| (name, value)))
     };
-    let variables: Vec<(String, String)> = files.filter_map(read).collect();
+    let variables = mounts.iter().enumerate().filter_map(read);
+    let variables = variables.collect::<setup_error::Result<Variables>>()?;
     let others = env.iter().filter(|(name, _)| variables.iter().all(|(own, _)| own != name));
     let mut env: Vec<_> =
         others.map(|(name, text)| (name.clone(), replaced(text, &variables))).collect();
     let arguments = arguments.iter().map(|text| replaced(text, &variables)).collect();
     env.extend(variables);
-    (arguments, env)
+    Ok((arguments, env))
 }
 
 /// The content of a variable's file. Links are refused: this process still has all privileges, and the container
 /// may have put a link to `/proc` in the path.
-fn value(path: &str) -> String {
-    let value = contents::read(path, ResolveFlags::NO_SYMLINKS).unwrap_or_default();
-    String::from_utf8_lossy(&value).into_owned()
+fn value(path: &str) -> std::io::Result<String> {
+    let value = contents::read(path, ResolveFlags::NO_SYMLINKS)?;
+    Ok(String::from_utf8_lossy(&value).into_owned())
 }
 
 /// The text with the value of each variable in place of `$(NAME)`. Values are not searched again.
@@ -97,8 +103,8 @@ mod tests {
         let dir = dir.path().canonicalize().unwrap();
         std::fs::write(dir.join("file"), "value").unwrap();
         std::os::unix::fs::symlink("file", dir.join("link")).unwrap();
-        let read = |name: &str| value(dir.join(name).to_str().unwrap());
-        assert_eq!([read("file"), read("link")], ["value", ""]);
+        let read = |name: &str| value(dir.join(name).to_str().unwrap()).ok();
+        assert_eq!([read("file"), read("link")], [Some("value".to_owned()), None]);
     }
 
     #[test]

@@ -44,7 +44,7 @@ use crate::cgroup::Group;
 
 pub(crate) use binary::Binary;
 pub(crate) use check::check;
-pub use check::check_names;
+pub use check::{check_names, check_user};
 pub use companions::SHARED;
 pub(crate) use companions::{mounts_below, with_variables};
 pub(crate) use contents::{is_needed as need_contents, pack, unpack};

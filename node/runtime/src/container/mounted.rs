@@ -12,11 +12,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, fstat, open, openat};
 use rustix::io::Errno;
-use rustix::mount::{MoveMountFlags, UnmountFlags, move_mount, unmount};
+use rustix::mount::{MountAttrFlags, MoveMountFlags, UnmountFlags, move_mount, unmount};
 use rustix::process::fchdir;
 use rustix::thread::{ThreadNameSpaceType, move_into_thread_name_spaces};
 
-use super::mounts::{Stage, again, attach, read_only};
+use super::kernel::MountChange;
+use super::mounts::{Stage, again, attach, change_mount};
 use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Content, Mount, Source};
 use super::{contents, place, volumes};
@@ -166,7 +167,7 @@ pub(crate) fn shared(program: &OwnedFd, mounts: &[Mount]) -> Result<Vec<Option<O
         Ok(again(found, "")?)
     };
     let one = |(index, mount): (usize, &Mount)| match mount.source {
-        _ if super::companions::is_foreign(mount) => Ok(None),
+        _ if super::companions::is_for_companion(mount) => Ok(None),
         Source::File { .. } => {
             home.away(program, || find(index)).of(Part::Mount(at(index))).map(Some)
         }
@@ -183,9 +184,9 @@ pub(crate) fn shared(program: &OwnedFd, mounts: &[Mount]) -> Result<Vec<Option<O
 pub(crate) struct Replacement {
     home: Home,
     stage: Stage,
-    /// The mount that each part replaces, and the part's name on the stage. An empty name stands for the whole
-    /// stage.
-    parts: Vec<(Spot, String)>,
+    /// The mount that each part replaces, the part's name on the stage, and the attributes of its mount. An empty
+    /// name stands for the whole stage.
+    parts: Vec<(Spot, String, MountChange)>,
 }
 
 impl Replacement {
@@ -199,7 +200,7 @@ impl Replacement {
             if let Source::File { content: Content(content), uid, gid, mode } = &mount.source {
                 let name = name(index);
                 volumes::write(&stage, &name, content, Some((*uid, *gid)), *mode)?;
-                parts.push((Spot::File(name.clone()), name));
+                parts.push((Spot::File(name.clone()), name, volumes::file_change(*mode)));
             }
         }
         Ok(Self { home: Home::open()?, stage, parts })
@@ -209,16 +210,17 @@ impl Replacement {
     pub(crate) fn of_directory(dir: &Path) -> io::Result<Self> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let stage = Stage::found(open(dir, flags, Mode::empty())?);
-        let parts = vec![(Spot::Directory(dir.to_owned()), String::new())];
+        let read_only = MountChange::set(MountAttrFlags::MOUNT_ATTR_RDONLY);
+        let parts = vec![(Spot::Directory(dir.to_owned()), String::new(), read_only)];
         Ok(Self { home: Home::open()?, stage, parts })
     }
 
     /// Replaces them in one mount namespace.
     pub(crate) fn apply(&self, namespace: &OwnedFd) -> io::Result<()> {
         let mut news = Vec::new();
-        for (spot, name) in &self.parts {
+        for (spot, name, change) in &self.parts {
             let new = self.stage.show(name)?;
-            read_only(&new)?;
+            change_mount(&new, *change, false)?;
             news.push((spot, new));
         }
         self.home.away(namespace, || {

@@ -13,7 +13,7 @@ use rustix::mount::{MountAttrFlags, MountPropagationFlags, OpenTreeFlags, open_t
 use swarm_file::{DiskReserve, RESERVE_BYTES};
 use swarm_model::units::Bytes;
 
-use super::companions::{is_foreign, is_shared};
+use super::companions::{is_for_companion, is_shared};
 use super::fill::fill;
 use super::kernel::{self, MountChange};
 use super::mounted;
@@ -33,7 +33,7 @@ const OPEN: u32 = 0o777;
 /// later.
 pub(super) fn open(dir: &Path, mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>> {
     let open = |(index, mount): (usize, &Mount)| match &mount.source {
-        _ if is_foreign(mount) => Ok(None),
+        _ if is_for_companion(mount) => Ok(None),
         Source::Bind { path, subpath, .. } if is_shared(path) => {
             directory(&dir.join(path), OPEN, subpath.as_deref())
                 .of(Part::Mount(at(index)))
@@ -68,7 +68,7 @@ fn make_subpath(root: &OwnedFd, part: &Path, how: ResolveFlags) -> rustix::io::R
     for name in part {
         let dir = place::open(root, &above, OFlags::PATH, how)?;
         if fstat(&dir)?.st_mode & 0o1777 == OPEN {
-            // If it is still missing, opening it says so.
+            // A failure shows when the directory is opened.
             mkdirat(&dir, name, Mode::from_raw_mode(OPEN)).ok();
         }
         above.push(name);
@@ -103,7 +103,8 @@ pub(super) fn attach_all(
 ) -> Result {
     let mounts = &spec.mounts;
     let depth = |mount: &Mount| Path::new(&mount.target).components().count();
-    let mut order: Vec<usize> = (0..mounts.len()).filter(|it| !is_foreign(&mounts[*it])).collect();
+    let mut order: Vec<usize> =
+        (0..mounts.len()).filter(|it| !is_for_companion(&mounts[*it])).collect();
     order.sort_by_key(|index| depth(&mounts[*index]));
     for index in order {
         let (part, Mount { target, source }) = (Part::Mount(at(index)), &mounts[index]);
@@ -141,17 +142,20 @@ pub(super) fn attach_all(
                 }
                 change(read_only, Propagation::Private, has_devices)
             }
-            Source::File { mode, .. } => {
-                let change = MountChange::set(MountAttrFlags::MOUNT_ATTR_RDONLY);
-                let is_program = mode & 0o111 != 0;
-                if is_program { change.without(MountAttrFlags::MOUNT_ATTR_NOEXEC) } else { change }
-            }
+            Source::File { mode, .. } => file_change(*mode),
             Source::Tmpfs { .. } => MountChange::default(),
         };
         kernel::change_mount(&mount, change, true).of(part)?;
         attach(mount, place).of(part)?;
     }
     Ok(())
+}
+
+/// Makes the mount of a config or secret read-only, and executable if the file's `mode` is.
+pub(super) fn file_change(mode: u32) -> MountChange {
+    let change = MountChange::set(MountAttrFlags::MOUNT_ATTR_RDONLY);
+    let is_program = mode & 0o111 != 0;
+    if is_program { change.without(MountAttrFlags::MOUNT_ATTR_NOEXEC) } else { change }
 }
 
 /// The room for the image's files in a new volume. `in_memory`: whether the task's own directories are in memory,

@@ -173,7 +173,7 @@ fn begin(
     descriptors::keep_stdio_and(line, stdin, stdout, stderr).map_err(at(Step::Fork))?;
     let Found { account, identity } = whom(inside)?;
     let (arguments, mut env) =
-        container::with_variables(&inside.spec.mounts, &launch.arguments, &launch.env);
+        container::with_variables(&inside.spec.mounts, &launch.arguments, &launch.env)?;
     if !env.iter().any(|(name, _)| name == "HOME") {
         let home = identity.variables().find(|(name, _)| *name == "HOME");
         env.extend(home.map(|(name, value)| (name.to_owned(), value)));

@@ -99,6 +99,25 @@ async fn a_running_container_gets_new_files_and_then_a_signal() {
 }
 
 #[tokio::test]
+async fn an_executable_config_stays_executable_when_it_is_replaced() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    let launch = image.shell("trap /tool HUP; /tool; while :; do sleep 0.01; done");
+    let with_tool = |version: u32| {
+        let content = format!("#!/bin/sh\necho {version}\n").into();
+        let configs = vec![ConfigFile { content, mode: 0o555, ..file("tool", version) }];
+        Launch { configs, files_version: version.to_string(), ..launch.clone() }
+    };
+    begin(&*bench.runtime, with_tool(1)).await;
+    says(&bench, launch.task, &["1"]).await;
+    within(bench.runtime.renew(Arc::new(with_tool(2)), Signal::HUP)).await.unwrap();
+    says(&bench, launch.task, &["1", "2"]).await;
+    super::probes::ends(&bench, launch.task).await;
+}
+
+#[tokio::test]
 async fn hooks_and_sidecars_with_an_image_of_their_own_have_the_same_files() {
     if !can_run() {
         return;
