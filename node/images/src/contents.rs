@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::config::ConfigFile;
 use crate::manifest::{Descriptor, Document, Index, Manifest};
-use crate::{Digest, Error, Images, Platform};
+use crate::{Digest, Error, ImageConfig, Images, Platform};
 
 /// Maximum number of layers for overlayfs: the kernel refuses 501.
 const LAYERS_MAX: usize = 500;
@@ -76,6 +76,11 @@ impl Images {
     /// The platform in a configuration that is not stored.
     pub(crate) fn platform_of(digest: Digest, config: &[u8]) -> Result<Platform, Error> {
         read_config(digest, config).map(|config| config.platform)
+    }
+
+    /// The defaults for containers in a configuration that is not stored.
+    pub(crate) fn defaults_of(digest: Digest, config: &[u8]) -> Result<ImageConfig, Error> {
+        read_config(digest, config).map(|config| config.config)
     }
 
     /// The configuration of an image that can run on this node.

@@ -1,8 +1,7 @@
 //! Image names in requests, and the answers to image errors. `image_pins` replaces names by digests.
 
 use swarm_images::{Error, Images, Reference};
-use swarm_model::service::ServiceSpec;
-use swarm_runtime::work::Work;
+use swarm_runtime::blocking::Blocking;
 
 use super::errors::ApiError;
 use super::state::Api;
@@ -10,24 +9,6 @@ use crate::images::NodeImages;
 
 /// Maximum number of ids in an error.
 const CANDIDATES_MAX: usize = 8;
-
-/// A warning if volumes of the image are deleted with each task. Needs the image on this node.
-pub(super) async fn short_lived(api: &Api, spec: &ServiceSpec) -> Option<String> {
-    let container = spec.task_template.runtime.container()?;
-    let name: Reference = container.image.parse().ok()?;
-    let image = with_images(api, move |images| images.inspect(&name).map_err(failed)).await.ok()?;
-    let plain = |path: &str| path.trim_end_matches('/').to_owned();
-    let mounts = &container.program.mounts;
-    let is_free = |path: &&String| mounts.iter().all(|it| plain(&it.target) != plain(path));
-    let paths: Vec<&str> =
-        image.config.volumes.iter().filter(is_free).map(String::as_str).collect();
-    let first = paths.first()?;
-    let (all, name) = (paths.join(", "), &spec.name);
-    Some(format!(
-        "files in {all} are lost when a task is replaced: keep them with \
-         --mount type=volume,source={name},target={first}"
-    ))
-}
 
 /// The images of the node that answers.
 ///
@@ -48,7 +29,7 @@ pub(super) async fn with_images<T: Send + 'static>(
     work: impl FnOnce(&Images) -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let images = images(api)?.here().clone();
-    Work::Threads.run(move || work(&images)).await
+    Blocking::Threads.run(move || work(&images)).await
 }
 
 /// The image that `text` refers to. `text` is a name, an id, or the first digits of an id. An id

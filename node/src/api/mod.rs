@@ -31,6 +31,7 @@ mod image_builds;
 mod image_names;
 mod image_pins;
 mod image_transfers;
+mod image_volumes;
 mod images;
 mod info;
 pub mod json;

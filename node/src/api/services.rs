@@ -8,6 +8,7 @@ use http::StatusCode;
 
 use swarm_control::Counts;
 use swarm_control::schedule::next_run;
+use swarm_model::actor::Actor;
 use swarm_model::command::Op;
 use swarm_model::container::Network;
 use swarm_model::declared::check_hostname;
@@ -28,8 +29,8 @@ use super::consistency::Read;
 use super::errors::ApiError;
 use super::filters::Filters;
 use super::guards::{IfRevision, IfVersion};
-use super::image_names;
 use super::image_pins;
+use super::image_volumes;
 use super::node_ids;
 use super::objects::ask_for_newest;
 use super::published;
@@ -180,7 +181,7 @@ pub(super) async fn create(
     let spec = ask_for_newest(&api.backend.view(), None, spec);
     let id = ServiceId::from_raw(api.backend.draw_id());
     let applied = api.propose(&write, Op::CreateService { id, spec: Box::new(spec) }).await?;
-    let answer = with_warnings(&api, written::of(&applied, id)).await;
+    let answer = with_warnings(&api, &write.caller, written::of(&applied, id)).await;
     Ok(answer::json(StatusCode::CREATED, &answer))
 }
 
@@ -198,22 +199,23 @@ pub(super) async fn update(
     Json(spec): Json<ServiceSpec>,
 ) -> Result<Response, ApiError> {
     let version = params.allow(&["version", GUARD])?.version()?;
-    let spec = image_pins::pin(&api, &change.write().caller, declared(spec)?).await?;
+    let caller = change.write().caller.clone();
+    let spec = image_pins::pin(&api, &caller, declared(spec)?).await?;
     let spec = node_ids::complete(&api, spec, Some(change.reference())).await?;
     let spec = ask_for_newest(&api.backend.view(), Some(change.reference()), spec);
     let op = |id| Op::UpdateService { id, version, spec: Box::new(spec), steered: true };
-    let answer = with_warnings(&api, change.service(op).await?).await;
+    let answer = with_warnings(&api, &caller, change.service(op).await?).await;
     Ok(answer::json(StatusCode::OK, &answer))
 }
 
 /// Adds warnings about known problems.
-async fn with_warnings(api: &Api, mut answer: Written) -> Written {
+async fn with_warnings(api: &Api, caller: &Actor, mut answer: Written) -> Written {
     let view = api.view_at(Revision(answer.version.0)).await;
     let service = answer.id.parse().ok().and_then(|id: ServiceId| view.services.get(&id));
     if let Some(service) = service {
         answer.warnings.extend(warnings(&view, service));
         answer.warnings.extend(published::warnings(api, &service.spec).await);
-        answer.warnings.extend(image_names::short_lived(api, &service.spec).await);
+        answer.warnings.extend(image_volumes::warning(api, caller, &service.spec).await);
     }
     answer
 }

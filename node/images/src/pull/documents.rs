@@ -5,7 +5,7 @@ use tokio::time::timeout;
 
 use super::{Job, Source, blocking};
 use crate::manifest::{DOCUMENT_MAX, Document, Manifest};
-use crate::{Digest, Error, Images, Platform};
+use crate::{Digest, Error, ImageConfig, Images, Platform};
 
 /// A document of an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,6 +107,23 @@ impl Job<'_> {
                 Ok(vec![Images::platform_of(digest, &config)?])
             }
         }
+    }
+
+    /// The defaults for containers of the image or index `digest`.
+    pub(super) async fn defaults(&self, digest: Digest) -> Result<ImageConfig, Error> {
+        let mut document = super::read(digest, &self.read_document(Kind::Manifest, digest).await?)?;
+        if let Document::Index(index) = &document {
+            let own = index.suiting(&self.images.settings().platform).into_iter().next();
+            if let Some(entry) = own.or(index.manifests.first()).map(|entry| entry.digest) {
+                document = super::read(entry, &self.read_document(Kind::Manifest, entry).await?)?;
+            }
+        }
+        let Document::Manifest(manifest) = document else {
+            let why = "it lists no image".to_owned();
+            return Err(Error::BadDocument { what: "manifest", digest, why });
+        };
+        let config = manifest.config.digest;
+        Images::defaults_of(config, &self.read_document(Kind::Configuration, config).await?)
     }
 
     /// Reads a document that is stored here. Otherwise gets it from elsewhere, without storing it.

@@ -29,7 +29,7 @@ pub use source::{Chunks, Held, Source};
 use crate::manifest::{Descriptor, Document};
 use crate::registry::{Login, Session};
 use crate::store::{Lease, Way};
-use crate::{Digest, Error, Images, Platform, Reference};
+use crate::{Digest, Error, ImageConfig, Images, Platform, Reference};
 
 /// Maximum number of concurrent downloads per pull.
 const AT_ONCE: usize = 3;
@@ -115,6 +115,16 @@ impl Images {
         let digest = name.digest().ok_or_else(unnamed)?;
         let bytes = job.read_document(Kind::Manifest, digest).await?;
         job.platforms(digest, &bytes).await
+    }
+
+    /// The defaults for containers of the image `name`, which must have a digest. They are those for this node's
+    /// platform, or else for the image's first one. Asks the same sources as [`Self::platforms`]. Stores nothing.
+    ///
+    /// # Errors
+    /// Why there was no answer.
+    pub async fn defaults(&self, name: &Reference, how: &Pull) -> Result<ImageConfig, Error> {
+        let job = self.job(name, how).await?;
+        job.defaults(name.digest().ok_or_else(|| Error::Unknown { image: name.familiar() })?).await
     }
 
     /// Pulls the image `name` for this node's platform and unpacks it. A name without a digest becomes a tag. May

@@ -1,0 +1,42 @@
+//! Warns about the volumes of an image (`VOLUME`) that a service does not keep.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use swarm_images::Reference;
+use swarm_model::actor::Actor;
+use swarm_model::mount::Mount;
+use swarm_model::service::ServiceSpec;
+
+use super::image_names::images;
+use super::registry_access::Access;
+use super::state::Api;
+
+/// How long an answer waits for the configuration of an image that this node does not have.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// A warning if volumes of the image are deleted with each task. A registry is asked with the logins that `caller`
+/// may use.
+pub(super) async fn warning(api: &Api, caller: &Actor, spec: &ServiceSpec) -> Option<String> {
+    let container = spec.task_template.runtime.container()?;
+    let name: Reference = container.image.parse().ok()?;
+    let images = images(api).ok()?;
+    let how = Access::of(api, caller).pull(&images, &name).await;
+    let defaults = tokio::time::timeout(PATIENCE, images.here().defaults(&name, &how));
+    let volumes = defaults.await.ok()?.ok()?.volumes;
+    let paths = unmounted(&volumes, &container.program.mounts);
+    let first = paths.first()?;
+    let (all, name) = (paths.join(", "), &spec.name);
+    Some(format!(
+        "files in {all} are lost when a task is replaced: keep them with \
+         --mount type=volume,source={name},target={first}"
+    ))
+}
+
+fn unmounted<'a>(volumes: &'a BTreeSet<String>, mounts: &[Mount]) -> Vec<&'a str> {
+    let is_at = |mount: &Mount, path: &str| {
+        mount.target.trim_end_matches('/') == path.trim_end_matches('/')
+    };
+    let paths = volumes.iter().map(String::as_str);
+    paths.filter(|path| !mounts.iter().any(|mount| is_at(mount, path))).collect()
+}
