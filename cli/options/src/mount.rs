@@ -64,6 +64,12 @@ pub fn mount(text: &str) -> Result<Mount, String> {
         let key = key.trim().to_ascii_lowercase();
         match key.as_str() {
             "type" => parts.kind = Some(value.to_ascii_lowercase()),
+            "source" | "src" if value.contains("{{") && !value.starts_with('/') => {
+                return Err(format!(
+                    "{key}={value}: the name of a volume cannot be a template; for a directory for \
+                     each task, add volume-subpath={{{{.Task.Slot}}}}"
+                ));
+            }
             "source" | "src" => parts.source = Some(value.to_owned()),
             "target" | "dst" | "destination" => parts.target = Some(value.to_owned()),
             "readonly" | "ro" => parts.read_only = flag(&key, value)?,

@@ -33,6 +33,10 @@ impl Endpoint {
     pub(crate) fn parse(host: &str) -> Result<Self, Failure> {
         match host.strip_prefix("unix://") {
             Some(path) if path.starts_with('/') => Ok(Self { socket: path.into(), spare: None }),
+            None if host.contains(':') && !host.contains('/') => Err(Failure::usage(format!(
+                "host \"{host}\" is not understood: write unix:///PATH/swarm.sock, or use --add-host \
+                 for a line in a container's /etc/hosts"
+            ))),
             _ => Err(Failure::usage(format!(
                 "host \"{host}\" is not understood: write unix:///PATH/swarm.sock"
             ))),

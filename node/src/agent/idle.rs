@@ -1,9 +1,8 @@
-//! The launch of a task that only provides the files of a standalone container which does not run.
+//! The launch of an idle task, which gives access to the files of a stopped standalone container.
 
 use std::any::Any;
 use std::sync::Arc;
 
-use swarm_model::container::ContainerSpec;
 use swarm_model::id::TaskId;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
@@ -11,11 +10,11 @@ use swarm_model::template::Context;
 use swarm_runtime::{Container, Kept, Launch, Network};
 
 use super::container::{ImageSupply, Order, VolumeDisk};
-use super::launch::expanded;
+use super::launch::{expanded, expanded_spec};
 use super::probe::Probes;
 
 /// A launch with the image, the writable layer and the volumes of `service`. It has the default isolation and no
-/// network, and executes nothing. The second value keeps the image on this node.
+/// network, and executes nothing. Also returns the lease that keeps the image on this node.
 ///
 /// # Errors
 /// The reason why the image or a volume is not available, for users.
@@ -25,7 +24,7 @@ pub(crate) async fn launch(
     supply: Arc<dyn ImageSupply>,
     volumes: VolumeDisk,
 ) -> Result<(Launch, Box<dyn Any + Send + Sync>), String> {
-    let spec = service.template.runtime.container().ok_or("it is no container")?;
+    let spec = service.template.runtime.container().ok_or("it is not a container")?;
     let context = Context::of(service.id, service.spec.name.as_str(), task, Slot::Replica(1));
     let Container { mounts, read_only, kept, .. } =
         expanded(spec, service.id, &context).map_err(|error| error.to_string())?;
@@ -38,7 +37,8 @@ pub(crate) async fn launch(
         container: Some(container),
         ..Launch::new(task, ["idle"])
     };
-    let order = Order { spec: ContainerSpec::clone(spec), supply, volumes };
+    let spec = expanded_spec(spec, &context).map_err(|error| error.to_string())?;
+    let order = Order { spec, supply, volumes };
     let ready = order.fill(&launch, &Probes::default(), Arc::new(|_text| {})).await?;
     Ok((ready.launch, ready.lease))
 }

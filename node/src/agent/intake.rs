@@ -139,8 +139,13 @@ impl Agent {
             if let Some(entry) = self.entries.get_mut(&task) {
                 entry.forgotten = false;
                 self.late.remove(&task);
-                if let Some(late) = entry.record.take(assignment, configs) {
-                    self.late.insert(task, late);
+                let late = entry.record.take(assignment, configs.clone().ok().flatten());
+                match (late, configs) {
+                    (None, _) => {}
+                    (Some(late), Ok(_)) => drop(self.late.insert(task, late)),
+                    (Some(_), Err(error)) => {
+                        tracing::warn!(task_id = %task, error, "a task keeps its old configs");
+                    }
                 }
                 if let Life::Live(desired, record) = &entry.life {
                     desired.send_replace(entry.record.assignment.desired);
@@ -152,7 +157,8 @@ impl Agent {
             }
             let state = self.unclaimed.remove(&task).map(|(_, state)| state);
             let now = self.options.clock.now();
-            let given = self.hand_out(&assignment, &there).and_then(|devices| {
+            let given = configs.as_ref().map_err(String::clone).and_then(|_valid| {
+                let devices = self.hand_out(&assignment, &there)?;
                 Ok((devices, self.choose_ports(&assignment, state.is_some())?))
             });
             let ((devices, ports), ended) = match given {
@@ -171,7 +177,7 @@ impl Agent {
                     Life::Ended
                 }
             };
-            let configs = configs.unwrap_or_default();
+            let configs = configs.ok().flatten().unwrap_or_default();
             let record = Record { assignment, configs, ended, devices, ports };
             writes.push(AgentWrite::Put(task, record.encode()));
             self.entries.insert(task, Entry { record, life, forgotten: false });
@@ -305,14 +311,24 @@ impl Agent {
     }
 
     /// The contents of the configs in `assignment`, if this node's replica has all of them.
-    fn configs(&self, assignment: &Assignment) -> Option<Configs> {
+    ///
+    /// # Errors
+    /// When one of them is an invalid template.
+    fn configs(&self, assignment: &Assignment) -> Result<Option<Configs>, String> {
         let view = self.options.views.borrow();
         if !has_configs(&view, assignment) {
-            return None;
+            return Ok(None);
         }
+        // A task without its runtime is rejected later.
+        let Some(runtime) = self.runtimes.find(assignment.template.runtime.runtime()) else {
+            return Ok(Some(Configs::new()));
+        };
+        let here = launch::Here::new(self.node, &self.hostname, assignment, &*runtime);
+        let context = launch::context(assignment, &here);
         let uses = assignment.template.runtime.program().uses();
         let contents = uses.filter_map(|it| Some((it.id, ConfigSpec::of(view.used(&it)?.1)?)));
-        Some(contents.map(|(id, config)| (id, config.data.clone())).collect())
+        let contents = contents.map(|(id, config)| Ok((id, config.content(&context)?)));
+        contents.collect::<Result<_, _>>().map(Some)
     }
 
     /// Stops and removes tasks that are no longer assigned.

@@ -50,7 +50,10 @@ impl<'a> Here<'a> {
 }
 
 /// The values for templates on this node.
-fn context(assignment: &Assignment, Here { node, hostname, dirs }: &Here<'_>) -> Context {
+pub(super) fn context(
+    assignment: &Assignment,
+    Here { node, hostname, dirs }: &Here<'_>,
+) -> Context {
     let Assignment { service, service_name, task, slot, .. } = assignment;
     let first = assignment.template.runtime.program().networks.first();
     let address = first.and_then(|it| assignment.addresses.get(&it.network));
@@ -112,7 +115,7 @@ fn environment(
     for port in ports.iter().rev() {
         env.insert(format!("SWARM_PORT_{}", port.target), port.published.to_string());
     }
-    // Docker does not set it, and images for Docker may give it another meaning.
+    // Standalone containers get no `PORT`: Docker does not set it, and images may give it another meaning.
     if let Some(first) = ports.first().filter(|_first| assignment.template.standalone().is_none()) {
         env.entry("PORT".to_owned()).or_insert_with(|| first.published.to_string());
     }
@@ -191,7 +194,7 @@ pub(super) fn expanded(
     service: swarm_model::id::ServiceId,
     context: &Context,
 ) -> Result<swarm_runtime::Container, template::Error> {
-    let mut container = isolation(spec);
+    let mut container = isolation(&expanded_spec(spec, context)?);
     for mount in &mut container.mounts {
         if let Source::Bind { path, .. } = &mut mount.source {
             *path = template::expand(&path.to_string_lossy(), context)?.into();
@@ -220,17 +223,31 @@ pub(super) fn container(
     assignment: &Assignment,
     here: &Here<'_>,
 ) -> Result<Option<ContainerSpec>, template::Error> {
-    let Some(mut spec) = assignment.template.runtime.container().cloned() else { return Ok(None) };
-    let context = context(assignment, here);
+    let spec = assignment.template.runtime.container();
+    spec.map(|spec| expanded_spec(spec, &context(assignment, here))).transpose()
+}
+
+/// `spec` with expanded templates in its entrypoint, its companions, and the targets and subpaths of its mounts.
+///
+/// # Errors
+/// When a template cannot be expanded.
+pub(super) fn expanded_spec(
+    spec: &ContainerSpec,
+    context: &Context,
+) -> Result<ContainerSpec, template::Error> {
+    let mut spec = spec.clone();
     let companions = spec.companions.iter_mut().flat_map(CompanionSpec::texts_mut);
-    let subpaths = spec.program.mounts.iter_mut().filter_map(|mount| match &mut mount.source {
-        MountSource::Volume(volume) => volume.subpath.as_mut(),
-        MountSource::Bind(_) | MountSource::Tmpfs(_) => None,
+    let paths = spec.program.mounts.iter_mut().flat_map(|mount| {
+        let subpath = match &mut mount.source {
+            MountSource::Volume(volume) => volume.subpath.as_mut(),
+            MountSource::Bind(_) | MountSource::Tmpfs(_) => None,
+        };
+        subpath.into_iter().chain([&mut mount.target])
     });
-    for word in spec.entrypoint.iter_mut().flatten().chain(companions).chain(subpaths) {
-        *word = template::expand(word, &context)?;
+    for word in spec.entrypoint.iter_mut().flatten().chain(companions).chain(paths) {
+        *word = template::expand(word, context)?;
     }
-    Ok(Some(spec))
+    Ok(spec)
 }
 
 /// A secret that a task gets as a file.
@@ -291,6 +308,7 @@ mod tests {
     use swarm_model::runtime::RuntimeSpec;
 
     use swarm_model::id::{ServiceId, TaskId};
+    use swarm_model::mount::{Mount, VolumeSource};
     use swarm_model::port::{ANY, Port, Protocol, PublishMode};
     use swarm_model::runtime::{ConfigReference, NetworkReference, Program};
     use swarm_model::slot::Slot;
@@ -367,6 +385,23 @@ mod tests {
         assert_eq!(name(joined.clone()).as_deref(), Some("web-3"));
         let hostname = Some("{{.Task.Slot}}.web".to_owned());
         assert_eq!(name(Program { hostname, ..joined }).as_deref(), Some("3.web"));
+    }
+
+    #[test]
+    fn target_and_subpath_of_a_mount_are_templates() {
+        let volume = VolumeSource {
+            key: Some("cache".parse().expect("a name")),
+            subpath: Some("{{.Task.Slot}}".to_owned()),
+            ..VolumeSource::default()
+        };
+        let mut spec = ContainerSpec::default();
+        let source = MountSource::Volume(volume);
+        spec.program.mounts = vec![Mount { target: "/{{.Service.Name}}".to_owned(), source }];
+        let assignment = assignment(Program::default());
+        let made = expanded(&spec, assignment.service, &context(&assignment, &here()));
+        let mount = &made.expect("valid").mounts[0];
+        let Source::Bind { subpath, .. } = &mount.source else { panic!("{mount:?}") };
+        assert_eq!((mount.target.as_str(), subpath.as_deref()), ("/web", Some("3".as_ref())));
     }
 
     #[test]

@@ -341,7 +341,7 @@ pub(super) const OBJECT: &[Key] = &[
     ("file", Same),
     ("labels", Same),
     ("name", Same),
-    ("template_driver", Refused("the content is stored as it is")),
+    ("template_driver", Same),
 ];
 
 #[cfg(test)]

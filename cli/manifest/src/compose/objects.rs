@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use swarm_model::config::{ConfigSpec, Data};
+use swarm_model::config::{ConfigSpec, Data, TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use swarm_model::container;
 use swarm_model::kind::Named;
 use swarm_model::labels::STACK_LABEL;
@@ -252,7 +252,14 @@ impl Scope<'_> {
             let reason = format!("it has {length} bytes: from {least} to {most} are allowed");
             notes.refuse(section.fault(section.place(), &reason));
         }
-        let spec = spec(name.clone(), self.labels(section.labels("labels", notes)), data.into());
+        let mut labels = self.labels(section.labels("labels", notes));
+        let driver = section.parsed("template_driver", notes, |driver| match (kind, driver) {
+            ("config", TEMPLATE_DRIVER) => Ok(driver.to_owned()),
+            ("config", _) => Err(format!("the only driver is {TEMPLATE_DRIVER}")),
+            _ => Err("only configs can be templates".to_owned()),
+        });
+        labels.extend(driver.map(|driver| (TEMPLATE_LABEL.to_owned(), driver)));
+        let spec = spec(name.clone(), labels, data.into());
         check(&section, &spec, notes);
         Some(Declared { name, spec: Some(spec) })
     }

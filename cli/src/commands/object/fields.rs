@@ -7,8 +7,9 @@ use std::io::Read as _;
 use clap::builder::{BoolValueParser, StringValueParser, TypedValueParser as _};
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
 use serde_json::{Value, json};
-use swarm_model::config::Data;
+use swarm_model::config::{Data, TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use swarm_model::kind::Declaration;
+use swarm_model::outcome::Kind;
 use swarm_node::api::json;
 use swarm_node::api::types::{Field, Form};
 
@@ -16,6 +17,8 @@ use crate::exit::Failure;
 
 /// Id of the argument for the content.
 const CONTENT: &str = "content";
+/// Id and name of the option that makes a config a template.
+const TEMPLATE: &str = "template-driver";
 /// Start of the ids of the other options, before the name of the field.
 const PREFIX: &str = "spec.";
 
@@ -23,6 +26,7 @@ const PREFIX: &str = "spec.";
 #[derive(Debug, Default)]
 pub(super) struct Fields {
     file: Option<String>,
+    template_driver: Option<String>,
     values: Vec<(String, Value)>,
 }
 
@@ -41,6 +45,12 @@ impl Fields {
             "File with the new content; - is stdin [default: the content stays]".to_owned()
         });
         let command = command.args(has_content::<S>().then_some(file));
+        let template = Arg::new(TEMPLATE)
+            .long(TEMPLATE)
+            .value_name("DRIVER")
+            .value_parser([TEMPLATE_DRIVER])
+            .help("Replace fields like {{.Task.Slot}} in the content, for each task");
+        let command = command.args((S::KIND == Kind::Config).then_some(template));
         command.args(Field::all(S::KIND).into_iter().map(|field| {
             let text = StringValueParser::new();
             let option = Arg::new(format!("{PREFIX}{}", field.name))
@@ -62,7 +72,7 @@ impl Fields {
 
     /// Whether nothing was given.
     pub(super) fn is_empty(&self) -> bool {
-        self.file.is_none() && self.values.is_empty()
+        self.file.is_none() && self.template_driver.is_none() && self.values.is_empty()
     }
 
     /// Changes a spec in the JSON of the API.
@@ -72,6 +82,9 @@ impl Fields {
     pub(super) fn apply<S: Declaration>(self, mut spec: Value) -> Result<S, Failure> {
         if let Some(file) = &self.file {
             spec["Data"] = json!(Data::from(read::<S>(file)?));
+        }
+        if let Some(driver) = self.template_driver {
+            spec["Labels"][TEMPLATE_LABEL] = driver.into();
         }
         for (field, value) in self.values {
             spec[field] = value;
@@ -132,8 +145,8 @@ impl FromArgMatches for Fields {
             let field = id.as_str().strip_prefix(PREFIX)?;
             Some((field.to_owned(), matches.get_one::<Value>(id.as_str())?.clone()))
         });
-        let file = matches.try_get_one::<String>(CONTENT).ok().flatten().cloned();
-        Ok(Self { file, values: given.collect() })
+        let text = |id| matches.try_get_one::<String>(id).ok().flatten().cloned();
+        Ok(Self { file: text(CONTENT), template_driver: text(TEMPLATE), values: given.collect() })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {

@@ -86,6 +86,7 @@ struct Start {
 /// Starts an exec instance, and attaches the client to it.
 pub(crate) async fn start(call: &mut Call, id: &str) -> Result<Reply, Error> {
     let Start { detach, tty } = call.body().await?.value;
+    let keys = DetachKeys::parse(&call.execs.with(id, |exec| exec.config.detach_keys.clone())?)?;
     let (was_started, task, config, sizes) = call.execs.with(id, |exec| {
         let was_started = std::mem::replace(&mut exec.is_started, true);
         (was_started, exec.task, exec.config.clone(), exec.size.subscribe())
@@ -93,7 +94,6 @@ pub(crate) async fn start(call: &mut Call, id: &str) -> Result<Reply, Error> {
     if was_started {
         return Err(Error::conflict(format!("exec {id} has already run")));
     }
-    let keys = DetachKeys::parse(&config.detach_keys)?;
     let streams = Streams {
         stdin: config.attach_stdin && !detach,
         stdout: config.attach_stdout,

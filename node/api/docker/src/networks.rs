@@ -99,8 +99,12 @@ fn to_docker(object: &Object) -> Value {
 /// Lists networks.
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
-    let [drivers, scopes, types, _dangling] =
+    let [drivers, scopes, types, dangling] =
         ["driver", "scope", "type", "dangling"].map(|key| filters.take(key));
+    if !dangling.is_empty() {
+        let hint = ": `docker network prune` removes the networks that are not in use";
+        return Err(Error::unsupported("the filter dangling", hint));
+    }
     let is_filtered = filters != Filters::default();
     let text = filters.to_text();
     let own: Vec<Object> = call.node.get("/v1/networks", &[("filters", &text)]).await?;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use swarm_model::config::{TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use swarm_model::meta::Meta;
 use swarm_node::api::types::Written;
 
@@ -36,23 +37,31 @@ struct Spec {
     /// Base64.
     data: Option<String>,
     driver: Value,
-    templating: Value,
+    templating: Option<Templating>,
+}
+
+/// The template driver of a config.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Templating {
+    name: String,
 }
 
 impl Spec {
     /// The body for the native API.
-    fn into_native(self) -> Result<Value, Error> {
+    fn into_native(mut self, kind: &str) -> Result<Value, Error> {
         if !self.driver.is_null() {
             return Err(Error::unsupported(
                 "a driver for secrets",
                 ": the cluster stores them itself",
             ));
         }
-        if !self.templating.is_null() {
-            return Err(Error::unsupported(
-                "a template driver",
-                ": the content is stored as it is",
-            ));
+        if let Some(Templating { name }) = self.templating {
+            if kind != "configs" || name != TEMPLATE_DRIVER {
+                let hint = ": only configs can be templates, with the driver golang";
+                return Err(Error::unsupported("this template driver", hint));
+            }
+            self.labels.insert(TEMPLATE_LABEL.to_owned(), name);
         }
         let mut native = json!({ "Name": self.name, "Labels": self.labels });
         if let Some(data) = self.data {
@@ -88,7 +97,7 @@ pub(crate) async fn inspect(call: &Call, kind: &str, name: &str) -> Result<Reply
 
 /// Creates a secret or config.
 pub(crate) async fn create(call: &mut Call, kind: &str) -> Result<Reply, Error> {
-    let spec = call.body::<Spec>().await?.value.into_native()?;
+    let spec = call.body::<Spec>().await?.value.into_native(kind)?;
     let done: Written = call.node.post(&format!("/v1/{kind}/create"), &[], &spec).await?;
     reply::json(StatusCode::CREATED, &json!({ "ID": done.id }))
 }
@@ -96,7 +105,7 @@ pub(crate) async fn create(call: &mut Call, kind: &str) -> Result<Reply, Error> 
 /// Stores a new version. Without `Data`, the content stays the same.
 pub(crate) async fn update(call: &mut Call, kind: &str, name: &str) -> Result<Reply, Error> {
     let version = call.query.version()?.to_owned();
-    let mut spec = call.body::<Spec>().await?.value.into_native()?;
+    let mut spec = call.body::<Spec>().await?.value.into_native(kind)?;
     let target = path(kind, name);
     if spec["Data"].is_null() {
         let before: Object = call.node.get(&target, &[]).await?;

@@ -16,11 +16,12 @@ use super::reply::{self, Reply};
 
 /// Pulls an image, or imports one from the body.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
-    if call
-        .query
-        .text("platform")
-        .is_some_and(|it| !format!("linux/{}", super::system::architecture()).starts_with(it))
-    {
+    // The variant, as in `linux/arm64/v8`, is not compared.
+    let is_own = |platform: &str| {
+        let own = ["linux", super::system::architecture()];
+        platform.split('/').zip(own).all(|(asked, own)| asked == own)
+    };
+    if !call.query.text("platform").is_none_or(is_own) {
         return Err(Error::unsupported(
             "another platform",
             ": a node has the images for its own processor",

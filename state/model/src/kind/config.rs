@@ -15,9 +15,16 @@ use crate::labels::validate_labels;
 use crate::meta::Meta;
 use crate::name::Name;
 use crate::spec_error::SpecError;
+use crate::template::{self, Context};
 
 /// The most bytes of one config.
 pub const CONFIG_BYTES_MAX: usize = 1000 * 1024;
+
+/// The label that makes the content of a config a template. It is a label and not a field, so that members of
+/// version 0.5.0 can store such a config.
+pub const TEMPLATE_LABEL: &str = "swarm.template-driver";
+/// The only value of [`TEMPLATE_LABEL`], as in Docker.
+pub const TEMPLATE_DRIVER: &str = "golang";
 
 /// Bytes that are base64 in JSON. Cheap to clone; the debug form does not show them.
 #[derive(Clone, PartialEq, Eq, Default)]
@@ -104,6 +111,30 @@ pub struct ConfigSpec {
     pub data: Data,
 }
 
+impl ConfigSpec {
+    /// The content for a task: if the config is a template, its fields have the values of `context`.
+    ///
+    /// # Errors
+    /// Why the template is invalid, for users.
+    pub fn content(&self, context: &Context) -> Result<Data, String> {
+        let invalid = |why: &str| format!("config {} is not a valid template: {why}", self.name);
+        match self.labels.get(TEMPLATE_LABEL).map(String::as_str) {
+            None => return Ok(self.data.clone()),
+            Some(TEMPLATE_DRIVER) => {}
+            Some(_) => return Err(invalid(&format!("the only driver is {TEMPLATE_DRIVER}"))),
+        }
+        let text =
+            str::from_utf8(self.data.as_slice()).map_err(|_at| invalid("it is not UTF-8"))?;
+        match template::expand(&template::stored(text), context) {
+            Ok(text) if text.len() <= CONFIG_BYTES_MAX => Ok(text.into_bytes().into()),
+            Ok(_) => Err(invalid(&format!("the result exceeds {CONFIG_BYTES_MAX} bytes"))),
+            // This error would quote the whole content.
+            Err(template::Error::Unclosed(_)) => Err(invalid("it has \"{{\" without \"}}\"")),
+            Err(error @ template::Error::UnknownField(_)) => Err(invalid(&error.to_string())),
+        }
+    }
+}
+
 impl Named for ConfigSpec {
     const ABOUT: &'static str = "small files for services\n\n\
         `swarm service create --config NAME` gives them to tasks.";
@@ -141,4 +172,41 @@ pub struct Config {
     pub meta: Meta,
     /// Its current spec.
     pub spec: ConfigSpec,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn content(driver: Option<&str>, bytes: &[u8]) -> Result<Vec<u8>, String> {
+        let label = driver.map(|driver| (TEMPLATE_LABEL.to_owned(), driver.to_owned()));
+        let name = "app".parse().expect("a name");
+        let spec =
+            ConfigSpec { name, labels: label.into_iter().collect(), data: bytes.to_vec().into() };
+        let context = Context { task_slot: "3".to_owned(), ..Context::default() };
+        spec.content(&context).map(|data| data.as_slice().to_vec())
+    }
+
+    #[test]
+    fn only_a_config_with_a_driver_is_a_template() {
+        let text = br#"{{ .Task.Slot }} {{.Task.Index}} {{"{{"}}"#;
+        assert_eq!(content(Some("golang"), text), Ok(b"3 2 {{".to_vec()));
+        assert_eq!(content(None, text), Ok(text.to_vec()));
+    }
+
+    #[test]
+    fn an_invalid_template_is_named_with_the_cause() {
+        for (driver, bytes, cause) in [
+            ("jinja", &b"a"[..], "the only driver is golang"),
+            ("golang", b"\xff", "it is not UTF-8"),
+            ("golang", b"a {{", "it has \"{{\" without"),
+            ("golang", b"{{.Nope}}", "template field \".Nope\" is unknown"),
+        ] {
+            let error = content(Some(driver), bytes).expect_err("it is invalid");
+            assert!(
+                error.starts_with(&format!("config app is not a valid template: {cause}")),
+                "{error}"
+            );
+        }
+    }
 }

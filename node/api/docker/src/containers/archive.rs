@@ -138,15 +138,18 @@ pub(crate) async fn put(call: &mut Call, container: &str) -> Result<Reply, Error
     let (mut input, mut output) = open(&call.node, container, unpack).await?;
     let mut archive = call.take_body().into_data_stream();
     let feed = async {
-        // Errors are ignored here: the output of the session reports them.
-        while let Some(Ok(mut data)) = archive.next().await {
+        // Errors of `send` are ignored here: the output of the session reports them.
+        while let Some(data) = archive.next().await {
+            let cut = |error| Error::invalid(format!("the archive is incomplete: {error}"));
+            let mut data = data.map_err(cut)?;
             while !data.is_empty() {
                 let part = data.split_to(data.len().min(DATA_MAX));
                 let _unread = input.send(&Chunk::Input(part)).await;
             }
         }
         let _unread = input.send(&Chunk::InputEnd).await;
+        Ok(())
     };
-    let ((), ended) = futures::future::join(feed, next_output(&mut output)).await;
-    ended.map(|_end| reply::empty(StatusCode::OK))
+    let ((), _end) = futures::future::try_join(feed, next_output(&mut output)).await?;
+    Ok(reply::empty(StatusCode::OK))
 }

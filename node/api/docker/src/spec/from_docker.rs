@@ -155,7 +155,7 @@ fn update(
         let ratio = (wanted.max_failure_ratio * 1000.0).round();
         let permille = (0..=1000_u16).find(|permille| f64::from(*permille) >= ratio);
         let refused = || Error::invalid("MaxFailureRatio must be from 0 to 1");
-        policy.max_failure_permille = permille.ok_or_else(refused)?;
+        policy.max_failure_permille = permille.filter(|_| ratio >= 0.0).ok_or_else(refused)?;
     }
     Ok(policy)
 }
