@@ -1,7 +1,8 @@
-//! Runs every scenario of the simulation twice, with the same result in two environments. `SWARM_SIM_SEEDS=N`
-//! runs N seeds of each instead of one.
+//! Runs every scenario of the simulation, as many at a time as there are CPUs. `SWARM_SIM_SEEDS=N` runs N seeds of
+//! each instead of one. `.ci/run sim` runs more seeds, and each of them twice.
 
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use swarm_chaos::sim::scenarios;
 
@@ -25,8 +26,15 @@ fn every_scripted_scenario_holds() {
     let all: Vec<_> = scenarios::ALL.iter().map(|it| it.name).collect();
     assert_eq!(list.lines().collect::<Vec<_>>(), all, "scenarios are missing");
     let seeds = seeds(1).to_string();
-    for scenario in list.lines() {
-        println!("{scenario}");
-        fuzz(&["--scenario", scenario, "--seeds", &seeds, "--twice"]);
-    }
+    let next = AtomicUsize::new(0);
+    let work = || {
+        while let Some(scenario) = all.get(next.fetch_add(1, Ordering::Relaxed)) {
+            fuzz(&["--scenario", scenario, "--seeds", &seeds]);
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(work);
+        }
+    });
 }

@@ -316,10 +316,13 @@ pub(super) const ALL: [Scenario; 30] = [
         "removed-founder",
         "a removed manager is started with `init --force-new-cluster`; then a new manager joins",
         "the cluster continues with its services",
-        &[Place::Test(
-            "chaos-tests/tests/real/removed_managers.rs",
-            "removed_manager_does_not_take_over_managers_that_missed_its_removal",
-        )],
+        &[
+            Place::Test(
+                "chaos-tests/tests/real/removed_managers.rs",
+                "removed_manager_does_not_take_over_managers_that_missed_its_removal",
+            ),
+            Place::Simulated("removed-founder"),
+        ],
     ),
     tested(
         71,

@@ -40,8 +40,8 @@ use swarm_node::recovery::quarantine::{self, Home};
 use swarm_node::recovery::recover;
 use swarm_node::setup::{self, InitOptions};
 use swarm_raft::{Replica, Tables, Timing};
+use swarm_runtime::blocking::Blocking;
 use swarm_runtime::logs::LogStore;
-use swarm_runtime::work::Work;
 use swarm_runtime::{MockRuntime, Registry, TaskRuntime};
 use swarm_state::store::disk::{Disk, MemDisk};
 use swarm_state::store::{self, LogOptions, Store, Table};
@@ -305,6 +305,17 @@ impl Cluster {
         Ok(())
     }
 
+    /// Starts the daemon of a machine that belongs to another cluster now. It uses the same network, but the
+    /// invariants and the clients ignore it.
+    ///
+    /// # Errors
+    /// When the daemon does not start.
+    pub async fn boot_unobserved(&mut self, number: u32) -> anyhow::Result<()> {
+        self.boot(number).await?;
+        self.world.bury(number);
+        Ok(())
+    }
+
     fn parts(&self, number: u32, tasks: TaskGroup) -> anyhow::Result<Parts> {
         let machine = self.machine(number)?;
         let dir = &machine.dir;
@@ -353,7 +364,7 @@ impl Cluster {
             max_learners: self.max_learners,
             gossip: GossipConfig::default(),
             tasks,
-            work: Work::Inline,
+            work: Blocking::Inline,
             read_only: None,
         })
     }

@@ -15,6 +15,7 @@ pub(super) mod lost_replicas;
 mod members;
 mod reads;
 mod recovery;
+mod removed_founder;
 mod scaling;
 mod snapshots;
 mod standbys;
@@ -69,7 +70,7 @@ const COMPACTING_FIVE: Shape = shape(5, 0, 100);
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
-pub const ALL: [Scenario; 63] = [
+pub const ALL: [Scenario; 64] = [
     Scenario {
         name: "leader-killed-placing-200-tasks",
         shape: THREE_AND_TWO,
@@ -186,6 +187,7 @@ pub const ALL: [Scenario; 63] = [
         shape: THREE_AND_TWO,
         body: recovery::majority_lost,
     },
+    Scenario { name: "removed-founder", shape: FIVE, body: removed_founder::takes_over_nobody },
     Scenario { name: "more-nodes-than-places", shape: CROWDED, body: tailing::sources_die },
     Scenario { name: "places-change-hands", shape: CROWDED, body: tailing::places_change_hands },
     Scenario { name: "disk-of-a-clone", shape: THREE_AND_TWO, body: histories::disk_of_a_clone },

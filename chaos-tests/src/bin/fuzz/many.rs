@@ -28,10 +28,19 @@ pub(crate) struct Runs<'a> {
     pub(crate) twice: bool,
 }
 
+/// How often something happened.
+#[derive(Debug, Default)]
+struct Count {
+    /// In all runs together.
+    times: u64,
+    /// Number of runs in which it happened at least once.
+    seeds: u64,
+}
+
 /// The sum of the results.
 #[derive(Debug, Default)]
 struct Sum {
-    counts: BTreeMap<String, u64>,
+    counts: BTreeMap<String, Count>,
     failed: Vec<u64>,
     simulated_ms: u64,
 }
@@ -63,8 +72,8 @@ pub(crate) fn run(runs: &Runs<'_>) -> anyhow::Result<bool> {
     let mut sum = sum.into_inner().unwrap_or_else(PoisonError::into_inner);
     sum.failed.sort_unstable();
     let took = SystemClock.now().since(begun);
-    for (what, count) in &sum.counts {
-        println!("{count:>8} {what}");
+    for (what, Count { times, seeds }) in &sum.counts {
+        println!("{times:>9} in {seeds:>5} seeds: {what}");
     }
     let rate = f64::from(u32::try_from(runs.seeds).unwrap_or(u32::MAX)) / took.as_secs_f64();
     println!(
@@ -135,7 +144,9 @@ impl Sum {
                 && let Ok(count) = count.parse::<u64>()
                 && ["fault: ", "load: ", "check: "].iter().any(|kind| what.starts_with(kind))
             {
-                *self.counts.entry(what.to_owned()).or_default() += count;
+                let sum = self.counts.entry(what.to_owned()).or_default();
+                sum.times += count;
+                sum.seeds += u64::from(count > 0);
             }
         }
     }
