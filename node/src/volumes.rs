@@ -2,14 +2,16 @@
 //!
 //! The directory of an unknown volume stays, because the replica may be behind or restored from a backup.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use swarm_model::actor::Actor;
 use swarm_model::command::Op;
-use swarm_model::id::{NodeId, ObjectId, RequestId};
+use swarm_model::id::{NodeId, ObjectId, RequestId, TaskId};
 use swarm_model::meta::Revision;
 use swarm_model::task::Task;
+use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
 
 use crate::core::Core;
@@ -42,7 +44,38 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
     };
     let forgotten = Box::pin(announce_forgotten(&core));
-    cancel.run_until_cancelled(futures::future::join(forgotten, work)).await;
+    let of_hooks = Box::pin(announce_data_of_hooks(&core));
+    cancel.run_until_cancelled(futures::future::join3(forgotten, of_hooks, work)).await;
+}
+
+/// Tells the cluster about data that a `--pre` hook wrote before it failed. The state machine only records the
+/// volumes of tasks whose program has run.
+async fn announce_data_of_hooks(core: &Core) {
+    let (mut views, mut handled) = (core.consensus.views(), BTreeSet::new());
+    while views.changed().await.is_ok() {
+        let unrecorded = unrecorded_after_hooks(&core.consensus.view(), core.id);
+        for &(_task, id) in unrecorded.difference(&handled) {
+            let volumes = core.volumes.clone();
+            let is_here = core.work.run(move || volumes.find(id).is_some()).await;
+            if is_here && announce(core, id).await == Existence::Removed {
+                delete(core, id).await;
+            }
+        }
+        handled = unrecorded;
+    }
+}
+
+/// The failed tasks on `node` that have a `--pre` hook, each with its volumes that are not recorded for that node.
+fn unrecorded_after_hooks(view: &View, node: NodeId) -> BTreeSet<(TaskId, ObjectId)> {
+    let is_recorded =
+        |id: &ObjectId| view.volume_data.get(id).is_some_and(|data| data.nodes.contains_key(&node));
+    let failed = view.tasks_on(node).filter(|task| task.status.state == ObservedState::Failed);
+    let hooked = failed.filter(|task| task.template.runtime.program().pre.is_some());
+    let volumes = hooked.flat_map(|task| {
+        let ids = task.template.runtime.program().volumes().filter_map(|volume| volume.volume);
+        ids.map(|id| (task.id, id))
+    });
+    volumes.filter(|(_, id)| view.objects.contains_key(id) && !is_recorded(id)).collect()
 }
 
 /// The removed volumes that have data on `node`.
@@ -77,11 +110,13 @@ pub(crate) enum Existence {
 
 /// The task on `node` that uses a volume, if there is one.
 pub(crate) fn user(view: &View, node: NodeId, volume: ObjectId) -> Option<&Arc<Task>> {
-    let mounts = |task: &&Arc<Task>| {
-        let mut volumes = task.template.runtime.program().volumes();
-        task.holds_node() && volumes.any(|mounted| mounted.volume == Some(volume))
-    };
-    view.tasks_on(node).find(mounts)
+    view.tasks_on(node).find(|task| uses(task, volume))
+}
+
+/// Whether `task` mounts the volume and has not ended.
+pub(crate) fn uses(task: &Task, volume: ObjectId) -> bool {
+    let mut volumes = task.template.runtime.program().volumes();
+    task.holds_node() && volumes.any(|mounted| mounted.volume == Some(volume))
 }
 
 /// Tells the cluster that this node has data of a volume, until that succeeds.

@@ -94,6 +94,30 @@ fn volumes(dir: &Path) -> Result<Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_last_data_of_a_task_and_those_of_a_failed_hook_are_exported() -> Result<()> {
+    if !can_run() {
+        return skip("containers need root, and their image /bin/busybox");
+    }
+    let cluster = Cluster::start(1, 0).await?;
+    let dir = cluster.nodes()[0].dir.clone();
+    let ok = async |words: &[&str]| Swarm::at(&dir, words).run().await?.ok();
+    let script = "trap 'sleep 1; echo last-words >/data/state; exit' TERM; echo up; \
+                  while :; do sleep 0.1; done";
+    let image = busybox(cluster.scratch(), "app", script)?;
+    ok(&["image", "import", &image.to_string_lossy(), "app:1"]).await?;
+    let create = ["service", "create", "--detach", "--name"];
+    ok(&[&create[..], &["db", "-v", "db:/data", "app:1", "/bin/app"]].concat()).await?;
+    let hook = ["hook", "-v", "hook:/data", "--pre", "echo prepared >/data/state; exit 1"];
+    ok(&[&create[..], &hook, &["--restart-condition", "none", "app:1", "/bin/app"]].concat())
+        .await?;
+    says(&dir, &["service", "logs", "db"], "up").await?;
+    says(&dir, &["service", "ls", "--filter", "name=db"], "1/1").await?;
+    ok(&["service", "scale", "db=0"]).await?;
+    ensure!(ok(&["volume", "export", "db"]).await?.contains("last-words"));
+    says(&dir, &["volume", "export", "hook"], "prepared").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_killed_daemon_leaves_no_part_of_an_import() -> Result<()> {
     if !can_run() {
         return skip("archives with owners need root, and their files /bin/busybox");

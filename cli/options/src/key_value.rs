@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use swarm_model::labels::validate_labels;
 
-use super::encoding::MARK;
+use swarm_file::encoding::MARK;
 
 /// Parses `KEY=VALUE` or `KEY`, whose value is empty.
 ///

@@ -320,10 +320,11 @@ impl Agent {
             return Ok(None);
         }
         // A task without its runtime is rejected later.
-        let Some(runtime) = self.runtimes.find(assignment.template.runtime.runtime()) else {
+        let Some(runtime) = self.options.runtime_of(assignment) else {
             return Ok(Some(Configs::new()));
         };
-        let here = launch::Here::new(self.node, &self.hostname, assignment, &*runtime);
+        let here =
+            launch::Here::new(self.options.node, &self.options.hostname, assignment, &*runtime);
         let context = launch::context(assignment, &here);
         let uses = assignment.template.runtime.program().uses();
         let contents = uses.filter_map(|it| Some((it.id, ConfigSpec::of(view.used(&it)?.1)?)));

@@ -1,6 +1,9 @@
 //! `/v1/volumes/{ref}/data`: the files of a volume as a tar archive. Also finds the nodes with the data of a
 //! volume.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 
@@ -10,7 +13,10 @@ use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::kind::Kind;
 use swarm_model::object::Object;
 use swarm_model::service::ServiceSpec;
+use swarm_model::task::Task;
+use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
+use tokio::time::timeout;
 
 use super::consistency::Read;
 use super::errors::ApiError;
@@ -21,6 +27,9 @@ use super::state::Api;
 use super::types::{ErrorBody, VolumeCopy, VolumeStatus, VolumeTransfer};
 use crate::reach::request::{Reach, VolumeAsk};
 use crate::volumes;
+
+/// How long an export waits for stopping tasks: more than the default grace period, and less than clients wait.
+const STOP_PATIENCE: Duration = Duration::from_secs(12);
 
 /// Where the data of the volume `id` are, and who uses them.
 pub(super) fn status(view: &View, id: ObjectId) -> VolumeStatus {
@@ -63,10 +72,29 @@ pub(super) async fn copy(
     let view = &read.view;
     let volume = read.found(resolve::object(view, Kind::Volume, &reference))?;
     let node = read.found(node_of(&api, view, volume, &asked))?;
+    if asked.transfer == VolumeTransfer::Export {
+        await_stops(&api, node, volume).await?;
+    }
     let (place, name) = (Places::of(view).get(node), volume.spec.name().to_string());
     let ask = VolumeAsk { volume: volume.id, name, transfer: asked.transfer };
     let stream = session::to_node(&api, &place, Reach::Volume(ask)).await?;
     Ok(client.forward(&api, stream, place))
+}
+
+/// Waits for the tasks on `node` that use `volume` and are stopping, since they may still write their last data.
+async fn await_stops(api: &Api, node: NodeId, volume: &Object) -> Result<(), ApiError> {
+    let stopping = |view: &View| {
+        let mut users = view.tasks_on(node).filter(|task| volumes::uses(task, volume.id));
+        let is_stopping = |task: &&Arc<Task>| task.desired > DesiredState::Running;
+        users.find(is_stopping).map(|task| task_name(view, task))
+    };
+    let mut views = api.backend.views();
+    drop(timeout(STOP_PATIENCE, views.wait_for(|view| stopping(view).is_none())).await);
+    let Some(task) = stopping(&api.backend.view()) else { return Ok(()) };
+    let name = volume.spec.name();
+    Err(ApiError::conflict(format!(
+        "volume {name} is in use by {task}, which is still stopping: try again when it has ended"
+    )))
 }
 
 /// The node from or to which the files go.
@@ -81,7 +109,10 @@ fn node_of(
     let given = given.transpose()?.map(|node| node.id);
     if asked.transfer == VolumeTransfer::Import {
         let node = given.unwrap_or(this);
-        if let Some(task) = volumes::user(view, node, volume.id) {
+        // Without a named node, users expect that the volume's tasks see the data.
+        let may_use = |task: &&Arc<Task>| given.is_none() || task.node == given;
+        let mut tasks = view.tasks.values().filter(may_use);
+        if let Some(task) = tasks.find(|task| volumes::uses(task, volume.id)) {
             let task = task_name(view, task);
             return Err(ApiError::conflict(format!(
                 "volume {name} is in use by {task}: stop it first"
