@@ -57,10 +57,9 @@ impl Programs {
             return Ok(());
         }
         let draft = self.old.with_extension("draft");
-        remove(&draft)?;
-        // A hard link needs no space, but some file systems do not support it.
-        if !is_same(running, &self.program) || fs::hard_link(&self.program, &draft).is_err() {
-            copy(running, &draft)?;
+        match is_same(running, &self.program) {
+            true => link(&self.program, &draft)?,
+            false => copy(running, &draft)?,
         }
         rename(&draft, &self.old)
     }
@@ -83,7 +82,7 @@ impl Programs {
             return Ok(());
         }
         let draft = self.old.with_extension("draft");
-        copy(&self.old, &draft)?;
+        link(&self.old, &draft)?;
         rename(&draft, &self.program)
     }
 }
@@ -94,6 +93,12 @@ pub(super) fn is_same(one: &Path, other: &Path) -> bool {
         (Ok(one), Ok(other)) => (one.dev(), one.ino()) == (other.dev(), other.ino()),
         (Err(_), _) | (_, Err(_)) => false,
     }
+}
+
+/// Gives a program a second name. A hard link needs no space, but some file systems only support a copy.
+fn link(from: &Path, to: &Path) -> io::Result<()> {
+    remove(to)?;
+    fs::hard_link(from, to).or_else(|_unsupported| copy(from, to))
 }
 
 /// Copies a program and syncs the copy.
@@ -167,6 +172,7 @@ mod tests {
         assert_eq!(mode & 0o777, MODE);
         machine.programs.restore().unwrap();
         machine.check("one", "one");
+        assert!(is_same(&machine.programs.program, &machine.programs.old), "a copy needs space");
         assert!(!machine.programs.new.exists());
     }
 
