@@ -159,11 +159,17 @@ async fn a_new_program_that_does_not_work_is_replaced_by_the_old_one() -> Result
     // The new program cannot start. The command is run with another program than the node's, as for a node whose
     // version lacks this command.
     let download = machine.download(Some(BROKEN))?;
+    let old = machine.home.path().join("swarm.old");
+    fs::write(&old, "earlier")?;
     let failed = machine.run(&swarm()?, &["upgrade", &download]).await?;
     fails(&failed, 1, "version 9.9.9 does not work on this node: its daemon does not run")?;
     ensure!(is_same_file(&machine.program, &swarm()?)?, "the old program is not back");
     machine.info().await?;
-    ensure!(!machine.home.path().join("swarm.helper").exists(), "the helper stays");
+    wait_until("the files are those from before the upgrade", SOON, async || {
+        let has_helper = machine.home.path().join("swarm.helper").exists();
+        (!has_helper && fs::read(&old).ok()? == b"earlier").then_some(())
+    })
+    .await?;
 
     // The new program starts, but never joins.
     let download = machine.download(Some(HANGING))?;
@@ -184,7 +190,6 @@ async fn a_new_program_that_does_not_work_is_replaced_by_the_old_one() -> Result
         serde_json::from_slice(&fs::read(machine.data_dir.join("upgrade.json"))?)?;
     record["within_ms"] = 100.into();
     fs::write(machine.data_dir.join("upgrade.json"), record.to_string())?;
-    let old = machine.home.path().join("swarm.old");
     let failed = machine.run(&old, &["upgrade", "--finish"]).await?;
     fails(&failed, 1, "runs again")?;
     ensure!(is_same_file(&machine.program, &swarm()?)?, "the old program is not back");

@@ -18,6 +18,8 @@ pub(crate) struct Programs {
     pub(crate) program: PathBuf,
     /// The program before the last upgrade.
     pub(crate) old: PathBuf,
+    /// The former old program, until the upgrade has ended. It is the old one again if the upgrade fails.
+    older: PathBuf,
     /// The next program, until it replaces the current one.
     pub(crate) new: PathBuf,
     /// A copy of the program that performs the upgrade, if that is neither the old nor the new program.
@@ -36,7 +38,8 @@ impl Programs {
         };
         // Users often call their own downloads PROGRAM.new, so this name is not used.
         let (old, new, helper) = (beside(".old"), beside(".upgrading"), beside(".helper"));
-        Self { program: program.to_owned(), old, new, helper, received: beside(".received") }
+        let (older, received) = (beside(".older"), beside(".received"));
+        Self { program: program.to_owned(), old, older, new, helper, received }
     }
 
     /// Copies the next program, and the one at `running`, into the directory of the program.
@@ -51,7 +54,7 @@ impl Programs {
         copied
     }
 
-    /// Keeps the program at `running` as the old one.
+    /// Keeps the program at `running` as the old one: every version looks for it there to roll an upgrade back.
     fn keep(&self, running: &Path) -> io::Result<()> {
         if is_same(running, &self.old) {
             return Ok(());
@@ -60,6 +63,9 @@ impl Programs {
         match is_same(running, &self.program) {
             true => link(&self.program, &draft)?,
             false => copy(running, &draft)?,
+        }
+        if self.old.exists() {
+            rename(&self.old, &self.older)?;
         }
         rename(&draft, &self.old)
     }
@@ -84,6 +90,28 @@ impl Programs {
         let draft = self.old.with_extension("draft");
         link(&self.old, &draft)?;
         rename(&draft, &self.program)
+    }
+
+    /// Cleans up after an upgrade that is complete.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub(crate) fn commit(&self) -> io::Result<()> {
+        remove(&self.helper)?;
+        remove(&self.older)
+    }
+
+    /// Cleans up after an upgrade that was refused or rolled back: the old program is the one from before it.
+    /// [`Self::restore`] must not be called afterwards.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub(crate) fn abandon(&self) -> io::Result<()> {
+        if self.older.exists() {
+            fs::rename(&self.older, &self.old)?;
+        }
+        remove(&self.new)?;
+        remove(&self.helper)
     }
 }
 
@@ -222,5 +250,32 @@ mod tests {
         assert!(machine.programs.prepare(&missing, &machine.programs.program).is_err());
         machine.check("one", "");
         assert!(!machine.programs.new.exists());
+    }
+
+    #[test]
+    fn only_a_complete_upgrade_gives_up_the_former_old_program() {
+        let machine = machine();
+        let programs = &machine.programs;
+        fs::write(&programs.old, "zero").unwrap();
+        // Interrupted, repeated, and then refused.
+        machine.prepare();
+        machine.prepare();
+        programs.abandon().unwrap();
+        machine.check("one", "zero");
+        assert!(!programs.new.exists());
+        // Rolled back.
+        machine.prepare();
+        programs.replace().unwrap();
+        machine.check("two", "one");
+        programs.restore().unwrap();
+        programs.abandon().unwrap();
+        programs.abandon().unwrap();
+        machine.check("one", "zero");
+        // Complete.
+        machine.prepare();
+        programs.replace().unwrap();
+        programs.commit().unwrap();
+        machine.check("two", "one");
+        assert!(!programs.older.exists());
     }
 }

@@ -14,7 +14,7 @@ use swarm_node::setup::directory_lock::DAEMON_LOG;
 use tokio::process::Command;
 use tokio::time::sleep;
 
-use super::programs::{Programs, is_same, remove};
+use super::programs::{Programs, is_same};
 use super::record::{Lock, Record, Step};
 use super::{daemon, programs};
 use crate::client::{Client, Endpoint};
@@ -63,10 +63,10 @@ pub(super) fn begin(asked: Request) -> Result<(), Failure> {
     // This program performs the upgrade, since it is known to work here. The daemon's program may be too old for
     // that.
     let own = Path::new("/proc/self/exe");
-    let helper = if is_same(own, &asked.running) { files.old } else { files.helper };
-    if !is_same(own, &asked.running) {
-        programs::copy(own, &helper).map_err(failed)?;
-    }
+    let (helper, copied) = match is_same(own, &asked.running) {
+        true => (files.old.clone(), Ok(())),
+        false => (files.helper.clone(), programs::copy(own, &files.helper).map_err(failed)),
+    };
     let record = Record {
         program: asked.program,
         helper,
@@ -76,7 +76,11 @@ pub(super) fn begin(asked: Request) -> Result<(), Failure> {
         step: Step::Replace,
         request: asked.request,
     };
-    record.save(&asked.data_dir)?;
+    if let Err(failure) = copied.and_then(|()| record.save(&asked.data_dir)) {
+        // The first error is the one to report.
+        files.abandon().ok();
+        return Err(failure);
+    }
     drop(lock);
     start(&record, &asked.data_dir)
 }
@@ -131,17 +135,25 @@ pub(crate) async fn run(data_dir: &Path) -> Result<Record, Failure> {
         Failure::new(Exit::NotFound, format!("{} records no upgrade", data_dir.display()))
     })?;
     let mut daemon = None;
+    let mut saved = Ok(());
     while !record.step.is_last() {
         record.step = advance(&record, data_dir, &mut daemon).await;
         tracing::info!(from = record.from, to = record.to, step = ?record.step, "upgrade");
         // The upgrade continues even on a full disk, since each step can be repeated.
-        if let Err(failure) = record.save(data_dir) {
+        saved = record.save(data_dir);
+        if let Err(failure) = &saved {
             tracing::warn!(error = failure.message, "cannot record the progress of the upgrade");
         }
     }
-    let helper = Programs::of(&record.program).helper;
-    if let Err(error) = remove(&helper) {
-        tracing::warn!(%error, path = %helper.display(), "cannot remove the helper program");
+    let files = Programs::of(&record.program);
+    let cleaned = match (&record.step, saved) {
+        (Step::Done, _) => files.commit(),
+        (_, Ok(())) => files.abandon(),
+        // The rollback may be repeated, so the old program has to stay the one that runs.
+        (_, Err(_)) => programs::remove(&files.helper),
+    };
+    if let Err(error) = cleaned {
+        tracing::warn!(%error, "cannot remove the files of the upgrade");
     }
     drop(lock);
     systemd::remove_upgrade(data_dir);
