@@ -196,7 +196,7 @@ impl<'a> Rollout<'a> {
     ) -> Result<Option<UpgradeState>, Failure> {
         let program = Some(binary.file.clone());
         let ask = UpgradeAsk { request, program, timeout_ms: duration::millis(self.within) };
-        let input = Source::open(&binary.path).await?;
+        let input = Source::open(&binary.content()).await?;
         let session = self.client.open_session(&route(node), &[], &ask).await?;
         Ok(session.feed(Some(input)).await.ok().as_ref().and_then(state))
     }

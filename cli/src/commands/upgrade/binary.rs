@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::Read as _;
+use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 
 use swarm_node::reach::request::ProgramFile;
@@ -15,10 +16,12 @@ const ARCHITECTURES: [(u16, &str, &str); 3] =
     [(62, "x86_64", "x86_64"), (183, "aarch64", "arm64"), (40, "arm", "armv7")];
 
 /// A program to send.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(super) struct Binary {
-    /// Its file.
-    pub(super) path: PathBuf,
+    /// The path that the user gave.
+    path: PathBuf,
+    /// Its file stays open, since the upgrade of this machine may give the path to another program.
+    open: File,
     /// The architecture of the nodes that can run it; `None` for a script.
     arch: Option<&'static str>,
     /// Its length and digest.
@@ -55,8 +58,13 @@ impl Binary {
         let arch = architecture(&head).map_err(|reason| {
             Failure::usage(format!("{} is no program for a node: {reason}", path.display()))
         })?;
-        let sha256 = digest(path).map_err(failed)?;
-        Ok(Self { path: path.to_owned(), arch, file: ProgramFile { size, sha256 } })
+        let sha256 = digest(&path_of(&file)).map_err(failed)?;
+        Ok(Self { path: path.to_owned(), open: file, arch, file: ProgramFile { size, sha256 } })
+    }
+
+    /// A path to the program that works even if its file was replaced.
+    pub(super) fn content(&self) -> PathBuf {
+        path_of(&self.open)
     }
 
     /// The program for a node with this architecture.
@@ -64,6 +72,10 @@ impl Binary {
         let exact = all.iter().find(|binary| binary.arch == Some(arch));
         exact.or_else(|| all.iter().find(|binary| binary.arch.is_none()))
     }
+}
+
+fn path_of(file: &File) -> PathBuf {
+    PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
 /// The suffix of the release's file for this architecture.
@@ -120,5 +132,18 @@ mod tests {
         let own = PathBuf::from("/proc/self/exe");
         let refused = Binary::read_all(&[own.clone(), own]).expect_err("twice the same");
         assert!(refused.message.contains("the same architecture"), "{refused}");
+    }
+
+    #[test]
+    fn a_program_stays_the_same_when_its_file_is_replaced() {
+        let home = tempfile::tempdir().expect("temp dir");
+        let path = home.path().join("swarm.old");
+        std::fs::write(&path, "#!one").expect("written");
+        let binary = Binary::read(&path).expect("a script");
+        std::fs::remove_file(&path).expect("removed");
+        std::fs::write(&path, "#!another").expect("written");
+        for _node in 0..2 {
+            assert_eq!(std::fs::read_to_string(binary.content()).expect("is open"), "#!one");
+        }
     }
 }
