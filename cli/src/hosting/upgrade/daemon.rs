@@ -1,8 +1,9 @@
 //! Stops a node's daemon and starts it with another program.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use swarm_node::daemon::PID_FILE;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::programs::is_same;
 use crate::exit::Failure;
 use crate::hosting::launch::{self, Daemon};
 use crate::hosting::systemd;
@@ -25,6 +27,19 @@ const LOOK_PAUSE: Duration = Duration::from_millis(20);
 /// Whether an upgrade can restart this daemon: systemd or `swarm init` started it.
 pub(super) fn is_ours(data_dir: &Path, pid: u32) -> bool {
     systemd::has_unit(data_dir) || in_background(data_dir).iter().any(|it| is(*it, pid))
+}
+
+/// The data directory as the command line of its daemon spells it. The name of the systemd unit depends on that.
+pub(super) fn spelling(data_dir: &Path, pid: u32) -> PathBuf {
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    let spelled = pid.and_then(|pid| spelling_in(&words(pid), data_dir));
+    spelled.unwrap_or_else(|| data_dir.to_owned())
+}
+
+/// The last word of a command line, if it is an absolute path to the data directory.
+fn spelling_in(words: &[Vec<u8>], data_dir: &Path) -> Option<PathBuf> {
+    let last = Path::new(OsStr::from_bytes(words.last()?));
+    (last.is_absolute() && is_same(last, data_dir)).then(|| last.to_owned())
 }
 
 /// Stops the daemon of a data directory, and starts `program` in its place.
@@ -85,10 +100,16 @@ fn running(data_dir: &Path) -> Vec<Pid> {
 
 /// The daemons that `init`, `join` or an upgrade started, whether they serve or not.
 fn in_background(data_dir: &Path) -> Vec<Pid> {
-    let arguments = launch::arguments(data_dir).map(|word| word.as_bytes().to_vec());
     let processes = fs::read_dir("/proc").into_iter().flatten().filter_map(Result::ok);
     let pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter_map(Pid::from_raw).filter(|pid| words(*pid).ends_with(&arguments)).collect()
+    pids.filter_map(Pid::from_raw).filter(|pid| is_launched(&words(*pid), data_dir)).collect()
+}
+
+/// Whether this is the command line of a daemon in the background, with any path to the data directory.
+fn is_launched(words: &[Vec<u8>], data_dir: &Path) -> bool {
+    let [options @ .., _dir] = launch::arguments(data_dir).map(|word| word.as_bytes().to_vec());
+    let has_options = words.split_last().is_some_and(|(_dir, before)| before.ends_with(&options));
+    has_options && spelling_in(words, data_dir).is_some()
 }
 
 /// The command line of a process; empty if it has ended.
@@ -100,4 +121,25 @@ fn words(pid: Pid) -> Vec<Vec<u8>> {
 
 fn is(pid: Pid, raw: u32) -> bool {
     u32::try_from(pid.as_raw_nonzero().get()) == Ok(raw)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_daemon_is_found_by_any_path_to_its_directory() {
+        let home = tempfile::tempdir().unwrap();
+        let [dir, slash, link] = ["node", "node/", "link"].map(|name| home.path().join(name));
+        fs::create_dir(&dir).unwrap();
+        std::os::unix::fs::symlink(&dir, &link).unwrap();
+        for started in [&dir, &slash, &link] {
+            let words = launch::arguments(started).map(|word| word.as_bytes().to_vec());
+            for given in [&dir, &slash, &link] {
+                assert!(is_launched(&words, given), "{started:?} {given:?}");
+                assert_eq!(spelling_in(&words, given).unwrap().as_os_str(), started.as_os_str());
+            }
+            assert!(!is_launched(&words, home.path()) && !is_launched(&words[1..], &dir));
+        }
+    }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use swarm_model::id::RequestId;
 use swarm_node::api::types::{ClusterStatus, Info};
 
+use super::daemon::spelling;
 use super::probe::{program, version};
 use super::record::Record;
 use super::trial::{Request, begin};
@@ -54,14 +55,15 @@ pub(crate) async fn start(
 ) -> Result<Begun, Failure> {
     let client = Client::new(Endpoint::of_data_dir(data_dir));
     let info: Info = client.get("/v1/info", &[]).await?;
-    let (program, running) = program(info.daemon_pid, data_dir)?;
+    let data_dir = spelling(data_dir, info.daemon_pid);
+    let (program, running) = program(info.daemon_pid, &data_dir)?;
     let to = version(binary).await?;
     let status: ClusterStatus = client.get("/v1/status", &[]).await?;
     if let Some(reason) = danger(&status, status.info.voter) {
         return Err(Failure::new(Exit::Conflict, format!("{reason}; nothing was changed")));
     }
     let asked = Request {
-        data_dir: data_dir.to_owned(),
+        data_dir,
         program,
         running,
         next: PathBuf::from(binary),
