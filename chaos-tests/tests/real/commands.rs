@@ -184,7 +184,7 @@ async fn a_named_node_is_drained_started_again_and_removed_while_it_is_stopped()
     stop(&a).await?;
     fails(&Swarm::at(&a, &["leave"]).run().await?, 5, "add --force")?;
     let said = swarm(&a, "leave --force").await?;
-    ensure!(said.contains(&format!("swarm node rm --force {}", id.trim())), "leave said {said}");
+    ensure!(said.contains(&format!("swarm node rm {}`", id.trim())), "leave said {said}");
     ensure!(std::fs::read_dir(&a)?.next().is_none(), "the directory is not empty");
     fails(&Swarm::at(&a, &["start"]).run().await?, 3, "there is no node in")
 }

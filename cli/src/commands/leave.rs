@@ -104,8 +104,9 @@ impl Leave {
         }
         let node = backend::remove_stopped(data_dir, || systemd::remove(data_dir)).await?;
         line(&format!(
-            "Node removed from this machine. The cluster was not told: run `swarm node rm --force {node}` on \
-             another manager, if there is one."
+            "Node removed from this machine. The cluster was not told: run `swarm node rm {node}` on \
+             another manager, if there is one, when `swarm node ls` shows the node as down.\n\
+             If the node stays ready, another machine runs with a copy of this disk: do not remove it."
         ))
     }
 }
