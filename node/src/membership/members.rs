@@ -21,6 +21,8 @@ const LATELY: Duration = Duration::from_secs(60);
 const WARY: Duration = Duration::from_secs(10);
 /// How long `swarm doctor` reports that somebody tried to impersonate a member.
 const IMPOSTOR_SHOWN: Duration = Duration::from_secs(24 * 3600);
+/// The most meetings that wait to be judged. Further ones are dropped: dials are repeated.
+const MEETINGS: usize = 64;
 
 /// Members according to the replica, once it is open: the mesh is bound before the replica is read.
 #[derive(Debug, Default)]
@@ -32,7 +34,9 @@ pub struct ReplicaMembers {
     accepted_by: Mutex<BTreeSet<NodeId>>,
     /// The epoch from the data directory, used while the replica is empty.
     noted: OnceLock<Epoch>,
-    met: watch::Sender<Option<Foreign>>,
+    /// Meetings with nodes of other epochs that wait to be judged: the newest of each manager. Workers are not
+    /// believed, so they share the key `None`.
+    met: watch::Sender<BTreeMap<Option<NodeId>, Foreign>>,
     /// The peer that last reported this node's certificate as expired.
     outdated: watch::Sender<Option<NodeId>>,
     /// Members whose certificates have expired according to this clock: when each certificate ended, and when it
@@ -86,9 +90,16 @@ impl ReplicaMembers {
         let _first_counts = self.noted.set(epoch);
     }
 
-    /// The newest meeting with a node of another epoch.
-    pub fn meetings(&self) -> watch::Receiver<Option<Foreign>> {
-        self.met.subscribe()
+    /// Waits until there is a meeting with a node of another epoch to take. Cancel safe.
+    pub(crate) async fn until_met(&self) {
+        let mut meetings = self.met.subscribe();
+        // The sender is part of `self`, so the channel stays open.
+        meetings.wait_for(|met| !met.is_empty()).await.ok();
+    }
+
+    /// Takes the meetings since the last call.
+    pub(crate) fn take_meetings(&self) -> Vec<Foreign> {
+        self.met.send_replace(BTreeMap::new()).into_values().collect()
     }
 
     /// The peer that refused this node because its certificate has expired according to that peer's clock.
@@ -175,7 +186,12 @@ impl Members for ReplicaMembers {
         if self.membership(other.node) == Membership::Unconfirmed {
             return;
         }
-        self.met.send_replace(Some(other));
+        let key = (other.role == Role::Manager).then_some(other.node);
+        self.met.send_modify(|met| {
+            if met.len() < MEETINGS || met.contains_key(&key) {
+                met.insert(key, other);
+            }
+        });
     }
 
     fn expired(&self, node: NodeId, expired_at: Timestamp) {
@@ -244,7 +260,7 @@ mod tests {
             }
             members.met(told.clone());
             assert_eq!(members.membership(unlisted), expect, "n{me}: {accepted_by:?}");
-            let counts = members.meetings().borrow().is_some();
+            let counts = !members.take_meetings().is_empty();
             assert_eq!(counts, expect == Membership::Unlisted, "its epoch");
             members
         };
@@ -255,5 +271,21 @@ mod tests {
             tokio::time::advance(WARY).await;
             assert_eq!(members.membership(unlisted), Membership::Unlisted);
         }
+    }
+
+    #[tokio::test]
+    async fn meetings_with_workers_do_not_displace_the_one_with_a_manager() {
+        let members = ReplicaMembers::default();
+        let told = |id, role| {
+            let (node, epoch) = (NodeId::from_raw(id), Epoch::FIRST.next(7));
+            Foreign { node, role, certificate: Vec::new(), epoch, left_out: true }
+        };
+        members.met(told(1, Role::Manager));
+        (2..=200).for_each(|id| members.met(told(id, Role::Worker)));
+        members.until_met().await;
+        assert_eq!(members.take_meetings(), [told(200, Role::Worker), told(1, Role::Manager)]);
+        assert!(members.take_meetings().is_empty());
+        (1..=200).for_each(|id| members.met(told(id, Role::Manager)));
+        assert_eq!(members.take_meetings().len(), MEETINGS);
     }
 }

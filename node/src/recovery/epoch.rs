@@ -143,16 +143,16 @@ async fn note(core: &Core) {
 }
 
 async fn heed(core: &Core) {
-    let mut meetings = core.members.meetings();
     let mut current = tokio::select! {
         current = catch_up(core) => current,
-        _met = meetings.wait_for(Option::is_some) => false,
+        () = core.members.until_met() => false,
     };
     loop {
-        let met = meetings.borrow_and_update().clone();
-        if let Some(met) = met {
-            core.epoch_unclear.send_replace(true);
-            current = current || catch_up(core).await;
+        core.members.until_met().await;
+        let meetings = core.members.take_meetings();
+        core.epoch_unclear.send_replace(true);
+        current = current || catch_up(core).await;
+        for met in meetings {
             let (ours, view) = (core.members.epoch(), core.consensus.view());
             let usurper = usurper(&view, &met);
             let verdict = match has_retired_ca(&view, &met) {
@@ -170,11 +170,8 @@ async fn heed(core: &Core) {
                 Verdict::Adopt => return adopt(core, met).await,
                 Verdict::Fence => return shut_out(core, met).await,
             }
-            core.epoch_unclear.send_replace(false);
         }
-        if meetings.changed().await.is_err() {
-            return;
-        }
+        core.epoch_unclear.send_replace(false);
     }
 }
 
