@@ -29,10 +29,12 @@ async fn doctor_checks_clocks_with_a_daemon_and_the_port_without_one() -> Result
     ensure!(of(&running, "port")?.found.contains("used by the daemon"), "{running:?}");
     ensure!(of(&running, "clocks")?.found.contains("of 1 other"), "{running:?}");
     ensure!(of(&running, "disk sync")?.found.contains("4 KiB"), "{running:?}");
+    ensure!(of(&running, "node")?.verdict == Verdict::Ok, "{running:?}");
 
     cluster.node(1).kill()?;
     let stopped = findings(&dir).await?;
     ensure!(of(&stopped, "port")?.found.contains("is free"), "{stopped:?}");
+    ensure!(of(&stopped, "node")?.verdict == Verdict::Warn, "{stopped:?}");
     ensure!(of(&stopped, "clocks").is_err(), "clocks were compared without a daemon: {stopped:?}");
 
     let taken = UdpSocket::bind(addr)?;

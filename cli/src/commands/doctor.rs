@@ -4,7 +4,6 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use clap::Args;
 use serde_json::json;
-use swarm_model::id::NodeId;
 use swarm_node::api::types::Info;
 use swarm_node::config::NodeConfig;
 use swarm_node::doctor::peer_clocks::PeerClock;
@@ -69,26 +68,21 @@ async fn inputs(global: &Global) -> Result<Inputs, Failure> {
     let data_dir = global.data_dir()?;
     let client = global.client()?;
     let is_running = client.get::<serde_json::Value>("/v1/ping", &[]).await.is_ok();
-    let (peers, impersonated) = match is_running {
-        true => (clocks(&client).await, impersonated(&client).await),
-        false => Default::default(),
+    let (peers, info) = match is_running {
+        true => (clocks(&client).await, client.get::<Info>("/v1/info", &[]).await.ok()),
+        false => (Vec::new(), None),
     };
+    let (impersonated, rival) = info.map(|it| (it.impersonated, it.rival)).unwrap_or_default();
     // The default, if there is no node yet or its settings cannot be read. In the second case, the node reports
     // the error when it starts.
     let listen = NodeConfig::load(&data_dir)
         .map_or_else(|_| SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT)), |it| it.listen);
-    Ok(Inputs { data_dir, listen, is_running, now: now(), peers, impersonated })
+    Ok(Inputs { data_dir, listen, is_running, now: now(), peers, impersonated, rival })
 }
 
 /// The clocks of the other nodes; none if the daemon is an older version.
 async fn clocks(client: &Client) -> Vec<PeerClock> {
     client.get("/v1/clocks", &[]).await.unwrap_or_default()
-}
-
-/// The members that another machine recently tried to impersonate with a certificate that the daemon refused.
-async fn impersonated(client: &Client) -> Vec<NodeId> {
-    let info = client.get::<Info>("/v1/info", &[]).await;
-    info.map(|info| info.impersonated).unwrap_or_default()
 }
 
 /// A table of the findings, and below it how to fix them.

@@ -25,6 +25,8 @@ pub struct Inputs {
     pub peers: Vec<PeerClock>,
     /// Members for which the daemon recently refused certificates with another key.
     pub impersonated: Vec<NodeId>,
+    /// The daemon's message about a rival cluster, if it has met one.
+    pub rival: Option<String>,
 }
 
 /// The severity of a finding.

@@ -12,6 +12,7 @@ mod impostors;
 mod kernel;
 mod network;
 mod networks;
+mod node;
 pub mod peer_clocks;
 
 use swarm_net::ca::Identity;
@@ -30,5 +31,6 @@ pub fn examine(inputs: &Inputs) -> Vec<Finding> {
     findings.extend(clock::check(inputs.now, issued_at, &inputs.peers));
     findings.extend(certificate.map(|it| certificate::check(it.expires_at(), inputs)));
     findings.extend(impostors::check(&inputs.impersonated));
+    findings.extend(node::check(inputs));
     findings
 }

@@ -44,6 +44,11 @@ enum Step {
 }
 
 impl Quarantine {
+    /// Whether the daemon refuses to start, because another process runs as this node.
+    pub(crate) fn is_superseded(&self) -> bool {
+        self.step == Step::Superseded
+    }
+
     /// The proof of the readmission, if there is one.
     pub(crate) fn grounds(&self) -> Option<Readmission> {
         match self.step {

@@ -1,0 +1,84 @@
+//! Checks whether the node in the data directory takes part in its cluster, or waits for a user.
+
+use std::io;
+
+use super::{Finding, Inputs};
+use crate::config::{ConfigError, NodeConfig};
+use crate::recovery::epoch;
+use crate::recovery::quarantine::{self, MARKER_FILE};
+
+const CHECK: &str = "node";
+
+/// A finding if the directory has a node that this user may read.
+pub(super) fn check(inputs: &Inputs) -> Option<Finding> {
+    match NodeConfig::load(&inputs.data_dir).and_then(|_config| standing(inputs)) {
+        Ok(finding) => Some(finding),
+        Err(ConfigError::NoNode { .. }) => None,
+        Err(ConfigError::Io { source, .. }) if source.kind() == io::ErrorKind::PermissionDenied => {
+            None
+        }
+        Err(error) => Some(Finding::bad(CHECK, "its daemon cannot start", error.to_string())),
+    }
+}
+
+fn standing(inputs: &Inputs) -> Result<Finding, ConfigError> {
+    let dir = &inputs.data_dir;
+    if quarantine::read(dir)?.is_some_and(|it| it.is_superseded()) {
+        let fix = format!(
+            "another process runs as this node. If this directory is the right one, stop that process, \
+             remove {} and run `swarm start`",
+            dir.join(MARKER_FILE).display()
+        );
+        return Ok(Finding::bad(CHECK, "its daemon refuses to start", fix));
+    }
+    if let Some(fence) = epoch::fence(dir)? {
+        return Ok(Finding::bad(CHECK, "is excluded from its cluster", fence.reason()));
+    }
+    Ok(match &inputs.rival {
+        Some(rival) => Finding::bad(CHECK, "has met a rival cluster", rival.as_str()),
+        None if inputs.is_running => Finding::ok(CHECK, "its daemon runs"),
+        None => Finding::warn(CHECK, "its daemon does not run", "run `swarm start`"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::epoch::Epoch;
+    use swarm_model::id::NodeId;
+    use swarm_model::units::Timestamp;
+
+    use super::*;
+    use crate::config;
+    use crate::doctor::Verdict;
+
+    #[test]
+    fn a_node_that_waits_for_a_user_is_bad_and_a_stopped_one_is_not() {
+        let home = tempfile::tempdir().expect("temp dir");
+        let stopped = Inputs {
+            data_dir: home.path().to_owned(),
+            listen: ([127, 0, 0, 1], 0).into(),
+            is_running: false,
+            now: Timestamp::default(),
+            peers: Vec::new(),
+            impersonated: Vec::new(),
+            rival: None,
+        };
+        let running = Inputs { is_running: true, ..stopped.clone() };
+        let verdict = |inputs: &Inputs| standing(inputs).expect("readable").verdict;
+        assert_eq!(check(&stopped), None, "there is no node");
+        assert_eq!((verdict(&running), verdict(&stopped)), (Verdict::Ok, Verdict::Warn));
+        let rival = Inputs { rival: Some("another cluster".to_owned()), ..running.clone() };
+        assert_eq!(verdict(&rival), Verdict::Bad);
+
+        for (step, expect) in [("Superseded", Verdict::Bad), ("Emptied", Verdict::Warn)] {
+            let marker = serde_json::json!({"Reason": "", "Step": step});
+            config::save(&home.path().join(MARKER_FILE), &marker).expect("written");
+            assert_eq!(verdict(&stopped), expect, "{step}");
+        }
+
+        let (by, at) = (NodeId::from_raw(1), Timestamp::default());
+        let fence = epoch::Fence { epoch: Epoch::FIRST.next(7), by, at };
+        config::save(&home.path().join(epoch::FENCE_FILE), &fence).expect("written");
+        assert_eq!(verdict(&running), Verdict::Bad);
+    }
+}
