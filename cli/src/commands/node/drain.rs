@@ -20,10 +20,12 @@ use crate::output::progress::Progress;
 ///
 /// Each task stops after its replacement runs on another node. Shows which tasks cannot move, and why. The node
 /// accepts no new tasks until `swarm node update --availability active`.
+///
+/// Run the command on a manager. To drain a worker, give its name there: self is the manager.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm node drain NODE\n  \
-    swarm node drain --deadline 5m --timeout 10m self && sudo reboot")]
+    swarm node drain --deadline 5m --timeout 10m self && sudo reboot     # this manager")]
 pub(crate) struct Drain {
     /// Id, host name, or self
     node: String,
