@@ -130,6 +130,11 @@ fn name(manifest: &Manifest, number: u32) -> String {
 
 /// Fails if there is no directory for the file `to`. A name that ends with a slash is that of a directory.
 fn check_place(to: &Path) -> Result<(), Failure> {
+    if to.as_os_str() == "-" {
+        return Err(Failure::usage(
+            "a backup is not written to stdout: name a file or a directory",
+        ));
+    }
     let is_dir_name = to.as_os_str().as_encoded_bytes().ends_with(b"/");
     let dir = match to.parent().filter(|_| !is_dir_name) {
         Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
@@ -300,6 +305,7 @@ mod tests {
         check("usb/x.swarmbak", Some("/usb does not exist"));
         check("file/x.swarmbak", Some("/file is not a directory"));
         assert_eq!(check_place(Path::new("x.swarmbak")), Ok(()));
+        assert_eq!(check_place(Path::new("-")).expect_err("no file").exit, Exit::Usage);
     }
 
     #[test]

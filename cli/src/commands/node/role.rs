@@ -2,9 +2,9 @@
 
 use clap::Args;
 use swarm_model::node::Role;
-use swarm_node::api::types::NodeUpdate;
+use swarm_node::api::types::{NodeEntry, NodeUpdate};
 
-use super::change;
+use super::{change, path};
 use crate::client::Client;
 use crate::commands::guard::Guard;
 use crate::exit::{Failure, for_each};
@@ -44,7 +44,10 @@ pub(crate) struct Nodes {
 /// # Errors
 /// The first failure. The other nodes are changed.
 pub(super) async fn set(client: &Client, to: Nodes, role: Role) -> Result<(), Failure> {
-    let Nodes { nodes, mut guard } = to;
+    let Nodes { mut nodes, mut guard } = to;
+    if role == Role::Worker && nodes.len() > 1 {
+        nodes = own_last(client, nodes).await;
+    }
     for_each(&nodes, async |node| {
         let update = NodeUpdate { role: Some(role), ..NodeUpdate::default() };
         let change = change(client, &node, &update, &mut guard).await?;
@@ -53,4 +56,36 @@ pub(super) async fn set(client: &Client, to: Nodes, role: Role) -> Result<(), Fa
         line(&format!("Node {id} ({}) is a {role} {word}.", one_line(&name)))
     })
     .await
+}
+
+/// Moves the node that answers to the end: as a worker, it could not change the others.
+async fn own_last(client: &Client, nodes: Vec<String>) -> Vec<String> {
+    let (mut others, mut own) = (Vec::new(), Vec::new());
+    for node in nodes {
+        // The change itself reports a node that is not found.
+        let found = client.get::<NodeEntry>(&path(&node), &[]).await;
+        match found.is_ok_and(|entry| entry.is_self) {
+            true => own.push(node),
+            false => others.push(node),
+        }
+    }
+    others.extend(own);
+    others
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::fake_node::{self, FakeNode};
+
+    #[tokio::test]
+    async fn the_node_that_answers_is_demoted_last() {
+        let node = FakeNode::new(|request| {
+            let mut entry = fake_node::node();
+            entry["Self"] = request.contains("/v1/nodes/a").into();
+            entry
+        });
+        let nodes = ["a", "b", "c"].map(str::to_owned).to_vec();
+        assert_eq!(own_last(&node.client(), nodes).await, ["b", "c", "a"]);
+    }
 }
