@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 use swarm_node::api::types::{Info, LeaveRequest};
+use swarm_node::setup::directory_lock::LOST_AND_FOUND;
 use tokio::time::{Instant, sleep};
 
 use crate::args::Global;
@@ -127,7 +128,7 @@ async fn has_ended(pid: u32, serves_again: impl Fn() -> bool) -> bool {
 fn is_empty(data_dir: &Path) -> bool {
     std::fs::read_dir(data_dir).map_or_else(
         |error| error.kind() == std::io::ErrorKind::NotFound,
-        |mut entries| entries.next().is_none(),
+        |mut entries| entries.all(|entry| entry.is_ok_and(|it| it.file_name() == LOST_AND_FOUND)),
     )
 }
 
@@ -172,6 +173,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         assert!(is_empty(dir.path()));
         assert!(is_empty(&dir.path().join("gone")));
+        std::fs::create_dir(dir.path().join(LOST_AND_FOUND)).expect("made");
+        assert!(is_empty(dir.path()));
         std::fs::write(dir.path().join("node.json"), "{}").expect("written");
         assert!(!is_empty(dir.path()));
     }

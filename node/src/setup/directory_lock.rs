@@ -20,6 +20,8 @@ const MODE: u32 = 0o700;
 const PREPARING: &str = ".swarm-preparing";
 /// Name of the daemon's log in a data directory. It may be created before anything else.
 pub const DAEMON_LOG: &str = "daemon.log";
+/// A directory at the top of a partition, which belongs to its file system. It is ignored, and never removed.
+pub const LOST_AND_FOUND: &str = "lost+found";
 
 /// A locked directory that is emptied on drop, unless [`LockedDirectory::keep`] was called.
 #[derive(Debug)]
@@ -83,9 +85,10 @@ impl LockedDirectory {
         let strange = fs::read_dir(dir)
             .map_err(failed)?
             .filter_map(Result::ok)
-            .any(|entry| entry.file_name() != DAEMON_LOG && entry.file_name() != PREPARING);
-        if strange {
-            return Err(SetupError::NotEmpty { dir: dir.to_owned() });
+            .map(|entry| entry.file_name())
+            .find(|name| name != DAEMON_LOG && name != PREPARING && name != LOST_AND_FOUND);
+        if let Some(name) = strange {
+            return Err(SetupError::NotEmpty { dir: dir.to_owned(), entry: name.into() });
         }
         let claim = Self { dir: dir.to_owned(), made, kept: false, lock };
         // The mark is written before anything else, and must survive a power cut.
@@ -143,7 +146,7 @@ impl Drop for LockedDirectory {
     }
 }
 
-/// Removes everything in `dir`, but not `dir` itself.
+/// Removes everything in `dir`, but not `dir` itself and [`LOST_AND_FOUND`].
 ///
 /// # Errors
 /// The first entry that could not be removed.
@@ -154,7 +157,7 @@ pub fn clear(dir: &Path) -> io::Result<()> {
 fn clear_but(dir: &Path, kept: &[&str]) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        if kept.iter().any(|name| entry.file_name() == *name) {
+        if kept.iter().chain(&[LOST_AND_FOUND]).any(|name| entry.file_name() == *name) {
             continue;
         }
         if entry.file_type()?.is_dir() {
@@ -272,5 +275,17 @@ mod tests {
         fs::write(LockedDirectory::take(&dir).expect("empty").path().join("x"), "")
             .expect("written");
         assert_eq!(fs::read_dir(&dir).expect("stays").count(), 0);
+    }
+
+    #[test]
+    fn a_new_partition_counts_as_empty_and_keeps_its_own_directory() {
+        let home = tempfile::tempdir().expect("temp dir");
+        fs::create_dir(home.path().join(LOST_AND_FOUND)).expect("made");
+        drop(LockedDirectory::take(home.path()).expect("empty"));
+        fs::write(home.path().join("photos"), "").expect("written");
+        let refused = LockedDirectory::take(home.path()).expect_err("not empty").to_string();
+        assert!(refused.contains("it contains photos"), "{refused}");
+        clear(home.path()).expect("cleared");
+        assert!(home.path().join(LOST_AND_FOUND).exists() && !home.path().join("photos").exists());
     }
 }

@@ -31,10 +31,15 @@ pub enum SetupError {
         dir: PathBuf,
     },
     /// It contains other files.
-    #[error("{} is not empty and holds no node: choose another --data-dir", dir.display())]
+    #[error(
+        "{} is not empty and holds no node (it contains {}): choose another --data-dir",
+        dir.display(), entry.display()
+    )]
     NotEmpty {
         /// The directory.
         dir: PathBuf,
+        /// The name of one of the files.
+        entry: PathBuf,
     },
     /// It, or a part of its path, is a file.
     #[error("{} is not a directory: choose another --data-dir", dir.display())]
