@@ -275,11 +275,23 @@ fn describe(core: &Core, met: &Foreign, usurper: Option<NodeId>) -> String {
     let ours = core.members.epoch().unwrap_or_default();
     format!(
         "node {}{addr} belongs to another cluster of epoch {}: {}; on each node of the other cluster, \
-         run `swarm leave --force`, then join again",
+         run `swarm leave --force`, which deletes its volumes, then join again{}",
         met.node,
         met.epoch,
-        why_apart(ours.meet(met.epoch), usurper)
+        why_apart(ours.meet(met.epoch), usurper),
+        other_way_out(ours.meet(met.epoch))
     )
+}
+
+/// The advice that keeps the data of the workers, if there is one. It follows another sentence.
+fn other_way_out(theirs: Encounter) -> &'static str {
+    match theirs {
+        Encounter::Rival => {
+            ". If a backup was restored twice, keep the workers instead: stop the daemon of the new \
+             manager, and run `swarm init --force-new-cluster` there"
+        }
+        Encounter::Newer | Encounter::Same | Encounter::Older => "",
+    }
 }
 
 /// Why there are two clusters, and which one should continue.
@@ -454,6 +466,8 @@ mod tests {
         assert!(usurped.contains("This cluster continues"), "{usurped}");
         assert!(text(Encounter::Older, None).contains("this node was removed"));
         assert!(text(Encounter::Rival, Some(3)).contains("two recoveries"));
+        assert!(other_way_out(Encounter::Rival).contains("--force-new-cluster"));
+        assert_eq!(other_way_out(Encounter::Newer), "");
     }
 
     #[test]

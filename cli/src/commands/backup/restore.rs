@@ -124,7 +124,7 @@ impl Restore {
                  The {} former managers are excluded. To add one again, run `swarm leave --force` \
                  on it, then `swarm join`.\n\
                  Their tasks may still run beside the replacements here: `swarm leave --force` stops \
-                 them.",
+                 them. It also deletes the volumes there: save them first.",
                 restored.prepared.node_id,
                 restored.epoch,
                 restored.revision,
