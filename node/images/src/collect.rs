@@ -228,6 +228,7 @@ impl Images {
         // No lease can be taken in the meantime.
         let leased = self.leases().held();
         let mut needed = self.needed(leased.keys().copied())?;
+        self.confirmed().retain(&needed.images);
         needed.parts.extend(match reach {
             Reach::Older(than) => self.forget_steps(Some(than + AGE_MIN - CACHE_AGE)),
             Reach::All => self.forget_steps(None),
@@ -256,7 +257,7 @@ impl Images {
         Ok(freed)
     }
 
-    /// Removes compressed layers that are unpacked and can be pulled again.
+    /// Removes compressed layers that are unpacked, and that a registry is known to have.
     fn drop_packed(&self) -> Result<Freed, Error> {
         self.layers().settle()?;
         let leased = self.leases().held();
@@ -265,10 +266,11 @@ impl Images {
         for (image, known) in self.names().images() {
             let Ok((_digest, manifest)) = self.own_manifest(image) else { continue };
             let Ok(config) = self.any_config(&manifest) else { continue };
+            let is_in_registry = known.is_pulled && self.confirmed().has(image);
             for (layer, (diff_id, on)) in
                 manifest.layers.iter().zip(stacked(&config.rootfs.diff_ids))
             {
-                let may_go = known.is_pulled && self.layers().find(diff_id, on)?.is_some();
+                let may_go = is_in_registry && self.layers().find(diff_id, on)?.is_some();
                 let group = if may_go { &mut packed } else { &mut kept };
                 group.insert(layer.digest);
             }

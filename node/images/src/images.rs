@@ -9,7 +9,7 @@ use swarm_file::RESERVE_BYTES;
 use crate::contents::stacked;
 use crate::manifest::Descriptor;
 use crate::pull::Arrivals;
-use crate::registry::{Credentials, Registries, RegistrySettings};
+use crate::registry::{Confirmed, Credentials, Registries, RegistrySettings};
 use crate::store::{Blobs, Layer, Layers, Lease, Leases, Names};
 use crate::{Digest, Error, ImageConfig, Platform, Reference, Tasks};
 
@@ -43,6 +43,7 @@ struct Inner {
     dir: PathBuf,
     settings: Settings,
     registries: Registries,
+    confirmed: Confirmed,
     arrivals: Arrivals,
     blobs: Blobs,
     layers: Layers,
@@ -112,6 +113,7 @@ impl Images {
             dir,
             settings,
             registries,
+            confirmed: Confirmed::default(),
             arrivals,
             blobs,
             layers,
@@ -135,6 +137,10 @@ impl Images {
 
     pub(crate) fn registries(&self) -> &Registries {
         &self.0.registries
+    }
+
+    pub(crate) fn confirmed(&self) -> &Confirmed {
+        &self.0.confirmed
     }
 
     /// Whether `registry`, written as in image names, accepts a login. Registries that need no login accept any.
@@ -203,7 +209,7 @@ impl Images {
         found.ok_or_else(|| Error::Unknown { image: name.familiar() })
     }
 
-    /// Whether the image came from a registry, which may have a newer one with that name.
+    /// Whether the image came from a registry or another node, which may have a newer one with that name.
     pub fn is_pulled(&self, digest: Digest) -> bool {
         self.names().images().get(&digest).is_some_and(|known| known.is_pulled)
     }

@@ -29,7 +29,10 @@ impl Job<'_> {
                     tracing::debug!(%error, "manifest not found");
                     last = Some(error);
                 }
-                found => return found,
+                Ok((digest, bytes)) => {
+                    self.images.confirmed().add(digest);
+                    return Ok((digest, bytes));
+                }
             }
         }
         Err(last.expect("the registry is one of the places"))

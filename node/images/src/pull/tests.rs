@@ -1,5 +1,6 @@
 //! Pulls from registries with all kinds of errors, and from other nodes.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -379,6 +380,9 @@ async fn an_image_that_was_loaded_on_one_node_is_enough_for_all() {
     assert!(is_whole(&other, digest));
     assert_eq!(other.list()[0].source, Some(pinned));
     assert!(matches!(other.find(&name), Err(Error::Unknown { .. })), "a pin is no tag");
+    other.pin(&BTreeSet::from([digest])).unwrap();
+    other.make_room(u64::MAX).unwrap();
+    assert_eq!(other.missing(digest), None, "no registry has its layers");
 }
 
 #[tokio::test(flavor = "multi_thread")]

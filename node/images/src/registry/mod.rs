@@ -2,6 +2,7 @@
 
 mod address;
 mod challenge;
+mod confirmed;
 mod credentials;
 mod download;
 mod exchange;
@@ -27,6 +28,7 @@ use tokio::sync::OnceCell;
 use tokio_rustls::TlsConnector;
 
 use address::Address;
+pub(crate) use confirmed::Confirmed;
 pub use credentials::{Credentials, Login};
 pub(crate) use exchange::Body;
 pub use mirrors::Mirrors;

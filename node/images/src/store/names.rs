@@ -23,7 +23,7 @@ const PINS: &[u8] = b"p";
 /// The origin of an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// A registry, which still has it.
+    /// A registry or another node.
     Pulled,
     /// A file.
     Loaded,
@@ -43,7 +43,7 @@ pub(crate) struct Known {
     /// The name with which it was pulled or loaded, with its digest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<Reference>,
-    /// Whether a registry has it.
+    /// Whether it came from a registry or another node, and was not loaded here.
     pub(crate) is_pulled: bool,
 }
 

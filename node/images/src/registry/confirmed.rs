@@ -1,0 +1,34 @@
+//! The images that a registry is known to have, because it has sent their manifests to this process.
+//!
+//! The table of names cannot tell: an image that was pulled may have come from another node, and be in no registry.
+//! This is not stored, so a restarted daemon keeps more layers than it has to, and never too few.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::Digest;
+
+/// The digests of the manifests and indexes that a registry or a mirror has sent.
+#[derive(Debug, Default)]
+pub(crate) struct Confirmed(Mutex<BTreeSet<Digest>>);
+
+impl Confirmed {
+    fn all(&self) -> MutexGuard<'_, BTreeSet<Digest>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records that a registry has the image.
+    pub(crate) fn add(&self, image: Digest) {
+        self.all().insert(image);
+    }
+
+    /// Whether a registry is known to have the image.
+    pub(crate) fn has(&self, image: Digest) -> bool {
+        self.all().contains(&image)
+    }
+
+    /// Forgets all but these images.
+    pub(crate) fn retain(&self, images: &BTreeSet<Digest>) {
+        self.all().retain(|image| images.contains(image));
+    }
+}
