@@ -87,6 +87,7 @@ impl Images {
             return Ok(());
         }
         self.blobs().sync()?;
-        self.names().add(&[(Some(name.clone()), digest)], Way::Pulled)
+        let way = if self.confirmed().has(digest) { Way::Pulled } else { Way::Copied };
+        self.names().add(&[(Some(name.clone()), digest)], way)
     }
 }

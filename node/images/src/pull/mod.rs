@@ -179,7 +179,8 @@ impl Images {
                 images.image(digest)?;
             }
             images.blobs().sync()?;
-            images.names().add(&[(Some(name), digest)], Way::Pulled)
+            let way = if name.digest().is_some() { Way::Copied } else { Way::Pulled };
+            images.names().add(&[(Some(name), digest)], way)
         })
         .await?;
         Ok(Pulled { digest, lease: job.lease })

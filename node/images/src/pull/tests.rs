@@ -368,7 +368,8 @@ async fn an_image_that_was_loaded_on_one_node_is_enough_for_all() {
     let down = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     layout.list[0]["annotations"] = json!({"io.containerd.image.name": format!("{down}/app:1")});
     let ((_dir, one), (_other_dir, other)) = (node(), node());
-    one.load(layout.tar().as_slice()).unwrap();
+    let archive = layout.tar();
+    one.load(archive.as_slice()).unwrap();
     let name: Reference = format!("{down}/app:1").parse().unwrap();
     let found = one.resolve_here(&name).unwrap();
     assert_eq!((found.digest, found.platforms.len()), (digest, 1));
@@ -383,6 +384,11 @@ async fn an_image_that_was_loaded_on_one_node_is_enough_for_all() {
     other.pin(&BTreeSet::from([digest])).unwrap();
     other.make_room(u64::MAX).unwrap();
     assert_eq!(other.missing(digest), None, "no registry has its layers");
+    assert!(other.is_pulled(digest));
+    other.load(archive.as_slice()).unwrap();
+    assert!(!other.is_pulled(digest), "a copy that is loaded counts as loaded");
+    other.pull(&name.pinned(digest), &how).await.unwrap();
+    assert!(!other.is_pulled(digest), "a pull by digest does not change that");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -23,8 +23,10 @@ const PINS: &[u8] = b"p";
 /// The origin of an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// A registry or another node.
+    /// A registry, which has resolved its name.
     Pulled,
+    /// Any source, by its digest. An image that was loaded here still counts as loaded.
+    Copied,
     /// A file.
     Loaded,
 }
@@ -124,9 +126,14 @@ impl Names {
         let known = self.images();
         let mut writes = Vec::new();
         for (name, digest) in images {
-            let known = known.get(digest).cloned().unwrap_or_default();
-            let source = name.as_ref().map(|name| name.pinned(*digest)).or(known.source);
-            let is_pulled = known.is_pulled || way == Way::Pulled;
+            let known = known.get(digest);
+            let source = name.as_ref().map(|name| name.pinned(*digest));
+            let source = source.or_else(|| known.and_then(|known| known.source.clone()));
+            let is_pulled = match way {
+                Way::Pulled => true,
+                Way::Copied => known.is_none_or(|known| known.is_pulled),
+                Way::Loaded => false,
+            };
             writes.push(put(image_key(*digest), &Known { source, is_pulled }));
             if let Some(tag) = name.as_ref().filter(|name| name.digest().is_none()) {
                 writes.push(put(tag_key(tag), &Tag { digest: *digest }));
