@@ -80,6 +80,11 @@ async fn an_image_that_was_loaded_on_one_node_runs_on_all() -> Result<()> {
     run(0, &["image", "prune", "--all"]).await?.ok()?;
     let left = run(0, &["image", "ls", "--format", "{{.Repository}}:{{.Tag}}"]).await?.ok()?;
     ensure!(left.contains("app:old") && !left.contains("app:unused"), "these are left: {left}");
+
+    let files = busybox(cluster.scratch(), "other", "")?;
+    run(1, &["image", "import", &files.to_string_lossy(), "app:old"]).await?.ok()?;
+    let said = run(1, &["service", "update", "-d", "--image", "app:old", "idle"]).await?;
+    ensure!(said.stderr.contains("different images were loaded as app:old"), "{}", said.stderr);
     Ok(())
 }
 

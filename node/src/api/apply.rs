@@ -5,6 +5,7 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use futures::future::join_all;
 use http::StatusCode;
 use serde_json::Value;
 
@@ -20,7 +21,7 @@ use swarm_model::name::Name;
 use swarm_model::object::{NEWEST, ObjectSpec};
 use swarm_model::outcome::Rejection;
 use swarm_model::secret::SecretSpec;
-use swarm_model::service::ServiceSpec;
+use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::spec_error::SpecError;
 use swarm_model::view::View;
 
@@ -368,17 +369,21 @@ fn current_version(view: &View, step: &Step) -> Option<Version> {
 /// Warnings about known problems of the changed services.
 async fn warnings(api: &Api, steps: &Steps, revision: Revision) -> Vec<String> {
     let view = api.view_at(revision).await;
-    let changed = steps.steps.iter().filter(|step| step.edit.is_some());
-    let services = changed.filter_map(|step| match step.edit {
-        Some(Edit::CreateService { id, .. } | Edit::UpdateService { id, .. }) => {
-            view.services.get(&id)
+    let mut asked = Vec::new();
+    for step in &steps.steps {
+        if let Some(Edit::CreateService { id, .. } | Edit::UpdateService { id, .. }) = step.edit
+            && let Some(service) = view.services.get(&id)
+        {
+            asked.push(warnings_of(api, &view, service));
         }
-        _ => None,
-    });
-    let warnings = services.flat_map(|service| {
-        let name = &service.spec.name;
-        let warnings = services::warnings(&view, service).into_iter();
-        warnings.map(move |warning| format!("service {name}: {warning}"))
-    });
-    warnings.collect()
+    }
+    join_all(asked).await.concat()
+}
+
+/// The warnings about one service, with its name.
+async fn warnings_of(api: &Api, view: &View, service: &Service) -> Vec<String> {
+    let mut warnings = services::warnings(view, service);
+    warnings.extend(image_pins::warnings(api, &service.spec).await);
+    let name = &service.spec.name;
+    warnings.iter().map(|warning| format!("service {name}: {warning}")).collect()
 }

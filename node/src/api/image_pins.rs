@@ -1,5 +1,6 @@
 //! Replaces the image names of a service by digests.
 
+use futures::future::join_all;
 use swarm_images::{Error, Reference};
 use swarm_model::actor::Actor;
 use swarm_model::service::ServiceSpec;
@@ -33,6 +34,16 @@ pub(super) async fn pin(
         }
     }
     Ok(spec)
+}
+
+/// Warnings about the image names of `spec` that another manager would resolve to another image.
+pub(super) async fn warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
+    let Ok(images) = images(api) else { return Vec::new() };
+    let mut asked = Vec::new();
+    for image in spec.task_template.runtime.images() {
+        asked.push(images.conflict(image));
+    }
+    join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// Uses the digests of `before` for the images of `spec` whose names have not changed.

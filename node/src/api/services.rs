@@ -215,6 +215,7 @@ async fn with_warnings(api: &Api, caller: &Actor, mut answer: Written) -> Writte
     if let Some(service) = service {
         answer.warnings.extend(warnings(&view, service));
         answer.warnings.extend(published::warnings(api, &service.spec).await);
+        answer.warnings.extend(image_pins::warnings(api, &service.spec).await);
         answer.warnings.extend(image_volumes::warning(api, caller, &service.spec).await);
     }
     answer

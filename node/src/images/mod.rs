@@ -6,6 +6,7 @@
 
 mod build;
 pub(crate) mod cluster;
+mod conflicts;
 pub(crate) mod login;
 mod messages;
 mod mirrors;
