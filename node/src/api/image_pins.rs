@@ -1,15 +1,21 @@
 //! Replaces the image names of a service by digests.
 
+use std::time::Duration;
+
 use futures::future::join_all;
 use swarm_images::{Error, Reference};
 use swarm_model::actor::Actor;
 use swarm_model::service::ServiceSpec;
+use tokio::time::timeout;
 
 use super::errors::ApiError;
 use super::image_names::{failed, images};
 use super::registry_access::Access;
 use super::state::Api;
 use crate::images::not_provided;
+
+/// Time limit for resolving a name. It is below the 20 s after which the CLI reports that the node does not answer.
+const PATIENCE: Duration = Duration::from_secs(12);
 
 /// Replaces the image names of a service by their current digests, so that all nodes run the same images. The
 /// registries are asked with the logins that `caller` may use.
@@ -26,7 +32,9 @@ pub(super) async fn pin(
         if name.digest().is_none() {
             let (images, access) = (images(api)?, Access::of(api, caller));
             let how = access.pull(&images, &name).await;
-            let digest = images.resolve(&name, &how).await.map_err(|error| match error {
+            let resolved = timeout(PATIENCE, images.resolve(&name, &how)).await;
+            let resolved = resolved.unwrap_or(Err(silent(&name)));
+            let digest = resolved.map_err(|error| match error {
                 Error::Unreachable { .. } => ApiError::unavailable(not_provided(&name, &error)),
                 error => access.failed(&name, error),
             })?;
@@ -34,6 +42,12 @@ pub(super) async fn pin(
         }
     }
     Ok(spec)
+}
+
+/// The error for a registry that has not answered in time.
+fn silent(name: &Reference) -> Error {
+    let why = format!("no answer within {} s", PATIENCE.as_secs());
+    Error::Unreachable { registry: name.registry().to_owned(), why }
 }
 
 /// Warnings about the image names of `spec` that another manager would resolve to another image.
@@ -67,6 +81,13 @@ mod tests {
     use swarm_model::service::ServiceMode;
 
     use super::*;
+
+    #[test]
+    fn a_registry_that_hangs_is_named() {
+        let name: Reference = "localhost:5000/app:1".parse().expect("a name");
+        let told = not_provided(&name, &silent(&name));
+        assert!(told.contains("registry localhost:5000 cannot be reached: no answer"), "{told}");
+    }
 
     #[test]
     fn a_digest_stays_while_the_name_is_the_same() {
