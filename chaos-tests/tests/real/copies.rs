@@ -83,11 +83,12 @@ async fn paths_out_of_the_working_directory_are_refused() -> Result<()> {
     fs::write(here.join("tree/a"), "a")?;
     symlink("/etc/passwd", here.join("tree/b"))?;
     fs::write(here.join("tree/c"), "c")?;
+    let skipped = "tree/b was left out: it is a link to /etc/passwd, an absolute path";
     for (slot, home) in homes.iter().enumerate() {
         let name = format!("web.{}", slot + 1);
         let said = cp(&asked, here.join("tree"), format!("{name}:")).run().await?;
-        fails(&said, 1, "tree/b is refused: it is a link to /etc/passwd, an absolute path")?;
-        ensure!(home.join("tree/a").exists() && !home.join("tree/c").exists());
+        ensure!(said.code == 0 && said.stderr.contains(skipped), "{}", said.stderr);
+        ensure!(home.join("tree/c").exists() && !home.join("tree/b").is_symlink());
         // Links out of the directory are refused in both directions.
         symlink("/etc", home.join("out"))?;
         let said = cp(&asked, format!("{name}:out/passwd"), here.join("stolen")).run().await?;
@@ -100,7 +101,8 @@ async fn paths_out_of_the_working_directory_are_refused() -> Result<()> {
         // An archive from a task cannot write outside the destination either.
         symlink("/etc/passwd", home.join("tree/b"))?;
         let said = cp(&asked, format!("{name}:tree"), here.join("taken")).run().await?;
-        fails(&said, 1, "tree/b is refused")?;
+        ensure!(said.code == 0 && said.stderr.contains(skipped), "{}", said.stderr);
+        ensure!(here.join("taken/c").exists() && !here.join("taken/b").is_symlink());
         fs::remove_dir_all(here.join("taken"))?;
     }
     Ok(())

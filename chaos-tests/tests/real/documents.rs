@@ -145,7 +145,7 @@ async fn the_page_on_tasks_shows_what_happens() -> Result<()> {
         "web.1 runs /bin/sleep 10000\n",
         "public/css:\nmain.css\n",
         "red\nhello\n",
-        "site/link is refused: it is a link to /etc/passwd",
+        "site/link was left out: it is a link to /etc/passwd",
         "etc/passwd: no such file",
     ];
     page_says("tasks", &expected).await

@@ -24,12 +24,13 @@ const PARTS: usize = 8;
 
 /// Copy files out of or into a running task
 ///
-/// Paths in a task are below its working directory: TASK:/a/b and TASK:a/b are the same. Instead of a task, name
-/// a service that runs one task. Files are read and written as the task's user. SRC/. copies the content of SRC.
-/// `-` is a tar archive on stdin or stdout. An archive from stdin is unpacked into a directory.
+/// Paths start at / in a container, and at the working directory of a process: TASK:/a/b and TASK:a/b are the
+/// same. Instead of a task, name a service that runs one task. Files are read and written as the task's user.
+/// SRC/. copies the content of SRC. `-` is a tar archive on stdin or stdout. An archive from stdin is unpacked
+/// into a directory.
 ///
-/// Entries that lead out of the directory, entries that are neither files, directories nor links, and incomplete
-/// archives are refused.
+/// Links that lead out of the directory are skipped with a warning, or refused if they come from stdin. Entries
+/// that are neither files, directories nor links, and incomplete archives are refused.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm cp web.1:log/today.log .\n  \
@@ -136,11 +137,13 @@ async fn copy_from_task(session: Session, to: Place) -> Result<(), Failure> {
     drop(parts);
     let unpacked = match unpacking {
         Some(unpacking) => unpacking.await.map_err(|error| Failure::failed(error.to_string()))?,
-        None => Ok(()),
+        None => Ok(LeftOut::default()),
     };
     // An error in the task comes first, since it explains an incomplete archive.
     messages.verdict(&ended)?;
-    unpacked.map_err(|error| Failure::failed(error.to_string()))
+    let left_out = unpacked.map_err(|error| Failure::failed(error.to_string()))?;
+    left_out.sentences().for_each(|it| output::warning(&it));
+    Ok(())
 }
 
 /// Copies from this machine to the task.

@@ -1,13 +1,13 @@
-//! Files that were skipped while packing, without an error.
+//! Files that were skipped while packing or unpacking, without an error.
 
 use std::path::Path;
 
 use super::error::plain;
 
-/// Maximum number of sockets that are named; the others are only counted.
+/// Maximum number of files that are named; the others are only counted.
 const NAMED_MAX: usize = 100;
 
-/// The skipped sockets. Copies of them would be useless.
+/// The skipped files: sockets, whose copies would be useless, and links that could lead out of the directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LeftOut {
     named: Vec<String>,
@@ -15,9 +15,13 @@ pub struct LeftOut {
 }
 
 impl LeftOut {
-    pub(super) fn add(&mut self, socket: &Path) {
+    pub(super) fn add_socket(&mut self, socket: &Path) {
+        self.add(format!("{} is a socket and was left out", plain(socket)));
+    }
+
+    pub(super) fn add(&mut self, sentence: String) {
         if self.named.len() < NAMED_MAX {
-            self.named.push(plain(socket));
+            self.named.push(sentence);
         } else {
             self.more += 1;
         }
@@ -30,8 +34,7 @@ impl LeftOut {
 
     /// Sentences for people.
     pub fn sentences(&self) -> impl Iterator<Item = String> {
-        let named = self.named.iter().map(|name| format!("{name} is a socket and was left out"));
-        let more = (self.more > 0).then(|| format!("{} more sockets were left out", self.more));
-        named.chain(more)
+        let more = (self.more > 0).then(|| format!("{} more files were left out", self.more));
+        self.named.iter().cloned().chain(more)
     }
 }

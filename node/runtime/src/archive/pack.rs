@@ -241,7 +241,7 @@ impl<'a> Packer<'a> {
                 let added = self.append(header, name, Some(target), &mut io::empty());
                 added.map_err(ArchiveError::Unread)?;
             }
-            FileType::Socket => self.left_out.add(name),
+            FileType::Socket => self.left_out.add_socket(name),
             FileType::Fifo => self.special(name, &stat, EntryType::Fifo)?,
             FileType::CharacterDevice => self.special(name, &stat, EntryType::Char)?,
             FileType::BlockDevice => self.special(name, &stat, EntryType::Block)?,

@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 
 use super::input::Watch;
 use super::part::Part;
-use super::{ArchiveError, link, place};
+use super::{ArchiveError, LeftOut, link, place};
 
 /// How the names in an archive are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -32,6 +32,10 @@ pub enum Naming {
 /// Writes the tar stream `input` to `path`, which is relative to `root`. Existing files are replaced atomically.
 /// Owners are not restored; of the mode only the permission bits are, reduced by the umask.
 ///
+/// Symbolic links that could lead out of the directory are never created: later programs would follow them
+/// (CVE-2019-11251). With [`Naming::Copied`] they are skipped and returned. With [`Naming::Kept`] they are refused,
+/// because the Docker API cannot warn.
+///
 /// # Errors
 /// At the first entry that is refused or cannot be written, and if the archive's end is missing.
 pub fn unpack(
@@ -39,7 +43,7 @@ pub fn unpack(
     path: &str,
     naming: Naming,
     input: impl Read,
-) -> Result<(), ArchiveError> {
+) -> Result<LeftOut, ArchiveError> {
     let inside = place::of_person(path)?;
     let failed = |error| ArchiveError::at("open", Path::new(path), error);
     let (base, top) = match (place::open_dir(&root, &inside), naming) {
@@ -51,7 +55,7 @@ pub fn unpack(
         }
         (Err(error), _) => return Err(failed(error)),
     };
-    let mut unpacker = Unpacker { base, top, first: None };
+    let mut unpacker = Unpacker { base, top, first: None, naming, left_out: LeftOut::default() };
     let watch = Watch::default();
     let mut archive = Archive::new(watch.over(input));
     let mut entries = archive.entries().map_err(ArchiveError::Damaged)?;
@@ -64,7 +68,7 @@ pub fn unpack(
     if watch.is_cut() {
         return Err(ArchiveError::Damaged(io::Error::other("its end is missing")));
     }
-    Ok(())
+    Ok(unpacker.left_out)
 }
 
 struct Unpacker {
@@ -73,6 +77,8 @@ struct Unpacker {
     top: Option<OsString>,
     /// Its name in the archive.
     first: Option<OsString>,
+    naming: Naming,
+    left_out: LeftOut,
 }
 
 impl Unpacker {
@@ -88,7 +94,16 @@ impl Unpacker {
                 .directory(&path, &entry)
                 .map_err(|error| ArchiveError::at("make", &shown, error)),
             EntryType::Regular | EntryType::Continuous => self.file(&path, &mut entry),
-            EntryType::Symlink => self.symlink(&path, &link::target(&entry, &shown)?, &shown),
+            EntryType::Symlink => {
+                let target = link::target(&entry, &shown);
+                match target.and_then(|target| self.symlink(&path, &target, &shown)) {
+                    Err(ArchiveError::Refused { entry, why }) if self.naming == Naming::Copied => {
+                        self.left_out.add(format!("{entry} was left out: {why}"));
+                        Ok(())
+                    }
+                    made => made,
+                }
+            }
             EntryType::Link => {
                 let target = self.renamed(&link::target(&entry, &shown)?)?;
                 self.hard_link(&path, &target, &shown)

@@ -72,7 +72,7 @@ fn carry(transfer: &Transfer) -> Result<LeftOut, ArchiveError> {
         Transfer::Unpack { path, naming } => {
             let input = file(stdio::stdin()).map_err(ArchiveError::Damaged)?;
             let input = BufReader::with_capacity(PART, input);
-            unpack(here, path, *naming, input).map(|()| LeftOut::default())
+            unpack(here, path, *naming, input)
         }
     }
 }

@@ -101,6 +101,24 @@ fn a_bad_entry_is_refused_by_name_and_nothing_after_it_is_written() {
 }
 
 #[test]
+fn a_copy_skips_links_that_lead_out_and_continues() {
+    let (outside, _root) = dir();
+    for target in [outside.path().to_str().unwrap(), "..", "a/../.."] {
+        let (home, root) = dir();
+        let bytes = with(|builder| {
+            raw(builder, EntryType::Symlink, "link", target);
+            raw(builder, EntryType::Regular, "link/file", "");
+        });
+        let left_out = unpack(&root, "", Naming::Copied, &bytes[..]).unwrap();
+        let told: Vec<_> = left_out.sentences().collect();
+        assert!(told.len() == 1 && told[0].starts_with("link was left out: it is a"), "{told:?}");
+        assert!(home.path().join("link").symlink_metadata().unwrap().is_dir(), "{target}");
+        assert!(home.path().join("after").exists(), "{target}");
+    }
+    assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
+}
+
+#[test]
 fn an_archive_cannot_write_through_a_link_that_it_brings() {
     let (home, root) = dir();
     let (outside, _root) = dir();
