@@ -172,18 +172,13 @@ impl Images {
                 return Ok(());
             }
         }
-        let stored = self.store(&path, content, expected)?;
+        let stored = self.store(content, expected)?;
         lease.add(stored.digest);
         received.files.insert(path, stored);
         Ok(())
     }
 
-    fn store(
-        &self,
-        path: &Path,
-        content: &mut impl Read,
-        expected: Option<Digest>,
-    ) -> Result<Stored, Error> {
+    fn store(&self, content: &mut impl Read, expected: Option<Digest>) -> Result<Stored, Error> {
         let mut writer = self.blobs().writer()?;
         let mut part = vec![0; 128 << 10];
         let mut is_gzip = None;
@@ -193,7 +188,7 @@ impl Images {
                 break;
             }
             is_gzip.get_or_insert(part.starts_with(&[0x1f, 0x8b]));
-            writer.write_all(&part[..count]).map_err(Error::io("store", path))?;
+            writer.write_all(&part[..count]).map_err(Error::io("write to", self.dir()))?;
         }
         let (digest, size) = writer.finish("file", expected)?;
         Ok(Stored { digest, size, is_gzip: is_gzip == Some(true) })

@@ -12,7 +12,8 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, InvalidMessage, RootCertStore,
+    SignatureScheme,
 };
 use tokio_rustls::TlsConnector;
 
@@ -56,13 +57,17 @@ pub(super) fn connector(added: &[PathBuf]) -> io::Result<TlsConnector> {
     Ok(TlsConnector::from(Arc::new(config.with_no_client_auth())))
 }
 
-/// The reason why a server was refused, with a way out if its authority is unknown.
+/// The reason why a server was refused, with a way out if its authority is unknown or it has no TLS.
 pub(super) fn explained(error: io::Error) -> io::Error {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match inner {
         Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => io::Error::other(
             "its certificate is from an unknown authority: add it to the authorities of this \
              machine, and restart the daemon",
+        ),
+        Some(Error::InvalidMessage(InvalidMessage::InvalidContentType)) => io::Error::other(
+            "it does not answer with TLS (permit a registry without TLS with `swarm registry \
+             mirror HOST:PORT http://HOST:PORT`)",
         ),
         _other => error,
     }

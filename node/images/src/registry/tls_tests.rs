@@ -143,3 +143,10 @@ async fn a_proxy_forwards_tls_and_sees_only_the_name_of_the_server() {
     let heads = heads.lock().unwrap();
     assert!(heads.iter().all(|head| head.starts_with("CONNECT registry.invalid:443 HTTP/1.1\r\n")));
 }
+
+#[test]
+fn a_registry_without_tls_is_explained() {
+    let plain = rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType);
+    let told = super::tls::explained(std::io::Error::other(plain)).to_string();
+    assert!(told.contains("without TLS with `swarm registry mirror HOST"), "{told}");
+}

@@ -134,7 +134,8 @@ impl Unpacker {
             let why = "the archive has several entries, and the destination is no directory";
             return Err(ArchiveError::refused(shown, why));
         }
-        Ok(Path::new(top).join(parts.as_path()))
+        // Joining an empty path would append a slash.
+        Ok(Path::new(top).components().chain(parts).collect())
     }
 
     /// The parent directory of `path`, created if necessary, and the last part of the path.

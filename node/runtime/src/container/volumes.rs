@@ -131,13 +131,19 @@ pub(super) fn attach_all(
         if stage.has(&place).of(part)? {
             return Err(Errno::LOOP).of(part);
         }
+        // The kernel would only report an invalid argument.
+        match (kind, is_directory(&place).of(part)?) {
+            (Kind::File, true) => return Err(Errno::ISDIR).of(part),
+            (Kind::Directory, false) => return Err(Errno::NOTDIR).of(part),
+            (Kind::File, false) | (Kind::Directory, true) => {}
+        }
         let change = match source {
             Source::Bind { read_only, propagation, .. } => {
                 change(*read_only, *propagation, has_devices)
             }
             Source::Volume { .. } | Source::Own {} => {
                 let read_only = matches!(source, Source::Volume { read_only: true, .. });
-                if kind == Kind::Directory && is_directory(&place).of(part)? {
+                if kind == Kind::Directory {
                     fill(&place, &mount, room(source, spec.memory.is_some())).of(part)?;
                 }
                 change(read_only, Propagation::Private, has_devices)

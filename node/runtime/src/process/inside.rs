@@ -275,10 +275,17 @@ impl Inside {
                  file; give a config a mode like 0555, or run it with `sh {program}`"
             ),
             Part::User => format!("its image has no user {user}: give a number"),
-            Part::Group => {
-                let groups = self.groups.join(", ");
-                format!("its image lacks a group of user {user} {groups}: give numbers")
-            }
+            Part::Group => missing_group(user, &self.groups),
+            Part::Mount(_) if source.kind() == io::ErrorKind::IsADirectory => format!(
+                "cannot {}: the source is a file and the target a directory; add a file name to \
+                 the target",
+                part.describe(&self.spec)
+            ),
+            Part::Mount(_) if source.kind() == io::ErrorKind::NotADirectory => format!(
+                "cannot {}: a file is where a directory is needed; a directory cannot be mounted \
+                 on a file, and nothing below one",
+                part.describe(&self.spec)
+            ),
             Part::Workdir if is_missing => {
                 format!("working directory {} does not exist", launch.workdir.display())
             }
@@ -295,5 +302,30 @@ impl Inside {
                 *content = Content::default();
             }
         }
+    }
+}
+
+/// The message for a group that the image lacks. It is that of `USER:GROUP`, or one of the `added` ones.
+fn missing_group(user: &str, added: &[String]) -> String {
+    let own = user.split_once(':').map(|(_, group)| group);
+    let all = own.into_iter().chain(added.iter().map(String::as_str));
+    let names: Vec<_> = all.filter(|group| group.parse::<u32>().is_err()).collect();
+    match names.as_slice() {
+        [] => format!("its image lacks a group of user {user}: give numbers"),
+        [name] => format!("its image has no group {name}: give a number"),
+        names => format!("its image lacks one of the groups {}: give numbers", names.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_group_is_named() {
+        let told = missing_group("app:ghost", &["7".to_owned()]);
+        assert_eq!(told, "its image has no group ghost: give a number");
+        let told = missing_group("app:a", &["b".to_owned()]);
+        assert_eq!(told, "its image lacks one of the groups a, b: give numbers");
     }
 }

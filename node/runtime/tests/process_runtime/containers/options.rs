@@ -321,4 +321,12 @@ async fn invalid_containers_are_refused_before_anything_is_created() {
     let failure = refused(&bench, launch.clone()).await;
     assert!(matches!(failure, Failure::NotInImage { .. }) && failure.exec_code() == 127);
     assert_eq!(bench.output(launch.task, LogStream::Stderr).await, [""; 0]);
+    let file = Source::File { content: Content::default(), uid: 0, gid: 0, mode: 0o444 };
+    for (wrong, expect) in [
+        (mount("/bin", file), "the source is a file"),
+        (mount("/bin/sh", Source::Own {}), "a directory cannot be mounted"),
+    ] {
+        let failure = refused(&bench, image.with("true", |it| it.mounts.push(wrong))).await;
+        assert!(failure.is_permanent() && failure.to_line().contains(expect), "{failure}");
+    }
 }
