@@ -17,12 +17,15 @@ use swarm_model::subnet::Subnet;
 
 use crate::Change;
 use crate::frames::{Start, Ticket};
+use crate::time::pause_before_connect;
 use crate::topology::Topology;
 
 /// The socket in the data plane's directory.
 const SOCKET: &str = "socket";
 /// The longest message: the topology of tens of thousands of tasks.
 const MESSAGE_MAX: u32 = 64 << 20;
+/// How often a task waits for the socket. With the time for the answer, that is within the 10 s of a task's start.
+const PAUSES_MAX: u32 = 150;
 
 /// A request.
 #[derive(Debug, Serialize, Deserialize)]
@@ -206,7 +209,8 @@ impl Client {
         }
     }
 
-    /// Gives the network namespace of this process an interface with the addresses of `task`.
+    /// Gives the network namespace of this process an interface with the addresses of `task`. Waits up to three
+    /// seconds for a data plane that is starting.
     ///
     /// # Errors
     /// See [`Error`].
@@ -216,7 +220,29 @@ impl Client {
         addresses: BTreeMap<ObjectId, Ipv4Addr>,
     ) -> Result<(), Error> {
         const TIMEOUT: Duration = Duration::from_secs(6);
-        self.ask(&Request::Attach { task, addresses }, TIMEOUT).map(drop)
+        let request = Request::Attach { task, addresses };
+        self.ask_when_up(&request, TIMEOUT, pause_before_connect).map(drop)
+    }
+
+    /// Performs a request. While no process listens on the socket, tries again after each `pause`.
+    fn ask_when_up(
+        &self,
+        request: &Request,
+        timeout: Duration,
+        mut pause: impl FnMut(),
+    ) -> Result<Response, Error> {
+        use io::ErrorKind::{ConnectionRefused, NotFound};
+        for _try in 0..PAUSES_MAX {
+            match self.ask(request, timeout) {
+                Err(Error::Unavailable(error))
+                    if matches!(error.kind(), ConnectionRefused | NotFound) =>
+                {
+                    pause()
+                }
+                answer => return answer,
+            }
+        }
+        self.ask(request, timeout)
     }
 }
 
@@ -241,4 +267,31 @@ pub(crate) fn read<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T
     let mut body = Vec::new();
     stream.take(length.into()).read_to_end(&mut body)?;
     Ok(serde_json::from_slice(&body)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn a_request_waits_for_the_socket_but_not_forever() {
+        let dir = tempfile::tempdir().unwrap();
+        let (client, timeout) = (Client::new(dir.path()), Duration::from_secs(60));
+        let mut pauses = 0;
+        assert!(client.ask_when_up(&Request::Status, timeout, || pauses += 1).is_err());
+        assert_eq!(pauses, PAUSES_MAX);
+        let start = || {
+            let listener = UnixListener::bind(client.socket()).unwrap();
+            thread::spawn(move || {
+                let (mut stream, _) = listener.accept().unwrap();
+                let _request: Request = read(&mut stream).unwrap();
+                write(&mut stream, &Response::Done(Vec::new())).unwrap();
+            });
+        };
+        let answer = client.ask_when_up(&Request::Status, timeout, start);
+        assert!(matches!(answer, Ok(Response::Done(_))), "{answer:?}");
+    }
 }

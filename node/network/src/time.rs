@@ -16,3 +16,9 @@ pub(crate) fn now() -> Instant {
 pub(crate) fn pause_after_failed_accept() {
     std::thread::sleep(Duration::from_millis(50));
 }
+
+/// Waits for a data plane that does not listen yet.
+#[expect(clippy::disallowed_methods, reason = "the calling process only sets up a task")]
+pub(crate) fn pause_before_connect() {
+    std::thread::sleep(Duration::from_millis(20));
+}
