@@ -17,7 +17,7 @@ impl NodeImages {
         let (name, used, cluster) = (image.tagged()?, image.digest()?, self.cluster()?);
         let view = cluster.view();
         let others = managers(&view, cluster.heard());
-        let asked = others.iter().map(|node| peer::find(cluster.transport(), *node, &name));
+        let asked = others.iter().copied().map(|node| peer::find(cluster.transport(), node, &name));
         let there = join_all(asked).await;
         let here = (cluster.id(), Named::find(self.here(), &name));
         let loaded = |(node, named): (NodeId, Option<Named>)| {

@@ -1,6 +1,6 @@
 //! The images that a registry is known to have, because it has sent their manifests to this process.
 //!
-//! The table of names cannot tell: an image that was pulled may have come from another node, and be in no registry.
+//! The table of names cannot tell: a pulled image may have come from another node, and be in no registry.
 //! This is not stored, so a restarted daemon keeps more layers than it has to, and never too few.
 
 use std::collections::BTreeSet;

@@ -33,8 +33,8 @@ pub enum Naming {
 /// Owners are not restored; of the mode only the permission bits are, reduced by the umask.
 ///
 /// Symbolic links that could lead out of the directory are never created: later programs would follow them
-/// (CVE-2019-11251). With [`Naming::Copied`] they are skipped and returned. With [`Naming::Kept`] they are refused,
-/// because the Docker API cannot warn.
+/// (CVE-2019-11251). With [`Naming::Copied`] they are skipped and returned. With [`Naming::Kept`] they are
+/// refused, because the Docker API cannot warn.
 ///
 /// # Errors
 /// At the first entry that is refused or cannot be written, and if the archive's end is missing.
