@@ -17,7 +17,7 @@ use crate::facts::{Facts, Gate, is_current};
 
 /// How long a rollback waits for a node for a task in a slot without a running task.
 const PLACE_WITHIN: Duration = Duration::from_secs(5);
-/// How long a new task waits while all suitable nodes are drained or paused: until the scheduler has recorded that.
+/// How long a new task waits if all suitable nodes are drained or paused. The scheduler records why meanwhile.
 const ALL_CLOSED: Duration = Duration::from_secs(1);
 
 /// The progress of one slot.
