@@ -143,25 +143,27 @@ async fn note(core: &Core) {
 }
 
 async fn heed(core: &Core) {
-    let mut current = tokio::select! {
-        current = catch_up(core) => current,
+    let started = Instant::now();
+    let mut was_current = tokio::select! {
+        is_current = catch_up(core, started) => is_current,
         () = core.members.until_met() => false,
     };
     loop {
         core.members.until_met().await;
         let meetings = core.members.take_meetings();
         core.epoch_unclear.send_replace(true);
-        current = current || catch_up(core).await;
+        let is_final = |met| matches!(verdict(core, met), Verdict::Adopt | Verdict::Fence);
+        if !was_current {
+            was_current = catch_up(core, Instant::now()).await;
+        } else if meetings.iter().any(is_final) {
+            // The replica may have missed the founder's removal since it was current.
+            catch_up(core, started).await;
+        }
         for met in meetings {
-            let (ours, view) = (core.members.epoch(), core.consensus.view());
-            let usurper = usurper(&view, &met);
-            let verdict = match has_retired_ca(&view, &met) {
-                true => Verdict::Ignore,
-                false => judge(ours, is_quarantined(core), &met, usurper.is_some()),
-            };
-            match verdict {
+            match verdict(core, &met) {
                 Verdict::Ignore => {}
                 Verdict::Rival => {
+                    let usurper = usurper(&core.consensus.view(), &met);
                     let (rival, now) = (describe(core, &met, usurper), core.clock.now());
                     if core.rival.send_replace(Some((now, rival.clone()))).is_none() {
                         tracing::error!(peer = %met.node, epoch = %met.epoch, rival);
@@ -175,10 +177,18 @@ async fn heed(core: &Core) {
     }
 }
 
+/// The reaction to a meeting, according to the replica as it is now.
+fn verdict(core: &Core, met: &Foreign) -> Verdict {
+    let view = core.consensus.view();
+    if has_retired_ca(&view, met) {
+        return Verdict::Ignore;
+    }
+    judge(core.members.epoch(), is_quarantined(core), met, usurper(&view, met).is_some())
+}
+
 /// Waits until the replica is as new as the leader's: a node that joins or was away may still list managers that
-/// were removed since. Returns false if there is no leader to ask.
-async fn catch_up(core: &Core) -> bool {
-    let began = Instant::now();
+/// were removed since. Returns false if no leader has answered for some time after `began`.
+async fn catch_up(core: &Core, began: Instant) -> bool {
     loop {
         // On a busy machine, seconds may have passed since the start before this is reached.
         let silent = core.silence().map_or_else(|| began.elapsed(), |it| it.min(began.elapsed()));
