@@ -56,8 +56,11 @@ async fn announce_data_of_hooks(core: &Core) {
         let unrecorded = unrecorded_after_hooks(&core.consensus.view(), core.id);
         for &(_task, id) in unrecorded.difference(&handled) {
             let volumes = core.volumes.clone();
-            let is_here = core.work.run(move || volumes.find(id).is_some()).await;
-            if is_here && announce(core, id).await == Existence::Removed {
+            let has_files = move || {
+                let entries = volumes.find(id).and_then(|dir| std::fs::read_dir(dir.path).ok());
+                entries.is_some_and(|mut entries| entries.next().is_some())
+            };
+            if core.work.run(has_files).await && announce(core, id).await == Existence::Removed {
                 delete(core, id).await;
             }
         }
@@ -65,17 +68,18 @@ async fn announce_data_of_hooks(core: &Core) {
     }
 }
 
-/// The failed tasks on `node` that have a `--pre` hook, each with its volumes that are not recorded for that node.
+/// The failed tasks on `node` that have a `--pre` hook, each with its volumes that have no data on any node. A
+/// second record could send the slot to the hook's files instead of imported ones.
 fn unrecorded_after_hooks(view: &View, node: NodeId) -> BTreeSet<(TaskId, ObjectId)> {
-    let is_recorded =
-        |id: &ObjectId| view.volume_data.get(id).is_some_and(|data| data.nodes.contains_key(&node));
     let failed = view.tasks_on(node).filter(|task| task.status.state == ObservedState::Failed);
     let hooked = failed.filter(|task| task.template.runtime.program().pre.is_some());
     let volumes = hooked.flat_map(|task| {
         let ids = task.template.runtime.program().volumes().filter_map(|volume| volume.volume);
         ids.map(|id| (task.id, id))
     });
-    volumes.filter(|(_, id)| view.objects.contains_key(id) && !is_recorded(id)).collect()
+    volumes
+        .filter(|(_, id)| view.objects.contains_key(id) && !view.volume_data.contains_key(id))
+        .collect()
 }
 
 /// The removed volumes that have data on `node`.

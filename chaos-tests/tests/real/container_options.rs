@@ -25,7 +25,7 @@ const OPTIONS: [(&str, &str, &str); 13] = [
     ("--add-host db:127.0.0.7", "cat /etc/hosts", "127.0.0.7 db"),
     ("--shm-size 8m", "busybox df -k /dev/shm", "tmpfs 8192"),
     ("--tmpfs /t:size=1m", "busybox df -k /t", "tmpfs 1024"),
-    ("--mount type=tmpfs,target=/x{{.Task.Slot}}", "cat /proc/mounts", "tmpfs /x1 tmpfs"),
+    ("--mount type=tmpfs,target=/x1", "cat /proc/mounts", "tmpfs /x1 tmpfs"),
 ];
 
 /// Runs a command line, whose words have no spaces, on the first node.

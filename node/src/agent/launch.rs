@@ -227,7 +227,7 @@ pub(super) fn container(
     spec.map(|spec| expanded_spec(spec, &context(assignment, here))).transpose()
 }
 
-/// `spec` with expanded templates in its entrypoint, its companions, and the targets and subpaths of its mounts.
+/// `spec` with expanded templates in its entrypoint, its companions and the subpaths of its volumes.
 ///
 /// # Errors
 /// When a template cannot be expanded.
@@ -237,14 +237,11 @@ pub(super) fn expanded_spec(
 ) -> Result<ContainerSpec, template::Error> {
     let mut spec = spec.clone();
     let companions = spec.companions.iter_mut().flat_map(CompanionSpec::texts_mut);
-    let paths = spec.program.mounts.iter_mut().flat_map(|mount| {
-        let subpath = match &mut mount.source {
-            MountSource::Volume(volume) => volume.subpath.as_mut(),
-            MountSource::Bind(_) | MountSource::Tmpfs(_) => None,
-        };
-        subpath.into_iter().chain([&mut mount.target])
+    let subpaths = spec.program.mounts.iter_mut().filter_map(|mount| match &mut mount.source {
+        MountSource::Volume(volume) => volume.subpath.as_mut(),
+        MountSource::Bind(_) | MountSource::Tmpfs(_) => None,
     });
-    for word in spec.entrypoint.iter_mut().flatten().chain(companions).chain(paths) {
+    for word in spec.entrypoint.iter_mut().flatten().chain(companions).chain(subpaths) {
         *word = template::expand(word, context)?;
     }
     Ok(spec)
@@ -388,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn target_and_subpath_of_a_mount_are_templates() {
+    fn the_subpath_of_a_directory_that_containers_share_is_a_template() {
         let volume = VolumeSource {
             key: Some("cache".parse().expect("a name")),
             subpath: Some("{{.Task.Slot}}".to_owned()),
@@ -396,12 +393,12 @@ mod tests {
         };
         let mut spec = ContainerSpec::default();
         let source = MountSource::Volume(volume);
-        spec.program.mounts = vec![Mount { target: "/{{.Service.Name}}".to_owned(), source }];
+        spec.program.mounts = vec![Mount { target: "/cache".to_owned(), source }];
         let assignment = assignment(Program::default());
         let made = expanded(&spec, assignment.service, &context(&assignment, &here()));
         let mount = &made.expect("valid").mounts[0];
         let Source::Bind { subpath, .. } = &mount.source else { panic!("{mount:?}") };
-        assert_eq!((mount.target.as_str(), subpath.as_deref()), ("/web", Some("3".as_ref())));
+        assert_eq!(subpath.as_deref(), Some("3".as_ref()));
     }
 
     #[test]

@@ -31,8 +31,8 @@ pub(super) async fn pin(
         let name: Reference = image.parse().map_err(failed)?;
         if name.digest().is_none() {
             let (images, access) = (images(api)?, Access::of(api, caller));
-            let how = access.pull(&images, &name).await;
-            let resolved = timeout(PATIENCE, images.resolve(&name, &how)).await;
+            let resolve = async { images.resolve(&name, &access.pull(&images, &name).await).await };
+            let resolved = timeout(PATIENCE, resolve).await;
             let resolved = resolved.unwrap_or(Err(silent(&name)));
             let digest = resolved.map_err(|error| match error {
                 Error::Unreachable { .. } => ApiError::unavailable(not_provided(&name, &error)),

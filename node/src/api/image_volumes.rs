@@ -21,9 +21,11 @@ pub(super) async fn warning(api: &Api, caller: &Actor, spec: &ServiceSpec) -> Op
     let container = spec.task_template.runtime.container()?;
     let name: Reference = container.image.parse().ok()?;
     let images = images(api).ok()?;
-    let how = Access::of(api, caller).pull(&images, &name).await;
-    let defaults = tokio::time::timeout(PATIENCE, images.here().defaults(&name, &how));
-    let volumes = defaults.await.ok()?.ok()?.volumes;
+    let defaults = async {
+        let how = Access::of(api, caller).pull(&images, &name).await;
+        images.here().defaults(&name, &how).await
+    };
+    let volumes = tokio::time::timeout(PATIENCE, defaults).await.ok()?.ok()?.volumes;
     let paths = unmounted(&volumes, &container.program.mounts);
     let first = paths.first()?;
     let (all, name) = (paths.join(", "), &spec.name);

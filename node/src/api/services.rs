@@ -215,8 +215,10 @@ async fn with_warnings(api: &Api, caller: &Actor, mut answer: Written) -> Writte
     if let Some(service) = service {
         answer.warnings.extend(warnings(&view, service));
         answer.warnings.extend(published::warnings(api, &service.spec).await);
-        answer.warnings.extend(image_pins::warnings(api, &service.spec).await);
-        answer.warnings.extend(image_volumes::warning(api, caller, &service.spec).await);
+        let of_names = image_pins::warnings(api, &service.spec);
+        let of_volumes = image_volumes::warning(api, caller, &service.spec);
+        let (of_names, of_volumes) = futures::future::join(of_names, of_volumes).await;
+        answer.warnings.extend(of_names.into_iter().chain(of_volumes));
     }
     answer
 }

@@ -78,13 +78,10 @@ pub(crate) fn texts(template: &mut TaskTemplate) -> impl Iterator<Item = &mut St
         Check::Command(words) => Some(words),
         Check::Http { .. } | Check::Tcp { .. } => None,
     });
-    let mounts = program.mounts.iter_mut().flat_map(|mount| {
-        let source = match &mut mount.source {
-            MountSource::Bind(bind) => Some(&mut bind.path),
-            MountSource::Volume(volume) => volume.subpath.as_mut(),
-            MountSource::Tmpfs(_) => None,
-        };
-        source.into_iter().chain([&mut mount.target])
+    let mounts = program.mounts.iter_mut().filter_map(|mount| match &mut mount.source {
+        MountSource::Bind(bind) => Some(&mut bind.path),
+        MountSource::Volume(volume) => volume.subpath.as_mut(),
+        MountSource::Tmpfs(_) => None,
     });
     let commands = [&mut program.command].into_iter().chain(entrypoint).chain(hooks);
     let texts = commands.chain(sidecars).chain(probes).flatten().chain(mounts);

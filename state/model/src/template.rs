@@ -154,6 +154,11 @@ pub fn pieces<'t>(
 /// # Errors
 /// For an unclosed or unknown field.
 pub fn expand(text: &str, context: &Context) -> Result<String, Error> {
+    expand_up_to(text, context, usize::MAX)
+}
+
+/// Like [`expand`], but stops as soon as the result has more than `limit` bytes.
+pub(crate) fn expand_up_to(text: &str, context: &Context, limit: usize) -> Result<String, Error> {
     let mut out = String::with_capacity(text.len());
     let mut is_behind_slash = false;
     for piece in pieces(text, |inside| inside.find("}}")) {
@@ -169,6 +174,9 @@ pub fn expand(text: &str, context: &Context) -> Result<String, Error> {
                 is_behind_slash = field == CONFIGS_FIELD && value.ends_with('/');
                 out.push_str(&value);
             }
+        }
+        if out.len() > limit {
+            break;
         }
     }
     Ok(out)

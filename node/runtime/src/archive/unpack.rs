@@ -33,8 +33,8 @@ pub enum Naming {
 /// Owners are not restored; of the mode only the permission bits are, reduced by the umask.
 ///
 /// Symbolic links that could lead out of the directory are never created: later programs would follow them
-/// (CVE-2019-11251). With [`Naming::Copied`] they are skipped and returned. With [`Naming::Kept`] they are
-/// refused, because the Docker API cannot warn.
+/// (CVE-2019-11251). With [`Naming::Copied`] those in a directory are skipped and returned. With
+/// [`Naming::Kept`] all are refused, because the Docker API cannot warn.
 ///
 /// # Errors
 /// At the first entry that is refused or cannot be written, and if the archive's end is missing.
@@ -95,9 +95,13 @@ impl Unpacker {
                 .map_err(|error| ArchiveError::at("make", &shown, error)),
             EntryType::Regular | EntryType::Continuous => self.file(&path, &mut entry),
             EntryType::Symlink => {
+                // If the copied file itself were skipped, the copy would succeed without any result.
+                let is_inside = shown.components().count() > 1;
                 let target = link::target(&entry, &shown);
                 match target.and_then(|target| self.symlink(&path, &target, &shown)) {
-                    Err(ArchiveError::Refused { entry, why }) if self.naming == Naming::Copied => {
+                    Err(ArchiveError::Refused { entry, why })
+                        if self.naming == Naming::Copied && is_inside =>
+                    {
                         self.left_out.add(format!("{entry} was left out: {why}"));
                         Ok(())
                     }

@@ -125,7 +125,7 @@ impl ConfigSpec {
         }
         let text =
             str::from_utf8(self.data.as_slice()).map_err(|_at| invalid("it is not UTF-8"))?;
-        match template::expand(&template::stored(text), context) {
+        match template::expand_up_to(&template::stored(text), context, CONFIG_BYTES_MAX) {
             Ok(text) if text.len() <= CONFIG_BYTES_MAX => Ok(text.into_bytes().into()),
             Ok(_) => Err(invalid(&format!("the result exceeds {CONFIG_BYTES_MAX} bytes"))),
             // This error would quote the whole content.

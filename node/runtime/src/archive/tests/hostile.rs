@@ -103,16 +103,21 @@ fn a_bad_entry_is_refused_by_name_and_nothing_after_it_is_written() {
 #[test]
 fn a_copy_skips_links_that_lead_out_and_continues() {
     let (outside, _root) = dir();
-    for target in [outside.path().to_str().unwrap(), "..", "a/../.."] {
+    for target in [outside.path().to_str().unwrap(), "../..", "a/../../.."] {
         let (home, root) = dir();
+        let alone = with(|builder| raw(builder, EntryType::Symlink, "link", target));
+        assert!(unpack(&root, "", Naming::Copied, &alone[..]).is_err(), "{target}");
         let bytes = with(|builder| {
-            raw(builder, EntryType::Symlink, "link", target);
-            raw(builder, EntryType::Regular, "link/file", "");
+            raw(builder, EntryType::Symlink, "tree/link", target);
+            raw(builder, EntryType::Regular, "tree/link/file", "");
         });
         let left_out = unpack(&root, "", Naming::Copied, &bytes[..]).unwrap();
         let told: Vec<_> = left_out.sentences().collect();
-        assert!(told.len() == 1 && told[0].starts_with("link was left out: it is a"), "{told:?}");
-        assert!(home.path().join("link").symlink_metadata().unwrap().is_dir(), "{target}");
+        assert!(
+            told.len() == 1 && told[0].starts_with("tree/link was left out: it is a"),
+            "{told:?}"
+        );
+        assert!(home.path().join("tree/link").symlink_metadata().unwrap().is_dir(), "{target}");
         assert!(home.path().join("after").exists(), "{target}");
     }
     assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
