@@ -75,7 +75,7 @@ pub struct Parts {
     pub transport: Arc<dyn Transport>,
     /// The member list for the transport. It uses the replica once that is open.
     pub members: Arc<ReplicaMembers>,
-    /// The handler for the transport, which is used before the node is complete.
+    /// The handler for the transport, which needs a handler before the node is fully assembled.
     pub handler: LateHandler,
     /// The runtimes for its tasks.
     pub runtimes: Registry,
@@ -97,9 +97,9 @@ pub struct Parts {
     pub work: Blocking,
     /// Seed for random choices that need not be secret.
     pub seed: u64,
-    /// The reason why the disk cannot be written; otherwise `None`. The node then refuses changes with this
-    /// message, and its tasks keep running. In that case the transport must not reach other nodes, because
-    /// everything that the node acknowledges is lost when this process ends.
+    /// The reason why the disk cannot be written, or `None` if it can. A read-only node refuses changes with this
+    /// message, and its tasks keep running. Its transport must not reach other nodes, because everything that the
+    /// node acknowledges is lost when this process ends.
     pub read_only: Option<String>,
 }
 
@@ -131,7 +131,7 @@ pub enum AssemblyError {
 /// # Errors
 /// See [`AssemblyError`].
 pub fn assemble(parts: Parts) -> BoxFuture<'static, Result<Node, AssemblyError>> {
-    // Boxed, so that programs that start a node do not compile its parts again.
+    // Boxed, so that programs that start a node do not have to compile the node's parts again.
     Box::pin(start_parts(parts))
 }
 
@@ -282,8 +282,8 @@ async fn notes(parts: &mut Parts) -> Result<Notes, ConfigError> {
     Ok(Notes { boot, quarantine, fence: fence.map(|fence| fence.reason()), loss })
 }
 
-/// Monitors the free disk space. A simulation must not depend on the free space of this machine, so it monitors no
-/// directory.
+/// Monitors the free disk space. A simulation must not depend on the free space of this machine, so no directory
+/// is monitored in a simulation.
 fn guard(work: Blocking, data_dir: &Path) -> DiskGuard {
     DiskGuard::new(match work {
         Blocking::Threads => data_dir.to_owned(),
@@ -379,7 +379,7 @@ async fn start_agent(
     Ok(())
 }
 
-/// Makes this node the first one of a new cluster, unless it is already.
+/// Makes this node the first one of a new cluster, unless that has already happened.
 async fn found_cluster(core: &Arc<Core>, bootstrap: &Bootstrap) -> Result<(), AssemblyError> {
     if core.consensus.view().cluster.is_some() {
         return Ok(());
@@ -432,7 +432,7 @@ struct StatusGossip(Gossip);
 impl PublishStatus for StatusGossip {
     fn publish(&self, task: TaskId, status: &TaskStatus) {
         let value: Bytes = frame::encode(status);
-        // A full map is harmless: the session reports everything to the leader.
+        // A full gossip map is harmless: the session reports everything to the leader.
         if let Err(error) = self.0.publish(StatusKey::Task(task), value) {
             tracing::debug!(task_id = %task, %error, "status not gossiped");
         }

@@ -18,7 +18,8 @@ use crate::agent::offers::Offers;
 
 /// The file name of the settings.
 pub const CONFIG_FILE: &str = "node.json";
-/// The file with the last known addresses of the other nodes, for a start without a reachable node.
+/// The file with the last known addresses of the other nodes. It is used at startup, when no other node has been
+/// reached yet.
 const PEERS_FILE: &str = "peers.json";
 
 /// A node's own settings.

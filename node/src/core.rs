@@ -93,19 +93,19 @@ pub struct Core {
     pub work: Blocking,
     /// Cancelled when this node no longer belongs to the cluster: the daemon then ends with all its tasks.
     pub dismissed: CancellationToken,
-    /// Cancelled when a sync of a table fails, because only a restart can find out what is on the disk.
+    /// Cancelled when a sync of a table fails, because only a restart can establish what is on the disk.
     pub broken_disk: CancellationToken,
     /// The disk's error, if a sync has failed.
     pub disk_fault: DiskFault,
-    /// The reason why the replica does not take part in consensus; `None` if it does:
+    /// The reason why the replica does not take part in consensus; `None` if it does. See
     /// [`crate::recovery::quarantine`].
     pub quarantine: watch::Sender<Option<String>>,
     /// Cancelled when the node must restart at once.
     pub restart: CancellationToken,
-    /// The reason why this node is fenced; `None` if it is not: [`crate::recovery::epoch`].
+    /// The reason why this node is fenced; `None` if it is not. See [`crate::recovery::epoch`].
     pub fence: Option<String>,
     /// Whether this node has met a node of another epoch, and does not know yet whether it still belongs to the
-    /// cluster: [`crate::recovery::epoch`].
+    /// cluster. See [`crate::recovery::epoch`].
     pub(crate) epoch_unclear: watch::Sender<bool>,
     /// A message about another cluster that a second recovery created from this one, and when this node
     /// last had contact with a node of that cluster.

@@ -109,10 +109,10 @@ pub enum Ended {
     Left,
 }
 
-/// Runs the node in `dir` until `stop`. A start that fails for a temporary reason is repeated. If the node ran
-/// before, every failed start is repeated, because there may be nobody on site. `offers` are stored in the node's
-/// settings. `upgrader` replaces the program when a manager sends another one. `translators` are the APIs beside
-/// the native one.
+/// Runs the node in `dir` until `stop`. A start that fails for a temporary reason is retried. If the node has run
+/// before, every failed start is retried, because there may be nobody on site. `offers` are stored in the node's
+/// settings. `upgrader` replaces the program when a manager sends a new one. `translators` are the APIs that are
+/// served in addition to the native one.
 ///
 /// # Errors
 /// See [`DaemonError`]. Tasks keep running in any case.
@@ -194,7 +194,7 @@ async fn live_on(
 
 /// Prevents core files of this process, since its memory contains keys and secrets.
 fn keep_core_files_away() {
-    // Without root, the process could no longer read its own files in /proc.
+    // Only root can do this: any other non-dumpable process can no longer read its own files in /proc.
     if geteuid().is_root()
         && let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable)
     {
@@ -221,7 +221,7 @@ fn with_sources(error: &dyn std::error::Error) -> String {
     sources.fold(error.to_string(), |text, source| format!("{text}: {source}"))
 }
 
-/// How long a first start with this error is repeated; zero if only a user can fix it.
+/// How long the first start is retried after this error. Zero if only a user can fix the error.
 fn patience(error: &DaemonError) -> Duration {
     match error {
         // DHCP may assign the address later.
@@ -239,7 +239,7 @@ fn patience(error: &DaemonError) -> Duration {
     }
 }
 
-/// Whether the daemon that uses `dir` answers. It closes its socket first when it stops.
+/// Whether the daemon that uses `dir` answers. A stopping daemon closes its socket first.
 fn is_served(dir: &Path) -> bool {
     UnixStream::connect(dir.join(api::SOCKET_NAME)).is_ok()
 }

@@ -21,7 +21,8 @@ pub(crate) async fn run(core: Arc<Core>) {
             while !sweep(&core).await {
                 tokio::time::sleep(RETRY).await;
             }
-            // A container may come and go between two views, so any change of services counts.
+            // A container may be created and removed between two views, so any change to the services triggers a
+            // sweep.
             let changed = views.wait_for(|view| !view.services.ptr_eq(&seen));
             if changed.await.is_err() {
                 return;

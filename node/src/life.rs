@@ -52,7 +52,7 @@ const SHUTDOWN: Duration = Duration::from_secs(5);
 /// Interval at which a disk that was not writable is tried again.
 const WRITE_TRIAL: Duration = Duration::from_secs(2);
 
-/// Runs the node in `dir` once. `read_only` is the reason why nothing can be written. In that case the node does
+/// Runs the node in `dir` once. `read_only` is the reason why nothing can be written. If it is set, the node does
 /// not communicate, answers reads from the disk, keeps its tasks running, and ends this run when the disk is
 /// writable again.
 pub(crate) async fn live(
@@ -98,7 +98,7 @@ pub(crate) async fn live(
 pub(crate) async fn clean_up(dir: &Path) -> Result<(), DaemonError> {
     let dir = fs::canonicalize(dir).map_err(io_error(format!("use {}", dir.display())))?;
     end_tasks(&dir).await;
-    // A killed daemon leaves the containers of its builds.
+    // A killed daemon leaves its build containers behind.
     if dir.join(images::BUILDS).exists() {
         end_tasks(&dir.join(images::BUILDS)).await;
     }
@@ -220,8 +220,8 @@ async fn writable_again(dir: PathBuf, least: u64) {
     }
 }
 
-/// If this node leads, hands over the leadership to another voter, so that the others need not wait until they
-/// notice a silent leader.
+/// If this node leads, hands over the leadership to another voter, so that the others need not wait for an
+/// election timeout.
 async fn hand_over(core: &crate::core::Core) {
     let status = core.consensus.status_now();
     if !status.is_leader() || status.voters.len() < 2 || core.dismissed.is_cancelled() {
@@ -322,15 +322,15 @@ fn open_store(given: Given<'_>, peers: bool) -> Result<(Store, Given<'_>), Daemo
     reserve::release(dir);
     let (store, _quarantine) = quarantine::open(dir, peers, &RealHome(dir))?;
     store.meta.claim(store::Identity { cluster: config.cluster_id, node: config.node_id })?;
-    // Only now it is certain that no other daemon uses this directory.
+    // Only now is it certain that no other daemon uses this directory.
     config::renew(dir);
     keys::renew(dir);
     let config = given.config.offering(dir, given.offers)?;
     Ok((store, Given { config, ..given }))
 }
 
-/// Opens the images in `dir`. `read_only` is the reason why they are not writable, and `None` if they are. Without
-/// images, the node runs, but starts no containers.
+/// Opens the images in `dir`. `read_only` is the reason why they are not writable, and `None` if they are. If the
+/// images cannot be opened, the node still runs, but starts no containers.
 fn open_images(dir: &Path, read_only: Option<&str>) -> Option<NodeImages> {
     let opened = match read_only {
         Some(why) => NodeImages::open_read_only(dir, why.to_owned()),
@@ -385,7 +385,7 @@ async fn end_tasks(dir: &Path) {
             return;
         }
     };
-    // All at the same time, because their post hooks may take long.
+    // Stop all tasks concurrently, because their post hooks may take a long time.
     let end = async |adopted: Adopted| {
         let stopped = runtime.end(adopted.task).await;
         if let Err(error) = stopped.and(runtime.remove(adopted.task).await) {

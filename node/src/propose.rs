@@ -152,7 +152,7 @@ async fn attempt(core: &Core, forward: &Forward, left: Duration) -> Attempt {
     }
 }
 
-/// Always [`Attempt::Unsure`], except for a planted mistake: the leader takes the command for committed.
+/// Always [`Attempt::Unsure`], except for a planted mistake, in which the leader treats the command as committed.
 fn unknown_outcome(core: &Core) -> Attempt {
     if planted(Mistake::AnswerBeforeCommit) {
         return Attempt::Answered(core.consensus.view().revision, Ok(Done::Nothing));
@@ -211,7 +211,7 @@ async fn remote(core: &Core, leader: NodeId, forward: &Forward, left: Duration) 
     }
 }
 
-/// Waits for an answer of `leader`, but only while it leads: a dead leader never answers.
+/// Waits for an answer of `leader`, but only while that node is the leader, because a dead leader never answers.
 async fn while_leading<T>(
     core: &Core,
     leader: NodeId,

@@ -22,7 +22,7 @@ use crate::reach::exec::{refuse, relay};
 
 /// Maximum number of queued messages of a session.
 const MESSAGES: usize = 4;
-/// Both ends of a session are in this process, so the end of one is noticed without a time limit.
+/// Both ends of a session are in this process, so each end notices without a timeout when the other one closes.
 const SILENCE: Duration = Duration::from_secs(3600);
 
 /// The containers of this node. Cheap to clone.
@@ -75,7 +75,7 @@ impl LocalContainers {
         Ok(ours)
     }
 
-    /// Copies files of a container that does not run, in a task that exists only for that.
+    /// Copies files of a container that does not run, using a temporary task.
     pub(crate) async fn copy(
         &self,
         service: &Service,

@@ -1,4 +1,4 @@
-//! Tells the cluster which volumes have data here, and deletes those that a user removed.
+//! Tells the cluster which volumes have data here, and deletes the volumes that a user removed.
 //!
 //! The directory of an unknown volume stays, because the replica may be behind or restored from a backup.
 
@@ -123,7 +123,7 @@ pub(crate) fn uses(task: &Task, volume: ObjectId) -> bool {
     task.holds_node() && volumes.any(|mounted| mounted.volume == Some(volume))
 }
 
-/// Tells the cluster that this node has data of a volume, until that succeeds.
+/// Tells the cluster that this node has data of a volume. Retries until that succeeds.
 pub(crate) async fn announce(core: &Core, id: ObjectId) -> Existence {
     loop {
         match note(core, id).await {
@@ -142,8 +142,8 @@ async fn note(core: &Core, id: ObjectId) -> Result<Existence, String> {
     if !view.objects.contains_key(&id) {
         return Ok(Existence::Removed);
     }
-    // If data were recorded for a removed volume, they would never be deleted. So the volume must still exist when
-    // this is applied.
+    // If data were recorded for a removed volume, they would never be deleted. The volume must therefore still
+    // exist when this report is applied.
     report(core, id, true, Some(view.revision)).await.map(|()| Existence::Noted)
 }
 

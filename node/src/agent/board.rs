@@ -30,7 +30,7 @@ pub struct Board {
 struct Inner {
     newest: BTreeMap<TaskId, TaskStatus>,
     unreported: BTreeSet<TaskId>,
-    /// The ports that this node chose for tasks: a part of each status.
+    /// The ports that this node chose for each task. They are included in the task's statuses.
     ports: BTreeMap<TaskId, Vec<Port>>,
     stops: BTreeMap<TaskId, Stop>,
 }

@@ -1,4 +1,4 @@
-//! Chooses this node's devices for a task, and the environment variables with their paths. Pure.
+//! Chooses this node's devices for a task, and builds the environment variables that hold their paths. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,8 @@ use swarm_model::resources::DEVICE_PREFIX;
 use crate::agent::offers::Devices;
 
 /// Chooses the devices for a task that needs `needs`. For each class these are the first devices of `offered` that
-/// exist (are in `there`) and are not `taken`. Classes that the node only counts have no devices.
+/// exist (are in `there`) and are not `taken`. If the node has only a count for a class and no paths, no devices
+/// are chosen for it.
 ///
 /// # Errors
 /// When a class has too few devices. The error gives the state of each device.

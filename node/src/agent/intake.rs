@@ -1,4 +1,4 @@
-//! The agent's main loop: handles the leader's messages and the ends of tasks, one at a time.
+//! The agent's main loop: handles the leader's messages and task exits, one at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -193,15 +193,15 @@ impl Agent {
         }
     }
 
-    /// Rejects new tasks because they cannot be stored on this node, so that the leader places them on other
-    /// nodes.
+    /// Rejects new tasks that cannot be stored on this node. The leader then places them on other nodes.
     fn refuse(&mut self, tasks: Vec<TaskId>) {
         for task in tasks {
             if let Some(entry) = self.entries.get_mut(&task) {
                 let error = "the node cannot store assignments: its disk is full or broken";
                 let now = self.options.clock.now();
                 let end = refusal(now, ObservedState::Failed, error.to_owned());
-                // The task stays in the list until the leader removes it, because a part of it may be on the disk.
+                // The task stays in the list until the leader removes it, because part of its data may already be
+                // on the disk.
                 entry.life = Life::Ended;
                 entry.record.ended = Some(end.clone());
                 self.options.board.post(task, end);
@@ -225,7 +225,7 @@ impl Agent {
         self.options.work.run(move || paths.into_iter().filter(there).collect()).await
     }
 
-    /// Chooses devices for a new task from the paths in `there`. No other task has them.
+    /// Chooses devices for a new task from the paths in `there`, skipping those that other tasks hold.
     fn hand_out(
         &self,
         assignment: &Assignment,
@@ -239,14 +239,15 @@ impl Agent {
 
     /// The records that `uses` selects, without those of ended tasks.
     fn holders(&self, uses: impl Fn(&Record) -> bool) -> impl Iterator<Item = (TaskId, &Record)> {
-        // The board may have the end of a task before its record does.
+        // The board may show that a task has ended before the task's record does.
         let over = |task| self.options.board.status(task).is_some_and(|it| it.state.is_terminal());
         let all = self.entries.iter().map(|(task, entry)| (*task, &entry.record));
         all.filter(move |(task, it)| uses(it) && it.ended.is_none() && !over(*task))
     }
 
     /// Chooses the ports that `assignment` publishes without a number. Returns none if it has no such ports.
-    /// `runs` means that an earlier daemon has started the task: then only the cluster knows the chosen ports.
+    /// `runs` means that an earlier daemon has started the task. In that case, only the cluster knows the chosen
+    /// ports.
     fn choose_ports(&self, assignment: &Assignment, runs: bool) -> Result<Vec<Port>, String> {
         let wanted = &assignment.template.ports;
         let runtime = self.options.runtime_of(assignment);
@@ -276,7 +277,7 @@ impl Agent {
         found.map(|task| task.status.ports.clone()).unwrap_or_default()
     }
 
-    /// Chooses other ports for tasks that have not started, if another program has taken one of their ports.
+    /// Chooses new ports for each task that has not started and has lost a port to another program.
     async fn renew_ports(&mut self, tasks: &[TaskId]) {
         let mut writes = Vec::new();
         for task in tasks {
@@ -319,7 +320,7 @@ impl Agent {
         if !has_configs(&view, assignment) {
             return Ok(None);
         }
-        // A task without its runtime is rejected later.
+        // A task whose runtime is missing is rejected later.
         let Some(runtime) = self.options.runtime_of(assignment) else {
             return Ok(Some(Configs::new()));
         };

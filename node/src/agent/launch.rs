@@ -69,7 +69,7 @@ pub(super) fn context(
     }
 }
 
-/// The host name of a task. A task in a network has one of its own, by which the other tasks find it.
+/// The host name of a task. A task in a network has its own host name, which other tasks use to find it.
 fn hostname(assignment: &Assignment, context: &Context) -> Result<Option<String>, template::Error> {
     let program = assignment.template.runtime.program();
     match &program.hostname {
@@ -82,8 +82,8 @@ fn hostname(assignment: &Assignment, context: &Context) -> Result<Option<String>
     }
 }
 
-/// A program's environment: the variables of its service, then those with facts about the task, which take
-/// precedence.
+/// A program's environment: the variables of its service, plus the variables that describe the task. The latter
+/// take precedence.
 fn environment(
     record: &Record,
     context: &Context,

@@ -51,7 +51,7 @@ use swarm_runtime::{AdoptedState, Exit, Failure, Registry, Started, TaskRuntime}
 
 /// Maximum number of queued messages from the leader.
 const INPUTS_MAX: usize = 64;
-/// Maximum number of queued ends of tasks.
+/// Maximum number of queued task exits.
 const ENDED_MAX: usize = 256;
 /// Delay before failed writes are repeated.
 const REWRITE: Duration = Duration::from_secs(5);
@@ -90,7 +90,7 @@ pub struct Options {
     /// Runs the blocking access to the table.
     pub work: Blocking,
     /// Whether this node may have been excluded from its cluster. If so, tasks from before a reboot are not
-    /// started again.
+    /// restarted.
     pub epoch_unclear: watch::Receiver<bool>,
 }
 
@@ -119,7 +119,7 @@ pub enum Error {
 struct Entry {
     record: Record,
     life: Life,
-    /// The leader no longer has the task, so it is removed when it has ended.
+    /// The leader no longer has the task, so the agent removes the task once it has ended.
     forgotten: bool,
 }
 
@@ -142,11 +142,11 @@ type Pipe<T> = (mpsc::Sender<T>, mpsc::Receiver<T>);
 pub struct Agent {
     options: Options,
     entries: BTreeMap<TaskId, Entry>,
-    /// Changed assignments of running tasks whose new configs have not reached this node.
+    /// Changed assignments of running tasks that wait for their new configs to reach this node.
     late: BTreeMap<TaskId, Assignment>,
     /// Tasks whose record on disk is outdated because a write failed.
     unwritten: BTreeSet<TaskId>,
-    /// Running tasks without a record. The table may have been lost, so the leader decides about them.
+    /// Running tasks without a record. The table may have been lost, so the leader decides what happens to them.
     unclaimed: BTreeMap<TaskId, (Arc<dyn TaskRuntime>, AdoptedState)>,
     /// Limits how many tasks are removed at the same time.
     clearing: Arc<Semaphore>,
@@ -226,7 +226,7 @@ impl Agent {
 
     /// Where the actor of a task begins, given the task's state in the runtime.
     fn beginning(&self, assignment: &Assignment, state: Option<AdoptedState>) -> Beginning {
-        // As in Docker, a standalone container without a restart policy ends with its machine.
+        // As in Docker, a standalone container without a restart policy stays stopped after a reboot.
         let template = &assignment.template;
         let once =
             template.restart_policy.condition == swarm_model::restart::RestartCondition::None;
@@ -338,7 +338,8 @@ impl Agent {
             let (board, clearing) = (self.options.board.clone(), self.clearing.clone());
             let cancel = self.options.tasks.token();
             self.options.tasks.spawn("clearing", async move {
-                // If this process ends first, the next daemon finds the remains, because the task is not assigned.
+                // If this process exits first, the next daemon cleans up the leftovers, because the task is no
+                // longer assigned.
                 let clear = async {
                     let _permit = clearing.acquire().await;
                     if let Err(error) = runtime.remove(task).await {
@@ -386,8 +387,8 @@ impl Agent {
     }
 }
 
-/// How long a task gets no new connections before its stop signal. The other nodes need a moment to learn that a
-/// task in a network ends.
+/// How long a task gets no new connections before its stop signal. If the task is in a network, the other nodes
+/// need a moment to learn that it is stopping.
 fn drain_delay(assignment: &Assignment) -> Duration {
     const TOLD_WITHIN: Duration = Duration::from_millis(500);
     let wanted = Duration::from_millis(assignment.template.drain_delay_ms);

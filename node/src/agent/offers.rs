@@ -34,7 +34,8 @@ pub struct Offers {
 }
 
 impl Offers {
-    /// Applies `changes`. A new number for a device class replaces its paths, and new paths replace its number.
+    /// Applies `changes`. Setting a count for a device class replaces its paths, and setting paths replaces its
+    /// count.
     #[must_use]
     pub fn changed(&self, changes: &Self) -> Self {
         let mut next = self.clone();

@@ -1,7 +1,7 @@
-//! Recognises programs that ended because another program of the node has their published port. Pure.
+//! Detects that a task's program exited because another program on the node uses its published port. Pure.
 //!
-//! A port can be taken at any time until the task's program listens there, and the kernel cannot reserve one for a
-//! program. So a conflict is only detected when the program ends.
+//! Another program can take a port at any time until the task's program listens on it, and the kernel cannot
+//! reserve a port for a program. A conflict can therefore only be detected when the task's program exits.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use swarm_model::task::TaskStatus;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
 
-/// A program that runs for longer had its port, so it has ended for another reason.
+/// A program that ran longer than this did get its port, so it must have exited for another reason.
 const START_MAX: Duration = Duration::from_secs(60);
 
-/// The port whose conflict has ended a task: the first one of `ports` that another program uses. `end` is the
+/// The contested port that made a task fail: the first one of `ports` that another program uses. `end` is the
 /// final status of the task, which was started at `start`.
 pub(super) fn find(
     end: &TaskStatus,
@@ -27,7 +27,7 @@ pub(super) fn find(
     (has_failed && is_early).then(|| ports.into_iter().find(|port| !is_free(*port)))?
 }
 
-/// Turns the final status of a task into a rejection, because another program of this node has `port`.
+/// Turns the final status of a task into a rejection, because another program on this node uses `port`.
 pub(super) fn rejection(end: TaskStatus, port: HostPort) -> TaskStatus {
     let why = &end.error;
     let error = format!("port {port} is in use by another program of this node ({why})");

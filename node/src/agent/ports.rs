@@ -8,8 +8,8 @@ use std::ops::RangeInclusive;
 use swarm_model::assignment::Assignment;
 use swarm_model::port::{HostPort, Port};
 
-/// Gives a number to each of `ports` that has none. A port that had a number in the previous task of the slot
-/// (`before`) keeps it. Others get the next free port, starting at position `first` of `range`.
+/// Gives a number to each of `ports` that has none. A port keeps the number that it had in the slot's previous
+/// task (`before`). Others get the next free port, starting at position `first` of `range`.
 ///
 /// # Errors
 /// When no port of the range is free.

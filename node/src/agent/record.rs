@@ -26,14 +26,15 @@ pub(super) struct Record {
     /// The devices that are reserved for the task until it has ended.
     #[serde(default)]
     pub(super) devices: Devices,
-    /// All published ports of the task, if this node chose the number of any of them; otherwise none.
+    /// All published ports of the task, if this node chose the number of any of them; otherwise empty.
     #[serde(default)]
     pub(super) ports: Vec<Port>,
 }
 
 impl Record {
-    /// Applies a changed assignment, with the contents of its configs if they have reached this node. If they have
-    /// not, the task keeps the old versions, and the assignment is returned so that it can be applied later.
+    /// Applies a changed assignment, with the contents of its configs if they have reached this node. If the
+    /// configs have not arrived, the task keeps the old versions, and the assignment is returned so that it can be
+    /// applied later.
     pub(super) fn take(
         &mut self,
         mut assignment: Assignment,

@@ -67,8 +67,8 @@ impl Renewer {
         self.records.has_changed().unwrap_or(false)
     }
 
-    /// Applies new versions until the future is dropped. `version` identifies the files that the
-    /// task has, if known.
+    /// Applies new versions until the future is dropped. `version` identifies the files that the task has, if that
+    /// is known.
     ///
     /// # Cancel safety
     /// Safe: the next run repeats an interrupted change.

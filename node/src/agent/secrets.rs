@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use super::launch::SecretFile;
 
-/// The purpose of the key, from which it is derived.
+/// The purpose string from which the encryption key is derived.
 const PURPOSE: &str = "secrets of tasks";
 /// How long the start of a task waits for a secret from the leader.
 const PATIENCE: Duration = Duration::from_secs(10);

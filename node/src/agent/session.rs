@@ -107,7 +107,7 @@ async fn wait_for_more(board: &Board) {
             board.changed().await;
         }
     };
-    // After either of them, the statuses are reported.
+    // The statuses are reported in both cases.
     drop(tokio::time::timeout(LINGER, urgent).await);
 }
 

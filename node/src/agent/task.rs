@@ -1,7 +1,7 @@
 //! Runs one task on this node from its preparation to its end. Each task has its own actor.
 //!
-//! The actor posts the task's status on the board, and receives its desired state through a watch channel. The
-//! leader decides about a replacement, never the actor.
+//! The actor posts the task's status on the board, and receives its desired state through a watch channel. Only
+//! the leader decides whether to replace a task.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -41,8 +41,8 @@ pub(super) enum Beginning {
     Outlives(Exit),
     /// An earlier daemon started it, and it has ended in the meantime.
     Ended(Exit),
-    /// The task ended when the machine did. It is started again under the same id, because the leader may not be
-    /// there to replace it.
+    /// The task died when the machine went down. It is started again under the same id, because the leader may not
+    /// be there to replace it.
     Rebooted,
     /// Another program took a port of the task, so the task starts again with another port.
     Moved,
@@ -88,7 +88,7 @@ pub(super) struct TaskActor {
     pub(super) desired: watch::Receiver<DesiredState>,
     /// Keeps its image on this node.
     pub(super) lease: Option<Box<dyn Any + Send + Sync>>,
-    /// The volumes that its start fills.
+    /// The volumes that are filled when the task starts.
     pub(super) fresh: Option<FreshVolumes>,
 }
 
@@ -200,7 +200,7 @@ impl TaskActor {
     }
 
     async fn live(&mut self, beginning: Beginning) -> End {
-        // The ports are only chosen again once.
+        // New ports are chosen at most once.
         let may_move = !matches!(beginning, Beginning::Moved);
         match beginning {
             Beginning::Fresh => {}
@@ -270,7 +270,8 @@ impl TaskActor {
             return Some(self.status(ObservedState::Shutdown, "stopped before it started"));
         }
         if let Err(failure) = self.runtime.prepare(self.launch.clone()).await {
-            // A failure is posted only when the task may start. Otherwise the restart delay would have no effect.
+            // A failure is not posted until the task is allowed to start. Posting it earlier would bypass the
+            // restart delay.
             self.wait_for(DesiredState::Running).await;
             return Some(self.ends_with(ObservedState::Rejected, &failure));
         }
@@ -356,7 +357,7 @@ impl TaskActor {
         };
         let has_cleanup = self.launch.post.is_some() || !self.launch.sidecars.is_empty();
         let unhealthy = tokio::select! {
-            // If the task ends by itself while a stop arrives, it counts as ended by itself.
+            // If the task exits just as a stop arrives, the exit takes precedence.
             biased;
             exit = &mut end => return self.ended(exit, None),
             exit = runtime.program_end(task), if has_cleanup => {
@@ -389,8 +390,8 @@ impl TaskActor {
         }
     }
 
-    /// Waits for the post hook after the program has ended. Until then the task gets no traffic and does not count
-    /// as running. A stop does not shorten this, because the hook has its own time limit.
+    /// Waits for the post hook after the program has ended. While the hook runs, the task gets no traffic and does
+    /// not count as running. A stop does not shorten the wait, because the hook has its own time limit.
     async fn outlive(&self, program: Exit, state: ObservedState) -> TaskStatus {
         let message = "its program has ended, and its post hook is running";
         let ended = self.ended(program, None);

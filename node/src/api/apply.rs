@@ -40,7 +40,7 @@ use crate::clock::RandomIds;
 /// Size limit of a request. It is above the limit of a command, since unchanged objects are not part of the
 /// command.
 const BODY_MAX: usize = 16 << 20;
-/// How often the change is computed again if other users change the same objects at the same time.
+/// How many times the change is recomputed if other users change the same objects at the same time.
 const TRIES: usize = 5;
 
 /// A request whose services are in the stored form.
@@ -175,7 +175,7 @@ fn op(steps: &Steps) -> Option<Op> {
 impl Complete {
     /// The request with encrypted secrets. If the content of a secret is unchanged, the leader returns the stored
     /// encrypted form, so that a comparison finds no difference. New secrets are only encrypted if `is_stored` is
-    /// set; otherwise they have no content.
+    /// set. Without it, their content is left out.
     ///
     /// # Errors
     /// When no leader can encrypt, or users of this node may not store secrets.
@@ -321,8 +321,8 @@ fn describe(
     Ok(ApplyAnswer { revision, objects, warnings: steps.notes.clone(), plan: None })
 }
 
-/// The spec with the versions that its configs and secrets have after the change. Changed ones get `version`, or
-/// [`NEWEST`] while the version is not known.
+/// The spec with the versions that its configs and secrets have after the change. Changed configs and secrets get
+/// `version`, or [`NEWEST`] if the version is not known yet.
 fn with_versions(
     view: &View,
     steps: &Steps,

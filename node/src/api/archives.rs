@@ -15,7 +15,8 @@ const CHUNKS: usize = 8;
 /// The size of the chunks of an answer.
 const CHUNK: usize = 128 << 10;
 
-/// A request's body, for a thread that reads it. The last chunk is empty. If it is missing, the connection broke.
+/// A request's body, for a thread that reads it. The last chunk is empty. If that chunk never arrives, the
+/// connection has broken.
 #[derive(Debug)]
 pub(super) struct BodyReader {
     chunks: mpsc::Receiver<io::Result<Bytes>>,
@@ -84,8 +85,8 @@ impl<E> Write for BodyWriter<E> {
     }
 }
 
-/// The body that `write` produces in a thread. If `write` fails after it has written something, the connection
-/// breaks, so that the client notices that the body is incomplete.
+/// The body that `write` produces in a thread. If `write` fails after it has written something, the connection is
+/// aborted, so that the client notices that the body is incomplete.
 ///
 /// # Errors
 /// The error of `write`, if nothing was written before it.

@@ -84,14 +84,14 @@ pub trait Backend: Debug + Send + Sync + 'static {
         BTreeMap::new()
     }
 
-    /// The nodes on which other programs have published ports, as far as this node knows. The text has a line for
-    /// each port.
+    /// The nodes on which other programs occupy published ports, as far as this node knows. The text has a line
+    /// for each port.
     fn taken_ports(&self) -> BTreeMap<NodeId, String> {
         BTreeMap::new()
     }
 
-    /// The lag of each replica in log entries, from the leader. This takes at most about a second. Empty if the
-    /// leader does not answer; replicas with an unknown lag are missing.
+    /// The lag of each replica in log entries, from the leader. This takes at most about a second. The result is
+    /// empty if the leader does not answer. Replicas whose lag is unknown are left out.
     fn lag(&self) -> BoxFuture<'_, BTreeMap<NodeId, u64>>;
 
     /// The reason why this node does not translate published ports; `None` if it does.
@@ -111,7 +111,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
     }
 
     /// Proposes a change to the leader, for at most `patience`. With `if_revision`, the change is refused if a
-    /// spec, node or config has changed since that revision. A repetition with the same `request` returns the same
+    /// spec, node or config has changed since that revision. A retry with the same `request` returns the same
     /// answer and changes nothing.
     fn propose_if(
         &self,
@@ -201,7 +201,7 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
     }
 
-    /// The whole local state and the managers' keys as one archive without encryption; `stale` is recorded in it.
+    /// An unencrypted archive of the whole local state and the managers' keys. `stale` is recorded in the archive.
     fn backup(&self, stale: bool) -> BoxFuture<'_, Result<Vec<u8>, ProposeError>> {
         let _ = stale;
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
@@ -238,8 +238,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
     }
 
     /// Log lines of `tasks` that run or ran on `node`, merged by time. `node` may be this one. `query.tail` limits
-    /// the lines of each task. Ends after the first error. Dropping the stream also ends it on the other node. See
-    /// [`super::local_logs`] for the implementation on a node.
+    /// the lines of each task. Ends after the first error. Dropping the stream also ends the request on the other
+    /// node. See [`super::local_logs`] for the implementation on a node.
     fn logs(
         &self,
         node: NodeId,
@@ -272,7 +272,8 @@ pub struct Facts {
     pub rival: Option<String>,
     /// A message about replicas with different histories, while it is unknown which one is right.
     pub difference: Option<String>,
-    /// A message about revisions of this node that the cluster no longer has, if their loss was detected recently.
+    /// A message about revisions that this node had and the cluster has lost. Only set if the loss was detected
+    /// recently.
     pub lost: Option<String>,
     /// Members that somebody recently tried to impersonate, with a certificate for another key.
     pub impersonated: Vec<NodeId>,

@@ -1,4 +1,4 @@
-//! Shuts down the API's server: new requests are refused, and waiting ones are told to retry.
+//! Shuts down the API's server: new requests are refused, and clients with pending requests are told to retry.
 //!
 //! A stopping node cannot wait for the cluster's answer. A retry is safe: the cluster executes a request once for
 //! each `Idempotency-Key`.
@@ -47,8 +47,8 @@ impl Closing {
         self.done.cancel();
     }
 
-    /// The answer of a request, or the advice to retry if it does not complete in time. `reads` means that the
-    /// request changes nothing.
+    /// Returns the answer to a request, or tells the client to retry if the request does not complete in time.
+    /// `reads` means that the request changes nothing.
     pub(super) async fn answer<E>(
         &self,
         reads: bool,

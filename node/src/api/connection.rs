@@ -20,7 +20,7 @@ use super::closing::{Closing, LAST_ANSWER};
 const HEADER_PATIENCE: Duration = Duration::from_secs(60);
 /// A request without an answer after this time is logged.
 const SLOW: Duration = Duration::from_secs(5);
-/// How long a client that connected just before the server's end may take to send its first request.
+/// How long a client that connected just before the server shuts down may take to send its first request.
 const FIRST_REQUEST: Duration = Duration::from_millis(50);
 
 /// Serves a connection until the client closes it, or the server ends.
@@ -49,7 +49,8 @@ pub(super) async fn serve<F>(
     let served = tokio::select! {
         served = connection.as_mut() => served,
         () = begun.cancelled() => {
-            // hyper closes a connection without a request at once, but its client may be about to send one.
+            // hyper immediately closes a connection that has not sent a request yet, but the client may be about
+            // to send one.
             let silent = !asked.load(Relaxed);
             let patience = if silent { FIRST_REQUEST } else { Duration::ZERO };
             match timeout(patience, connection.as_mut()).await {

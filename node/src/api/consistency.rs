@@ -52,7 +52,8 @@ impl FromRequestParts<Api> for Read {
             )));
         }
         let silent = if stale { api.backend.consensus().leader_silent } else { None };
-        // A stale read does not ask for a majority, so the silence of the leader decides.
+        // A stale read does not contact a majority, so the length of the leader's silence decides whether the
+        // quorum counts as lost.
         let lost = stale && (!asked || silent.is_some_and(|silent| silent > ELECTING));
         let mut view = api.backend.view();
         if lost {
@@ -98,7 +99,7 @@ impl Read {
     }
 }
 
-/// The view with the reachability that gossip reports. Without a quorum the recorded reachability is no longer
+/// The view with the reachability that gossip reports. Without a quorum, the recorded reachability is no longer
 /// updated.
 fn as_heard(view: &View, heard: &BTreeSet<NodeId>) -> View {
     let mut seen = view.clone();

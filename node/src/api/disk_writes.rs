@@ -1,7 +1,7 @@
 //! The amount of data that this daemon writes to its disk, as a rate over about the last hour.
 //!
-//! The whole run time would be misleading: a start writes more than hours of idling, and a busy day last week says
-//! nothing about today.
+//! An average over the whole uptime would be misleading: a start writes more than hours of idling, and a busy day
+//! last week says nothing about today.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,7 +27,7 @@ pub(super) struct DiskWrites {
 }
 
 impl DiskWrites {
-    /// Takes samples until cancelled. The first one is taken after the writes of the start.
+    /// Takes samples until cancelled. The first one is taken after the daemon's startup writes.
     pub(super) async fn run(self, backend: Arc<dyn Backend>) {
         loop {
             sleep(SAMPLE_EVERY).await;

@@ -5,8 +5,8 @@
 //! filter matches few events can request positions, and continue from the last position instead of an old event.
 //!
 //! A revision may have several events. The cursor of an event is its revision and its number within that revision.
-//! A stream that continues from a cursor gets every later event once; one that continues from a revision gets the
-//! events of later revisions.
+//! A stream that resumes from a cursor gets every later event exactly once. A stream that resumes from a revision
+//! gets the events of later revisions.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -163,7 +163,8 @@ pub(super) async fn stream(
     Ok(response)
 }
 
-/// The stored events. If older events after `time` are no longer stored, also the time of the oldest stored one.
+/// The stored events. If some events after `time` are no longer stored, this also returns the time of the oldest
+/// stored event.
 fn since_time(
     backend: &dyn Backend,
     time: Timestamp,
@@ -259,7 +260,7 @@ impl Watch {
 
     /// Reads new events, or waits until there may be some.
     async fn refill(&mut self) -> Result<(), Gone> {
-        // If the stream ends now, the events until then are still read below.
+        // Even if the stream ends now, the code below still reads the events up to this point.
         let revision = self.views.borrow_and_update().revision;
         let wait = match self.until {
             None => None,
@@ -397,8 +398,8 @@ impl EventFilter {
     }
 }
 
-/// The services that have or had the name `reference`; if there are none, the services whose ids begin with
-/// `reference`.
+/// The services that have or had the name `reference`. If there are none, returns the services whose ids begin
+/// with `reference`.
 fn services_called(view: &View, kept: &[Arc<Event>], reference: &str) -> BTreeSet<ServiceId> {
     let here = view.services.values().map(|service| (service.id, service.spec.name.as_str()));
     let gone = kept.iter().filter_map(|event| {

@@ -32,8 +32,8 @@ use swarm_runtime::chunk::Chunk;
 const TRIES_MAX: usize = 5;
 /// How long a task's node may take to connect, or to report that the task refuses the connection.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long the first task is tried alone. After that the next task is tried as well. The first one that accepts
-/// gets the connection.
+/// How long the first task is tried alone. After that, the next task is tried in parallel. Whichever task accepts
+/// first gets the connection.
 const HEAD_START: Duration = Duration::from_secs(1);
 
 fn port(params: &Params) -> Result<u16, ApiError> {

@@ -7,7 +7,7 @@ use super::errors::ApiError;
 use super::state::Api;
 use crate::images::NodeImages;
 
-/// Maximum number of ids in an error.
+/// Maximum number of ids listed in an error message.
 const CANDIDATES_MAX: usize = 8;
 
 /// The images of the node that answers.

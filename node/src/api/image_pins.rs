@@ -50,7 +50,7 @@ fn silent(name: &Reference) -> Error {
     Error::Unreachable { registry: name.registry().to_owned(), why }
 }
 
-/// Warnings about the image names of `spec` that another manager would resolve to another image.
+/// Warnings about the image names of `spec` that another manager would resolve differently.
 pub(super) async fn warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
     let Ok(images) = images(api) else { return Vec::new() };
     let mut asked = Vec::new();

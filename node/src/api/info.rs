@@ -162,8 +162,7 @@ fn gather_status(
         node_id: *id,
         hostname: hostname(id),
         voter: consensus.voters.contains(id),
-        // For an unreachable replica, the leader only knows that there is nothing left to send, so its lag is
-        // unknown.
+        // The lag of an unreachable replica is unknown: the leader only knows that it has nothing left to send.
         lag: match consensus.leader == Some(*id) && quorum {
             true => Some(0),
             false => lag.get(id).copied().filter(|_| heard.contains(id)),
@@ -194,7 +193,7 @@ fn short_services(view: &View, now: Timestamp) -> Vec<ShortService> {
         let counts = services::counts(view, service);
         let name = service.spec.name.to_string();
         if service.spec.mode.is_job() {
-            // A job counts as short of tasks only if its run has failed.
+            // A job counts as missing tasks only if its run has failed.
             let run = view.current_run(service.id)?;
             let failed = matches!(run.phase, RunPhase::Failed { .. });
             let reason = run.phase.reason().to_owned();

@@ -1,6 +1,6 @@
 //! This node's part of a logs request: the lines of several of its tasks as one stream.
 //!
-//! It serves the local API and the calls of other nodes; it knows nothing of services.
+//! This module serves both the local API and calls from other nodes. It does not know about services.
 
 use std::time::Duration;
 

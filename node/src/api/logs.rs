@@ -31,7 +31,7 @@ use crate::api::backend::Backend;
 
 /// How long a silent node may delay the lines of the others.
 const WINDOW: Duration = Duration::from_millis(300);
-/// How long a line may take to be sent. Followers read new lines every 100 ms, and then merge them.
+/// How long a line may take to reach the client. When following, new lines are read every 100 ms and then merged.
 const ON_ITS_WAY: Duration = Duration::from_millis(500);
 
 /// The lines that a request asks for.
@@ -139,7 +139,7 @@ fn merged(
     merge_by_time(by_node.into_iter().map(lane).collect(), WINDOW, |entry: &LogEntry| entry.at)
 }
 
-/// Detects tasks of a service that get a node after the stream began.
+/// Detects tasks of a service that are assigned to a node after the stream began.
 struct Newer {
     backend: Arc<dyn Backend>,
     views: watch::Receiver<Arc<View>>,

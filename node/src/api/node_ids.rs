@@ -1,6 +1,6 @@
-//! Completes node ids in service specs. Users may write the beginning of an id, or a host name. The complete id is
-//! stored, since constraints compare it, and another node may get the same name later. Configs and secrets may
-//! be given by name.
+//! Completes node ids in service specs. Users may write a prefix of an id, or a host name. The complete id is
+//! stored, because constraints compare ids, and because another node may get the same name later. Configs and
+//! secrets may be given by name.
 
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::ingress::{INGRESS, INGRESS_ID};
@@ -31,7 +31,7 @@ pub(super) async fn complete(
     if is_by_id && is_complete(&mut spec) {
         return Ok(spec);
     }
-    // Only references that are not complete ids need the newest view.
+    // The newest view is only needed for references that are not complete ids.
     let by = |view: &View| {
         let spec = completed(view, api.backend.facts().node_id, spec.clone(), of)?;
         with_objects(view, spec)
@@ -54,7 +54,7 @@ pub(super) fn with_objects(view: &View, mut spec: ServiceSpec) -> Result<Service
         if network.network == ObjectId::default() {
             network.network = match resolve::object(view, Kind::Network, &network.name) {
                 Ok(found) => found.id,
-                // The cluster creates it.
+                // The cluster creates the ingress network itself.
                 Err(_missing) if network.name == INGRESS => INGRESS_ID,
                 Err(error) => return Err(ApiError::invalid(error.message)),
             };
@@ -89,7 +89,7 @@ pub(super) fn completed(
         let ids: Result<Vec<_>, _> = parts(rule).map(id).collect();
         rule.value = ids.map_err(|error| unclear(rule, &error))?.join(",");
     }
-    // Different references to the same node are equal now. Only the first constraint is kept.
+    // Different references to the same node are identical after completion. Only the first constraint is kept.
     let mut seen = Vec::new();
     placement.constraints.retain(|rule| {
         let again = rule.attribute == NodeAttribute::Id && seen.contains(rule);

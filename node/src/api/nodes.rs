@@ -24,10 +24,10 @@ use super::types::{ErrorBody, ManagerStatus, NodeEntry, NodeUpdate, Written};
 use super::written;
 use crate::api::backend::{Applied, ProposeError};
 
-/// Filters of the list; `name` and `id` match prefixes, `label` both kinds of labels.
+/// Filters of the list; `name` and `id` match prefixes, and `label` matches both kinds of labels.
 const FILTERS: &[&str] =
     &["availability", "engine.label", "id", "label", "membership", "name", "node.label", "role"];
-/// How often a change without a version is repeated after a conflict.
+/// How many times a change without a version is retried after a conflict.
 const ATTEMPTS: u128 = 8;
 
 fn entry(api: &Api, read: &Read, node: &Node) -> NodeEntry {
@@ -133,7 +133,7 @@ pub(super) async fn update(
     };
     for attempt in 0.. {
         let (op, warnings) = op(&node, &update, now, version)?;
-        // The refusal of a request id is remembered, so each attempt has its own id.
+        // The cluster remembers that a request id was refused, so each attempt has its own id.
         let request = RequestId::from_raw(write.request.raw().wrapping_add(attempt));
         match api.try_propose(&write, request, op).await {
             Ok(Applied { revision, done }) => {

@@ -41,14 +41,14 @@ use super::volumes;
 use super::written;
 use crate::api::backend::{Applied, ProposeError};
 
-/// Filters of the lists; `name` and `id` match prefixes, `names` whole names.
+/// Filters of the lists; `name` and `id` match prefixes, and `names` matches whole names.
 const FILTERS: &[&str] = &["id", "label", "name", "names"];
 
-/// How often a secret is encrypted again because the key for secrets was replaced.
+/// How many times a secret is re-encrypted if the key for secrets was replaced.
 const SEALINGS: u32 = 5;
 
 /// The stored form of `spec` for the object with this id. The leader encrypts the content of a secret. An update
-/// without a content keeps the previous one.
+/// without content keeps the previous content.
 async fn stored(api: &Api, id: ObjectId, spec: ObjectSpec) -> Result<ObjectSpec, ApiError> {
     let ObjectSpec::Secret(secret) = spec else { return Ok(spec) };
     let invalid = |error| ApiError::from(Rejection::Invalid { kind: Kind::Secret, error });
@@ -230,9 +230,9 @@ pub(super) async fn update<S: Declaration>(
 }
 
 /// Marks the configs in `spec` for which the cluster has to fill in the newest version. These are the configs that
-/// are new in `spec`; with a forced update, all of them. The service keeps these versions until its next update.
-/// `of` is the previous service. After a rollback, the service may use a removed config, which has no newer
-/// version.
+/// are new in `spec`, or all configs if the update is forced. The service keeps these versions until its next
+/// update. `of` is the previous service. After a rollback, the service may use a removed config, which has no
+/// newer version.
 pub(super) fn ask_for_newest(view: &View, of: Option<&str>, mut spec: ServiceSpec) -> ServiceSpec {
     let reads = |node: &Arc<Node>| Format::of_program(&node.description.version);
     if view.nodes.values().any(|node| reads(node) < Format::Fourth) {
@@ -249,7 +249,8 @@ pub(super) fn ask_for_newest(view: &View, of: Option<&str>, mut spec: ServiceSpe
     spec
 }
 
-/// A warning if services keep using an earlier version of the object. It explains how they get the new one.
+/// A warning if services keep using an earlier version of the object. The warning explains how to give them the
+/// new version.
 fn left_behind(view: &View, id: ObjectId) -> Option<String> {
     let object = view.objects.get(&id)?;
     let services = view.service_names.iter().filter_map(|(name, id)| {

@@ -1,4 +1,4 @@
-//! `/v1/services/{ref}/progress` reports whether a service runs as wanted, and if not, the reason.
+//! `/v1/services/{ref}/progress` reports whether a service runs as desired and, if not, why.
 //! `/v1/nodes/{ref}/progress` does the same for the drain of a node, and `/v1/ca/progress` for a new certificate
 //! authority (CA).
 //!
@@ -37,8 +37,8 @@ use super::types::{ErrorBody, ProgressEntry, ProgressReason, ProgressState};
 const UNKNOWN: &str = "the state of its tasks is not known yet";
 /// Minimum time between two checks of the state.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
-/// Maximum time between two checks. The state does not change when the quorum is lost, so this needs a regular
-/// check.
+/// Maximum time between two checks. Losing the quorum does not change the state, so only a periodic check can
+/// detect it.
 const LOOK_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Maximum time for reading the output of failed tasks.
 const OUTPUT_PATIENCE: Duration = Duration::from_secs(1);
@@ -127,11 +127,11 @@ pub(super) async fn of_ca(
 /// What a client waits for.
 #[derive(Debug, Clone, Copy)]
 enum Subject {
-    /// That a service runs.
+    /// Wait until a service runs.
     Service(ServiceId, Expect),
-    /// That a node is drained.
+    /// Wait until a node is drained.
     Node(NodeId),
-    /// That this replacement of the CA has ended.
+    /// Wait until this replacement of the CA has finished.
     Ca(u64),
 }
 
@@ -195,7 +195,7 @@ impl Watch {
         None
     }
 
-    /// The current state, and the time after which it may change although the view does not.
+    /// The current state, and the time after which it may change even if the view stays the same.
     ///
     /// # Errors
     /// When the service or the node was removed.
@@ -234,8 +234,8 @@ impl Watch {
         }
     }
 
-    /// The last known state, with the reason why there is no newer one. Without a quorum, no wait ends, because
-    /// this node's state may be outdated.
+    /// The last known state, with the reason why there is no newer one. Without a quorum, a wait never finishes,
+    /// because this node's state may be outdated.
     fn without_quorum(&self) -> ProgressEntry {
         let reason = ProgressReason {
             code: "no_quorum".to_owned(),

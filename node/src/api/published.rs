@@ -15,7 +15,7 @@ use crate::network::taken_ports_of;
 pub(super) async fn warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
     let template = &spec.task_template;
     if !template.runtime.program().networks.is_empty() {
-        // The ports lead to containers that have all ports for themselves.
+        // The ports are forwarded to containers with their own addresses, where every port is available.
         return Vec::new();
     }
     if template.runtime.container().is_none() || port::translated(&template.ports).is_empty() {
@@ -24,8 +24,8 @@ pub(super) async fn warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
     untranslated(&template.ports, api.backend.port_obstacle().await)
 }
 
-/// The ports of the tasks of `service`, sorted and without duplicates. Empty if the service leaves no port to the
-/// nodes.
+/// The ports of the tasks of `service`, sorted and without duplicates. Empty unless the service lets the nodes
+/// choose a port.
 pub(super) fn chosen(view: &View, service: &Service) -> Vec<Port> {
     if !service.spec.task_template.ports.iter().any(Port::is_free) {
         return Vec::new();
@@ -36,7 +36,7 @@ pub(super) fn chosen(view: &View, service: &Service) -> Vec<Port> {
     by_place.collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
-/// The nodes on which other programs have a port of `service`. `taken` has the lines of each node.
+/// The nodes on which other programs occupy a port of `service`. `taken` has the lines of each node.
 pub(super) fn conflicts(
     view: &View,
     service: &Service,

@@ -1,7 +1,7 @@
 //! Which logins at image registries the requests of a user may use.
 //!
-//! A service can read every image of a registry. So the logins of the cluster and of this machine are only for
-//! users who may change services.
+//! Only users who may change services may use the logins of the cluster and of this machine, because a service can
+//! read every image of a registry.
 
 use swarm_images::{Error, Login, Pull, Reference};
 use swarm_model::actor::Actor;

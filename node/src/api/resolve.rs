@@ -21,8 +21,8 @@ const CANDIDATES_MAX: usize = 8;
 /// The shortest prefix of an id that is enough to remove an object or to change it without reading it first.
 const PREFIX_MIN: usize = 3;
 
-/// Refuses a `reference` that is only the first one or two characters of the id of `name`. `service rm e` would
-/// otherwise remove any service whose id begins with `e` if there is no service `e`.
+/// Refuses a `reference` that is only the first one or two characters of the id of `name`. Without this check, if
+/// no service is named `e`, `service rm e` would remove a service whose id begins with `e`.
 pub(super) fn certain(kind: Kind, reference: &str, name: &str) -> Result<(), ApiError> {
     if reference.len() >= PREFIX_MIN || reference == name {
         return Ok(());
@@ -104,8 +104,8 @@ pub(super) fn object<'a>(
     pick(kind, reference, [named.into_iter().collect(), prefixed.collect()], describe)
 }
 
-/// The task `reference`. `web.1`, or `batch.run3.7` for a job, is the newest active task of that slot; if none is
-/// active, the newest one.
+/// The task `reference`. `web.1`, or `batch.run3.7` for a job, is the newest active task of that slot. If no task
+/// of the slot is active, it is the newest task.
 pub(super) fn task<'a>(view: &'a View, reference: &str) -> Result<&'a Arc<Task>, ApiError> {
     if let Some(task) = reference.parse().ok().and_then(|id: TaskId| view.tasks.get(&id)) {
         return Ok(task);
@@ -177,7 +177,7 @@ fn range(prefix: &str) -> Option<(u128, u128)> {
         let text: String = prefix.chars().chain(rest).collect();
         text.parse::<NodeId>().map(NodeId::raw)
     };
-    // There are no ids above the largest one, so a range that ends there is cut.
+    // The upper bound may exceed the largest id. In that case, it is clamped.
     let first = filled('0').ok()?;
     Some((first, filled('z').unwrap_or(u128::MAX)))
 }

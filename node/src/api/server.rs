@@ -1,6 +1,7 @@
 //! Serves the API on its Unix socket: connections, limits, and the credentials of clients.
 //!
-//! One task per connection. The routes handle the requests; translators those on other sockets.
+//! Each connection has its own task. The routes handle requests to the native API, and translators handle requests
+//! on the other sockets.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use super::state::Api;
 use super::translator::{Native, Translator};
 use crate::api::backend::Backend;
 
-/// Maximum number of connections; more wait in the system's queue.
+/// Maximum number of connections; further clients wait in the listen backlog.
 const CONNECTIONS_MAX: u32 = 1024;
 /// Pause when the system has no free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -33,7 +34,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The API's server: bound, but not serving yet.
 #[derive(Debug)]
 pub struct Server {
-    /// The socket of the native API, then those of others.
+    /// The socket of the native API, followed by the sockets of the other APIs.
     sockets: Vec<Socket>,
     closing: Closing,
 }

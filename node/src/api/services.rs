@@ -129,7 +129,7 @@ pub(super) fn declared(spec: ServiceSpec) -> Result<ServiceSpec, ApiError> {
     Ok(spec)
 }
 
-/// Refuses names that no node accepts, so that a typo is reported now and not by every node.
+/// Refuses names that no node accepts, so that a typo is reported immediately, instead of later by every node.
 fn check_container(spec: &ServiceSpec) -> Result<(), SpecError> {
     let Some(spec) = spec.task_template.runtime.container() else { return Ok(()) };
     let names = runtime::Container {
@@ -153,7 +153,7 @@ fn check_container(spec: &ServiceSpec) -> Result<(), SpecError> {
 /// The stored form of a new service's spec.
 ///
 /// # Errors
-/// The first invalid field, including rules that existing services may break.
+/// The first invalid field, including violations of rules from which existing services are exempt.
 pub(super) fn declared_new(spec: ServiceSpec) -> Result<ServiceSpec, ApiError> {
     let process = spec.task_template.runtime.program();
     process.hostname.as_deref().map_or(Ok(()), check_hostname).map_err(invalid)?;

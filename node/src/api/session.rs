@@ -1,7 +1,7 @@
 //! A session with a task over an upgraded connection: forwards chunks between the client and the task's node until
 //! either disconnects.
 //!
-//! The chunks are not examined here. HTTP ends with the answer 101.
+//! The chunks are not examined here. After the 101 response, the connection no longer carries HTTP.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -230,7 +230,8 @@ async fn ask(mut from: ChunkReader<OwnedReadHalf>, mut to: MessageSender) {
         };
         let Ok(Some(chunk)) = chunk else { return };
         let mut sending = pin!(to.send(chunk.to_message()));
-        // While the client's data is not read, the end of its stream is not detected, so this checks the socket.
+        // The end of the client's stream goes unnoticed while its data is not being read, so check the socket for
+        // a hang-up.
         let sent = loop {
             tokio::select! {
                 sent = &mut sending => break sent,

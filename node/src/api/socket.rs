@@ -70,11 +70,12 @@ pub enum BindError {
 pub(super) fn bind(path: &Path) -> Result<UnixListener, BindError> {
     let failed = |source| BindError::Io { path: path.to_owned(), source };
     if let Some(parent) = path.parent() {
-        // Other users may have access to files in the directory, so they may traverse it.
+        // Other users may have access to files in the directory, so they need permission to traverse it.
         fs::DirBuilder::new().recursive(true).mode(0o711).create(parent).map_err(failed)?;
     }
     refuse_if_in_use(path)?;
-    // The socket is created under another name first, so that it never has the wrong mode under its own name.
+    // The socket is created under a temporary name first, so that it never appears under its final name with the
+    // wrong mode.
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     let temporary = PathBuf::from(temporary);

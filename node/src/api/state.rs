@@ -24,10 +24,11 @@ use crate::api::backend::{Applied, Backend, PATIENCE, PROPOSE_DEADLINE, ProposeE
 const READ_PATIENCE: Duration = Duration::from_millis(1800);
 /// The shorter wait if the leader has been silent for [`LOST_AFTER`], because a majority is then unlikely.
 const READ_PATIENCE_LOST: Duration = Duration::from_millis(150);
-/// After this silence of the leader, the quorum is considered lost. A shorter silence may be an election.
+/// If the leader has been silent for this long, the quorum is considered lost. A shorter silence may be an
+/// election.
 const LOST_AFTER: Duration = Duration::from_secs(5);
-/// After this silence of the leader, an election may be in progress. An election takes up to a second on an idle
-/// machine, and longer on a busy one.
+/// If the leader has been silent for this long, an election may be in progress. An election takes up to a second
+/// on an idle machine, and longer on a busy one.
 pub(super) const ELECTING: Duration = Duration::from_secs(3);
 /// How long a user waits for a change if there is no quorum. This includes the read before the change.
 const WRITE_BUDGET: Duration = Duration::from_secs(9);
@@ -56,7 +57,7 @@ pub(super) struct Api {
     pub(super) sessions: Arc<Semaphore>,
     /// Limits plans to one at a time.
     pub(super) planning: Planning,
-    /// Selects the next task of a service in turn.
+    /// A counter for selecting the tasks of a service round-robin.
     pub(super) turn: Arc<AtomicUsize>,
 }
 
@@ -139,7 +140,7 @@ impl Api {
     }
 
     /// Finds the object of a change. A complete id that is known here is used as it is. For any other reference
-    /// the view is updated first, so that recent names are known and removed ones are not.
+    /// the view is updated first, so that new names resolve and removed names do not.
     pub(super) async fn settle<T>(
         &self,
         reference: &str,
@@ -164,7 +165,7 @@ impl Api {
         })
     }
 
-    /// The local view once it contains `revision`; an older one if that takes too long.
+    /// The local view once it contains `revision`. If the wait takes too long, returns an older view.
     pub(super) async fn view_at(&self, revision: Revision) -> Arc<View> {
         let mut views = self.backend.views();
         // If the wait times out or the node is stopping, the newest available view is good enough. Drop the result
@@ -199,7 +200,7 @@ pub(super) fn write_deadline() -> Instant {
 mod tests {
     use super::*;
 
-    /// A read that finds no quorum waits for one, longer while an election may be going on.
+    /// A read that finds no quorum waits for one. It waits longer while an election may be in progress.
     #[test]
     fn a_read_and_the_change_after_it_take_less_than_ten_seconds_together() {
         for millis in (0..20_000).step_by(100) {

@@ -30,7 +30,7 @@ fn token_answer(view: &View, role: Role, token: String) -> TokenAnswer {
     TokenAnswer { token, role, addresses }
 }
 
-/// How often the permanent token of `role` was replaced.
+/// How many times the permanent token of `role` was replaced.
 fn rotation(view: &View, role: Role) -> u64 {
     view.cluster.as_ref().map_or(0, |cluster| cluster.tokens.of(role))
 }
@@ -82,7 +82,7 @@ async fn replace(
     draw(rotation(&api.backend.view(), role) + 1).await?;
     let applied = api.try_propose(write, write.request, Op::RotateToken { role }).await?;
     let view = api.view_at(applied.revision).await;
-    // A concurrent rotation may have increased the number again without creating its token.
+    // A concurrent rotation may have increased the number again without creating the token for that number.
     draw(rotation(&view, role)).await?;
     let token = api.backend.join_token(role).await?;
     Ok((view, token))

@@ -1,5 +1,5 @@
-//! Further APIs, each on a socket of its own. They translate their requests into those of the native API, so that
-//! every rule exists once.
+//! Additional APIs, each on its own socket. They translate their requests into requests to the native API, so that
+//! every rule is implemented only once.
 
 use std::fmt::Debug;
 use std::io;
@@ -30,7 +30,8 @@ pub type Body = UnsyncBoxBody<Bytes, BodyError>;
 
 /// Another API of the node.
 pub trait Translator: Debug + Send + Sync + 'static {
-    /// The name of its socket, which is beside that of the native API and has the same access rights.
+    /// The name of its socket, which is in the same directory as the native API's socket and has the same access
+    /// rights.
     fn socket_name(&self) -> &'static str;
 
     /// Answers a request. `native` has the rights of the client.

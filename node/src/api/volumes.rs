@@ -28,7 +28,8 @@ use super::types::{ErrorBody, VolumeCopy, VolumeStatus, VolumeTransfer};
 use crate::reach::request::{Reach, VolumeAsk};
 use crate::volumes;
 
-/// How long an export waits for stopping tasks: more than the default grace period, and less than clients wait.
+/// How long an export waits for stopping tasks: more than the default grace period, and less than the clients'
+/// timeout.
 const STOP_PATIENCE: Duration = Duration::from_secs(12);
 
 /// Where the data of the volume `id` are, and who uses them.
@@ -97,7 +98,7 @@ async fn await_stops(api: &Api, node: NodeId, volume: &Object) -> Result<(), Api
     )))
 }
 
-/// The node from or to which the files go.
+/// The node that the files are copied from or to.
 fn node_of(
     api: &Api,
     view: &View,
@@ -109,7 +110,8 @@ fn node_of(
     let given = given.transpose()?.map(|node| node.id);
     if asked.transfer == VolumeTransfer::Import {
         let node = given.unwrap_or(this);
-        // Without a named node, users expect that the volume's tasks see the data.
+        // If the user names no node, tasks on all nodes count, because the user expects the volume's tasks to see
+        // the imported data.
         let may_use = |task: &&Arc<Task>| given.is_none() || task.node == given;
         let mut tasks = view.tasks.values().filter(may_use);
         if let Some(task) = tasks.find(|task| volumes::uses(task, volume.id)) {

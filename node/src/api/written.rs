@@ -8,7 +8,7 @@ use swarm_model::outcome::Done;
 use super::types::Written;
 use crate::api::backend::Applied;
 
-/// The answer for `applied`. After a repeated request, it has the object of the first execution. `asked` is used
+/// The answer for `applied`. For a retried request, it names the object from the first execution. `asked` is used
 /// if the outcome has no object.
 pub(super) fn of(applied: &Applied, asked: impl Display) -> Written {
     let (id, version) = match &applied.done {

@@ -2,8 +2,9 @@
 //!
 //! The head is `magic 8, format u8, protection u8, [salt 16, memory KiB u32, passes u32, lanes u32, check 16,
 //! nonce 12], length of the body u64, SHA-256 of these fields`. The fields in brackets only exist if the file is
-//! encrypted. The body follows: a plain one with its SHA-256, an encrypted one (ChaCha20-Poly1305) with its tag.
-//! Argon2id derives the key and the check from the passphrase. This module does not know the content.
+//! encrypted. The body comes next. A plain body has a SHA-256, and an encrypted body (ChaCha20-Poly1305) has an
+//! authentication tag. Argon2id derives the key and the check from the passphrase. This module does not know the
+//! content.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
@@ -212,7 +213,7 @@ fn derive(
         return Err(altered("its head"));
     }
     let failed = |error: argon2::Error| BackupError::Crypto(error.to_string());
-    // The parameters of this program are valid, so invalid ones come from the file.
+    // This program only uses valid parameters, so invalid ones must come from the file.
     let params = Params::new(memory_kib, passes, lanes, Some(48));
     let params = params.map_err(|_misfit| altered("its head"))?;
     let mut both = [0; 48];

@@ -1,8 +1,8 @@
 //! Backups: everything that is needed to found a cluster again, in one archive.
 //!
 //! The archive begins with a manifest, which has the hash of each part. The parts follow: the replicated state and
-//! the managers' keys. [`envelope`] is the file around it, encrypted or not. Reading verifies everything and
-//! changes nothing; [`crate::backup::restore`] uses the result. docs/design/recovery.md has the format.
+//! the managers' keys. [`envelope`] wraps the archive in a file, optionally encrypted. Reading verifies everything
+//! and changes nothing; [`crate::backup::restore`] uses the result. docs/design/recovery.md has the format.
 
 pub mod envelope;
 pub mod restore;
@@ -21,8 +21,8 @@ use crate::membership::keys::ManagerKeys;
 pub const FORMAT: u32 = 1;
 /// Maximum size of a manifest. No real manifest is that large.
 const MANIFEST_MAX: usize = 1 << 20;
-/// Maximum revision, index and term of a backup. A recovery could not increase larger numbers. No real cluster
-/// reaches them.
+/// Maximum revision, index and term of a backup. Larger numbers would leave a recovery no room to increase them.
+/// No real cluster reaches this limit.
 const HIGHEST: u64 = u64::MAX >> 1;
 const STATE: &str = "state";
 const KEYS: &str = "keys";
@@ -96,8 +96,8 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// The CAs (DER) whose certificates counted when the backup was made. There are several if the CA was being
-    /// replaced.
+    /// The CAs (DER) whose certificates were accepted when the backup was made. There are several if the CA was
+    /// being replaced.
     pub fn authorities(&self) -> Vec<Vec<u8>> {
         let mut all = vec![self.keys.root.cert_der().to_vec()];
         if let Some(cluster) = &self.machine.view().cluster {

@@ -104,8 +104,8 @@ pub fn restore(
     let node_id = NodeId::from_raw(draw());
     let begun = begin(options, backup, node_id, clock, draw())?;
     let (config, state_sha256) = furnish(claim.path(), options, backup, &begun, clock)?;
-    // This is the last step: until then there is no node in the directory. A node without the state could make
-    // workers join an empty cluster.
+    // This is the last step: until the settings are saved, there is no node in the directory. A node without the
+    // state could make workers join an empty cluster.
     config.save(claim.path()).map_err(SetupError::from)?;
     claim.keep();
     let Begun { at, recovery, .. } = begun;
@@ -167,7 +167,7 @@ fn begin(
     Ok(Begun { machine, at, recovery, key })
 }
 
-/// Writes everything of the node except its settings, which are returned with the hash of the state.
+/// Writes all of the node's files except its settings. Returns the settings and the hash of the state.
 fn furnish(
     dir: &Path,
     options: &RestoreOptions,
@@ -195,7 +195,7 @@ fn settle(
     let root = &backup.keys.root;
     let request = key.request()?;
     let certificate = root.issue(&request, node_id, Role::Manager, clock.now(), validity)?;
-    // If the CA was being replaced, some workers have certificates of the former one, or know only that.
+    // If the CA was being replaced, some workers have certificates from the former CA, or know only the former CA.
     let authorities = cluster.as_deref().map(authorities).unwrap_or_default();
     let identity = Identity::new(key, certificate, root.cert_der().to_vec())?;
     identity.among(authorities).save(dir)?;
@@ -270,8 +270,8 @@ mod tests {
         let options = options(&dir);
         let begun = begin(&options, &backup, founder, &SystemClock, 7 << 64).expect("a state");
         let (_, sha256) = furnish(&dir, &options, &backup, &begun, &SystemClock).expect("room");
-        // The directory without settings is like one after a crash: no daemon starts in it, and no other program
-        // deletes it.
+        // A directory without settings looks like one left by a crash: no daemon starts in it, and no other
+        // program deletes it.
         let none = |result| matches!(result, Err(ConfigError::NoNode { .. }));
         assert!(none(NodeConfig::load(&dir).map(drop)));
         let again = restore(&options, &backup, &SystemClock, &mut || 8).expect_err("not empty");

@@ -16,12 +16,12 @@ use tokio::time::Instant;
 pub(crate) mod pressure;
 pub(crate) mod reserve;
 
-/// Below this much free space clients' writes are refused: the log allocates space in steps of 4 MiB, and a
-/// snapshot needs as much as the state.
+/// Below this much free space, clients' writes are refused. The log allocates space in steps of 4 MiB, and a
+/// snapshot needs as much space as the state.
 pub(crate) const RESERVE_BYTES: u64 = 24 << 20;
 /// Approximate amount of data that a start writes.
 const START_BYTES: u64 = 2 << 20;
-/// How long a result of the file system is reused.
+/// How long the free space reported by the file system is cached.
 const FRESH: Duration = Duration::from_millis(200);
 
 /// Monitors the free space of one directory's file system.
@@ -110,8 +110,8 @@ pub fn memory_dir(data_dir: &Path) -> PathBuf {
     run.join(name.collect::<String>())
 }
 
-/// Whether the disk of `dir` has space for the data that a start writes. Tests this with one block. Blocks on the
-/// disk.
+/// Whether the disk of `dir` has space for the data that a start writes. Tests this by writing one block. Blocks
+/// on the disk.
 pub(crate) fn takes_writes(dir: &Path) -> bool {
     if free_bytes(dir) < START_BYTES {
         return false;

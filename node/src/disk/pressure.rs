@@ -47,7 +47,7 @@ async fn watch(core: &Core) {
     }
 }
 
-/// Since when the disk is full, and when the last hand-over was attempted.
+/// When the disk became full, and when the last hand-over was attempted.
 #[derive(Debug, Default)]
 struct Shortage {
     since: Option<Instant>,

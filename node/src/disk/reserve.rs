@@ -1,7 +1,8 @@
-//! A reserve of disk space for a start on a full disk: a file that is allocated while there is enough space.
+//! A file that reserves disk space, so that the node can start on a full disk. It is allocated while there is
+//! enough space.
 //!
-//! A start must write data (its number, the journals' next records, the tasks' run directories). If the machine of
-//! a node with a full disk restarts, the node gets the space from this file.
+//! A start must write data (its number, the journals' next records, the tasks' run directories). If the machine
+//! reboots while the disk is full, the node frees that space by deleting this file.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -57,7 +58,7 @@ fn take(dir: &Path) -> io::Result<()> {
     let file =
         OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&path)?;
     fallocate(&file, FallocateFlags::empty(), 0, BYTES).map_err(|error| {
-        // A partial reservation is useless, and not every file system supports this.
+        // A partial reservation is useless, and not every file system supports preallocation.
         fs::remove_file(&path).ok();
         error.into()
     })

@@ -41,7 +41,7 @@ impl AssignmentSet {
         AssignmentMessage::Full { generation: self.next_generation(), tasks }
     }
 
-    /// The changes of the node's secrets. They are sent before the difference that needs them.
+    /// The changes of the node's secrets. They are sent before the assignment changes that need them.
     pub fn secrets(
         &mut self,
         contents: Vec<SecretContent>,
@@ -95,7 +95,7 @@ impl AssignmentSet {
     }
 }
 
-/// Cuts a list into parts that are not too long for a message.
+/// Splits a list into parts that each fit into one message.
 fn cut<T>(list: Vec<T>, weight: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     let mut parts: Vec<Vec<T>> = Vec::new();
     let mut room = 0;

@@ -1,6 +1,6 @@
-//! Limits how fast one agent's reports are accepted. Further reports wait in its stream. Meanwhile the agent keeps
-//! the newest status of each task. So the newest status of a task is never lost, and no node can overload the
-//! leader.
+//! Limits how fast one agent's reports are accepted. Excess reports wait in the agent's stream, while the agent
+//! keeps the newest status of each task. This way, the newest status of a task is never lost, and no node can
+//! overload the leader.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use tokio::time::{Instant, sleep};
 
 /// The cost of a message besides its reports.
 const MESSAGE: u32 = 20;
-/// Cost per second that one agent may cause permanently: about 95 single reports, or 1,900 in full messages.
+/// Sustained cost per second that is allowed for one agent: about 95 single reports, or 1,900 in full messages.
 const RATE: u32 = 2000;
-/// Cost that one agent may cause at once: several hundred tasks that start together.
+/// Burst cost that is allowed for one agent: enough for several hundred tasks that start together.
 const BURST: u32 = 10_000;
 
 /// The rate limit of one agent.
@@ -44,7 +44,7 @@ impl Pace {
                 let missing = cost.saturating_sub(self.left);
                 self.left = 0;
                 let wait = Duration::from_secs(1) * missing / RATE;
-                // The allowance from the waiting time pays for this message.
+                // The allowance that accrues during the wait pays for this message.
                 self.at = now + wait;
                 wait
             }

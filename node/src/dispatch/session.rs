@@ -127,8 +127,8 @@ async fn introduce(core: &Core, node: NodeId, hello: &[u8]) -> bool {
     }
 }
 
-/// Whether `hello` is from an earlier process than the recorded one. The node would get the address of a process
-/// that is about to stop.
+/// Whether `hello` is from an earlier process than the recorded one. Recording it would give the node the address
+/// of a process that is about to stop.
 fn is_superseded(hello: &Hello, known: &Node) -> bool {
     let count = |incarnation: Incarnation| start_count::counted(incarnation.boot());
     let (told, recorded) = (count(hello.incarnation), count(known.status.incarnation));
@@ -146,7 +146,7 @@ fn is_known(known: &Node, hello: &Hello) -> bool {
 /// Whether the description of a reachable node has just changed. The agent may try again a little later.
 fn is_too_soon(known: &Node, now: Timestamp) -> bool {
     let at = known.meta.updated_at;
-    // A record from the future was written with another clock.
+    // A timestamp in the future comes from another node's clock, so it is ignored.
     known.status.reachability == Reachability::Ready
         && at <= now
         && now.since(at) < DESCRIPTION_PAUSE
@@ -155,7 +155,7 @@ fn is_too_soon(known: &Node, now: Timestamp) -> bool {
 /// Decrypts a stored secret.
 type Open<'a> = dyn Fn(ObjectId, Data) -> BoxFuture<'a, Result<Data, String>> + Send + Sync + 'a;
 
-/// Sends the node's assignments as they change, and before them the secrets that they need.
+/// Sends the node's assignments as they change. The secrets that an assignment needs are sent before it.
 async fn assign(
     mut views: watch::Receiver<Arc<View>>,
     node: NodeId,
@@ -310,7 +310,7 @@ mod tests {
         check(2, 3, true);
         check(3, 3, false);
         check(4, 3, false);
-        // Versions that did not count starts drew random numbers.
+        // Older versions did not count starts, and used random numbers instead.
         check(2, 1 << 60, false);
     }
 

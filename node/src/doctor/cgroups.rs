@@ -1,5 +1,5 @@
-//! Checks whether tasks get cgroups. Without them limits are refused, published ports are not translated, and the
-//! remaining processes of a task can only be found by its session.
+//! Checks whether tasks get cgroups. Without cgroups, limits are refused, published ports are not translated, and
+//! the remaining processes of a task can only be found by their session id.
 
 use super::Finding;
 use swarm_runtime::cgroup::{Cgroups, Limitable};

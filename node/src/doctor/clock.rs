@@ -24,7 +24,7 @@ pub(super) fn check(
     [Some(set(now, issued_at)), apart(peers)].into_iter().flatten().collect()
 }
 
-/// Whether the clock was set and is not behind: it cannot be earlier than past events.
+/// Whether the clock was set and is not behind: the current time cannot be earlier than a known past event.
 fn set(now: Timestamp, issued_at: Option<Timestamp>) -> Finding {
     const CHECK: &str = "clock";
     let behind = issued_at.filter(|issued_at| issued_at.since(now) > CLOCK_TOLERANCE);

@@ -71,8 +71,8 @@ fn unwritable(dir: &Path, error: &io::Error) -> Finding {
     }
 }
 
-/// The type of the file system with `dir`, according to the content of `/proc/self/mountinfo`. It is the deepest
-/// mount above `dir`; of several mounts at the same place, the last one.
+/// The type of the file system that contains `dir`, according to the content of `/proc/self/mountinfo`. The
+/// deepest mount above `dir` counts. If several mounts have the same mount point, the last one counts.
 fn fs_type<'a>(mounts: &'a str, dir: &Path) -> &'a str {
     let found = mounts.lines().filter_map(|line| {
         let (mount, fs) = line.split_once(" - ")?;

@@ -1,4 +1,4 @@
-//! Reports that somebody tried to impersonate a member: the daemon refused certificates with another key than the
+//! Reports that somebody tried to impersonate a member: the daemon refused certificates whose key differs from the
 //! recorded one.
 
 use swarm_model::id::NodeId;

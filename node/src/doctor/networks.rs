@@ -1,4 +1,4 @@
-//! Checks what networks of containers need: features of the kernel, a firewall that lets packets through, and
+//! Checks the requirements of container networks: kernel features, a firewall that lets packets through, and
 //! subnets that the machine does not use otherwise.
 
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ type Route = (Subnet, String);
 
 pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
     let mut findings = vec![kernel(missing())];
-    // The other checks matter while the cluster has networks.
+    // The other checks only apply while the cluster has networks.
     let node = Identity::load(data_dir).ok().map(|it| it.node_id().to_string());
     if let (Some(node), Some(status)) = (node, status(data_dir)) {
         let interface = swarm_network::interface(&node);
@@ -95,8 +95,8 @@ fn firewall(closed: io::Result<Vec<HostFirewall>>, interface: &str) -> Finding {
     }
 }
 
-/// Checks that peers answer on the port for frames. A peer has exchanged keys over the mesh, so if it is silent, a
-/// firewall usually allows only the port of the mesh.
+/// Checks that peers answer on the port for frames. Each peer has already exchanged keys over the mesh. If a peer
+/// is silent, the usual cause is a firewall that allows only the mesh port.
 fn frames(status: &Status) -> Finding {
     const CHECK: &str = "frames";
     let silent = status.peers.values().filter(|peer| peer.is_silent);

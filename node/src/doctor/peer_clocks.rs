@@ -40,7 +40,8 @@ pub(crate) fn serve(core: &Core) -> Bytes {
 }
 
 /// Asks all members at the same time. A member that does not answer is left out, unless its certificate has
-/// expired according to this clock: then its clock is behind by at least that much, or it was off for long.
+/// expired according to this clock. In that case, either the member's clock is behind by at least the time since
+/// the expiry, or the member has been off for a long time.
 pub(crate) async fn ask(core: &Core) -> Vec<PeerClock> {
     let view = core.consensus.view();
     let others = view.nodes.values().filter(|node| node.id != core.id);

@@ -6,8 +6,8 @@ use super::NodeImages;
 use super::messages::Named;
 
 impl NodeImages {
-    /// The digest of the image `name`, if all its blobs for `platform` are stored. With `is_fresh`, pulled images
-    /// do not count.
+    /// The digest of the image `name`, if all its blobs for `platform` are stored. If `is_fresh` is set, images
+    /// that came from a registry are ignored.
     pub(crate) fn stored_base(
         &self,
         name: &Reference,

@@ -12,8 +12,8 @@ use swarm_net::transport::Transport;
 use super::{Cluster, login, scrub, upkeep};
 use crate::core::Core;
 
-/// Connects this node's images with those of other nodes. Also starts to remove images that no service needs, and
-/// to verify the others. Only the first call has an effect.
+/// Connects this node's images with those of other nodes. Also starts the background work that removes unneeded
+/// images and verifies the remaining ones. Only the first call has an effect.
 pub(crate) fn join(core: &Arc<Core>) {
     let Some(images) = &core.images else { return };
     let cluster: Weak<Core> = Arc::downgrade(core);

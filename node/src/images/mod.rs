@@ -70,7 +70,8 @@ pub(crate) trait Cluster: Send + Sync {
     fn login<'a>(&'a self, image: &'a Reference) -> BoxFuture<'a, Option<Credentials>>;
 }
 
-/// The other nodes, once this node has started. It is weak, because the shared state of the node owns its images.
+/// The other nodes, once this node has started. The reference is weak, because the shared state of the node owns
+/// its images.
 type Connection = Arc<OnceLock<Weak<dyn Cluster>>>;
 
 /// All images that are available to this node. Clones share them.
@@ -203,9 +204,9 @@ impl NodeImages {
     }
 
     /// Resolves `name` to a digest, so that all nodes run the same image. An image that was loaded from a file on
-    /// this node or a manager takes precedence. For other images the registry decides, which is asked with the
-    /// login of `how`. If it does not answer, an image on a node is used, or else the one that a service runs
-    /// under this name.
+    /// this node or a manager takes precedence. For other images, the registry is asked, using the login in `how`.
+    /// If the registry does not answer, an image that a node already has is used. The last resort is the image
+    /// that a service runs under this name.
     ///
     /// # Errors
     /// The registry's error, if no node has the image.
@@ -275,7 +276,7 @@ fn managers(view: &View, nodes: BTreeSet<NodeId>) -> Vec<NodeId> {
 }
 
 /// The digest of the image `name` in the newest of `templates`. Other nodes have copied the image by this digest,
-/// so it can be used after the manager on which it was loaded is lost.
+/// so the image stays usable even if the manager that loaded it is lost.
 fn in_templates<'a>(
     templates: impl Iterator<Item = (Version, &'a RuntimeSpec)>,
     name: &Reference,

@@ -14,7 +14,8 @@ use super::NodeImages;
 /// Time limit for each image. Its tasks wait for the answer.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Whether the nodes have different architectures. If not, all of them can run an image or none can.
+/// Whether the nodes have different architectures. With a single architecture, an image runs either on all nodes
+/// or on none.
 pub(crate) fn is_mixed(view: &View) -> bool {
     let mut machines = view.nodes.values().map(|node| &node.description.arch);
     let first = machines.next();

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Time from the start of the daemon or of a container to the scrub, so that it does not compete with them.
+/// Delay between the start of the daemon or of a container and the scrub, so that the scrub does not slow down the
+/// start.
 const FIRST: Duration = Duration::from_secs(120);
 /// Time between two scrubs of all layers.
 const EVERY: Duration = Duration::from_secs(24 * 3600);
-/// How long a verified layer is not read again for a new or failed container.
+/// How long after its verification a layer is skipped when a container starts or fails.
 const TRUST: Duration = Duration::from_secs(3600);
 
 /// The layers of a scrub.

@@ -16,8 +16,8 @@ use super::schedule::{Reach, Schedule};
 use super::suspects::Layers;
 use crate::core::Core;
 
-/// Number of bytes that are read between two pauses. With [`PAUSE`], this is a tenth of the speed of a slow flash
-/// card.
+/// Number of bytes that are read between two pauses. With [`PAUSE`], this amounts to a tenth of the speed of a
+/// slow flash card.
 const PART: u64 = 2 << 20;
 const PAUSE: Duration = Duration::from_secs(1);
 

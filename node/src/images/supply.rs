@@ -26,7 +26,7 @@ impl ImageSupply for NodeImages {
     ) -> BoxFuture<'static, Result<Image, String>> {
         let images = self.clone();
         async move {
-            // Otherwise the image is downloaded first, and fails to unpack.
+            // Check the user first, so that an image is not downloaded only to fail during unpacking.
             swarm_runtime::check_user()?;
             let name: Reference = image.parse().map_err(|error: Error| error.to_string())?;
             if let Ok(digest) = images.here().find(&name)

@@ -13,7 +13,7 @@ use crate::core::Core;
 
 /// Interval at which new layers are made durable.
 const PAUSE: Duration = Duration::from_secs(30);
-/// Unused images are removed once in this number of rounds.
+/// Number of rounds between two removals of unused images.
 const ROUNDS: u32 = 10;
 
 /// Runs until the daemon ends.

@@ -1,5 +1,5 @@
-//! Debounces the health of tasks, so that a flapping one does not fill the log: a change of health alone is
-//! recorded at most once per second. Pure.
+//! Debounces the health of tasks, so that a flapping task does not fill the log. A change that affects only health
+//! is recorded at most once per second. Pure.
 //!
 //! A new state of a task is never delayed. When a term ends, agents report the delayed changes to the next leader.
 
@@ -39,8 +39,8 @@ impl Debounce {
         for (node, reports) in reports {
             for report in reports {
                 let StatusReport { task, status } = &report;
-                // The recorder drops false reports about another node's task. Here they must not replace the
-                // reports of the task's own node.
+                // The recorder drops a node's reports about tasks of other nodes. Until then, such reports must
+                // not replace the delayed reports from the node that runs the task.
                 let known = view.tasks.get(task).filter(|known| known.node == Some(node));
                 let Some(known) = known else {
                     admitted.entry(node).or_default().push(report);

@@ -1,7 +1,7 @@
 //! Finds out for which platforms the images of new services exist, before their tasks are placed.
 //!
-//! This is only necessary in clusters with different architectures. Nothing is stored: a new leader asks again,
-//! and until it has an answer, a node may get a task that it rejects.
+//! This is only necessary in clusters with different architectures. Nothing is stored: a new leader asks again.
+//! Until the answer arrives, a task may be placed on a node that then rejects it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,7 +48,7 @@ impl ImagePlatforms {
         self.known.clone()
     }
 
-    /// Removes the services from `scope` whose images have unknown platforms, and requests these platforms.
+    /// Removes from `scope` the services whose images have unknown platforms, and requests these platforms.
     /// [`Self::answered`] returns these services when the answer has arrived, after at most a second.
     pub(super) fn hold_back(&mut self, core: &Core, view: &View, scope: &mut Scope) {
         let Some(images) = &core.images else { return };
@@ -63,7 +63,8 @@ impl ImagePlatforms {
         }
     }
 
-    /// The images whose platforms have to be requested now. Pure, except that it remembers them.
+    /// The images whose platforms have to be requested now. Pure, except that it records these images as
+    /// requested.
     fn questions(&mut self, view: &View, scope: &mut Scope) -> Vec<String> {
         let mut asks = Vec::new();
         if scope.services.is_empty() || !is_mixed(view) {

@@ -1,4 +1,4 @@
-//! One term of leadership, for the other parts of the leader's node.
+//! One term of leadership, as seen by the other parts of the leader's node.
 
 use swarm_model::command::StatusReport;
 use swarm_model::id::NodeId;

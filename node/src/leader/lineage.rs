@@ -24,8 +24,8 @@ pub(super) async fn run(core: &Core) {
     std::future::pending().await
 }
 
-/// Waits until all members can read a mark. Returns whether this leader has to add one: the founder of a cluster
-/// does so itself.
+/// Waits until all members can read a mark. Returns whether this leader has to add one. The founder of a cluster
+/// adds the first mark itself.
 async fn is_due(core: &Core) -> bool {
     let mut views = core.consensus.views();
     let readable = |view: &Arc<View>| all_read(view, core.id, &Op::MarkLineage { mark: 1 });

@@ -14,12 +14,13 @@ use tokio::time::Instant;
 use super::Leadership;
 use crate::core::Core;
 
-/// A new leader waits this long for nodes that it has not reached yet before it declares them down.
+/// How long a new leader waits before it declares down a node that it has never reached.
 const FIRST_WORD: Duration = Duration::from_secs(3);
 /// A leader may declare another node down only if a majority has answered it within this time, which is several
 /// heartbeats long.
 const MAJORITY_PROVED: Duration = Duration::from_secs(2);
-/// Time for a stopped daemon to start again. Its tasks continue, so they are not replaced during an upgrade.
+/// Time for a stopped daemon to start again. Its tasks keep running meanwhile, so an upgrade does not cause them
+/// to be replaced.
 const RESTART: Duration = Duration::from_secs(10);
 /// Interval of checks without news from gossip.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
@@ -30,7 +31,7 @@ pub(super) async fn run(core: &Core, leadership: &Leadership) {
 }
 
 async fn nodes(core: &Core) {
-    // The recorded state of each node, and since when this leader has seen it.
+    // The recorded state of each node, and when this leader first saw that state.
     let mut recorded: BTreeMap<NodeId, (Incarnation, Reachability, Instant)> = BTreeMap::new();
     let mut members = core.gossip.members();
     let mut views = core.consensus.views();
@@ -96,8 +97,8 @@ enum Verdict {
 
 /// Decides how gossip about `node` changes the node's record. Pure.
 ///
-/// `settled` is the time for which this leader has seen the same record. While it is short, the record may be
-/// newer than gossip. In that case, gossip may not know the node yet, or may still report another incarnation.
+/// `settled` is the time for which this leader has seen the same record. While that time is short, the record may
+/// be newer than gossip. In that case, gossip may not know the node yet, or may still report another incarnation.
 fn verdict(node: &Node, heard: &MemberView, settled: Duration) -> Verdict {
     let same_life = |info: &MemberInfo| info.incarnation == node.status.incarnation;
     match (heard.get(&node.id), node.status.reachability) {
@@ -128,8 +129,9 @@ fn is_wrongly_unreachable(own: &Node, life: Incarnation) -> bool {
     own.status.incarnation == life && own.status.reachability != Reachability::Ready
 }
 
-/// Whether this leader may declare nodes down now. A leader that is cut off reaches no node, and its proposals
-/// would be committed as soon as its links are back, before gossip reaches the others again.
+/// Whether this leader may declare nodes down now. A partitioned leader reaches no node. If it proposed to declare
+/// them down, the proposals would be committed as soon as the partition heals, before gossip reaches the other
+/// nodes again.
 fn may_condemn(core: &Core, heard: &MemberView) -> bool {
     let status = core.consensus.status_now();
     let heard_for = |id: &NodeId| {
@@ -155,8 +157,8 @@ fn is_majority(
     voters == 1 || proved && 2 * hearing > voters
 }
 
-/// Records the reachability. Returns false if that failed. The caller must then retry, because no later event may
-/// cause another attempt.
+/// Records the reachability. Returns false if that failed. The caller must then retry, because there may be no
+/// later event that triggers another attempt.
 async fn propose(core: &Core, node: &Node, reachability: Reachability, message: &str) -> bool {
     tracing::info!(node_id = %node.id, %reachability, message, "a node's reachability changed");
     let op = Op::SetReachability {
@@ -172,7 +174,7 @@ async fn propose(core: &Core, node: &Node, reachability: Reachability, message: 
     recorded.is_ok()
 }
 
-/// Records statuses that arrived by gossip but through no session.
+/// Records statuses that arrived by gossip but not through a session.
 async fn statuses(core: &Core, leadership: &Leadership) {
     let mut statuses = core.gossip.statuses();
     loop {

@@ -79,7 +79,7 @@ mod tests {
         let second = seen(10, &[(1, 20_500), (2, 0), (3, 100)]);
         assert_eq!(read(&[1, 2, 3], &second), [(1, 2000), (2, 0)]);
         assert_eq!(read(&[1, 2, 3], &second), [], "no time has passed");
-        // The first task's node does not answer, and the second task is not asked for.
+        // The first task's node does not answer, and the second task is not part of the request.
         assert_eq!(read(&[1, 3], &seen(20, &[(3, 2_600)])), [(3, 250)]);
         let last = seen(30, &[(1, 30_500), (2, 9_000), (3, 2_600)]);
         assert_eq!(read(&[1, 2, 3], &last), [(1, 500), (3, 0)]);

@@ -35,7 +35,7 @@ struct Agenda {
 }
 
 impl Default for Agenda {
-    /// A new leader starts with everything.
+    /// A new leader starts by reconciling everything.
     fn default() -> Self {
         Self { now: Scope::everything(), later: BTreeSet::new(), looked: Timestamp::default() }
     }
@@ -144,7 +144,7 @@ pub(super) async fn run(core: &Core, term: Term) {
             Ok(Ok(item)) => agenda.hear(&item),
             Ok(Err(RecvError::Lagged(_))) => agenda.now = Scope::everything(),
             Ok(Err(RecvError::Closed)) => return,
-            // Something is due, or the full reconciliation is.
+            // An entry or the full reconciliation is due.
             Err(_woken) => {}
         }
     }

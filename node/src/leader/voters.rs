@@ -1,4 +1,4 @@
-//! Adjusts the learners and voters of the consensus group to the members.
+//! Adjusts the learners and voters of the consensus group to match the cluster's members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,8 +19,8 @@ use crate::leader::leadership::ReadmissionRequest;
 const RETRY: Duration = Duration::from_millis(500);
 /// Pause before another attempt to add a node as a learner.
 const FOLLOW_AGAIN: Duration = Duration::from_secs(5);
-/// A learner with a larger lag in records does not become a voter yet: it would count for the majority without
-/// contributing to it.
+/// A learner that lags by more records than this does not become a voter yet: it would count towards the majority
+/// without contributing to it.
 const CAUGHT_UP: u64 = 4096;
 /// Interval for checking whether a learner has caught up.
 const LOOK: Duration = Duration::from_millis(50);
@@ -117,7 +117,7 @@ pub(super) async fn run(core: &Core, mut requests: mpsc::Receiver<ReadmissionReq
     }
 }
 
-/// Answers a request; the node may have given up in the meantime and then asks again.
+/// Answers a request. If the node has given up in the meantime, it will ask again.
 async fn expel(core: &Core, request: ReadmissionRequest) {
     let expelled = core.consensus.expel(request.node).await;
     if let Err(error) = &expelled {
@@ -130,7 +130,7 @@ fn is_caught_up(group: &Status, node: NodeId) -> bool {
     group.lag.get(&node).is_some_and(|lag| *lag <= CAUGHT_UP)
 }
 
-/// Whether a manager is a learner that may become a voter when it answers and has caught up.
+/// Whether any manager is a learner that may become a voter once it answers and has caught up.
 fn someone_catches_up(leader: &Leader, view: &View, group: &Status) -> bool {
     let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
     let mut following = managers.filter(|node| group.learners.contains(&node.id));
@@ -148,7 +148,7 @@ fn someone_is_gone(view: &View) -> bool {
     view.nodes.values().any(|node| node.status.reachability == Reachability::Down)
 }
 
-/// Whether a manager is a learner that may become a voter for its zone after it has been reachable for long
+/// Whether any manager is a learner that may become a voter for its zone after it has been reachable for long
 /// enough.
 fn someone_stands_by(view: &View, group: &Status) -> bool {
     let mut managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
@@ -211,8 +211,8 @@ fn candidate(leader: &Leader, group: &Status, node: &Node) -> Candidate {
     }
 }
 
-/// The change to `voters`, if a majority of them answers. Without one, the change would stop the cluster, and
-/// could be neither completed nor undone.
+/// The change to `voters`, if a majority of them answers. Without that majority, the change would stop the
+/// cluster, and could be neither completed nor undone.
 fn vote(leader: &Leader, voters: BTreeSet<NodeId>) -> Step {
     let answering = voters.intersection(&leader.answering).count();
     if 2 * answering > voters.len() { Step::Vote(voters) } else { Step::Wait }
@@ -243,8 +243,9 @@ fn next_follower(
     worker.filter(|_| !is_worker(stranger))
 }
 
-/// Returns `chosen`, or the current voters instead if `chosen` only leaves out a voter and another manager is
-/// about to join. With one voter fewer, each acknowledged record would have one copy fewer until then.
+/// Returns `chosen`, with one exception: if `chosen` only drops a voter and another manager is about to join, the
+/// current voters are kept. Dropping the voter would leave each acknowledged record with one copy fewer until that
+/// manager has joined.
 fn without_shrinking(
     view: &View,
     group: &Status,

@@ -13,7 +13,7 @@ fn ids(raw: &[u128]) -> BTreeSet<NodeId> {
     raw.iter().copied().map(NodeId::from_raw).collect()
 }
 
-/// Node 1 as a leader that all nodes answer.
+/// Node 1 as the leader, with all nodes answering.
 fn leader() -> Leader {
     let answering = (1..=40).map(NodeId::from_raw).collect();
     Leader { id: NodeId::from_raw(1), places: 32, answering, left_alone: ids(&[]), now: NOW }
@@ -187,6 +187,6 @@ fn a_node_that_is_recorded_as_ready_counts_only_if_it_answers() {
     check("1m 2m 3m 4m 5w", &five, &[], &[1, 4, 5], Some(Step::Vote(ids(&[1, 2, 4]))));
     check("1m 2m 3m 4w 5w", &five, &[], &[1, 4, 5], Some(Step::Wait));
     check("1m 2m 3m", &[1], &[2, 3], &[1], None);
-    // A short silence costs no vote.
+    // A voter that is briefly silent keeps its vote.
     check("1m 2m 3m 4m", &[1, 2, 3], &[4], &[1, 2, 4], None);
 }

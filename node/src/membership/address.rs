@@ -1,8 +1,9 @@
 //! The address at which peers reach this node: the configured one while the machine has it, otherwise the current
 //! address of the same network interface.
 //!
-//! An address that the machine never had (that of a router with port forwarding) stays. Peers are identified by
-//! their keys; gossip and the agent's session announce the new address. docs/design/net.md, *Addresses*.
+//! An address that the machine never had, such as that of a router with port forwarding, is kept. Peers are
+//! identified by their keys; gossip and the agent's session announce the new address. docs/design/net.md,
+//! *Addresses*.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -16,7 +17,7 @@ use crate::config::{self, ConfigError, NodeConfig, Peers};
 use crate::core::Core;
 use crate::membership::interfaces::{self, InterfaceAddress};
 
-/// A node without contact sends a beacon once per this number of checks.
+/// Number of checks between two beacons of a node that has no contact with its peers.
 const BEACONS: u32 = 12;
 /// The file with the interface's name.
 const ADDRESS_FILE: &str = "address.json";
@@ -158,8 +159,8 @@ fn is_lost(core: &Core, peers: &Peers) -> bool {
     !alone && core.fence.is_none() && core.silence().is_none_or(|silent| silent >= LOOK)
 }
 
-/// Announces changes of the machine's addresses while the node runs, and searches for the other nodes if all
-/// addresses may have changed; until cancelled.
+/// Announces changes of the machine's addresses, and searches for the other nodes if all addresses may have
+/// changed. Runs until cancelled.
 pub(crate) async fn follow(core: Arc<Core>, mut addresses: Addresses) {
     let cancel = core.tasks.token();
     let mut lost_for: u32 = 0;
@@ -227,7 +228,7 @@ mod tests {
         check(&[lo, docker, ("eth0", "2001:db8::1"), ("eth0", "10.0.0.9")], None, there);
         // The interface has another name after an upgrade, or is a new card: the route to the others decides.
         check(&[lo, docker, ("enp1s0", "10.0.0.9")], Some("10.0.0.9"), there);
-        // There is no lease yet.
+        // There is no DHCP lease yet.
         check(&[lo, docker], None, None);
         check(&[lo, docker], Some("127.0.0.1"), None);
     }

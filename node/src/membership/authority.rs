@@ -1,7 +1,7 @@
 //! Replaces the cluster's certificate authority (CA): `swarm ca --rotate`.
 //!
-//! Any manager can begin it. The state machine has the progress: both CAs are valid until each reachable node has
-//! reported a certificate of the new one. Nodes that are away renew theirs when they come back.
+//! Any manager can begin it. The state machine tracks the progress: both CAs are valid until each reachable node
+//! has reported a certificate from the new CA. Offline nodes renew their certificates when they come back.
 //! docs/design/net.md, *Replacing the CA*.
 
 use std::sync::Arc;
@@ -122,8 +122,9 @@ pub(crate) fn was_replaced(view: &View, identity: &Identity) -> bool {
     cluster.is_some_and(|cluster| is_older(identity.ca_der(), &cluster.ca_certificate))
 }
 
-/// Whether the replicated state names the CA of a certificate that the leader has signed for this node. Otherwise
-/// a single node that falsely claims to lead could introduce a CA of its own. An empty replica accepts any CA.
+/// Whether the replicated state names the CA of a certificate that the leader has signed for this node. Without
+/// this check, a single node that falsely claims to lead could introduce a CA of its own. An empty replica accepts
+/// any CA.
 pub(crate) fn is_known(view: &View, identity: &Identity, renewed: &Identity) -> bool {
     let is_present = |cluster: &Arc<Cluster>| cluster.ca_certificate == renewed.ca_der();
     renewed.ca_der() == identity.ca_der() || view.cluster.as_ref().is_none_or(is_present)
@@ -215,7 +216,7 @@ pub(crate) async fn follow(core: &Core) {
     }
 }
 
-/// The number of the new CA, if each node that can be reached has a certificate of it, and earlier ones are still
+/// The number of the new CA, if every reachable node has a certificate from it and the earlier CAs are still
 /// valid.
 fn complete(view: &View) -> Option<u64> {
     let authority = &view.cluster.as_ref()?.authority;
@@ -226,7 +227,7 @@ fn complete(view: &View) -> Option<u64> {
     is_complete.then_some(authority.number)
 }
 
-/// Runs on the leader: ends the trust in earlier CAs when no reachable node needs them.
+/// Runs on the leader: stops trusting earlier CAs when no reachable node needs them.
 pub(crate) async fn run(core: &Core) {
     let mut views = core.consensus.views();
     loop {

@@ -1,6 +1,6 @@
-//! This node's certificate: when it is renewed, and who signs it. A manager signs its own at the start if
-//! necessary. A node with an expired certificate presents it to a manager with proof of its key, and gets a new
-//! one.
+//! This node's certificate: when it is renewed, and who signs it. A manager signs its own certificate at startup
+//! if necessary. A node with an expired certificate presents that certificate to a manager, proves that it holds
+//! the key, and gets a new one.
 //!
 //! `swarm_net` decides which certificates the mesh accepts. docs/design/net.md, *Certificates*.
 
@@ -24,7 +24,7 @@ use crate::membership::dismissal;
 use crate::membership::keys::{KeyRing, ManagerKeys};
 use crate::membership::offers::{Accepted, Offers};
 
-/// A certificate is renewed after this part of its lifetime, in percent.
+/// A certificate is renewed after this percentage of its lifetime.
 const RENEW_AT: u64 = 60;
 /// Time limit for one call to a manager.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -51,8 +51,8 @@ enum Need {
     Expired,
 }
 
-/// How urgent the renewal is. A certificate from the future counts as valid, because only the clocks differ: this
-/// one is behind, or the signer's was ahead. Pure.
+/// How urgent the renewal is. A certificate whose validity starts in the future counts as valid, because the only
+/// problem is clock skew: the local clock is behind, or the signer's clock was ahead. Pure.
 fn need(identity: &Identity, role: Role, now: Timestamp) -> Need {
     let life = identity.expires_at().since(identity.issued_at()).as_millis();
     let age = now.since(identity.issued_at()).as_millis();
@@ -65,8 +65,8 @@ fn need(identity: &Identity, role: Role, now: Timestamp) -> Need {
     }
 }
 
-/// The identity for the start. A manager has the CA's key, so it renews an expired certificate before any other
-/// node sees it: all managers may have been off for long. Blocks on the disk.
+/// The identity to start with. A manager has the CA's key, so it renews an expired certificate before any other
+/// node sees it. This is needed because all managers may have been off for a long time. Blocks on the disk.
 pub fn at_start(dir: &Path, identity: Identity, keys: &KeyRing, now: Timestamp) -> Identity {
     let (issued_at, expired_at) = (identity.issued_at(), identity.expires_at());
     if now.after(CLOCK_SKEW) < issued_at {
@@ -134,7 +134,7 @@ pub(crate) async fn keep(core: &Core, role: Role) -> Result<(), String> {
                 }
             };
             let renewed = identity.renewed(certificate).map_err(|error| error.to_string())?;
-            // The replica of a node that was away can be a moment behind the leader's.
+            // The replica of a node that was offline can lag briefly behind the leader's.
             let mut views = core.consensus.views();
             let known = views.wait_for(|view| authority::is_known(view, &identity, &renewed));
             let known = tokio::time::timeout(DEADLINE, known).await;
@@ -170,13 +170,13 @@ pub(crate) enum Reaction {
     Ignored,
     /// There is a new certificate.
     Renewed {
-        /// Whether a majority of the managers has its CA. Otherwise it may be refused, too.
+        /// Whether a majority of the managers uses its CA. If not, the new certificate may be refused, too.
         is_confirmed: bool,
     },
 }
 
 /// Requests a new certificate, because `by` has refused the current one as expired. This node may not have noticed
-/// that, because its clock may be behind.
+/// the expiry, because its clock may be behind.
 ///
 /// # Errors
 /// The reason why there is no new certificate.
@@ -190,13 +190,14 @@ pub(crate) async fn heed(core: &Core, by: NodeId) -> Result<Reaction, String> {
 }
 
 /// Whether to believe a report that the certificate has expired. One member whose clock is ahead must not make all
-/// others renew again and again. So only the leader is believed, or any member while there is no leader. Pure.
+/// others renew again and again. Therefore only the leader is believed. While there is no leader, any member is
+/// believed. Pure.
 fn is_believed(by: NodeId, leader: Option<NodeId>, silent: Option<Duration>) -> bool {
     leader.is_none_or(|leader| leader == by) || silent.is_none_or(|silent| silent >= LEADERLESS)
 }
 
-/// Installs a certificate if it is valid for longer than the current one. It may not be, because the signer's
-/// clock may be wrong.
+/// Installs a certificate if it is valid for longer than the current one. A new certificate can expire sooner if
+/// the signer's clock is wrong.
 async fn install(
     core: &Core,
     identity: &Identity,
@@ -228,7 +229,7 @@ async fn store(core: &Core, renewed: Identity) -> Result<(), String> {
     saved.map_err(|error| error.to_string())
 }
 
-/// Asks the managers, `first` before the others, to replace an expired certificate or one of a former CA.
+/// Asks the managers to replace a certificate that has expired or comes from a former CA. `first` is asked first.
 async fn ask_managers(
     core: &Core,
     identity: &Identity,
@@ -276,7 +277,8 @@ fn managers(core: &Core) -> Vec<NodeId> {
 }
 
 /// The start of validity for a new certificate: now, unless the clock shows a time before the cluster was founded.
-/// Then the clock was never set, and the signer's own certificate has a better time. Pure.
+/// Such a clock was never set, so the time from the signer's own certificate is used instead, or the founding time
+/// if that is later. Pure.
 fn issue_time(now: Timestamp, founded: Timestamp, own: Timestamp) -> Timestamp {
     if now.after(CLOCK_SKEW) < founded { own.max(founded) } else { now }
 }
@@ -344,7 +346,7 @@ pub(crate) fn serve_expired(core: &Core, body: &[u8]) -> Result<Bytes, Refusal> 
     let recorded = core.members.key(node);
     if recorded != Some(key) {
         // If the node's key is not recorded, only the CA's signature proves that the key belongs to the node. If
-        // it is recorded, `sign` refuses any other key.
+        // the key is recorded, `sign` refuses any other key.
         keys.root
             .holder(&ask.certificate, &ask.request)
             .map_err(|error| refuse(RefusalCode::Invalid, error.to_string()))?;

@@ -1,8 +1,8 @@
-//! The leader's part of a departure: a node's tasks are moved, then it loses its vote, then its membership. The
-//! departure is completed or undone, even if the node that asked is gone in the meantime.
+//! The leader's part of a departure: it moves the node's tasks, then removes the node's vote, and finally its
+//! membership. The departure is completed or undone, even if the node that asked is gone in the meantime.
 //!
-//! A leader that loses the leadership half-way cannot undo it: the leaving node asks the next leader to complete
-//! it.
+//! A leader that loses the leadership half-way cannot undo the departure. Instead, the leaving node asks the next
+//! leader to complete it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ const GIVE_UP_VOTE: Duration = Duration::from_secs(20);
 const UNDO_ATTEMPT: Duration = Duration::from_secs(3);
 /// Maximum number of attempts to undo a departure.
 const UNDO_ATTEMPTS: u32 = 3;
-/// Maximum duration of a departure, including undoing it: each of its three commands may take 10 s.
+/// Maximum duration of a departure, including the time to undo it. Each of its three commands may take 10 s.
 pub(crate) const LONGEST: Duration = Duration::from_secs(30 + 20 + 30 + 9);
 
 /// The detail of the refusal that the last manager gets.
@@ -83,7 +83,7 @@ impl From<swarm_raft::Error> for Failed {
     }
 }
 
-/// Answers a leaving node when it has left, or when everything was undone.
+/// Answers a leaving node once it has left, or when everything was undone.
 ///
 /// # Errors
 /// [`RefusalCode::Conflict`] if it did not leave and a retry is useless; other codes if another leader should be

@@ -1,8 +1,8 @@
 //! How a node learns that it was removed while it was off or cut off.
 //!
 //! Its replica never receives the removal, because the others send it no more records. The leader refuses the
-//! agent's session ([`crate::session`]). A manager that was away may not learn who leads, since the others refuse
-//! its votes as well, so a node without a leader asks all managers that it knows.
+//! agent's session ([`crate::session`]). A manager that was offline may never learn who leads, because the others
+//! also refuse its votes. For that reason, a node without a leader asks all managers that it knows.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use swarm_net::transport::CallError;
 use crate::core::Core;
 use crate::recovery::epoch;
 
-/// Time without a leader after which the managers are asked. Elections are faster.
+/// Time without a leader after which the managers are asked. An election takes less time than this.
 const SILENCE: Duration = Duration::from_secs(5);
 /// Pause between two rounds.
 const PAUSE: Duration = Duration::from_secs(3);
@@ -39,7 +39,7 @@ fn managers(core: &Core) -> Vec<NodeId> {
     managers.map(|node| node.id).filter(|node| *node != core.id).collect()
 }
 
-/// Calls any method, because every call of a removed node is refused.
+/// Calls an arbitrary method. Any method works, because every call from a removed node is refused.
 async fn ask(core: &Core, manager: NodeId) {
     let answer = core.transport.call(manager, Method::Clock, Bytes::new(), DEADLINE).await;
     if let Err(CallError::Refused(refusal)) = answer {

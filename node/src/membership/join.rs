@@ -32,7 +32,7 @@ use crate::membership::{node_key, tokens};
 
 /// The advice for an invalid token.
 const GET_NEW: &str = "get one with `swarm join-token` on a manager";
-/// Maximum difference of a joining node's clock.
+/// Maximum clock skew of a joining node.
 pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
 
 /// The request of a new node.
@@ -167,7 +167,8 @@ fn check_clock(ours: Timestamp, theirs: Timestamp) -> Result<(), Refusal> {
     Err(refuse(RefusalCode::Invalid, message))
 }
 
-/// Refuses a program that cannot read the cluster's state. It would stop at the first command that it cannot read.
+/// Refuses a program that cannot read the cluster's state. Such a program would stop at the first command that it
+/// cannot read.
 fn check_program(version: &str) -> Result<(), Refusal> {
     if Format::of_program(version) == Format::NEWEST {
         return Ok(());
@@ -180,7 +181,7 @@ fn check_program(version: &str) -> Result<(), Refusal> {
     Err(refuse(RefusalCode::Invalid, message))
 }
 
-/// Services trust the labels of nodes. So only managers, which may label every node, may set their own labels.
+/// Services trust node labels, so only managers may set their own labels. Managers may label every node anyway.
 fn check_labels(role: Role, labels: &BTreeMap<String, String>) -> Result<(), Refusal> {
     if role == Role::Manager || labels.is_empty() {
         return Ok(());
@@ -205,7 +206,7 @@ fn open_token(
             return Ok((role, None));
         }
     }
-    // This is checked before the limited tokens, because the entries of drawn tokens are among them.
+    // This is checked before the limited tokens, because drawn tokens are stored in the same list.
     if tokens::was_replaced(cluster, &secrets, secret) {
         let message = format!("the join token was replaced with --rotate: {GET_NEW}");
         return Err(refuse(RefusalCode::Invalid, message));
@@ -216,7 +217,8 @@ fn open_token(
         Some((_, LimitedToken { expires_at: Some(end), .. })) if *end <= now => {
             Err(refuse(RefusalCode::Invalid, format!("the join token expired at {end}: {GET_NEW}")))
         }
-        // A used-up token may come from the node that used it and missed the answer: the state machine decides.
+        // A used-up token may come from the node that used it but never got the answer. The state machine decides
+        // that case.
         Some((id, token)) => Ok((token.role, Some(*id))),
         None => {
             let message = format!(

@@ -32,7 +32,8 @@ pub struct ManagerKeys {
     pub next: Vec<Root>,
     /// Derives join tokens.
     pub secret: ClusterSecret,
-    /// Encrypt secrets: the current key, and the earlier ones for secrets that they encrypted.
+    /// The keys that encrypt secrets: the current key, and earlier keys for the secrets that were encrypted with
+    /// them.
     pub sealing: Vec<SealKey>,
 }
 
@@ -46,8 +47,8 @@ struct Wire {
 }
 
 impl ManagerKeys {
-    /// Encodes the keys for another manager or a backup. They contain only the CA that signs for `cluster`: the
-    /// key of a prepared CA must not reach nodes that `Op::ReplaceCa` does not list.
+    /// Encodes the keys for another manager or a backup. The encoding contains only the CA that signs for
+    /// `cluster`: the key of a prepared CA must not reach nodes that `Op::ReplaceCa` does not list.
     pub fn encode(&self, cluster: Option<&Cluster>) -> Bytes {
         let ca = cluster.and_then(|cluster| self.valid_ca(cluster)).unwrap_or(&self.root);
         let root_pem = ca.to_pem().to_string();
@@ -88,7 +89,7 @@ impl ManagerKeys {
         present.or_else(|| former.find_map(|former| self.ca(&former.certificate)))
     }
 
-    /// A copy of the keys, since they cannot be cloned.
+    /// A copy of the keys. The key types do not implement `Clone`.
     fn copy(&self) -> Result<Self, String> {
         let copy = |root: &Root| Root::from_pem(&root.to_pem()).map_err(|error| error.to_string());
         let next = self.next.iter().map(copy).collect::<Result<_, _>>()?;
@@ -184,9 +185,9 @@ impl KeyRing {
         Ok(true)
     }
 
-    /// Generates a sealing key for `managers`. Until a key is in use, further calls return the same one. Otherwise
-    /// each failed attempt to distribute a key would leave another key on the managers' disks. A key that a former
-    /// manager may have is not returned again.
+    /// Generates a sealing key for `managers`. Until a key is in use, further calls return the same one. This
+    /// keeps each failed attempt to distribute a key from leaving another key on the managers' disks. A key that a
+    /// former manager may have is not returned again.
     ///
     /// # Errors
     /// When the system provides no randomness.
@@ -280,7 +281,8 @@ pub fn save(dir: &Path, keys: &ManagerKeys) -> Result<(), KeyError> {
             .map_err(|source| KeyError::Sealing { path, source })?;
     }
     keys.root.save(&dir.join(CA_FILE))?;
-    // The list of CAs is written last. After a power cut in between, a CA that has left the list is in both files.
+    // The list of CAs is written last. If the power fails between the two writes, a CA that was moved out of the
+    // list is in both files, and is not lost.
     let path = dir.join(NEXT_FILE);
     if !keys.next.is_empty() || path.exists() {
         Root::save_all(&keys.next, &path)?;
@@ -288,7 +290,7 @@ pub fn save(dir: &Path, keys: &ManagerKeys) -> Result<(), KeyError> {
     Ok(())
 }
 
-/// Adds a checksum to the secret in `dir` if an older program wrote it without. Blocks on the disk.
+/// Adds a checksum to the secret in `dir` if an older program wrote the file without one. Blocks on the disk.
 pub(crate) fn renew(dir: &Path) {
     if let Err(error) = swarm_file::renew_bytes(&dir.join(SECRET_FILE)) {
         tracing::warn!(%error, "cannot add a checksum to the cluster secret");

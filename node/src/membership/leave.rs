@@ -1,4 +1,5 @@
-//! How a node leaves: the leader moves its tasks, removes its vote, then its membership ([`departure`]).
+//! How a node leaves: the leader moves the node's tasks, then removes its vote, and finally its membership
+//! ([`departure`]).
 //!
 //! A departure continues even if the client that requested it disconnects. It is completed or undone, and the
 //! answer reports which.
@@ -22,11 +23,11 @@ use crate::api::backend::ProposeError;
 use crate::core::Core;
 use crate::membership::departure::{self, Failed, LeaveRequest};
 
-/// How long to search for a leader that completes the departure: two elections, and less than the ten seconds
-/// after which changes fail without a majority.
+/// How long to search for a leader that completes the departure. This is enough for two elections, and less than
+/// the ten seconds after which changes fail without a majority.
 const FIND_LEADER: Duration = Duration::from_secs(8);
-/// How long a leaving node that became the leader waits for other leaving nodes. Otherwise several leaving nodes
-/// would hand the leadership to each other for ever.
+/// How long a leaving node that became the leader waits for other leaving nodes. Without this wait, several
+/// leaving nodes would pass the leadership back and forth forever.
 const OTHERS_FIRST: Duration = Duration::from_secs(1);
 /// Time limit for one call to the leader, which answers when everything is complete or undone.
 const CALL_DEADLINE: Duration = departure::LONGEST.saturating_add(Duration::from_secs(5));
@@ -103,7 +104,7 @@ fn is_last_manager(view: &View, me: NodeId) -> bool {
     view.nodes.get(&me).is_some_and(|node| manager(node)) && !others.any(|node| manager(node))
 }
 
-/// The remaining changes of a failed leave, and what to do about them. Pure.
+/// Describes the changes that a failed departure left behind, and what to do about them. Pure.
 fn left_over(before: Option<&NodeSpec>, now: Option<&Arc<Node>>) -> String {
     let (Some(before), Some(now)) = (before, now) else {
         return "use --force to leave anyway".to_owned();
@@ -176,13 +177,13 @@ async fn depart(core: &Core, actor: Actor) -> Result<(), Kept> {
     }
 }
 
-/// Whether other nodes are leaving through this leader now.
+/// Whether this leader is handling the departures of other nodes right now.
 fn others_leave(core: &Core) -> bool {
     core.leadership.borrow().as_ref().is_some_and(|it| it.departures.any())
 }
 
 /// A leader cannot remove itself, so another voter must become the leader first. If no other voter answers, this
-/// node gives up its vote, so that another manager gets one.
+/// node gives up its vote, so that another manager becomes a voter.
 async fn step_down(core: &Core) -> Result<(), Failed> {
     if core.consensus.transfer_leadership(|_| true).await.is_ok() {
         return Ok(());

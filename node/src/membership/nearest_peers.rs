@@ -11,7 +11,7 @@ use swarm_raft::Sources;
 
 use crate::config::Peers;
 
-/// The sources of log records for node `me`. While gossip has reached no node, these are `peers`.
+/// The sources of log records for node `me`. Until gossip has reached a node, `peers` are used.
 pub(crate) fn sources(
     me: NodeId,
     gossip: Gossip,

@@ -1,5 +1,5 @@
-//! Records the public keys of members that joined before the cluster recorded keys. `swarm_net` then refuses
-//! certificates of these members that have another key. docs/design/net.md, *Identity*.
+//! Records the public keys of members that joined before the cluster recorded keys. `swarm_net` then refuses any
+//! certificate for such a member that has a different key. docs/design/net.md, *Identity*.
 
 use std::sync::Arc;
 use std::time::Duration;

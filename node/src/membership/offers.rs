@@ -1,7 +1,7 @@
-//! Decides which new certificate authority (CA) a node accepts if it was away while the CA was replaced.
+//! Decides which new certificate authority (CA) a node accepts if it was offline while the CA was replaced.
 //!
-//! A manager that the node still lists may have been removed since. It has the key of the former CA, so it can
-//! offer a CA of its own. Therefore several managers have to confirm a new CA.
+//! A manager that the node still lists may have been removed since. Such a manager has the key of the former CA,
+//! so it can offer a CA of its own. Therefore several managers have to confirm a new CA.
 
 use std::collections::BTreeMap;
 
@@ -29,12 +29,12 @@ pub(crate) struct Offers {
 pub(crate) struct Accepted {
     /// The node's identity with the new certificate.
     pub(crate) identity: Identity,
-    /// Whether a majority of the listed managers has this CA. Otherwise the others may have a newer one.
+    /// Whether a majority of the listed managers uses this CA. If not, the other managers may use a newer CA.
     pub(crate) is_confirmed: bool,
 }
 
 impl Offers {
-    /// No offers yet for the node with this identity, which lists the managers in `view`.
+    /// Starts without offers. `identity` is the node's identity, and `view` has the managers that the node lists.
     pub(crate) fn new(view: &View, identity: &Identity) -> Self {
         let managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
         let managers: Vec<_> = managers.map(|node| node.id).collect();
@@ -63,12 +63,13 @@ impl Offers {
         is_confirmed.then(|| Accepted { identity: first.clone(), is_confirmed })
     }
 
-    /// The offer after all managers have answered or failed. For a new CA, half of the listed managers is enough,
-    /// including the node itself, if no other new CA was offered. The known CA needs no confirmation, but managers
-    /// that were away offer it, too. So it only counts if no new one was offered.
+    /// The offer to accept once all managers have answered or failed. A new CA is accepted if it is the only new
+    /// CA on offer and at least half of the listed managers confirm it, counting the node itself. The known CA
+    /// needs no confirmation. However, managers that were offline still offer it, so it is only accepted if no new
+    /// CA was offered.
     ///
     /// # Errors
-    /// The reason why there is none.
+    /// The reason why no offer is accepted.
     pub(crate) fn decide(mut self) -> Result<Accepted, String> {
         let known = self.by_ca.remove(&self.known);
         let (own, managers) = (self.own, self.managers);
@@ -147,7 +148,7 @@ mod tests {
         let refused = |id, managers, offers| takes(id, managers, offers).expect_err("no majority");
         assert!(refused(9, 3, &[1]).contains("only 1 of the 3 managers"));
         assert!(refused(9, 3, &[]).contains("no manager"));
-        // A manager that is one of the listed ones counts itself, unless the others disagree.
+        // A node that is itself a listed manager counts its own confirmation, unless the others disagree.
         assert_eq!(takes(1, 3, &[1]), Ok(1));
         assert!(refused(1, 3, &[1, 2]).contains("different CAs"));
         assert!(refused(1, 5, &[1]).contains("only 1 of the 5 managers"));

@@ -54,7 +54,7 @@ struct SealingKeys {
     keys: Vec<[u8; 32]>,
 }
 
-/// The context of an encrypted secret. A copy in another object cannot be decrypted.
+/// The context of an encrypted secret. It prevents a value that was copied to another object from being decrypted.
 fn context(cluster: ClusterId, secret: ObjectId) -> String {
     format!("secret {secret} of cluster {cluster}")
 }
@@ -276,7 +276,7 @@ pub(crate) async fn run(core: &Core) {
         if let Err(error) = draw(core).await {
             tracing::info!(%error, "the key for secrets is not replaced yet");
         }
-        // Another demotion may have outdated the new key already.
+        // Another demotion may already have made the new key outdated.
         tokio::time::sleep(RETRY).await;
     }
     // The daemon is shutting down.

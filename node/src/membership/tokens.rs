@@ -1,9 +1,10 @@
 //! Permanent join tokens: the secret that admits a node with a role, and the rotation that replaces it.
 //!
-//! A drawn token has an entry among the cluster's limited tokens, but without limits. Its secret is derived from a
-//! secret of the managers ([`TokenSecrets`]) and the entry's random id. So every manager can show it, but a
-//! manager that was removed before the rotation cannot: it does not know the id. A role without such an entry has
-//! the token that version 0.1.0 derives from the managers' secret and the number of rotations.
+//! A drawn token is stored as an entry among the cluster's limited tokens, but has no limits. Its secret is
+//! derived from a secret of the managers ([`TokenSecrets`]) and the entry's random id. Every manager can therefore
+//! show the token. A manager that was removed before the rotation cannot, because it does not know the id. If a
+//! role has no such entry, its token is derived as in version 0.1.0, from the managers' secret and the number of
+//! rotations.
 
 use std::time::Duration;
 
@@ -25,10 +26,10 @@ const APPLIED_WITHIN: Duration = Duration::from_secs(5);
 /// A replaced token can be distinguished from an unknown one for this many rotations.
 const ROTATIONS_KNOWN: u64 = 100;
 
-/// The secrets from which the tokens of a cluster may be derived, the one for new tokens first.
+/// The secrets from which the tokens of a cluster may be derived. The first one is used for new tokens.
 ///
-/// Every node stores the ids of tokens. Once the CA was replaced, new tokens therefore depend on its new key: the
-/// managers' secret is also on the disk of each manager that was removed.
+/// Every node stores the ids of tokens, and each removed manager still has the managers' secret on its disk. After
+/// the CA has been replaced, new tokens therefore depend on the key of the new CA.
 #[derive(Debug)]
 pub(crate) struct TokenSecrets(Vec<ClusterSecret>);
 
@@ -65,7 +66,8 @@ impl TokenSecrets {
         all.find(|secret| hashed(secret) == token.secret_sha256)
     }
 
-    /// Whether a rotation drew the entry, including the next one. Other entries were created by a user.
+    /// Whether the entry was drawn for a rotation, which may be the upcoming one. Other entries were created by a
+    /// user.
     fn has_drawn(&self, cluster: &Cluster, id: TokenId, token: &LimitedToken) -> bool {
         let next = cluster.tokens.of(token.role) + 1;
         let mut rotations = next.saturating_sub(ROTATIONS_KNOWN)..=next;
@@ -73,9 +75,9 @@ impl TokenSecrets {
     }
 }
 
-/// The valid secrets for `role`; the first one is shown. There may be several after concurrent rotations, and none
-/// if a rotation coincided with a replacement of the CA: [`draw`] creates one. A derived secret does not count
-/// after such a replacement, because removed managers know it.
+/// The valid secrets for `role`; the first one is shown. There may be several after concurrent rotations. There
+/// may be none if a rotation coincided with a replacement of the CA, in which case [`draw`] creates one. A derived
+/// secret is not valid after the CA has been replaced, because removed managers know it.
 pub(crate) fn standing(cluster: &Cluster, secrets: &TokenSecrets, role: Role) -> Vec<[u8; 16]> {
     let current = cluster.tokens.of(role);
     let drawn = unlimited(cluster, role);

@@ -19,7 +19,8 @@ use crate::membership::{authority, dismissal, sealing};
 
 /// Interval for checking logs.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Interval for checking keys and certificate: setting the clock may make a certificate expire at any time.
+/// Interval for checking keys and certificate. The check is periodic because setting the clock may make a
+/// certificate expire at any time.
 const LOOK: Duration = Duration::from_secs(5);
 /// Delay before a failed check is repeated; doubles up to the second value.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
@@ -98,7 +99,7 @@ async fn keep_credentials(core: &Core) {
         let (role, ca) = of(&views.borrow_and_update());
         let adjusted = match role {
             Some(role) => adjust(core, role).await,
-            // An empty replica only gets records if the certificate is valid.
+            // An empty replica only receives records while the node's certificate is valid.
             None => {
                 let certified = core.identity.borrow().role();
                 certificate::keep(core, certified).await
@@ -112,7 +113,7 @@ async fn keep_credentials(core: &Core) {
         } else {
             retry = RETRY.0;
         }
-        // In both cases continue: the role or the CA has changed, or the next check is due.
+        // Continue in both cases: either the role or the CA has changed, or the next check is due.
         let changed = views.wait_for(|view| of(view) != (role, ca.clone()));
         drop(tokio::time::timeout(pause, changed).await);
     }
@@ -141,10 +142,11 @@ async fn adjust(core: &Core, role: Role) -> Result<(), String> {
     if let Err(error) = authority::keep_key(core).await {
         tracing::debug!(error, "this node does not have the key of the present CA yet");
     }
-    // This comes before all other keys, because a node with an expired certificate gets none.
+    // The certificate is renewed before any other keys are fetched, because a node with an expired certificate is
+    // given no keys.
     let certified = certificate::keep(core, role).await;
     match (role, core.keys.keys().is_some()) {
-        // A manager that leads needs them for its own certificate.
+        // A manager that leads needs the managers' keys for its own certificate.
         (Role::Manager, false) => fetch_keys(core).await?,
         (Role::Worker, true) => {
             let ring = core.keys.clone();
@@ -158,7 +160,8 @@ async fn adjust(core: &Core, role: Role) -> Result<(), String> {
     authority::report(core).await
 }
 
-/// Fetches the managers' keys from the leader, or else from another manager: this node may lead itself.
+/// Fetches the managers' keys from the leader. Falls back to another manager, because this node may be the leader
+/// itself.
 async fn fetch_keys(core: &Core) -> Result<(), String> {
     let mut failure = "no other manager is known".to_owned();
     for manager in other_managers(core) {

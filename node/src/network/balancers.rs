@@ -20,7 +20,7 @@ pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task)
         let network = view.networks().find(|(_, it)| it.name.as_str() == spec.network);
         let Some((network, _)) = network else { continue };
         let members = members(view, network, spec, is_ready);
-        // If no task is ready, all of them count: one may still answer.
+        // If no task is ready, all tasks are used, because one of them may still answer.
         let has_ready = members.iter().any(|(_, task)| task.is_ready);
         let lead = |protocol, published, target| {
             let tasks = members.iter().filter(|(_, task)| task.is_ready || !has_ready);
@@ -48,7 +48,8 @@ pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task)
         names.entry(network).or_default().extend(names_of(spec, address, tasks));
     }
     for (id, network) in &mut topology.networks {
-        // Balancers come first: a task's address gets its name from the last entry, which must be its service.
+        // Balancers come first: a task's address gets its name from the last entry, which must be the task's own
+        // service.
         network.services.splice(..0, names.remove(id).unwrap_or_default());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-/// Frames have their own port, this far above that of the mesh: 4789 for 2377.
+/// The offset from the mesh port to the port for frames: 4789 for 2377.
 const PORT_OFFSET: u16 = 2412;
 
 /// The address for frames of a node whose mesh has this address.

@@ -4,7 +4,7 @@ use swarm_model::task::Task;
 use swarm_model::template::{Context, expand};
 use swarm_model::view::View;
 
-/// The host name of a task; `None` if its service does not name it.
+/// The host name of a task; `None` if its service does not set one.
 pub(super) fn of(view: &View, task: &Task) -> Option<String> {
     let text = task.template.runtime.program().hostname.as_ref()?;
     let service = &view.services.get(&task.service)?.spec;

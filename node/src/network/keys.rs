@@ -1,6 +1,6 @@
-//! The keys for frames between nodes. The mesh carries them, so only members get one.
+//! The keys for frames between nodes. They are exchanged over the mesh, so only members get them.
 //!
-//! Each pair of nodes agrees on them directly, without a leader. They stay valid until they are replaced, also
+//! Each pair of nodes agrees on them directly, without a leader. They stay valid until they are replaced, even
 //! while a daemon is down.
 
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ use crate::core::Core;
 
 /// Keys are replaced after this time.
 const LIFETIME: Duration = Duration::from_secs(3600);
-/// The first pause after a failure. It doubles up to the longest one, because a node may never run containers.
+/// The first pause after a failure. It doubles up to a maximum, because a node may never run containers.
 const RETRY: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 /// Deadline of a call to another node.
@@ -31,8 +31,8 @@ const DEADLINE: Duration = Duration::from_secs(3);
 /// The number of nodes that are asked at the same time.
 const CALLS: usize = 16;
 
-/// Agrees with all reachable nodes on keys, and replaces old ones. `told` changes when the data plane has got a
-/// new state.
+/// Agrees on keys with all reachable nodes, and replaces old ones. `told` changes when the data plane has received
+/// a new state.
 pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
     let mut members = core.gossip.members();
     let mut retry = RETRY;
@@ -60,8 +60,8 @@ pub(super) async fn run(core: &Core, mut told: watch::Receiver<u64>) {
     }
 }
 
-/// Agrees on keys where they are missing or old. Returns the time until the next one is old; `None` if a node did
-/// not answer.
+/// Agrees on keys where they are missing or old. Returns the time until the next key is due for replacement;
+/// `None` if a node did not answer.
 async fn renew(core: &Core, heard: &BTreeSet<NodeId>) -> Option<Duration> {
     let peers = status(core).await.unwrap_or_default().peers;
     let left = |age: Option<u64>| LIFETIME.checked_sub(Duration::from_secs(age?));

@@ -43,7 +43,8 @@ const STARTS_WITHIN: Duration = Duration::from_secs(5);
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 /// Changes of the cluster within this time are applied together.
 const GATHER: Duration = Duration::from_millis(20);
-/// Pause after a failure. A data plane that ends sooner is started again after this time.
+/// Pause after a failure. If a data plane exits sooner than this after its start, the restart waits until this
+/// time has passed.
 const RETRY: Duration = Duration::from_secs(5);
 
 /// A client for the data plane of the node in `data_dir`.
@@ -92,11 +93,12 @@ fn has_networks(view: &Arc<View>) -> bool {
     view.networks().next().is_some()
 }
 
-/// Keeps a data plane running while the cluster has networks. Changes `told` after each of its new states.
+/// Keeps a data plane running while the cluster has networks. Changes `told` each time the data plane receives a
+/// new state.
 async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
     let mut views = core.consensus.views();
     let mut members = core.gossip.members();
-    // The taken ports that the other nodes know.
+    // The taken ports as last reported to the other nodes.
     let mut reported = String::new();
     loop {
         if views.wait_for(has_networks).await.is_err() {
@@ -180,12 +182,12 @@ async fn remove(core: &Core) {
     }
 }
 
-/// Starts a data plane of this version, unless one is running. Returns a connection on which it sends a byte when
-/// its status changes, and which it closes when it ends.
+/// Starts a data plane of this version, unless one is running. Returns a connection to the data plane, which sends
+/// a byte whenever its status changes and closes the connection when it exits.
 async fn start(core: &Core, listen: SocketAddr) -> Result<UnixStream, String> {
     match status(core).await {
         Some(status) if status.version == env!("CARGO_PKG_VERSION") => return connect(core).await,
-        // Its successor takes over the devices, so connections continue.
+        // The new data plane takes over the devices, so connections continue.
         Some(_older) => drop(ask(core, Request::End).await),
         None => {}
     }

@@ -20,10 +20,11 @@ fn key(port: &Port) -> Key {
     (port.protocol, port.published)
 }
 
-/// The containers that a port leads to. If none is ready, all of them count: one may still answer.
+/// The containers that a port leads to. If none is ready, all are used, because one of them may still answer.
 #[derive(Default)]
 struct Targets {
-    /// Whether the number was declared. Others may go to another program, and the task gets a new one.
+    /// Whether the port number was declared. If it was not, another program may take the port, and the task then
+    /// gets a new one.
     is_reserved: bool,
     balance: Balance,
     ready: Vec<SocketAddrV4>,
@@ -46,7 +47,8 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
     };
     let mut found: BTreeMap<Key, Targets> =
         owners.iter().map(|(key, service)| (*key, empty(service))).collect();
-    // During an update, some tasks have ports that their service gives up. Another one may have them already.
+    // During an update, some tasks still have ports that their service has given up. Another service may already
+    // own those ports.
     let is_owner = |task: &Task, port: &Port| {
         let owner = owners.get(&key(port));
         owner.map_or_else(|| !is_removed(view, task), |owner| owner.id == task.service)
@@ -78,7 +80,7 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
     found.into_iter().map(port).collect()
 }
 
-/// Whether the service of a task is gone, or goes.
+/// Whether the service of a task has been removed or is being removed.
 fn is_removed(view: &View, task: &Task) -> bool {
     view.services.get(&task.service).is_none_or(|service| service.removing)
 }
@@ -146,7 +148,7 @@ mod tests {
         }
     }
 
-    /// The last parts of the addresses that each port of node `own` leads to.
+    /// The last octets of the addresses that each port of node `own` leads to.
     fn leads(view: &View, own: NodeId) -> Vec<(u16, Vec<u8>)> {
         let heard = BTreeSet::from([HERE, THERE]);
         let last = |it: SocketAddrV4| it.ip().octets()[3];

@@ -1,4 +1,5 @@
-//! Published ports that other programs of a node have. Gossip tells all nodes, so that users see it everywhere.
+//! Published ports that other programs on a node occupy. Gossip spreads them, so that users see the conflicts on
+//! every node.
 
 use bytes::Bytes;
 use swarm_model::port::HostPort;
@@ -8,7 +9,7 @@ use swarm_network::control::TakenPort;
 
 use crate::core::Core;
 
-/// One line for each port: the port, and who has it.
+/// One line for each port: the port, and the program that occupies it.
 fn lines(ports: &[TakenPort]) -> String {
     let line = |taken: &TakenPort| {
         let port = HostPort { number: taken.port, protocol: taken.protocol };
@@ -41,7 +42,7 @@ pub(super) fn tell(core: &Core, ports: &[TakenPort], told: &mut String) {
     *told = now;
 }
 
-/// The ports of `service` among those in `lines`, with the programs that have them.
+/// The ports of `service` among those in `lines`, with the programs that occupy them.
 pub(crate) fn of<'a>(
     service: &'a Service,
     lines: &'a str,

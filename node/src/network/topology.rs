@@ -15,13 +15,13 @@ use swarm_network::topology::{self, Endpoint, LocalTask, Network, Topology};
 use super::frames_port::for_frames;
 use super::{balancers, hostname, ports};
 
-/// The networks as node `own` needs them. `heard` are the other nodes that gossip can reach: tasks elsewhere do
-/// not get connections, even if there is no leader to notice that.
+/// The networks as node `own` needs them. `heard` are the other nodes that gossip can reach. Tasks on unreachable
+/// nodes get no connections, even if there is no leader to declare those nodes down.
 pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology {
     let mut topology = Topology::default();
     for (id, spec) in view.networks() {
         let Some(subnet) = view.subnet(id) else { continue };
-        // Containers that only have ports in common are no neighbours.
+        // Containers that share this network only to publish ports are isolated from each other.
         let is_isolated = spec.name.as_str() == INGRESS;
         let services = view.services.values().filter(|_service| !is_isolated);
         let services = services.filter_map(|it| service(view, id, it, own, heard));

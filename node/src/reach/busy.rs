@@ -10,7 +10,7 @@ use swarm_runtime::ProcessSample;
 
 /// Maximum number of processes per task.
 const PROCESSES_MAX: usize = 1000;
-/// Size limit for all processes in an answer: together with the errors they fit into a frame.
+/// Size limit for all processes in an answer. It leaves room for the errors in the same frame.
 const ANSWER_MAX: usize = 2 << 20;
 
 /// A process and its CPU use.
@@ -47,8 +47,8 @@ pub(super) fn busy(process: ProcessSample, earlier: &[ProcessSample], window: Du
     Busy { cpu_milli: used_us.saturating_mul(1000) / window_us, process }
 }
 
-/// Reduces the processes to the size limit. Each task gets an equal share, unused shares go to the others, and the
-/// busiest and largest processes of each task are kept.
+/// Trims the lists of processes to fit the size limit. Each task gets an equal share, unused shares go to the
+/// others, and the busiest and largest processes of each task are kept.
 pub(super) fn shorten(all: &mut [TaskTop]) {
     let mut by_need: Vec<&mut TaskTop> = all.iter_mut().collect();
     by_need.sort_by_key(|top| top.processes.iter().map(weight).sum::<usize>());
@@ -97,7 +97,7 @@ mod tests {
         let before = [process(6, 0, 0), process(7, 1_000_000, 9_000), process(9, 0, 0)];
         assert_eq!(milli(&before, process(7, 1_250_000, 9_500)), 500);
         assert_eq!(milli(&before, process(8, 250_000, 300)), 500, "the process has just started");
-        // The CPU time since the start is not the recent use, even if the previous measurement failed.
+        // The total CPU time must not be reported as recent use, even if the previous measurement failed.
         assert_eq!(milli(&[], process(7, 3_600_000_000, 86_400_000)), 0);
     }
 

@@ -17,7 +17,7 @@ use crate::api::local_logs;
 use crate::core::Core;
 use swarm_runtime::logs::LogQuery;
 
-/// Time limit for the other node to start.
+/// Time limit for the other node to start answering.
 const OPEN_DEADLINE: Duration = Duration::from_secs(2);
 /// Maximum number of lines in one message.
 const LINES_PER_MESSAGE: usize = 256;

@@ -1,4 +1,4 @@
-//! Access to tasks on any node: the requesting end. Each kind of request has a file with its answering end.
+//! Access to tasks on any node: the requesting end. Each kind of request has its answering end in a separate file.
 //!
 //! A request is a stream of [chunks](swarm_runtime::chunk), whether the task is here or on another node. The API
 //! chooses the node and the task.
@@ -28,14 +28,14 @@ use crate::core::Core;
 use crate::reach::request::{Reach, ReachError};
 use runtime::of_its_runtime;
 
-/// Time limit for the other node to start.
+/// Time limit for the other node to start answering.
 const OPEN_DEADLINE: Duration = Duration::from_secs(5);
 /// Maximum number of queued messages between both ends in one process.
 const LOCAL_MESSAGES: usize = 4;
 /// Interval of the caller's keep-alive messages.
 pub const PING: Duration = Duration::from_millis(400);
-/// A caller that was silent for this time and [`ROUND_TRIPS`] is gone. On a local network, the program then ends
-/// within two seconds.
+/// A caller counts as gone once it has been silent for this time plus [`ROUND_TRIPS`] round trips. On a local
+/// network, the program then ends within two seconds.
 const SILENCE: Duration = Duration::from_millis(1600);
 /// Number of round trips that are added to [`SILENCE`], because messages may be lost and sent again.
 const ROUND_TRIPS: u32 = 8;

@@ -6,7 +6,7 @@ use swarm_runtime::{Failure, TaskRuntime};
 
 use crate::core::Core;
 
-/// Asks each runtime: only the task's own one knows it.
+/// Asks each runtime, because only the task's own runtime knows the task.
 pub(super) async fn of_its_runtime<T>(
     core: &Core,
     task: TaskId,

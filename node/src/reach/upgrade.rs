@@ -28,8 +28,8 @@ use crate::reach::upgrader::Upgrader;
 const PROGRAM_MAX: u64 = 256 << 20;
 /// Number of buffered parts between the network and the disk.
 const PARTS: usize = 16;
-/// Held while a program is received and until its upgrade has begun, because all programs are received into the
-/// same file.
+/// Held from the time a program starts to arrive until its upgrade has begun, because all programs are received
+/// into the same file.
 static ARRIVAL: Mutex<()> = Mutex::const_new(());
 
 /// The digest of a program.

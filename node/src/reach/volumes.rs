@@ -115,8 +115,8 @@ async fn import(
     }
 }
 
-/// Tells the cluster that this node has data of a volume. Continues even if the caller no longer waits. `None` if
-/// the node ends; its next start repeats this.
+/// Tells the cluster that this node has data of a volume. Continues even if the caller no longer waits. Returns
+/// `None` if the node stops first. In that case, the node reports the data after its next start.
 async fn announced(core: &Arc<Core>, id: ObjectId) -> Option<Existence> {
     let (done, existence) = oneshot::channel();
     let (node, cancel) = (core.clone(), core.tasks.token());

@@ -1,8 +1,8 @@
-//! Detects replicas with different histories: copies of a cluster that each continued on their own, or managers
-//! that continued without records which this one knows to be committed.
+//! Detects replicas with different histories: copies of a cluster that continued independently, or managers that
+//! continued without records that this replica knows to be committed.
 //!
-//! It compares outlines of logs ([`swarm_raft::Outline`]) with the other voters. The history of the majority is
-//! kept. A replica with another history goes into quarantine and gets all records again.
+//! This module compares log outlines ([`swarm_raft::Outline`]) with the other voters. The history of the majority
+//! is kept. A replica with another history goes into quarantine and gets all records again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,8 @@ use crate::recovery::quarantine;
 
 /// Interval at which a participating node compares its replica with the others.
 const LOOK: Duration = Duration::from_secs(60);
-/// The pause while the leader's records contradict this log. The leader sends them again until that is resolved.
+/// The pause while the leader's records contradict this log. The leader resends the records until the conflict is
+/// resolved.
 const AGAIN: Duration = Duration::from_millis(500);
 /// The interval while histories differ and none has a majority.
 const UNDECIDED: Duration = Duration::from_secs(5);
@@ -32,7 +33,7 @@ const NARROWED: usize = 8;
 /// The result of a comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// No history differs from this one, or the majority has the same.
+    /// No history differs from this one, or the majority has the same history as this replica.
     Own,
     /// The majority has another history. The payload names one of its nodes.
     Foreign(NodeId, Divergence),
@@ -140,8 +141,8 @@ pub(crate) fn tell_undecided(core: &Core, peer: NodeId) {
     }
 }
 
-/// Discards this replica, whose records from `divergence` on differ from those of `peer` and the majority. Records
-/// what is lost; the node gets a new replica after its restart.
+/// Discards this replica, because its records starting at `divergence` differ from those of `peer` and the
+/// majority. Records what is lost; the node gets a new replica after its restart.
 pub(crate) async fn give_up(core: &Core, peer: NodeId, divergence: Divergence) {
     let divergence = narrow(core, peer, divergence).await;
     let (from, to) = (Revision(divergence.same), core.consensus.status_now().last_log);
@@ -160,11 +161,11 @@ pub(crate) async fn give_up(core: &Core, peer: NodeId, divergence: Divergence) {
 }
 
 /// Compares this node's replica with those of the voters: when a new leader is elected, when records contradict
-/// each other, and at intervals. Until cancelled.
+/// each other, and at intervals. Runs until cancelled.
 pub(crate) async fn run(core: Arc<Core>) {
     let cancel = core.tasks.token();
     loop {
-        // Before a node participates, its start already includes a comparison.
+        // No comparison is needed until the node participates, because its startup already includes one.
         let open = cancel.run_until_cancelled(core.consensus.gate().opened()).await;
         if open.is_none() {
             return;

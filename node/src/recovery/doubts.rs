@@ -1,5 +1,5 @@
-//! Decides whether this process is an old incarnation of its node. Peers may report that, but some of them may
-//! have another history.
+//! Decides whether this process is an old incarnation of its node. Peers may report that it is, but some of those
+//! peers may have a different history.
 
 use std::collections::BTreeSet;
 
@@ -52,8 +52,8 @@ impl Doubts {
         self.reason.is_none() || self.most_agree(me, voters)
     }
 
-    /// Whether it is known which log the voters have: no log conflicts with that of this node, `me`, or most
-    /// voters have the same log, or most have another one.
+    /// Whether it is known which log the voters have. That is the case if no log conflicts with the log of this
+    /// node (`me`), if most voters have the same log as this node, or if most voters have a different log.
     pub(super) fn is_settled(&self, me: NodeId, voters: &BTreeSet<NodeId>) -> bool {
         self.unlike.is_empty() || self.most_differ(voters) || self.most_agree(me, voters)
     }

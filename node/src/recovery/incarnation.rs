@@ -1,9 +1,10 @@
-//! Checks after a start that this process is the newest incarnation of its node. It asks the other members which
-//! incarnation they have seen, and what their logs contain. If they know a newer one, this data directory is an
-//! old copy. If its log has another history, it is a copy that continued on its own.
+//! Checks after a start that this process is the newest incarnation of its node. The process asks the other
+//! members which incarnation they have seen, and what their logs contain. If they know a newer one, this data
+//! directory is an old copy. If the local log has a different history, the directory is a copy that continued
+//! independently.
 //!
-//! It also detects another process with this node's identity. [`crate::recovery::quarantine`] handles a replica
-//! that is not trusted.
+//! This module also detects another process with this node's identity. [`crate::recovery::quarantine`] handles a
+//! replica that is not trusted.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,23 +32,24 @@ use crate::recovery::{quarantine, start_count};
 const DEADLINE: Duration = Duration::from_secs(1);
 /// Pause between rounds.
 const RETRY: Duration = Duration::from_millis(100);
-/// A single voter needs no answer; it waits this long for the others.
+/// How long a sole voter waits for the other nodes, although it needs no answer from them.
 const ALONE: Duration = Duration::from_millis(500);
 
 /// The pause while replicas have different histories and none of them has a majority.
 const UNDECIDED: Duration = Duration::from_millis(500);
-/// How long to wait for the other voters when a majority has answered. One of them may lead, and only the leader
+/// How long to wait for the other voters once a majority has answered. One of them may lead, and only the leader
 /// knows which records this node had.
 const ABSENT: Duration = Duration::from_secs(1);
-/// How long to wait for a majority to decide between conflicting logs. After that they count as one history, in
-/// which Raft replaces the records of one log, because the other voters may be lost.
+/// How long to wait for a majority to decide between conflicting logs. The wait is limited because the other
+/// voters may be lost. After it, the logs count as one history, and Raft overwrites the conflicting records in one
+/// of them.
 const CONFLICT: Duration = Duration::from_secs(5);
 /// Number of rounds before a difference between histories is logged. Nodes that start together find each other one
 /// by one.
 const UNTOLD: u32 = 6;
 
-/// Interval at which a node that leads, or has no leader, asks the others for a newer incarnation of itself. Also
-/// the silence of a leader after which it starts to ask.
+/// Interval at which a node that leads, or has no leader, asks the others for a newer incarnation of itself. A
+/// follower starts to ask once its leader has been silent for this long.
 const LOOK_AROUND: Duration = Duration::from_secs(3);
 
 /// A node's first message after a start: which incarnations of it does the callee know?
@@ -69,7 +71,7 @@ struct IncarnationAnswer {
 }
 
 /// Returns true when a majority of the voters, including this node, has answered, and no conflict between
-/// histories is undecided. Returns false if there are too few answers within `patience` after the first one. If
+/// histories is undecided. Returns false if there are too few answers within `patience` after the first answer. If
 /// another node knows a newer state of this node, or the majority has another history, this node goes into
 /// quarantine, and the call never returns.
 pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duration>) -> bool {
@@ -166,7 +168,7 @@ async fn ask(core: &Core, peer: NodeId) -> (NodeId, Option<IncarnationAnswer>) {
     }
 }
 
-/// Makes the next start draw a higher number than `known`, which other members have seen.
+/// Makes the next start use a number above `known`, a start number that other members have already seen.
 async fn pass(core: &Core, known: u64) {
     let dir = core.data_dir.clone();
     if let Err(error) = core.work.run(move || start_count::pass(&dir, known)).await {
@@ -184,8 +186,8 @@ async fn history_of(core: &Core, told: Option<&OutlineAnswer>) -> History {
     }
 }
 
-/// Whether the answer of `peer` counts. A worker's answer does not count if other managers can answer: otherwise a
-/// lying worker could prevent every manager from starting.
+/// Whether the answer of `peer` counts. A worker's answer does not count if other managers can answer. This keeps
+/// a lying worker from preventing every manager from starting.
 fn counts(core: &Core, status: &Status, peer: NodeId) -> bool {
     is_believed(is_worker(core, peer), is_alone(core.id, status))
 }
@@ -203,8 +205,8 @@ fn is_alone(me: NodeId, status: &Status) -> bool {
     status.voters.len() == 1 && status.voters.contains(&me)
 }
 
-/// Whether enough voters have answered, the first one at `first`, and nothing prevents this node from
-/// participating.
+/// Whether enough voters have answered and nothing prevents this node from participating. `first` is the time of
+/// the first answer.
 fn may_begin(
     me: NodeId,
     status: &Status,
@@ -220,8 +222,8 @@ fn may_begin(
         && is_enough(me, status, heard)
 }
 
-/// Whether this node and those that answered are a majority of the voters. During a change of voters, the union of
-/// both sets counts, which requires more than either set.
+/// Whether this node and those that answered are a majority of the voters. During a change of voters, the majority
+/// is taken over the union of the old and new sets, which requires at least as many answers as either set alone.
 fn is_enough(me: NodeId, status: &Status, heard: &BTreeSet<NodeId>) -> bool {
     let with_me = status.voters.iter().filter(|id| **id == me || heard.contains(id)).count();
     with_me > status.voters.len() / 2 && !heard.is_empty()
@@ -319,10 +321,10 @@ async fn recorded_double(core: &Core) -> Option<String> {
     }
 }
 
-/// Waits until another node knows a newer incarnation of this one. A process that receives records from a leader
-/// can rely on the replicated state: the leader would send the records to a newer process instead. A leader
-/// receives no records, and a newer process of its node finds no other leader to which it could report. So this
-/// process asks the other nodes.
+/// Waits until another node knows a newer incarnation of this node. A process that receives records from a leader
+/// can rely on the replicated state, because the leader would send the records to a newer process if there were
+/// one. A leader, however, receives no records, and a newer process of its node finds no other leader to report
+/// to. That is why this process asks the other nodes.
 async fn remembered_double(core: &Core) {
     loop {
         tokio::time::sleep(LOOK_AROUND).await;
@@ -352,8 +354,9 @@ async fn remembered_double(core: &Core) {
     }
 }
 
-/// Lets another node lead. Only a leader readmits a node, and it cannot readmit its own. This process continues
-/// until the later one is back, because the others may have no majority without it.
+/// Hands the leadership to another node, because only a leader can readmit a node and a leader cannot readmit its
+/// own node. This process keeps running until the newer process has been readmitted, because the others may have
+/// no majority without this one.
 async fn hand_over(core: &Core) {
     tracing::warn!(
         "another process of this node started later and needs a new replica: another node has to lead"

@@ -10,20 +10,20 @@ use std::time::Duration;
 use swarm_model::id::{Incarnation, NodeId};
 use tokio::time::Instant;
 
-/// How long a request for readmission counts. It is repeated more often.
+/// How long a request for readmission stays valid. The node repeats its request at shorter intervals.
 const LATELY: Duration = Duration::from_secs(15);
 
 /// The incarnations of the members.
 #[derive(Debug, Default)]
 pub(crate) struct PeerIncarnations {
-    /// The newest one of each member that has reported it to this node.
+    /// The newest incarnation that each member has reported to this node.
     newest: Mutex<BTreeMap<NodeId, Incarnation>>,
-    /// The last one of each member that asked for readmission, and when.
+    /// For each member, the last incarnation that asked for readmission, and when it asked.
     returning: Mutex<BTreeMap<NodeId, (Incarnation, Instant)>>,
 }
 
 impl PeerIncarnations {
-    /// The newest one of `node`.
+    /// The newest incarnation of `node`.
     pub(super) fn newest(&self, node: NodeId) -> Option<Incarnation> {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }
@@ -37,7 +37,7 @@ impl PeerIncarnations {
         }
     }
 
-    /// The incarnation of `node` that has lost its replica and asked for readmission lately.
+    /// The incarnation of `node` that has lost its replica and recently asked for readmission.
     pub(super) fn returning(&self, node: NodeId) -> Option<Incarnation> {
         let returning = self.returning.lock().unwrap_or_else(PoisonError::into_inner);
         let (incarnation, asked) = returning.get(&node)?;

@@ -1,8 +1,8 @@
-//! Quarantine: the marker in a data directory for a replica that must not be trusted, and how the tables are then
-//! opened.
+//! Quarantine: the marker in a data directory for a replica that must not be trusted, and how the tables of a
+//! marked directory are opened.
 //!
 //! A replica (log, vote, positions, snapshots) is always lost as a whole. The loss is recorded durably before an
-//! empty replica replaces it, so that after a crash the empty one is not taken for that of a new node.
+//! empty replica replaces it, so that after a crash the empty one is not mistaken for the replica of a new node.
 //! [`crate::recovery::readmission`] brings the node back. docs/design/recovery.md explains why this is safe.
 
 use std::fs;
@@ -33,13 +33,13 @@ pub struct Quarantine {
 /// The progress of replacing a lost replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum Step {
-    /// It is still in place.
+    /// The lost replica is still in place.
     Found,
-    /// An empty one has replaced it, and waits for readmission.
+    /// An empty replica has replaced it, and waits for readmission.
     Emptied,
     /// The node was readmitted: it receives records, and may vote when it has enough of them.
     Granted(Readmission),
-    /// Another process runs with this node's identity: only a user can decide which one should.
+    /// Another process runs with this node's identity: only a user can decide which process should keep running.
     Superseded,
 }
 
@@ -99,13 +99,13 @@ impl Home for RealHome<'_> {
 /// Why the tables are not opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// They cannot be used and there is no other copy, they are in use, or they belong to another node.
+    /// The tables are in use, belong to another node, or are unusable with no other copy available.
     #[error(transparent)]
     Store(#[from] store::Error),
     /// The marker, or a file beside it, is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The node ran before and knew no others: its data is lost.
+    /// The node has run before, but its tables are gone. It knows no other nodes, so its data is lost.
     #[error(
         "the tables in {} are gone, though this node ran before, and it knows no other node that \
          has the cluster's state: restore the directory from a backup", dir.display()
@@ -131,8 +131,8 @@ pub enum OpenError {
 /// quarantine with its replica moved aside, until it is readmitted. May be repeated: the newest reason replaces
 /// earlier ones. Blocks on the disk.
 ///
-/// Reasons are damage that was found while opening or running, an old copy, and a higher epoch. For a running node
-/// use [`enter`].
+/// Possible reasons are damage found at startup or at run time, an old copy of the directory, and a higher epoch.
+/// For a running node use [`enter`].
 ///
 /// # Errors
 /// See [`ConfigError`]; the node must not continue in that case.
@@ -195,9 +195,9 @@ pub(crate) fn lift(dir: &Path) -> Result<(), ConfigError> {
     }
 }
 
-/// Opens the tables of the node in `dir`. If the replica is damaged, rolled back or gone, and the node knows
-/// others (`peers`) that have the state, it is moved aside and replaced by an empty one in quarantine. A node
-/// without peers refuses to start, and nothing changes. Blocks on the disk.
+/// Opens the tables of the node in `dir`. A replica that is damaged, rolled back or missing is moved aside and
+/// replaced by an empty one in quarantine, provided that the node knows other nodes (`peers`) that have the state.
+/// A node without peers refuses to start with such a replica, and nothing changes. Blocks on the disk.
 ///
 /// # Errors
 /// See [`OpenError`].

@@ -1,9 +1,10 @@
-//! How a node participates again after a start. A node that is confirmed as the newest incarnation continues. A
+//! How a node rejoins consensus after a start. A node that is confirmed as the newest incarnation continues. A
 //! node without a trusted replica asks the leader to remove it from the consensus group and promises its vote to
-//! the leader's term. It then receives records as a learner, and votes when it has everything that it had before.
+//! the leader's term. It then receives records as a learner, and votes again once it has all the records that it
+//! had before.
 //!
-//! Until then it neither votes nor answers calls of the consensus group; its tasks keep running. Without a
-//! majority of the others it waits. docs/design/recovery.md has the protocol and its proof.
+//! Until then, the node neither votes nor answers calls of the consensus group; its tasks keep running. If the
+//! other nodes have no majority, the node waits. docs/design/recovery.md has the protocol and its proof.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use crate::leader::leadership::ReadmissionRequest;
 use crate::recovery::quarantine::Quarantine;
 use crate::recovery::{incarnation, quarantine, start_count};
 
-/// Time limit for one attempt: the leader changes the group twice in it.
+/// Time limit for one attempt: the leader changes the group twice per attempt.
 const ATTEMPT: Duration = Duration::from_secs(15);
 /// Pause between two rounds.
 const RETRY: Duration = Duration::from_millis(250);
@@ -55,7 +56,7 @@ struct Grant {
     boot: u64,
 }
 
-/// Participates again as soon as that is safe.
+/// Rejoins consensus as soon as that is safe.
 pub(crate) async fn run(core: Arc<Core>, quarantine: Option<Quarantine>, peers: Peers) {
     let cancel = core.tasks.token();
     tokio::select! {
@@ -103,8 +104,8 @@ fn announce(core: &Core, reason: &str) {
 }
 
 /// Confirms with the other members that this is the newest incarnation. If too many of the known voters are gone,
-/// asks the leader for readmission with the present replica. Returns what the replica has to contain before it
-/// votes.
+/// asks the leader for readmission and keeps the present replica. Returns what the replica has to contain before
+/// it votes.
 async fn hello(core: &Core, peers: &Peers, known: Option<Readmission>) -> Option<Readmission> {
     if incarnation::confirm(core, peers, Some(STRANDED)).await {
         return known;
@@ -121,7 +122,7 @@ async fn come_back(core: &Core, reason: &str, peers: &Peers, emptied: bool) -> R
     let ask = frame::encode(&Ask { incarnation: core.incarnation, reason: reason.to_owned() });
     let (mut asked, mut requests) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
-        // All at the same time: a dead node must not delay the others.
+        // Ask all nodes concurrently: a dead node must not delay the others.
         for peer in whom_to_ask(core, peers) {
             if asked.insert(peer) {
                 requests.push(request(core, reason, peer, &ask));
@@ -166,7 +167,7 @@ fn tell(core: &Core, reason: &str, why: &str) {
     }
 }
 
-/// Asks one other node until it leads and grants the request.
+/// Asks one other node until that node leads and grants the request.
 async fn request(core: &Core, reason: &str, peer: NodeId, ask: &Bytes) -> (NodeId, Grant) {
     loop {
         match core.transport.call(peer, Method::Readmit, ask.clone(), ATTEMPT).await {
@@ -193,8 +194,8 @@ async fn accept(
 ) -> Result<Readmission, String> {
     let Grant { grounds, boot } = grant;
     if start_count::counted(boot).is_some_and(|boot| boot >= core.incarnation.boot()) {
-        // The start number of this process is not new to others, so they could not distinguish it from an older
-        // incarnation. The next start gets a higher number.
+        // Other nodes have already seen this start number, so they could not distinguish this process from an
+        // older incarnation. The next start gets a higher number.
         let dir = core.data_dir.clone();
         let passed = core.work.run(move || start_count::pass(&dir, boot)).await;
         passed.map_err(|error| error.to_string())?;
@@ -208,7 +209,7 @@ async fn accept(
     match core.consensus.adopt_vote(leader, grounds.term).await {
         Err(Error::Unknown { .. }) if !emptied => {
             // The node has voted in a newer term than the leader's. The candidate of that term can no longer win,
-            // and the others have all its records.
+            // and the others have all of this node's records.
             quarantine::enter(
                 core,
                 "it had promised its vote to a consensus group that no longer \

@@ -1,7 +1,7 @@
 //! Recovery without a majority: the data of the surviving manager, what is lost, and the recovery itself.
 //!
 //! The recovery works on the tables of a stopped node, between two runs of the daemon or without a daemon. It is
-//! atomic, and may be repeated. docs/design/recovery.md.
+//! atomic, and may be repeated. See docs/design/recovery.md.
 
 use std::collections::BTreeSet;
 use std::io;

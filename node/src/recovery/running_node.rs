@@ -27,8 +27,8 @@ fn unfit(reason: impl Into<String>) -> ProposeError {
     ProposeError::Forbidden { reason: reason.into() }
 }
 
-/// Whether this node can be used for a recovery. The marker on the disk decides, not the published reason: a node
-/// that waits for its lost majority publishes a reason, too.
+/// Whether this node can be used for a recovery. This checks the quarantine marker on disk instead of the
+/// published quarantine reason, because a node that waits for its lost majority publishes a reason, too.
 async fn fit(core: &Core) -> Result<(), ProposeError> {
     if let Some(reason) = &core.fence {
         return Err(unfit(reason));

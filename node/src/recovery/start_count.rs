@@ -1,7 +1,7 @@
-//! Counts the starts of a node. The number only rises, and is durable before another node sees it.
+//! Counts the starts of a node. The number only increases, and is durable before another node sees it.
 //!
-//! It reveals old copies of a data directory: a copy draws a number that the others have already seen.
-//! [`crate::recovery::incarnation`] compares the numbers.
+//! The count exposes old copies of a data directory: a copy starts with a number that the others have already
+//! seen. [`crate::recovery::incarnation`] compares the numbers.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use crate::config::{self, ConfigError};
 /// The file with the number.
 const BOOT_FILE: &str = "boot.json";
 
-/// Higher numbers are random, from a version that did not count starts.
+/// Numbers above this are not counts. They are random values from a version that did not count starts.
 const COUNTED: u64 = 1 << 48;
 
 /// The number of the last start; zero before the first one. Blocks on the disk.
@@ -23,7 +23,7 @@ pub fn last(dir: &Path) -> Result<u64, ConfigError> {
     Ok(config::load(&dir.join(BOOT_FILE))?.unwrap_or(0))
 }
 
-/// Draws the number of this start, durably. Blocks on the disk.
+/// Allocates the number of this start and stores it durably. Blocks on the disk.
 ///
 /// # Errors
 /// See [`ConfigError`]. A file whose number is not a count is damaged.
@@ -37,8 +37,8 @@ pub(crate) fn draw(dir: &Path) -> Result<u64, ConfigError> {
     Ok(boot)
 }
 
-/// Makes the next start draw a number above `known`, durably. Ignores a number from another node that is not a
-/// count. Blocks on the disk.
+/// Durably ensures that the next start gets a number above `known`. `known` comes from another node, and is
+/// ignored if it is not a count. Blocks on the disk.
 ///
 /// # Errors
 /// See [`ConfigError`].

@@ -20,7 +20,7 @@ const MODE: u32 = 0o700;
 const PREPARING: &str = ".swarm-preparing";
 /// Name of the daemon's log in a data directory. It may be created before anything else.
 pub const DAEMON_LOG: &str = "daemon.log";
-/// A directory at the top of a partition, which belongs to its file system. It is ignored, and never removed.
+/// A directory that the file system itself keeps at the root of a partition. It is ignored, and never removed.
 pub const LOST_AND_FOUND: &str = "lost+found";
 
 /// A locked directory that is emptied on drop, unless [`LockedDirectory::keep`] was called.
@@ -32,7 +32,7 @@ pub(crate) struct LockedDirectory {
     lock: Lock,
 }
 
-/// A lock on a directory until this value is dropped. It ends with its process and leaves no file.
+/// A lock on a directory, held until this value is dropped or the process exits. It leaves no file behind.
 #[derive(Debug)]
 struct Lock(File);
 
@@ -51,7 +51,7 @@ impl LockedDirectory {
     /// When it contains a node or other files, another process prepares it, or it cannot be used.
     pub(crate) fn take(dir: &Path) -> Result<Self, SetupError> {
         let failed = |source: io::Error| match source.kind() {
-            // If a parent is a file, the system reports that it exists.
+            // If a parent is a file, the system reports an "already exists" error.
             io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => {
                 SetupError::NotDirectory { dir: dir.to_owned() }
             }
@@ -79,7 +79,7 @@ impl LockedDirectory {
         }
         if dir.join(PREPARING).exists() {
             tracing::info!(dir = %dir.display(), "removing the remains of an interrupted preparation");
-            // The mark is removed last, because this may be interrupted, too.
+            // The mark is removed last, because the cleanup may be interrupted, too.
             clear_but(dir, &[DAEMON_LOG, PREPARING]).map_err(failed)?;
         }
         let strange = fs::read_dir(dir)
@@ -134,7 +134,7 @@ impl Drop for LockedDirectory {
         if self.kept {
             return;
         }
-        // Remove only files that were written here: before, the directory had at most a log.
+        // Remove only files that were written here: the directory previously contained at most a log.
         let removed = if self.made {
             fs::remove_dir_all(&self.dir)
         } else {
@@ -161,7 +161,7 @@ fn clear_but(dir: &Path, kept: &[&str]) -> io::Result<()> {
             continue;
         }
         if entry.file_type()?.is_dir() {
-            // Tasks may have left any tree in their directories and volumes.
+            // Tasks may have left arbitrary directory trees in their directories and volumes.
             swarm_runtime::remove_tree(&entry.path())?;
         } else {
             fs::remove_file(entry.path())?;

@@ -69,7 +69,7 @@ pub struct JoinOptions {
     pub data_dir: PathBuf,
     /// The UDP address on which it listens.
     pub listen: SocketAddr,
-    /// The address at which peers reach it; the source address of its packets when `None`.
+    /// The address at which peers reach it. If `None`, the source address of its packets is used.
     pub advertise: Option<SocketAddr>,
     /// Whether it accepts tasks.
     pub availability: Availability,
@@ -250,7 +250,7 @@ async fn ask_all(
             leader = Some(addr);
             named = leader;
         }
-        // A round that is too short for an answer would hide the earlier answers of the others.
+        // A round that is too short to get an answer would replace the managers' earlier answers with a timeout.
         if began.elapsed() + ASK_AGAIN + SHORTEST_ROUND >= JOIN_PATIENCE {
             return Err(in_vain(error, named).into());
         }

@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// The meaning of a manager's answer.
 #[derive(Debug, PartialEq, Eq)]
 enum Answer {
-    /// It leads, since only a leader checks the token.
+    /// The manager is the leader: only a leader checks the token.
     Leads,
     /// Another node leads.
     Follows(SocketAddr),
@@ -28,8 +28,8 @@ enum Answer {
     Nothing,
 }
 
-/// The leader of a cluster, if one of `managers` leads or names it. `known` are the CAs (DER) of which the
-/// managers may have certificates; the cluster may have replaced them since.
+/// The leader of a cluster, if one of `managers` is the leader or names one. `known` are the CAs (DER) that may
+/// have signed the managers' certificates. The cluster may have replaced these CAs since.
 pub async fn leader(
     managers: &[SocketAddr],
     known: &[Vec<u8>],
@@ -56,8 +56,8 @@ pub async fn leader(
     if let Some(leader) = answers.iter().find_map(leads) {
         return Some(leader);
     }
-    // The named leader may not be in `managers`. It is asked, too, because a failed leader is still named for a
-    // moment.
+    // The named leader may not be in `managers`. It is asked, too, because a failed leader is still reported as
+    // the leader for a moment.
     let named = answers.into_iter().filter_map(|(_, answer)| match answer {
         Answer::Follows(leader) => Some(leader),
         Answer::Leads | Answer::Nothing => None,

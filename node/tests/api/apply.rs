@@ -125,7 +125,7 @@ async fn an_object_belongs_to_one_set() {
     assert_eq!(refused.code(), "invalid");
     let message = refused.body["Message"].as_str().expect("a text");
     assert!(message.contains("conf: Labels: it belongs to the set shop"), "{message}");
-    // A request without a set may change it, and it stays in its set.
+    // A request without a set may change the object, which stays in its set.
     apply(&it, "", &shop(3, "YQ==")).await;
     let service = it.client.get("/v1/services/web").await.body;
     assert_eq!(service["Spec"]["Labels"], json!({"swarm.set": "shop"}));

@@ -168,7 +168,7 @@ impl Fake {
         self.leader_silent_ms.store(u64::try_from(silence.as_millis()).unwrap(), SeqCst);
     }
 
-    /// Without a quorum, the node still considers this one the leader.
+    /// Without a quorum, the node still considers `leader` to be the leader.
     pub(crate) fn keep_leader(&self, leader: NodeId) {
         *self.lost_leader.lock().unwrap() = Some(leader);
     }
@@ -217,7 +217,7 @@ impl Fake {
         self.must(Op::ApplyPlan { term: TERM, base: view.revision, changes });
     }
 
-    /// Sets the number of tasks of a service like autoscaling.
+    /// Sets the number of tasks of a service as autoscaling would.
     pub(crate) fn scale(&self, service: &str, replicas: u32) {
         let (view, service) = (self.view(), self.service(service));
         let version = view.services.get(&service).unwrap().meta.version;
@@ -346,8 +346,8 @@ impl Backend for Fake {
     }
 
     fn view(&self) -> Arc<View> {
-        // The caller must not hold a lock on the view: a second read can wait for a writer that waits for the
-        // first.
+        // The caller must not hold a lock on the view: a second read lock can deadlock with a writer that waits
+        // for the first.
         let (views, (done, is_done)) = (self.views.clone(), mpsc::channel());
         thread::spawn(move || {
             views.send_if_modified(|_view| false);

@@ -1,4 +1,4 @@
-//! Progress: a line for each change, with reasons, until the service runs or will not.
+//! Progress: a line for each change, with reasons, until the service runs or has failed for good.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Applies the image's defaults to settings that the service does not have. Pure.
+//! Applies the image's defaults to settings that the service leaves unset. Pure.
 
 use std::any::Any;
 use std::time::Duration;
@@ -46,7 +46,7 @@ pub(in crate::agent) fn complete(
         let named = !config.working_dir.is_empty();
         launch.workdir = Some(if named { config.working_dir.clone() } else { "/".to_owned() });
     }
-    // A service without a stop signal has TERM, so the image's signal replaces only TERM.
+    // A service that sets no stop signal defaults to TERM, so the image's signal overrides only TERM.
     if launch.stop_signal == Signal::TERM
         && let Some(signal) = config.stop_signal.as_deref().and_then(|text| text.parse().ok())
     {

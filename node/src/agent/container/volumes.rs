@@ -36,8 +36,8 @@ pub(in crate::agent) struct FreshVolumes {
 }
 
 impl VolumeDisk {
-    /// Sets the directories of the volumes that `launch` mounts, and creates missing ones. Also creates
-    /// directories of the node that are mounted, if the service wants that.
+    /// Sets the directories of the volumes that `launch` mounts, and creates missing ones. Also creates the host
+    /// directories of bind mounts, if the service asks for that.
     ///
     /// # Errors
     /// The reason why a volume or a directory is not available, for users.
@@ -91,7 +91,7 @@ fn open_if_empty(path: &Path) -> std::io::Result<()> {
     }
 }
 
-/// Creates a directory of the node, unless there is something at its path.
+/// Creates a host directory, unless something already exists at its path.
 fn create(path: &Path) -> Result<(), String> {
     if path.exists() {
         return Ok(());

@@ -27,7 +27,7 @@ pub(super) enum Standing {
 pub(super) struct Health {
     /// The state that follows from the answers so far.
     pub(super) standing: Standing,
-    /// Number of consecutive failures, as far as they count.
+    /// Number of consecutive failures that count towards the threshold.
     pub(super) streak: u32,
     /// The message of the newest failure; empty after a success.
     pub(super) message: String,
@@ -58,8 +58,8 @@ impl Health {
 
     /// Handles the answer of the probe that began at `began`.
     ///
-    /// At most one failure per interval counts. Before the first success, probes are more frequent. This detects
-    /// the success early, and does not count more failures.
+    /// At most one failure per interval counts. Before the first success, probes are more frequent. The extra
+    /// probes detect the success early without increasing the failure count.
     pub(super) fn step(&mut self, probe: &Probe, began: Duration, answer: Answer) {
         self.asked = self.asked.saturating_add(1);
         match answer {

@@ -23,7 +23,7 @@ use swarm_runtime::{Answer, Started, TaskRuntime};
 
 /// Additional time for a runtime to end a probe after its time limit.
 const SLACK: Duration = Duration::from_secs(5);
-/// Minimum time between two updates that only change the message, because each one is a change of the replicated
+/// Minimum time between two updates that only change the message, because each update changes the replicated
 /// state.
 const MESSAGE_PAUSE: Duration = Duration::from_secs(5);
 
@@ -77,7 +77,7 @@ pub(super) struct Watcher {
 struct Seen {
     health: Option<Health>,
     ready: Option<Health>,
-    /// Since when the task counts as running.
+    /// The time since which the task has counted as running.
     runs_since: Option<Timestamp>,
     draining: bool,
     posted: Option<(TaskStatus, Instant)>,
@@ -190,8 +190,8 @@ impl Watcher {
         self.post(&mut seen);
     }
 
-    /// The time since which a task counts as running, after its first successful health probe under this daemon.
-    /// For an adopted task, the first success may have been long ago.
+    /// The time since which the task counts as running. Used after its first successful health probe under this
+    /// daemon. An adopted task may have had its first success long before that.
     fn runs_since(&self) -> Timestamp {
         let now = self.clock.now();
         match (self.origin, self.views.borrow().tasks.get(&self.task)) {

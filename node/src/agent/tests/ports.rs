@@ -110,12 +110,13 @@ async fn a_port_that_another_program_takes_during_the_start_is_replaced_without_
         tokio::time::sleep(Duration::from_millis(1)).await;
     };
     assert_eq!(machine.starts(1), 2);
-    // The second choice is final. Otherwise a program that ends for another reason could start for ever.
+    // The second choice is final. Without this limit, a program that exits for another reason could be restarted
+    // forever.
     machine.runtime.occupy([first, status.ports[0].host()]);
     machine.runtime.crash(id(1), 1);
     let end = daemon.until(1, Some(ObservedState::Rejected)).await.expect("the task was assigned");
     assert!(end.error.contains("in use by another program"), "{}", end.error);
-    // If a program ends after a while, the port is not the reason: the program had it until then.
+    // If a program exits after running for a while, it did get its port, so the port is not the cause.
     daemon.assign(vec![publishes(2, &[port(81, ANY)], DesiredState::Running)]).await;
     let running = daemon.until(2, RUNNING).await.expect("the task was assigned");
     tokio::time::sleep(Duration::from_secs(90)).await;

@@ -47,13 +47,15 @@ impl Target {
             if_revision: None,
         };
         let applied = self.api.propose(&write, op).await.inspect_err(|error| {
-            // Otherwise a later stop would use the signal of a user who may not stop the container.
+            // Reset the stop settings, so that a later stop does not use the signal of a user who was not allowed
+            // to stop the container.
             if error.status == StatusCode::FORBIDDEN {
                 running.into_iter().for_each(|task| local.set_stop(task, Stop::default()));
             }
         })?;
         if let Some(task) = running.filter(|_task| stop.signal == Some(Signal::KILL)) {
-            // An earlier stop may be waiting for its grace period. The task may also have ended.
+            // An earlier stop may be waiting for its grace period. An error is ignored, because the task may have
+            // exited already.
             drop(local.signal(task, Signal::KILL).await);
         }
         let mut events = Vec::new();
@@ -63,13 +65,13 @@ impl Target {
         Ok(events)
     }
 
-    /// Stops the container, and waits for its end.
+    /// Stops the container, and waits for it to exit.
     pub(super) async fn halt(&mut self, write: &Write, stop: Stop) -> Result<(), ApiError> {
         let id = self.found.service.id;
         let is_removed = self.found.service.template.standalone().is_some_and(|it| it.auto_remove);
         let op = if is_removed { Op::RemoveService { id } } else { Op::StopRun { id, run: None } };
         match self.change(write, stop, op).await {
-            // It has ended in the meantime, or is being stopped.
+            // The container has exited in the meantime, or is already being stopped.
             Err(error) if matches!(error.status, StatusCode::NOT_FOUND | StatusCode::CONFLICT) => {
                 let running =
                     self.found.running().filter(|_task| stop.signal == Some(Signal::KILL));
@@ -79,7 +81,7 @@ impl Target {
             }
             other => drop(other?),
         }
-        // Another client may start it again at once, so only the current tasks count.
+        // Another client may start the container again at once, so only the current tasks count.
         let tasks: Vec<_> = self.found.tasks.iter().map(|task| task.id).collect();
         while tasks.iter().filter_map(|id| self.view.tasks.get(id)).any(|task| task.takes_slot()) {
             self.advance().await?;

@@ -21,7 +21,7 @@ pub(super) const NOT_STARTED: i32 = 128;
 #[derive(Debug, Clone)]
 pub(super) struct Container {
     pub(super) service: Arc<Service>,
-    /// Its tasks, the oldest first. The container of a service's task has only that one.
+    /// Its tasks, the oldest first. A container that belongs to a service has exactly one task.
     pub(super) tasks: Vec<Arc<Task>>,
 }
 

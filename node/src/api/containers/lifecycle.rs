@@ -61,7 +61,7 @@ pub(in crate::api) async fn start(
         Err(taken) => Some(taken.message),
     };
     let Some(reason) = refusal else { return changed(true) };
-    // A container that has not started is neither restarted nor left waiting.
+    // Stop a container that failed to start, so that it is neither restarted nor left waiting.
     Box::pin(target.halt(&write, KILL)).await?;
     Err(ApiError::invalid(format!("container {} did not start: {reason}", target.found.name())))
 }

@@ -22,7 +22,7 @@ pub(in crate::api) struct Target {
     pub(super) node: NodeId,
     pub(super) view: Arc<View>,
     pub(super) found: Container,
-    /// Whether it was removed since the request began. `found` then has its last known state.
+    /// Whether it was removed since the request began. If so, `found` holds its last known state.
     pub(super) is_gone: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Reads the JSON of the API: requests strictly, answers with tolerance for the fields of later versions.
+//! Reads the JSON of the API: requests are parsed strictly, while answers may contain fields from later versions.
 //!
 //! The API and all its clients use this one deserializer. Each additional one would compile the code for all specs
 //! again, and make the program larger.

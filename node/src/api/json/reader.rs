@@ -98,8 +98,8 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         items.end().map(|()| value)
     }
 
-    /// Also reads structs. Lists are refused: `serde_json` would read their items as fields by position, and `[]`
-    /// as the defaults.
+    /// Also reads structs. Lists are refused: `serde_json` would map their items to fields by position, and would
+    /// read `[]` as a struct with default values.
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         let Tree::Object(fields) = self.tree else { return Err(wrong(&self.tree, &visitor)) };
         visitor.visit_map(Fields { rest: fields.into_iter(), next: None, notes: self.notes })
@@ -143,7 +143,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         deserialize_byte_buf() deserialize_unit() deserialize_unit_struct(&'static str));
 }
 
-/// Reads the value of a field or an item, which `step` names in paths.
+/// Reads the value of a field or a list item. `step` is its segment in paths.
 fn below<'de, S: DeserializeSeed<'de>>(
     step: String,
     tree: Tree,
@@ -205,7 +205,8 @@ impl<'de> MapAccess<'de> for Fields<'_> {
     }
 }
 
-/// A variant of an enum: its name alone, or an object with its name as the only field. Paths leave the name out.
+/// A variant of an enum: its name alone, or an object with its name as the only field. The variant's name is not
+/// included in paths.
 struct Variant<'a> {
     name: String,
     content: Reader<'a>,
