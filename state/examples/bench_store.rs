@@ -1,9 +1,9 @@
 //! Compares storage engines for the Raft log: a raw file, the log table, sled.
 //!
 //! `bench_store DIR [ROUNDS]` prints the table of docs/design/storage.md. It measures durable commits of 1, 8 and
-//! 64 entries of 256 bytes, which are group commits for as many waiting writers. The engines take turns. Then it
-//! flips single bits and shows how each engine reacts. Bytes are counted at the device, so they are exact only if
-//! DIR is a file system of its own. The ratio is relative to a raw append + `fdatasync`.
+//! 64 entries of 256 bytes; each is a group commit with one entry per waiting writer. The engines take turns.
+//! Afterwards, the benchmark flips single bits and shows how each engine reacts. Bytes are counted at the device,
+//! so they are exact only if DIR is a file system of its own. The ratio is relative to a raw append + `fdatasync`.
 #![expect(
     clippy::print_stdout,
     clippy::disallowed_methods,
@@ -113,8 +113,8 @@ fn payload(seed: u64) -> Bytes {
 }
 
 /// Bytes that the block device below `dir` has written, including those of the file system and of other programs.
-/// So the figure is exact only on a file system of its own, such as ext4 on a loop device. (The counter of the
-/// process is not usable: it counts a whole large folio for each small write.)
+/// The figure is therefore exact only on a dedicated file system, such as ext4 on a loop device. (The per-process
+/// counter is not usable: it counts a whole large folio for each small write.)
 fn device_bytes(dir: &Path) -> u64 {
     let device = fs::metadata(dir).unwrap().dev();
     let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xf_ff00));

@@ -12,9 +12,9 @@ use swarm_model::encoding::{self, Format};
 const COMMANDS: u8 = 1;
 /// The version byte of a snapshot in the first format.
 const SNAPSHOTS: u8 = 2;
-/// The most bytes of one stored command.
+/// Maximum size of one stored command in bytes.
 pub const COMMAND_BYTES_MAX: usize = 2 << 20;
-/// The most bytes of one snapshot.
+/// Maximum size of one snapshot in bytes.
 pub const SNAPSHOT_BYTES_MAX: usize = 1 << 30;
 
 /// Why bytes could not be read or written. Nothing was changed.
@@ -107,8 +107,8 @@ pub fn decode_command(bytes: &[u8]) -> Result<Command, CodecError> {
     decode(COMMANDS, COMMAND_BYTES_MAX, bytes)
 }
 
-/// The stored form of a snapshot, in a format that is not older than `oldest`. An attempt in a format that is too
-/// old would cost as much as writing the snapshot.
+/// The stored form of a snapshot, in a format that is not older than `oldest`. `oldest` avoids failed attempts in
+/// older formats, each of which would cost as much as writing the snapshot.
 pub(crate) fn encode_snapshot<T: Serialize>(
     oldest: Format,
     value: &T,

@@ -1,9 +1,9 @@
 //! Typical mistakes of systems like this one. Planting them shows that the test suite finds them:
 //! `chaos-tests/mistakes` runs the suite against each mistake.
 //!
-//! Without the feature `mistakes`, which only that script enables, none of them is compiled. A build without debug
-//! assertions refuses the feature. Each mistake is a call of [`plant`] or [`planted`] on a separate line, so that
-//! the code around it stays readable. The list below describes the mistakes.
+//! The mistakes are compiled only with the feature `mistakes`, which only that script enables. A build without
+//! debug assertions refuses the feature. Each mistake is a call of [`plant`] or [`planted`] on a separate line, so
+//! that the code around it stays readable. The list below describes the mistakes.
 
 #[cfg(all(feature = "mistakes", not(debug_assertions)))]
 compile_error!("the feature `mistakes` breaks the program on purpose: it is only for tests");
@@ -13,7 +13,7 @@ compile_error!("the feature `mistakes` breaks the program on purpose: it is only
 pub enum Mistake {
     /// Records are acknowledged without a sync.
     SkipSync,
-    /// Committed records are cut off when a leader has others.
+    /// Committed records are cut off when a leader has different records.
     CutAgreed,
     /// Records of another history are accepted if their terms and indexes match.
     TrustNumbers,

@@ -8,8 +8,8 @@ use swarm_model::id::NodeId;
 use swarm_model::node::Node;
 use swarm_model::view::View;
 
-/// How long all members must have been able to read a new kind of record before the leader adds the first one by
-/// itself. Until then, an upgrade may restore the old program of a node, and the old program would stop at such a
+/// The leader writes a new kind of record on its own initiative only after all members have been able to read it
+/// for this long. Until then, an upgrade may still revert a node to the old program, which would stop at such a
 /// record.
 pub const SETTLED: Duration = Duration::from_secs(600);
 

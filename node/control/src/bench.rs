@@ -56,14 +56,14 @@ struct Counter(u128);
 impl IdSource for Counter {
     fn draw(&mut self) -> u128 {
         self.0 += 1;
-        // Spreads the ids over the ordered maps like random ones.
+        // Scatters the ids across the ordered maps, as if they were random.
         self.0.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)
     }
 }
 
-/// Places `tasks` tasks with reservations on `nodes` nodes, in services of 100 replicas. All have a constraint
-/// that nine of ten nodes meet; every fourth service spreads over zones and racks, every eighth uses `binpack`.
-/// Calls `reconcile` as the leader does. `stopwatch` returns the time since any fixed moment.
+/// Places `tasks` tasks with reservations on `nodes` nodes, in services of 100 replicas. Every service has a
+/// constraint that nine out of ten nodes meet. Every fourth service spreads over zones and racks, and every eighth
+/// uses `binpack`. Calls `reconcile` as the leader does. `stopwatch` returns the time since any fixed moment.
 ///
 /// # Errors
 /// Never in practice: names are made from numbers.
@@ -142,7 +142,7 @@ pub fn single(nodes: u32, runs: u32, stopwatch: Stopwatch<'_>) -> Result<Single,
         let (plan, elapsed) = world.time(&scope, stopwatch);
         assert_eq!(placed(&plan), 1, "the replacement only fits on the same node");
         single.fails.push(elapsed);
-        // Only the new service may take its place.
+        // Keeps the failed task from being replaced, so that only the new service can take its place.
         failed.desired = DesiredState::Shutdown;
         world.view.put_task(failed);
         for (kind, times) in [(Kind::Plain, &mut single.fits), (Kind::Choosy, &mut single.choosy)] {

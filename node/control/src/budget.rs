@@ -1,7 +1,7 @@
 //! `--min-available`: the minimum number of running tasks of a service during planned changes.
 //!
-//! Decides whether one more task may be stopped; other modules choose the task. The minimum does not limit
-//! crashes, lost nodes, scaling down, removal, or constraints that a node no longer meets.
+//! This module decides whether one more task may be stopped; other modules choose the task. The minimum does not
+//! apply to crashes, lost nodes, scaling down, removal, or constraints that a node no longer meets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +25,8 @@ pub(crate) struct Budget {
     pub(crate) available: usize,
 }
 
-/// The budget of `service` if the tasks for which `ends` is true are stopped; `None` without `MinAvailable`.
+/// The budget of `service`, assuming that the tasks for which `ends` is true are stopped. `None` if the service
+/// has no `MinAvailable`.
 pub(crate) fn of(
     facts: Facts<'_>,
     service: &Service,
@@ -52,10 +53,10 @@ pub(crate) fn served(
     serving.map(|task| task.slot).collect()
 }
 
-/// The number of nodes from which the minimum of a global service is computed, if it is a percentage. Nodes that
-/// accept tasks count. During an update, a node that the update excludes counts while it still has a task of the
-/// service. Drained nodes count until the last of them has stopped its task: otherwise the minimum would shrink
-/// with each stopped task. After that, only the remaining nodes count, so that updates can continue.
+/// The number of nodes to which a global service's minimum refers, if the minimum is a percentage. Nodes that
+/// accept tasks count. A node that an update in progress excludes counts while it still has a task of the service.
+/// Drained nodes count until the last of them has stopped its task, so that the minimum does not shrink with each
+/// stopped task. From then on, only the remaining nodes count, so that updates can continue.
 fn nodes_of(facts: Facts<'_>, service: &Service) -> usize {
     let (mut open, mut drained, mut drains) = (0, 0, false);
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
@@ -76,7 +77,7 @@ fn nodes_of(facts: Facts<'_>, service: &Service) -> usize {
     if drains { open + drained } else { open }
 }
 
-/// Whether `task` may be stopped although it works, in addition to the tasks that already end.
+/// Whether the working `task` may be stopped, in addition to the tasks that are already ending.
 pub(crate) fn allows(
     facts: Facts<'_>,
     service: &Service,
@@ -110,8 +111,8 @@ pub(crate) struct Budgets(BTreeMap<ServiceId, Option<Budget>>);
 pub(crate) struct Spent(BTreeMap<ServiceId, usize>);
 
 impl Budgets {
-    /// Whether `task` may be stopped in addition to the `chosen` tasks and those for which `ends` is true; `ends`
-    /// must not change between calls. If so, `spent` is updated.
+    /// Whether `task` may be stopped in addition to the `chosen` tasks and those for which `ends` is true. If it
+    /// may, `spent` is updated. `ends` must not change between calls.
     pub(crate) fn allow(
         &mut self,
         facts: Facts<'_>,

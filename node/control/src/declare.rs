@@ -1,8 +1,8 @@
 //! Compares declared objects with the existing ones, and returns the changes. Missing objects are created, and
-//! different ones are updated. Objects that a set created are removed when they are no longer declared. Services
-//! are given in their stored form: valid, with complete node ids and image digests. Changes that the cluster made
-//! to a spec do not count as differences: forced updates, an autoscaled number of tasks, versions of configs and
-//! secrets. The contents of secrets are encrypted; equal contents have equal encrypted forms.
+//! those that differ are updated. Objects that a set created are removed when they are no longer declared.
+//! Services are given in their stored form: valid, with complete node ids and image digests. Changes that the
+//! cluster made to a spec do not count as differences: forced updates, an autoscaled number of tasks, versions of
+//! configs and secrets. The contents of secrets are encrypted; equal contents yield equal ciphertexts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,13 +25,13 @@ use swarm_model::spec_error::SpecError;
 use swarm_model::task_template::{OnChange, TaskTemplate};
 use swarm_model::view::View;
 
-/// The labels with the name of the set that created an object: that of `swarm apply --set`, and that of stacks.
+/// The labels that name the set which created an object: one for `swarm apply --set`, and one for stacks.
 const SET_LABELS: [&str; 2] = ["swarm.set", STACK_LABEL];
 
 /// Objects that users declare together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Set {
-    /// A set of any files.
+    /// A named set, which is declared by arbitrary files.
     Named(Name),
     /// A stack, which is declared by Compose files.
     Stack(Name),
@@ -76,7 +76,7 @@ pub struct Step {
     pub id: String,
     /// The change; `None` if the object is as declared, or cannot be removed yet.
     pub edit: Option<Edit>,
-    /// Whether the object is no longer declared, but used by tasks that have not ended yet.
+    /// Whether the object is no longer declared, but is still used by tasks that have not ended yet.
     pub is_ending: bool,
 }
 
@@ -229,8 +229,9 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Finds the config or secret that a service names, and chooses its version: the newest one, unless the
-    /// version that the service uses has the same content. `old` has the versions that the service used before.
+    /// Finds the config or secret that a service names, and chooses its version: the one that the service already
+    /// uses if its content is current, or else the newest one. `old` holds the versions that the service used
+    /// before.
     fn resolve(
         &self,
         reference: Reference<'_>,
@@ -361,8 +362,8 @@ fn has(labels: &BTreeMap<String, String>, set: &Set) -> bool {
     labels.get(label).is_some_and(|owner| owner == name)
 }
 
-/// Sets the label for the set of an object. An existing object stays in the set that created it, or in none,
-/// regardless of the declaration.
+/// Labels an object with its set. An existing object stays in the set that created it (or in no set), regardless
+/// of the declaration.
 ///
 /// # Errors
 /// When it belongs to another set.
@@ -392,7 +393,7 @@ fn keep_set(
     Ok(())
 }
 
-/// Keeps the values that users and the cluster change beside the declaration: the count of forced updates, and an
+/// Keeps the values that users and the cluster change outside the declaration: the count of forced updates, and an
 /// autoscaled number of tasks.
 fn keep_progress(service: &Service, spec: &mut ServiceSpec) {
     let forced = service.spec.task_template.force_update;
@@ -412,8 +413,8 @@ fn is_same_content(one: &ObjectSpec, other: &ObjectSpec) -> bool {
     one == *other
 }
 
-/// Sorts the services, so that each one comes after its direct and indirect dependencies. Then no intermediate
-/// state has a cycle, even if a change reverses dependencies.
+/// Sorts the services, so that each one comes after its direct and indirect dependencies. This order keeps every
+/// intermediate state free of cycles, even if a change reverses dependencies.
 fn in_order<'a>(view: &'a View, services: &'a [ServiceSpec]) -> Vec<&'a ServiceSpec> {
     let by_name: BTreeMap<&Name, &ServiceSpec> =
         services.iter().map(|spec| (&spec.name, spec)).collect();

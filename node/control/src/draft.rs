@@ -1,5 +1,5 @@
-//! The plan under construction. It is bounded, and has at most one change per object: a second one would be
-//! refused because the first one changes the object's version.
+//! The plan under construction. It is bounded, and has at most one change per object. A second change would be
+//! refused, because the first one bumps the object's version.
 //!
 //! It checks no other rules.
 
@@ -54,13 +54,13 @@ impl Draft {
         self.left.insert(service);
     }
 
-    /// Requests a round for `service` at `at`, even if nothing happens before.
+    /// Requests a round for `service` at `at`, even if no event occurs before then.
     pub(crate) fn wake(&mut self, service: ServiceId, at: Timestamp) {
         let first = self.later.entry(service).or_insert(at);
         *first = at.min(*first);
     }
 
-    /// Sets the desired state of `task`, unless it is already the same or a later one.
+    /// Sets the desired state of `task`, unless the task already has that desired state or a later one.
     pub(crate) fn desire(&mut self, task: &Task, desired: DesiredState) {
         if task.desired < desired {
             let change = Change::SetDesired { task: task.id, version: task.meta.version, desired };
@@ -233,7 +233,7 @@ impl Draft {
 
     /// Stops `task`; the caller has checked the budget of `service`.
     fn end_in_turn(&mut self, service: &Service, task: &Task) {
-        // Two plans from one view must not both use the whole budget.
+        // Two plans based on the same view must not each use the whole budget.
         if service.spec.min_available.is_some() || service.is_rolling() {
             self.give_way(task);
         } else {

@@ -20,19 +20,20 @@ use crate::homes::is_at_home;
 pub(crate) enum Stance {
     /// The task is as it should be.
     Good,
-    /// The task has an older template. This includes tasks whose node is excluded only by the constraints of the
-    /// new template: they keep running until the new version has proven itself.
+    /// The task has an older template. This includes a task whose node is excluded only by the new template's
+    /// constraints. Such a task keeps running until the new version has proven itself.
     Outdated,
-    /// The node is being drained. The task runs until its replacement does, but not longer than the deadline.
+    /// The node is being drained. The task runs until its replacement is running, but not past the deadline.
     Drained {
-        /// When it is stopped in any case.
+        /// When the task is stopped at the latest.
         deadline: Option<Timestamp>,
     },
     /// The node no longer meets the constraints under which the task was placed. The task runs until its
-    /// replacement does, but is stopped at once if there is no node for one: a constraint is mandatory.
+    /// replacement is running. If no node can take the replacement, the task is stopped immediately, because
+    /// constraints are mandatory.
     Forbidden,
-    /// A user asked to move the task to another node. It runs until its replacement does, and stays if the
-    /// replacement does not fit there.
+    /// A user asked to move the task to another node. The task runs until its replacement is running, and stays if
+    /// the replacement does not fit on that node.
     Evicted {
         /// The other node.
         to: NodeId,
@@ -79,7 +80,7 @@ fn evicted(facts: Facts<'_>, service: &Service, task: &Task) -> Option<NodeId> {
     };
     let runs = task.status.runs();
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
-    // Another clock may have recorded the time.
+    // The time may have been recorded with a different clock.
     let away = facts.now.since(at).max(at.since(facts.now));
     let open = facts.view.nodes.get(&to).is_some_and(|node| node.takes_tasks());
     let may_leave = || !is_at_home(facts.view, service, task);
@@ -91,13 +92,14 @@ pub(crate) fn meets_constraints(service: &Service, node: &Node) -> bool {
     allows(&service.template, node)
 }
 
-/// Whether `task` has another version than `service` now, and `node` is suitable for the version of the task.
+/// Whether the version of `task` differs from the current one of `service`, and `node` is suitable for the task's
+/// version.
 pub(crate) fn is_left_behind(service: &Service, task: &Task, node: &Node) -> bool {
     !is_current(task, service) && allows(&task.template, node)
 }
 
-/// Whether `service` is considered with its template from before the update, and `node` is suitable for the new
-/// one.
+/// Whether `node` is suitable for the new template, while `service` still carries the template from before the
+/// update.
 fn awaits_its_turn(facts: Facts<'_>, service: &Service, node: &Node) -> bool {
     let newest = facts.view.services.get(&service.id);
     newest.is_some_and(|newest| meets_constraints(newest, node))
@@ -107,8 +109,8 @@ fn allows(template: &TaskTemplate, node: &Node) -> bool {
     template.placement.constraints.iter().all(|constraint| constraint.allows(node))
 }
 
-/// Whether `task` waits for its silent node: its data are there, or both its own template and that of its
-/// replacement have `reschedule: never`.
+/// Whether `task` waits for its unreachable node. It does if its data is on that node, if its slot belongs to the
+/// node, or if both its own template and its replacement's have `reschedule: never`.
 fn waits_for_its_node(facts: Facts<'_>, service: &Service, task: &Task) -> bool {
     if is_at_home(facts.view, service, task) {
         return true;

@@ -49,7 +49,7 @@ pub fn explain_with(
     })
 }
 
-/// The task of higher priority that took the place of the previous task in the slot of `task`.
+/// The higher-priority task that preempted the predecessor of `task` in its slot.
 fn usurper(facts: Facts<'_>, task: &Task) -> Option<String> {
     if !task.restart.displaced {
         return None;

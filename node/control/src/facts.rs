@@ -22,7 +22,7 @@ use crate::platforms::Platforms;
 pub(crate) enum Gate {
     /// All services on which it depends are up.
     Open {
-        /// Since when they are up. The time is exact only for services in an update, which need it.
+        /// The time since which they have been up. It is exact only for services in an update, which rely on it.
         since: Timestamp,
     },
     /// The tasks must wait.
@@ -35,7 +35,7 @@ pub(crate) enum Gate {
 /// The gates of services that depend on others.
 pub(crate) type Gates = BTreeMap<ServiceId, Gate>;
 
-/// Service versions that a node rejected while another suitable node has not been tried.
+/// Service versions that one node has rejected, but that have not been tried on every suitable node yet.
 pub(crate) type Untried = BTreeSet<(ServiceId, Version)>;
 
 /// The arguments of a round; cheap to copy.
@@ -43,11 +43,11 @@ pub(crate) type Untried = BTreeSet<(ServiceId, Version)>;
 pub(crate) struct Facts<'a> {
     pub(crate) view: &'a View,
     pub(crate) now: Timestamp,
-    /// When the leader was elected, by the same clock.
+    /// When the leader was elected, on the same clock as `now`.
     pub(crate) led_since: Timestamp,
     /// Whether schedules and deadlines of jobs are ignored.
     pub(crate) still: bool,
-    /// Services in an update, with the template for slots that it has not reached yet.
+    /// Services in an update, each with the template for the slots that the update has not reached yet.
     pub(crate) former: &'a BTreeMap<ServiceId, Service>,
     /// The versions that can still be tried on another node.
     pub(crate) untried: &'a Untried,
@@ -83,7 +83,7 @@ pub(crate) enum Host<'a> {
     Gone,
     /// The node is down.
     Down(&'a Node),
-    /// The node is reachable, or was not reached yet.
+    /// The node is reachable, or has not been contacted yet.
     Alive(&'a Node),
 }
 
@@ -144,15 +144,16 @@ pub(crate) fn is_bound(slot: Slot) -> bool {
     }
 }
 
-/// Whether `task` ended without being stopped, and was not replaced yet: a replaced task has the desired state
-/// Shutdown.
+/// Whether `task` ended without being stopped, and has not been replaced yet. (A replaced task has the desired
+/// state Shutdown.)
 pub(crate) fn ended_by_itself(task: &Task) -> bool {
     task.status.state.is_terminal() && task.desired <= DesiredState::Running
 }
 
-/// The sort key for the tasks of one slot, newest last. First come ended tasks that were handled, then active
-/// ones, then ended ones that were not handled yet. Within each group, tasks are sorted by their last change.
-/// Timestamps are not used, because they may go back when a node with another clock becomes the leader.
+/// The sort key for the tasks of one slot, newest last. Ended tasks that have been handled come first, then active
+/// tasks, then ended tasks that have not been handled yet. Within each group, tasks are sorted by their last
+/// change. Timestamps are not used, because they may jump backwards when a node with a different clock becomes the
+/// leader.
 pub(crate) fn recency(task: &Task) -> impl Ord + use<> {
     (ended_by_itself(task), task.is_active(), task.meta.version, task.id)
 }

@@ -14,7 +14,7 @@ use swarm_model::view::View;
 
 use crate::facts::{Gate, Gates, Host};
 
-/// Since when a service is up, or why it is not.
+/// The time since which a service has been up, or why it is not up.
 type State = Result<Timestamp, String>;
 
 /// The gates of `services`. Each dependency is examined once.
@@ -53,7 +53,8 @@ pub(crate) fn why_shut(view: &View, service: &Service) -> Option<Rc<str>> {
     }
 }
 
-/// Since when the service of that name is up, or why it is not. The time is exact only if `exact` is set.
+/// The time since which the named service has been up, or why it is not up. The time is exact only if `exact` is
+/// set.
 fn state(view: &View, name: &Name, exact: bool) -> State {
     let Some(service) = view.service_named(name) else {
         return Err(format!("{name} does not exist"));
@@ -73,7 +74,7 @@ fn state(view: &View, name: &Name, exact: bool) -> State {
     since.ok_or_else(|| "none of its tasks is running".to_owned())
 }
 
-/// Since when the newest run of a job is complete; skipped runs do not count.
+/// When the newest run of a job completed; skipped runs do not count.
 fn last_run(view: &View, job: &Service) -> State {
     let took_place = |phase: &RunPhase| !matches!(phase, RunPhase::Skipped { .. });
     let Some(run) = view.runs_of(job.id).rev().find(|run| took_place(&run.phase)) else {

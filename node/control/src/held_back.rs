@@ -1,4 +1,5 @@
-//! Reasons for lists of tasks: why tasks that should be replaced still run, and why desired tasks do not.
+//! The reasons shown in task lists: why tasks that should be replaced are still running, and why desired tasks are
+//! not.
 //!
 //! It uses the rules of `reconcile`, but decides nothing.
 
@@ -24,7 +25,7 @@ use crate::restart::{Verdict, after_end};
 use crate::scheduler::{Fate, Scheduler};
 
 /// Explains why tasks of one view that should be replaced still run. Results that are the same for all tasks of a
-/// service are computed once, because each of them requires examining all these tasks.
+/// service are computed once, because each result requires a pass over all of the service's tasks.
 #[derive(Debug)]
 pub(crate) struct HeldBack<'v> {
     view: &'v View,
@@ -41,7 +42,7 @@ struct Known {
     /// Whether a task of its newest version is running.
     runs_anew: OnceCell<bool>,
     budget: OnceCell<Option<Budget>>,
-    /// Whether a suitable node has not rejected its newest version.
+    /// Whether at least one suitable node has not rejected its newest version.
     untried: OnceCell<bool>,
 }
 
@@ -51,10 +52,10 @@ impl<'v> HeldBack<'v> {
         Self { view, now, services: BTreeMap::new() }
     }
 
-    /// Why `task`, which should be replaced, is still running: its replacement waits for other services or has
-    /// just failed, or the service's minimum does not allow it. If the update order is automatic, the minimum is
-    /// not reported: it is unknown whether the task must stop first. In this case, the waiting new task names the
-    /// missing resources.
+    /// Why `task` is still running although it should be replaced: its replacement waits for other services or has
+    /// just failed, or the service's minimum does not allow stopping it. If the update order is automatic, the
+    /// minimum is not reported, because it is unknown whether the task must stop first. In that case, the waiting
+    /// new task names the missing resources.
     pub(crate) fn why(&mut self, task: &Task) -> Option<String> {
         let known = self.services.entry(task.service).or_default();
         why_held_back(self.view, task, self.now, known)

@@ -1,4 +1,4 @@
-//! Finds the node on which the tasks of a slot must run, because it has the data of their volumes.
+//! Finds the node on which the tasks of a slot must run, because that node holds the data of their volumes.
 //!
 //! The state machine records the location of data; this module only derives the consequences.
 
@@ -99,8 +99,8 @@ pub(crate) fn tell(view: &View, home: Home) -> String {
     }
 }
 
-/// Why a new task in `slot` must wait although its node accepts it: another task still writes to the same volume.
-/// That task is being stopped, or is the current one in `slot`.
+/// Why a new task in `slot` must wait even though its node accepts it: another task is still writing to the same
+/// volume. The writer is either being stopped or is the current task of `slot`.
 pub(crate) fn in_use(view: &View, service: &Service, slot: Slot) -> Option<Rc<str>> {
     let node = home(view, &service.template, slot).node()?;
     let written: Vec<ObjectId> = service.template.runtime.program().written_volumes().collect();

@@ -1,4 +1,4 @@
-//! The end of objects: services that are being removed, tasks without a service, tasks of lost nodes.
+//! Cleanup of services that are being removed, tasks without a service, and tasks on lost nodes.
 //!
 //! It creates no replacements.
 
@@ -14,7 +14,7 @@ use crate::facts::{Facts, Host};
 use crate::reaper;
 
 /// How long a stopped task of an unreachable node is kept, so that the node can still be told to stop it. After
-/// this time it counts as ended. (Swarmkit waits the same time.)
+/// this time, the task counts as ended. (Swarmkit waits the same time.)
 pub const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 3600);
 
 /// Takes the removal of a service one step further.
@@ -55,7 +55,7 @@ pub(crate) fn give_up_lost(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
     }
 }
 
-/// When the stopped tasks of a node that is unreachable since `since` are marked as orphaned.
+/// When the stopped tasks of a node that has been unreachable since `since` are marked as orphaned.
 pub(crate) fn gives_up_at(since: Timestamp) -> Timestamp {
     since.after(ORPHAN_AFTER)
 }

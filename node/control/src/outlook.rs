@@ -1,4 +1,4 @@
-//! The outlook of a task: a start at a later time, or no further attempt, and why.
+//! The outlook of a task: whether it starts later or is not retried, and why.
 //!
 //! It uses the rules of the orchestrator, but decides nothing and ignores placement.
 
@@ -49,8 +49,8 @@ pub fn outlook(view: &View, task: &Task, now: Timestamp) -> Outlook {
     }
     let service = view.services.get(&task.service).filter(|service| !service.removing);
     let Some(service) = service else { return Outlook::Open };
-    // While an update waits for a user's decision, slots that were not updated keep the previous version.
-    // Otherwise they are updated next.
+    // While an update waits for a user's decision, slots that have not been updated keep the previous version. At
+    // any other time, they are about to be updated.
     let stands = service.update.as_ref().is_some_and(UpdateState::awaits_user);
     let former = view.former(service).filter(|_| stands);
     let mut made_from = [Some(&**service), former.as_ref()].into_iter().flatten();

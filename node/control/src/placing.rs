@@ -1,7 +1,6 @@
 //! Places all tasks of a round: by priority, and waiting tasks before new ones.
 //!
-//! If a task fits nowhere, the task that it replaces may be stopped first, or tasks of lower priority may be
-//! preempted.
+//! If a task fits nowhere, its predecessor may be stopped first, or tasks of lower priority may be preempted.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,8 +21,7 @@ use crate::reasons;
 use crate::restart::delayed_until;
 use crate::scheduler::{Fate, PreemptionResult, Scheduler};
 
-/// Delay before the next round looks for room again for tasks of lower precedence, if this round examined many
-/// nodes.
+/// Delay before lower-ranked tasks search for room again, if this round has already examined many nodes.
 const LATER: Duration = Duration::from_secs(1);
 
 /// Adds to `draft` the node for each of `needs`, or the reason why there is none.
@@ -67,10 +65,10 @@ fn importance(service: &Service) -> impl Ord + use<> {
 }
 
 impl<'a> Placing<'a> {
-    /// Places tasks by priority. Among tasks of equal priority, the order is: tasks whose slot just lost its
-    /// place, which no waiting task may take; waiting tasks, the oldest first; successors of tasks for which room
-    /// is being made; preempted tasks, which would otherwise take the room that is made for others; all other new
-    /// tasks. Reasons for waiting are recorded last.
+    /// Places tasks by priority. Tasks of equal priority are placed in this order: (1) tasks whose slot has just
+    /// lost its place, so that no waiting task takes that place; (2) waiting tasks, oldest first; (3) successors
+    /// of tasks for which room is being made; (4) preempted tasks, which would take the room made for others if
+    /// they came earlier; (5) all other new tasks. The reasons for waiting are recorded last.
     fn place(&mut self, needs: Needs<'a>, ids: &mut dyn IdSource) {
         let Needs { mut waiting, new, .. } = needs;
         waiting.sort_by_cached_key(|(task, need)| {
@@ -126,8 +124,9 @@ impl<'a> Placing<'a> {
         !displaced && need.old.is_none() && tasks.any(|task| task.node.is_some())
     }
 
-    /// Why a task is not placed, regardless of free resources. It waits for other services, for a permit of the
-    /// update, or for the end of its `delay` if the services on which it depends may be down again by then.
+    /// Why a task is not placed, regardless of free resources. It may wait for other services or for an update
+    /// permit. A task with dependencies also waits for the end of its `delay`, because they may be down again by
+    /// then.
     fn held_up(&self, need: &Need<'_>, delay: Option<Timestamp>) -> Option<Rc<str>> {
         let Need { service, trial, .. } = need;
         if let Some(why) = self.scheduler.facts().shut(service) {
@@ -220,7 +219,7 @@ impl<'a> Placing<'a> {
             return;
         }
         if placed.is_err() {
-            // Tasks of higher priority were placed before and may have taken the place of the replaced task.
+            // Tasks of higher priority were placed earlier and may have taken the place of the replaced task.
             let view = self.scheduler.facts().view;
             let mut tasks = view.tasks_in(need.service.id, need.slot);
             seed.record.displaced |= tasks.any(|task| self.draft.preempts(task.id));
@@ -276,8 +275,8 @@ impl<'a> Placing<'a> {
         true
     }
 
-    /// Whether another task of the service that is being stopped will free a port for `need`: then no other task
-    /// has to be stopped.
+    /// Whether another task of the service that is being stopped will free a port for `need`. If so, no further
+    /// task has to be stopped.
     fn has_port_coming(&mut self, need: &Need<'a>) -> bool {
         let service = need.service;
         if !service.template.ports.iter().any(Port::is_counted) || need.wish.only.is_some() {
@@ -297,8 +296,9 @@ impl<'a> Placing<'a> {
         leaving.iter().any(|task| self.scheduler.fits_in_place(service, task))
     }
 
-    /// `task` waits to replace a running task on a drained node. If its ports are in use on all other nodes, stops
-    /// the running task, as far as the budget allows: otherwise that task would never leave its node.
+    /// Handles a `task` that waits to replace a running task on a drained node. If its ports are in use on all
+    /// other nodes, the running task is stopped, provided that the budget allows it. Without this, the running
+    /// task would never leave its node.
     fn vacate(&mut self, task: &Task, need: &Need<'a>) {
         let Some(Old { task: old, stance: Stance::Drained { .. } }) = need.old else { return };
         let (facts, service) = (self.scheduler.facts(), need.service);
@@ -321,7 +321,7 @@ impl<'a> Placing<'a> {
                 let now = self.scheduler.now();
                 self.draft.wake(need.service.id, now.after(LATER));
             }
-            // Stopping only some of them would not free enough.
+            // Stopping only some of the victims would not free enough room.
             PreemptionResult::Victims(victims) if victims.len() > left => {
                 self.draft.leave(need.service.id)
             }

@@ -17,8 +17,8 @@ pub(crate) fn forget(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
     }
 }
 
-/// Trims the history of one slot to `limit` ended tasks and those that are `needed`. The newest one stays
-/// while the slot has no `successor`: it carries the restart record, and says that the slot is finished.
+/// Trims the history of one slot to `limit` ended tasks, plus those that are `needed`. The newest task is kept
+/// while the slot has no `successor`, because it carries the restart record and shows that the slot is finished.
 pub(crate) fn trim_history(
     tasks: &[&Task],
     successor: bool,
@@ -36,7 +36,7 @@ pub(crate) fn trim_history(
         .filter(|task| draft.has_ended(task) && task.desired < DesiredState::Remove)
         .collect();
     if ended.len() > keep {
-        // Tasks that this plan changes are the newest afterwards.
+        // Tasks that this plan changes will be the newest once it is applied.
         ended.sort_unstable_by_key(|task| {
             let orphaned =
                 !task.status.state.is_terminal() && task.desired <= DesiredState::Running;

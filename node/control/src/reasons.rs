@@ -1,8 +1,8 @@
 //! The reasons why tasks wait, as shown in their status, and how often they are updated.
 //!
-//! The texts contain figures that change constantly, and each update is a replicated write. So the first waiting
-//! tasks of each service are updated within seconds, and those of the others at intervals that grow with their
-//! number. `explain` always shows the current reason.
+//! The texts contain figures that change constantly, and each update is a replicated write. Therefore only the
+//! first waiting tasks of each service are updated within seconds. The remaining tasks are updated at intervals
+//! that grow with their number. `explain` always shows the current reason.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use crate::draft::Draft;
 
 /// How often the reason of the first waiting task is updated.
 const EVERY: Duration = Duration::from_secs(5);
-/// The interval of a task grows by [`EVERY`] for each group of this many tasks before it.
+/// A task's interval grows by [`EVERY`] for every `STEP` tasks ahead of it.
 const STEP: usize = 10;
-/// The interval grows at most by [`EVERY`] for each group of this many waiting tasks in total.
+/// Caps the interval: it grows by at most [`EVERY`] for every `ALL` waiting tasks in total.
 const ALL: usize = 50;
 
-/// The order in which the reasons of tasks without a node are updated: first the first slot of each service, then
-/// the second one of each service, and so on.
+/// The order in which the reasons of tasks without a node are updated: the first slot of each service, then the
+/// second slot of each service, and so on.
 pub(crate) fn in_turn<'a, T>(mut unplaced: Vec<(&'a Task, T)>) -> Vec<(&'a Task, T)> {
     unplaced.sort_by_key(|(task, _)| task.slot);
     let mut told: BTreeMap<ServiceId, usize> = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! Rebalancing: finds tasks that would be better on another node, after nodes were added, came back, or were
-//! filled unevenly.
+//! Rebalancing: finds tasks that would be better placed on another node, after nodes were added, came back, or
+//! were filled unevenly.
 //!
 //! It only proposes moves, at a user's request. Each move improves one criterion and makes no higher-ranked one
 //! worse, so repeated calls terminate.
@@ -106,7 +106,7 @@ impl<'a> Round<'a> {
         let here =
             |task: &&std::sync::Arc<Task>| task.node == Some(from) && !moved.contains(&task.id);
         let Some(task) = tasks().filter(here).max_by_key(|task| (task.slot, task.id)) else {
-            // If a task was moved to this node before, extend that move instead.
+            // If a task was already moved to this node, redirect that move instead of adding one.
             let own: BTreeSet<TaskId> = tasks().map(|task| task.id).collect();
             let mut last = self.moves.iter_mut().filter(|it| own.contains(&it.task));
             let Some(last) = last.find(|it| it.to.id == from) else { return false };

@@ -22,8 +22,8 @@ use crate::scope::Scope;
 use crate::survey::{self, Survey};
 
 /// Decides which changes are needed. An empty plan means that everything is as desired, or that the cluster waits
-/// for nodes, for resources, or for the times in `later`. At such a time the caller has to call again for that
-/// service.
+/// for nodes, for resources, or for the times in `later`. At each of those times, the caller must call this
+/// function again for the corresponding service.
 ///
 /// A change may be refused if its object has changed in the meantime; the next round decides again.
 pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSource) -> Plan {

@@ -12,8 +12,8 @@ use crate::facts::{Facts, recency};
 use crate::homes::is_bound;
 use crate::scheduler::{is_rejection, is_untried};
 
-/// The first rejection of `task` of `service`, if no other node is left to try. It is the most helpful one,
-/// because nodes for whose platform an image does not exist are tried last. `known` caches the result that is the
+/// The first rejection of `task` of `service`, if no other node is left to try. The first is the most helpful,
+/// because nodes whose platform has no image are tried last. `known` caches the part of the result that is the
 /// same for all tasks of the service.
 pub(crate) fn everywhere(
     facts: Facts<'_>,

@@ -11,7 +11,7 @@ use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
 
-/// Jitter in thousandths: a delay is between 80 % and 120 % of its length.
+/// Jitter in thousandths: a delay is between 80 % and 120 % of its nominal length.
 const JITTER_PERMILLE: u64 = 200;
 
 /// The consequence of the end of a task.
@@ -58,12 +58,12 @@ pub(crate) fn after_end(task: &Task, policy: &RestartPolicy, now: Timestamp) -> 
     }
 }
 
-/// The record of `task` at its end. If the task was healthy long enough, the series of restarts starts again; if
-/// the window is over, all attempts are available again.
+/// The restart record of `task` when it ended. If the task was healthy for long enough, the streak of restarts is
+/// reset. If the window has passed, all attempts are available again.
 fn current_record(task: &Task, policy: &RestartPolicy, ended_at: Timestamp) -> RestartRecord {
     let mut record = task.restart;
     let made_at = task.not_before.map_or(task.meta.created_at, |at| at.max(task.meta.created_at));
-    // With a health probe, a task was never healthy if its probe never succeeded.
+    // A task with a health probe counts as never healthy if the probe never succeeded.
     let healthy_since = match task.template.health {
         Some(_) => task.ran_at,
         None => Some(made_at),
@@ -101,8 +101,8 @@ fn longest_delay(policy: &RestartPolicy) -> Duration {
     policy.delay_ms.map_or(DELAY_MAX.saturating_mul(2), Duration::from_millis)
 }
 
-/// When the delay of `task` ends; `None` if it is over. A time that is further ahead than any delay was set by a
-/// wrong clock, and counts as over.
+/// When the delay of `task` ends; `None` if it is over. If the end is further away than the longest possible
+/// delay, it was set by a wrong clock, and the delay counts as over.
 pub(crate) fn delayed_until(task: &Task, now: Timestamp) -> Option<Timestamp> {
     let until = task.not_before.filter(|until| *until > now)?;
     let believable = until.since(now) <= longest_delay(&task.template.restart_policy);

@@ -1,9 +1,9 @@
 //! Due times of jobs: evaluates cron expressions in a time zone.
 //!
-//! The time zone database is compiled in, so that every leader has the same. Each period between two changes of
-//! the UTC offset is evaluated separately, because within it local times differ from UTC by a constant. Daylight
-//! saving is handled as in Vixie's cron: a local time that is skipped is due when the clock jumps, and one that
-//! occurs twice is due once. An expression with all hours (`*`, `0-23`) follows elapsed time instead.
+//! The time zone database is compiled in, so that every leader uses the same one. Each period between two changes
+//! of the UTC offset is evaluated separately, because within it local times differ from UTC by a constant.
+//! Daylight saving is handled as in Vixie's cron: a local time that is skipped is due when the clock jumps, and
+//! one that occurs twice is due once. An expression with all hours (`*`, `0-23`) follows elapsed time instead.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use swarm_model::units::Timestamp;
 
 /// A due time counts as missed if it is noticed later than this.
 const LATE: Duration = Duration::from_secs(60);
-/// A schedule whose cursor is further in the future than this was advanced by a wrong clock.
+/// If a schedule's cursor is further in the future than this, a wrong clock has advanced it.
 const AHEAD_MAX: Duration = Duration::from_secs(3600);
 /// How far ahead due times are searched: a leap day on a given weekday occurs every 28 or 40 years.
 const YEARS_MAX: i16 = 41;
@@ -113,8 +113,8 @@ impl<'a> Schedule<'a> {
         offset.to_timestamp(found).ok()
     }
 
-    /// The local time at which the clock was last changed before `at`, as shown before that change. If the clock
-    /// was set back, earlier local times occur a second time.
+    /// The local time of the last clock change before `at`, as the clock showed it just before the change. If the
+    /// clock was set back, the local times leading up to it occur a second time.
     fn shown_until(&self, at: Moment) -> DateTime {
         let next = at + SignedDuration::from_secs(1);
         let Some(change) = self.zone.preceding(next).next() else { return DateTime::MIN };
@@ -128,7 +128,7 @@ impl<'a> Schedule<'a> {
         if cursor.since(now) > AHEAD_MAX {
             return Due { cursor: Some(now), ..Due::default() };
         }
-        // Usually nothing is due. The first due time is enough to find out.
+        // Usually nothing is due. Checking the first due time is enough to tell.
         let first = self.next(cursor);
         if first.is_none_or(|due| due > now) {
             return Due { next: first, ..Due::default() };
@@ -151,11 +151,11 @@ impl<'a> Schedule<'a> {
         Due { fire, cursor, next }
     }
 
-    /// Reduces `fire` to the runs that start now, if every missed time gets its run. The first `missed` times are
-    /// the missed ones. They run one after the other, unless runs may overlap.
+    /// Reduces `fire` to the runs that start now, under the policy that gives every missed time a run. The first
+    /// `missed` entries are the missed times. Their runs start one after the other, unless runs may overlap.
     fn in_turn(&self, fire: &mut Vec<Timestamp>, missed: usize, busy: Option<Timestamp>) {
-        // An active run prevents the runs that become due during it. Due times from before its start wait for its
-        // end.
+        // An active run suppresses the runs that become due while it is active. Runs that were due before it
+        // started wait for it to end.
         let before = busy.map_or(0, |began| fire.partition_point(|due| *due <= began));
         let waiting = missed.max(before);
         match self.spec.overlap {
@@ -169,7 +169,7 @@ impl<'a> Schedule<'a> {
         }
     }
 
-    /// The newest due times after `cursor` up to `now`, as many as can be relevant.
+    /// The newest due times after `cursor` up to `now`, limited to as many as can matter.
     fn missed(&self, cursor: Timestamp, now: Timestamp) -> Vec<Timestamp> {
         let mut span = LATE.saturating_add(Duration::from_secs(1));
         loop {

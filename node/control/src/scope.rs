@@ -1,8 +1,8 @@
 //! The part of the view that a round considers.
 //!
 //! A scope is an optimization. Every round considers tasks that wait for a node, even with an empty scope. Tasks
-//! that wait for other services are considered when those change. A round that considers a service finds the
-//! delays and deadlines of its tasks, and requests another round for that service when they end.
+//! that wait for other services are considered when those services change. A round that considers a service finds
+//! the delays and deadlines of its tasks, and requests another round for that service when they end.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,13 +19,15 @@ use crate::platforms::Platforms;
 pub struct Scope {
     /// The services to consider.
     pub services: BTreeSet<ServiceId>,
-    /// Nodes: adds the services with tasks on them, all global services, and those with rejected tasks.
+    /// For these nodes, the round also considers the services with tasks on them, all global services, and
+    /// services with rejected tasks.
     pub nodes: BTreeSet<NodeId>,
     /// Everything: for a new leader, and after missed events.
     pub all: bool,
     /// When this leader was elected. It does not know yet which reports agents sent shortly before.
     pub led_since: Timestamp,
-    /// Whether schedules and deadlines of jobs are ignored. For forecasts, which otherwise would never finish.
+    /// Whether schedules and deadlines of jobs are ignored. Forecasts set this, because they would never finish
+    /// otherwise.
     pub still: bool,
     /// The machines on which images cannot run, as far as the leader knows.
     pub platforms: Arc<Platforms>,

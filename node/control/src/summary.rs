@@ -31,7 +31,7 @@ pub struct TaskSummary {
     pub service_name: String,
     /// Its node.
     pub place: Option<Place>,
-    /// The further course of the task.
+    /// What happens to the task next.
     pub outlook: Outlook,
     /// An explanation: how the previous task ended, why there is no restart, or which task preempted it. May be
     /// empty.

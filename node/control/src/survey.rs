@@ -1,7 +1,7 @@
 //! Collects the objects for a round: the services in its scope, and all waiting tasks.
 //!
-//! The cost depends on the size of the scope. Later due times are found because the round that noticed them
-//! requested a wake-up for that service.
+//! The cost depends on the size of the scope. Future due times are not missed, because the round that noticed them
+//! requested a wake-up for the service.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -55,7 +55,7 @@ impl<'a> Survey<'a> {
         }
         let waiting = view.waiting.iter().filter_map(|task| view.tasks.get(task));
         let waiting: BTreeSet<ServiceId> = waiting.map(|task| task.service).collect();
-        // Services that depend on others are considered when those change.
+        // A service with dependencies is considered when one of its dependencies changes.
         let touched = ids.iter().filter_map(|id| view.services.get(id));
         let dependents = touched.flat_map(|service| view.dependents_of(&service.spec.name));
         let held_up = dependents.filter(|it| it.is_rolling() || waiting.contains(&it.id));

@@ -71,7 +71,7 @@ impl IdSource for Ids {
     }
 }
 
-/// Random numbers from a seed (splitmix64). Building worlds from them is faster than with proptest's strategies.
+/// Random numbers from a seed (splitmix64). Building worlds from them is faster than using proptest's strategies.
 #[derive(Debug)]
 pub(crate) struct Chance(pub(crate) u64);
 
@@ -119,8 +119,8 @@ pub(crate) struct Cluster {
     later: BTreeSet<(Timestamp, ServiceId)>,
 }
 
-/// `factor` times the usual number of cases of a property. (`PROPTEST_CASES` overrides that; other seeds give more
-/// cases.)
+/// `factor` times the usual number of cases of a property. (`PROPTEST_CASES` overrides the number. To cover more
+/// cases, use other seeds.)
 pub(crate) fn times(factor: u32) -> ProptestConfig {
     let default = ProptestConfig::default();
     let seed = match default.rng_seed {

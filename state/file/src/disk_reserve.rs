@@ -5,16 +5,16 @@ use std::os::fd::AsFd;
 use rustix::fs::fstatvfs;
 use rustix::io::Errno;
 
-/// Number of bytes that large writes leave free on the disk, so that the cluster's own small ones succeed.
+/// Number of bytes that large writes leave free on the disk, so that the cluster's own small writes succeed.
 pub const RESERVE_BYTES: u64 = 256 << 20;
 
 /// The free space is checked again after this many bytes.
 const LOOK_EVERY: u64 = 32 << 20;
 
-/// The free space is also checked again after this many files and directories: empty ones need space, too, and
-/// each may add all of its parent directories.
+/// The free space is also checked again after this many files and directories. Even empty ones need space, and
+/// each may also create all of its parent directories.
 const LOOK_EVERY_FILES: u64 = 64;
-/// Large writes leave one in this many of the disk's inodes free.
+/// Large writes leave 1/`FILES_SHARE` of the disk's inodes free.
 pub const FILES_SHARE: u64 = 100;
 
 /// Counts written data, and checks the free space from time to time.

@@ -1,9 +1,9 @@
 //! Small files that must be read back exactly as written: keys, settings, counters.
 //!
-//! A file is replaced atomically and has a CRC32C. In text the checksum is a last line of white space, which JSON
-//! and PEM ignore, so programs that do not check it can read the file, too. Binary files have no room for a
-//! checksum, so it is in a second file. A file without a checksum is accepted. One flipped bit is corrected; more
-//! damage is an error.
+//! A file is replaced atomically and has a CRC32C. In a text file, the checksum is a final line of white space.
+//! JSON and PEM ignore that line, so programs that do not verify the checksum can still read the file. A binary
+//! file has no room for a checksum, so the checksum is stored in a second file. A file without a checksum is
+//! accepted. One flipped bit is corrected; more damage is an error.
 //!
 //! [`DiskReserve`] keeps space on the disk free for these files. [`encoding`] decodes the text files that users
 //! write.
@@ -49,8 +49,8 @@ pub fn read(path: &Path) -> io::Result<Bytes> {
     Ok(checked(path, load(path)?)?.0)
 }
 
-/// Writes `text`, JSON or PEM, to `path`, readable for the owner only. After a power cut the file is the old or
-/// the new one. Blocks on the disk.
+/// Writes `text`, JSON or PEM, to `path`, readable for the owner only. After a power cut the file has either the
+/// old or the new content. Blocks on the disk.
 ///
 /// # Errors
 /// Errors of the disk; the old file then stays.
@@ -84,21 +84,22 @@ pub fn read_bytes(path: &Path) -> io::Result<Bytes> {
         .map(|(bytes, flipped)| log_correction(path, bytes, flipped))
 }
 
-/// Writes `bytes` to `path`, and their checksum to a second file beside it. Otherwise the same as [`write()`].
+/// Writes `bytes` to `path`, and their checksum to a second file beside it. In all other respects the same as
+/// [`write()`].
 ///
 /// # Errors
 /// The same as for [`write()`].
 pub fn write_bytes(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let sum = |bytes: &[u8]| format!("{:08x}\n", crc32c::crc32c(bytes));
-    // The checksum file is written first, with the checksums of the new and of the old bytes. So it is also valid
-    // if the power fails before the bytes are replaced.
+    // The checksum file is written first, with the checksums of the new and of the old bytes. It therefore stays
+    // valid if the power fails before the bytes are replaced.
     let old = load(path).map_or_else(|_none| String::new(), |old| sum(&old));
     write(&beside(path), (sum(bytes) + &old).as_bytes())?;
     replace(path, bytes)
 }
 
 /// Adds a checksum to a text that an older program wrote, and rewrites a text that was corrected. A missing file
-/// is no error.
+/// is not an error.
 ///
 /// # Errors
 /// The same as for [`read()`] and [`write()`].
@@ -112,8 +113,8 @@ pub fn renew(path: &Path) -> io::Result<()> {
     if !flipped && text.len() < length { Ok(()) } else { write(path, &text) }
 }
 
-/// Adds a checksum to bytes that an older program wrote, and rewrites bytes that were corrected. A missing file
-/// is no error.
+/// Adds a checksum to bytes that an older program wrote, and rewrites bytes that were corrected. A missing file is
+/// not an error.
 ///
 /// # Errors
 /// The same as for [`read_bytes`] and [`write_bytes`].
@@ -225,7 +226,7 @@ fn read_line(line: &[u8; LINE]) -> Option<Line> {
     (wrong <= 1).then_some(Line { sum, readable, flawed: wrong == 1 })
 }
 
-/// Corrects `bytes` by at most one bit, so that they have the checksum `sum`. Returns them with the position of
+/// Flips at most one bit of `bytes`, so that they match the checksum `sum`. Returns the bytes and the position of
 /// the corrected byte, if any.
 fn correct(bytes: &[u8], sum: u32) -> Option<(Bytes, Option<usize>)> {
     let wrong = crc32c::crc32c(bytes) ^ sum;

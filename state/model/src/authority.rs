@@ -35,9 +35,9 @@ pub struct FormerAuthority {
 pub struct NewAuthority {
     /// The certificate (DER) of the CA that it replaces.
     pub former: Vec<u8>,
-    /// Its own certificate (DER), signed by itself.
+    /// Its own certificate (DER), self-signed.
     pub certificate: Vec<u8>,
-    /// Its certificate (DER), signed by the CA that it replaces.
+    /// Its own certificate (DER), signed by the CA that it replaces.
     pub bridge: Vec<u8>,
     /// The nodes that may have its key.
     pub holders: Vec<NodeId>,

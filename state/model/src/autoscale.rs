@@ -17,8 +17,8 @@ pub const DEFAULT_WINDOW_MS: u64 = 300_000;
 pub const WINDOW_MAX_MS: u64 = 24 * 3600 * 1000;
 /// The highest CPU target, in percent.
 pub const CPU_PERCENT_MAX: u32 = 1000;
-/// Fewer tasks must be sufficient for this part of the window (1/4) before the state records it. Recording every
-/// short dip would fill the log.
+/// The fraction of the window (1/4) for which fewer tasks must be sufficient before the state records the dip.
+/// Recording every short dip would fill the log.
 const UNRECORDED_PART: u32 = 4;
 
 /// Limits and target of an autoscaled service.
@@ -91,7 +91,8 @@ impl Autoscale {
         self.window() / UNRECORDED_PART
     }
 
-    /// When surplus tasks are stopped if no more are needed until then. `low_since` is that of [`ScaleState`].
+    /// When surplus tasks are stopped, unless they are needed again before then. `low_since` is the field of
+    /// [`ScaleState`].
     pub fn shrinks_at(&self, low_since: Timestamp) -> Timestamp {
         low_since.after(self.window() - self.unrecorded())
     }
@@ -118,7 +119,7 @@ pub struct ScaleState {
 pub enum ScaleStep {
     /// Fewer tasks are sufficient.
     Low {
-        /// The largest number that was needed since then.
+        /// The largest number that was needed during this period.
         most: u32,
     },
     /// All tasks are needed again.

@@ -34,13 +34,13 @@ pub struct Command {
     pub actor: Actor,
     /// The change.
     pub op: Op,
-    /// The command is refused if a spec, a node or a config changed after this revision: the caller then decided
-    /// on outdated data. Changes of tasks do not count.
+    /// The command is refused if a spec, a node or a config changed after this revision, because the caller's
+    /// decision was then based on outdated data. Changes of tasks do not count.
     #[serde(default)]
     pub if_revision: Option<Revision>,
 }
 
-/// The most status reports in one command.
+/// Maximum number of status reports in one command.
 pub const REPORTS_MAX: usize = 500;
 
 /// A status that an agent reports.
@@ -52,7 +52,7 @@ pub struct StatusReport {
     pub status: TaskStatus,
 }
 
-/// The most moves in one command.
+/// Maximum number of moves in one command.
 pub const RELOCATIONS_MAX: usize = 100;
 
 /// A request to replace a running task by one on another node.
@@ -127,7 +127,7 @@ pub enum Op {
     SetReachability {
         /// The node.
         id: NodeId,
-        /// The process that was observed. The command is ignored if a newer one has reported its description.
+        /// The process that was observed. The command is ignored if a newer process has reported its description.
         incarnation: Incarnation,
         /// The new value.
         reachability: Reachability,
@@ -157,8 +157,8 @@ pub enum Op {
         /// The new spec.
         spec: Box<ServiceSpec>,
         /// Whether a new template is rolled out by the update rules of the spec, and the old spec is kept in the
-        /// history. `false` in commands of old versions, which had neither update rules nor a history; replicas
-        /// then apply the command without them.
+        /// history. It is `false` in commands from old versions of the program, which had neither update rules nor
+        /// a history. Replicas apply such commands without either.
         #[serde(default)]
         steered: bool,
     },
@@ -249,8 +249,8 @@ pub enum Op {
         id: ObjectId,
         /// Its spec.
         spec: Box<ObjectSpec>,
-        /// The key with which the content of a secret is encrypted. It must be the current one; `None` is not
-        /// checked.
+        /// The key with which the content of a secret is encrypted. It must be the current key. `None` skips the
+        /// check.
         #[serde(default)]
         key: Option<SealingKeyId>,
     },
@@ -280,7 +280,7 @@ pub enum Op {
         /// The nodes that may have it.
         holders: Vec<NodeId>,
     },
-    /// A node created or deleted data of a volume on request, and not for a task.
+    /// A node created or deleted data of a volume on request, rather than for a task.
     ReportVolume {
         /// The reporting node.
         node: NodeId,
@@ -326,8 +326,8 @@ pub enum Op {
     },
 }
 
-/// Configs have operations of their own, which are older than those for all objects. They are still used, because
-/// members of older versions can read them.
+/// Configs have operations of their own, which predate the generic operations for objects. They are still used,
+/// because members of older versions can read them.
 impl Op {
     /// Stores an object.
     pub fn create_object(id: ObjectId, spec: ObjectSpec) -> Self {

@@ -18,7 +18,7 @@ use crate::spec_error::SpecError;
 use crate::standalone::StandaloneSpec;
 use crate::units::Bytes;
 
-/// The address of its own node, for a container in networks of the cluster. It is the same on all nodes.
+/// The address at which a container in a cluster network reaches its own node. It is the same on all nodes.
 pub const NODE_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 2);
 /// What people write for [`NODE_ADDRESS`], as in Docker.
 const GATEWAY: &str = "host-gateway";
@@ -117,7 +117,7 @@ impl HostEntry {
     /// An entry with an address as people write it: also `[::1]`, or `host-gateway` for the node of the container.
     ///
     /// # Errors
-    /// When it is no address.
+    /// When `address` is not a valid address.
     pub fn new(name: &str, address: &str) -> Result<Self, AddrParseError> {
         let address = match address.trim() {
             GATEWAY => NODE_ADDRESS.into(),

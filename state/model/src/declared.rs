@@ -1,5 +1,5 @@
-//! Prepares a service spec for its proposal: translates syntax that the stored form does not have, and checks more
-//! than replicas do.
+//! Prepares a service spec before it is proposed: translates syntax that the stored form lacks, and runs stricter
+//! checks than replicas do.
 //!
 //! Not part of [`ServiceSpec::validate`]: replicas of all versions run that function, and must get the same
 //! result.
@@ -34,8 +34,8 @@ impl ServiceSpec {
         Ok(self)
     }
 
-    /// Refuses global jobs with an empty value in a constraint: each replica chooses the nodes for their runs, and
-    /// version 0.1.0 does not support empty values.
+    /// Refuses global jobs with an empty value in a constraint. Every replica computes the nodes for a global
+    /// job's run, and version 0.1.0 does not support empty values.
     fn check_empty_values(&self) -> Result<(), SpecError> {
         let rules = &self.task_template.placement.constraints;
         match rules.iter().find(|rule| rule.asks_for_empty()) {

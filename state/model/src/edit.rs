@@ -11,7 +11,7 @@ use crate::service::ServiceSpec;
 /// Maximum number of changes in one command.
 pub const EDITS_MAX: usize = 1000;
 
-/// A change of one object. It is refused if the object has another version than at the decision.
+/// A change of one object. It is refused if the object's version has changed since the decision.
 ///
 /// This type is separate from [`Op`], so that an edit can contain neither further edits nor operations that the
 /// user may not request.

@@ -42,7 +42,7 @@ pub enum Encounter {
     Newer,
     /// This epoch is later: the other one is over.
     Older,
-    /// Two survivors recovered the cluster separately: neither may yield automatically.
+    /// Two survivors recovered the cluster separately: neither epoch may give way to the other automatically.
     Rival,
 }
 
@@ -50,13 +50,13 @@ impl Epoch {
     /// The epoch of a cluster that was never recovered.
     pub const FIRST: Self = Self { number: 1, mark: 0 };
 
-    /// The epoch after this one; `draw` are random bits.
+    /// The epoch after this one; `draw` supplies random bits.
     #[must_use]
     pub fn next(self, draw: u64) -> Self {
         Self { number: self.number.saturating_add(1), mark: draw & MARK_MASK }
     }
 
-    /// The epoch after this one, founded by `founder`; `draw` are random bits.
+    /// The epoch after this one, founded by `founder`; `draw` supplies random bits.
     ///
     /// The mark identifies the founder to everybody who knows that node's id: see [`Epoch::is_founded_by`].
     #[must_use]
@@ -67,8 +67,8 @@ impl Epoch {
 
     /// Whether `node` founded this epoch.
     ///
-    /// Epochs of version 0.1.0 have random marks, so the answer is "no" for every node. For a wrong node the
-    /// answer is "yes" once in 4 billion cases. The answer proves nothing: anybody can compute the hash.
+    /// Epochs of version 0.1.0 have random marks, so the answer is "no" for every node. The chance of a false
+    /// positive is one in 4 billion. The answer proves nothing: anybody can compute the hash.
     pub fn is_founded_by(self, node: NodeId) -> bool {
         let founder = (1 << FOUNDER_BITS) - 1;
         self.mark & founder == self.tag_of(node)
@@ -120,7 +120,7 @@ impl fmt::Display for Epoch {
 pub struct Recovery {
     /// The new epoch.
     pub epoch: Epoch,
-    /// The only voter at first; it must be a manager.
+    /// The initial and only voter; it must be a manager.
     pub founder: NodeId,
     /// The founder as a new member, if a backup was restored on a new node.
     pub joins: Option<NewNode>,

@@ -50,9 +50,9 @@ pub struct SpecRecord {
 }
 
 impl SpecRecord {
-    /// The record for the creation of `service`, which was never updated. The record has the version of the
-    /// template: that of the service may have changed since then, through scaling or through runs that a user
-    /// started.
+    /// The record for the creation of `service`, which was never updated. The record uses the template's version,
+    /// because the service's version may have changed since the creation, through scaling or through runs that a
+    /// user started.
     pub fn of_creation(service: &Service) -> Self {
         Self {
             version: service.template_version,
@@ -96,11 +96,11 @@ impl History {
         if open && !self.0.iter().any(proven) { self.proven(current) } else { None }
     }
 
-    /// The target of a rollback without a version.
+    /// The target of a rollback that names no version.
     ///
-    /// If any template ran in all slots, only such templates are possible, so that a version that failed is never
-    /// the target. The target is the newest spec with a proven template other than `current`. If only `current` is
-    /// proven, the target is the newest earlier spec with this template and other settings.
+    /// If any template ran in all slots, only such proven templates are candidates, so a version that failed is
+    /// never the target. The target is the newest spec with a proven template other than `current`. If only
+    /// `current` is proven, the target is the newest earlier spec with this template but different settings.
     ///
     /// If no template ran in all slots, the target is the newest earlier spec with another template, or else the
     /// previous spec.

@@ -18,7 +18,7 @@ pub struct ParseIdError;
 
 /// The source of new ids. It is injected, so that a seed replays a run.
 pub trait IdSource {
-    /// 128 bits that were not drawn before.
+    /// 128 bits that have not been returned before.
     fn draw(&mut self) -> u128;
 }
 
@@ -116,7 +116,7 @@ macro_rules! ids {
 }
 
 ids! {
-    /// A cluster; drawn at `swarm init`.
+    /// A cluster; generated at `swarm init`.
     ClusterId;
     /// A node: one key pair, one disk. Never reused.
     NodeId;
@@ -132,7 +132,7 @@ ids! {
     TokenId;
     /// The key with which managers seal secrets. The id reveals nothing about the key.
     SealingKeyId;
-    /// One process of a node: each restart draws a new one.
+    /// One process of a node: each restart generates a new one.
     Incarnation;
 }
 

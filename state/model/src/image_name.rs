@@ -8,7 +8,7 @@ pub const IMAGE_NAME_MAX: usize = 512;
 /// Checks whether `image` can be an image name.
 ///
 /// # Errors
-/// When the name is empty, too long, or contains other characters than visible ASCII.
+/// When the name is empty, too long, or contains characters other than visible ASCII.
 pub(crate) fn validate_image(field: &str, image: &str) -> Result<(), SpecError> {
     let is_plain = |c: char| c.is_ascii_graphic();
     if image.is_empty() || image.len() > IMAGE_NAME_MAX || !image.chars().all(is_plain) {

@@ -12,7 +12,7 @@ use crate::slot::Slot;
 use crate::spec_error::SpecError;
 use crate::units::Timestamp;
 
-/// Maximum for the number of runs that are kept per job.
+/// Upper limit for the number of runs that are kept per job.
 pub const KEEP_RUNS_MAX: u32 = 100;
 /// The longest deadline of a run.
 pub const JOB_DEADLINE_MAX_MS: u64 = 366 * 24 * 3600 * 1000;

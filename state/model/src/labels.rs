@@ -8,9 +8,9 @@ use crate::spec_error::SpecError;
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// The longest label key or value, in bytes.
 pub const LABEL_MAX: usize = 4096;
-/// The most labels of one object.
+/// Maximum number of labels on one object.
 pub const LABELS_MAX: usize = 256;
-/// The most bytes of all label keys and values of one object.
+/// Maximum total size of an object's label keys and values, in bytes.
 pub const LABELS_BYTES_MAX: usize = 64 * 1024;
 
 /// Size of all keys and values in bytes.

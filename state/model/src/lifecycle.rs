@@ -15,15 +15,15 @@ use crate::template;
 pub const DEFAULT_PRE_TIMEOUT_MS: u64 = 300_000;
 /// Default time limit of a post hook.
 pub const DEFAULT_POST_TIMEOUT_MS: u64 = 30_000;
-/// Maximum for the time limit of a hook.
+/// Upper limit for the time limit of a hook.
 pub const HOOK_TIME_MAX_MS: u64 = 24 * 3600 * 1000;
-/// The message of a task's status while its pre hook runs.
+/// A task's status message while its pre hook runs.
 pub const PRE_RUNS: &str = "its pre hook runs";
-/// The start of the message of a task's status while its node downloads the image.
+/// The prefix of a task's status message while its node downloads the image.
 pub const PULLS: &str = "pulling ";
-/// The start of the message of an ended task whose post hook failed; the details follow.
+/// The prefix of an ended task's status message if its post hook failed; the details follow.
 pub const POST_FAILED: &str = "its post hook failed: ";
-/// The most sidecars of one task.
+/// Maximum number of sidecars in one task.
 pub const SIDECARS_MAX: usize = 8;
 
 /// A program that runs before or after the task's own, with the same user, directory and environment.

@@ -1,7 +1,7 @@
 //! Tells the histories of clones apart by random marks in the replicated state.
 //!
 //! A clone is a copy of a cluster that runs separately, for example from copied disks. Every leader adds a mark,
-//! and each clone elects its own leaders. So the states of two clones have different marks, even if the log
+//! and each clone elects its own leaders. The states of two clones therefore have different marks, even if the log
 //! records that differ were deleted long ago.
 
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl Lineage {
         Some(Fork { same, differ })
     }
 
-    /// The revision from which on no mark was dropped.
+    /// The revision from which all marks are still kept.
     fn complete_from(&self) -> Revision {
         let first = self.0.first().filter(|_| self.0.len() >= KEPT);
         first.map_or(Revision(0), |(at, _)| *at)

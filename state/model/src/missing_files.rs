@@ -1,4 +1,4 @@
-//! Finds paths like `{{.Configs}}/app.conf` in the texts of a service that has no such config or secret.
+//! Finds paths like `{{.Configs}}/app.conf` in a service's texts that match none of its configs or secrets.
 
 use std::collections::BTreeSet;
 

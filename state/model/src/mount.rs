@@ -10,7 +10,7 @@ use crate::name::Name;
 use crate::spec_error::SpecError;
 use crate::units::Bytes;
 
-/// The most mounts of one program.
+/// Maximum number of mounts of one program.
 pub const MOUNTS_MAX: usize = 64;
 
 /// One mount.

@@ -32,5 +32,5 @@ pub struct Use<'a> {
     pub version: Option<Version>,
 }
 
-/// In a command: the version that is the newest one when the command is applied.
+/// A placeholder in commands. It stands for the newest version at the time when the command is applied.
 pub const NEWEST: Version = Version(0);

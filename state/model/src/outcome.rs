@@ -7,7 +7,7 @@ pub use crate::kind::Kind;
 use crate::meta::{Revision, Version};
 use crate::spec_error::SpecError;
 
-/// Prefix of the tasks among the users in [`Rejection::InUse`].
+/// The prefix that marks a task in the list of users in [`Rejection::InUse`].
 pub const TASK: &str = "task ";
 
 /// The answer to a command: what was done, or why nothing changed.
@@ -228,10 +228,11 @@ pub enum Rejection {
         /// The volumes, as `volume NAME`.
         volumes: Vec<String>,
     },
-    /// The secret was encrypted with a key that a former manager knows. Encrypt it again and repeat the request.
+    /// The secret was encrypted with a key that a former manager knows. Encrypt the secret again and repeat the
+    /// request.
     #[error("the key for secrets was just replaced: try again")]
     KeyReplaced,
-    /// Another service has published the port, and one of both wants it on all nodes.
+    /// Another service has published the port, and one of the two services wants it on all nodes.
     #[error(
         "port {port} is in use by service {service}: choose another one, or first remove it there with `swarm \
          service update --publish-rm {port} {service}`"

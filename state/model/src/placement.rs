@@ -15,7 +15,7 @@ mod value;
 
 use value::{BRACKETS, is_same, network};
 
-/// How a rule writes an empty value: the label is set, but has no value.
+/// How a rule spells an empty value, which matches a label that is set but has no value.
 const EMPTY: [&str; 2] = ["''", "\"\""];
 
 /// An attribute of a node for placement rules.
@@ -101,7 +101,7 @@ pub enum ParsePlacementError {
     /// It has more parentheses than the two around a list.
     #[error("constraint \"{0}\" has parentheses in its list: write 'KEY in A,B' or 'KEY in (A,B)'")]
     Parentheses(String),
-    /// Its end can be a weight or a part of an address.
+    /// Its suffix could be either a weight or part of an address.
     #[error("\"{0}\" may end with a weight or with an address: write ADDRESS/128:WEIGHT")]
     Ambiguous(String),
     /// The strategy is unknown.
@@ -210,7 +210,7 @@ pub struct Constraint {
 }
 
 impl Constraint {
-    /// Whether the first encoding format lacks this operator, or would read it as another one.
+    /// Whether the first encoding format lacks this operator, or would interpret the rule differently.
     fn is_new_word(&self) -> bool {
         match self.comparison {
             Comparison::Equal | Comparison::NotEqual => {
@@ -246,8 +246,8 @@ impl Constraint {
         quotes.unwrap_or_default()
     }
 
-    /// The same as [`Self::allows_answer`], but quotes are part of the value. It is for decisions of replicas: all
-    /// versions must get the same result, and version 0.1.0 does not support empty values.
+    /// The same as [`Self::allows_answer`], but quotes are part of the value. Replicas use it for their decisions,
+    /// because all versions must get the same result and version 0.1.0 does not support empty values.
     pub fn allows_literally(&self, answer: Option<&str>) -> bool {
         answer.map_or(self.comparison == Comparison::NotEqual, |actual| {
             self.comparison.holds(&self.attribute, actual, &self.value)
@@ -262,7 +262,7 @@ fn operator(text: &str) -> Option<(usize, Comparison)> {
     let find = |comparison: Comparison| Some((text.find(comparison.sign())?, comparison));
     let first = first.into_iter().filter_map(find).min_by_key(|(at, _)| *at);
     let other = OTHERS.into_iter().filter_map(find);
-    // At the same position, the longer operator counts: it comes first in the list.
+    // At the same position, the longer operator wins, because it comes first in the list.
     first.or_else(|| other.min_by_key(|(at, _)| *at))
 }
 

@@ -21,7 +21,8 @@ pub struct NewTask {
     pub id: TaskId,
     /// Its service.
     pub service: ServiceId,
-    /// The template on which this was decided; the task is refused if the service has another one by now.
+    /// The template version on which the decision was based. The task is refused if the service's template has
+    /// changed since.
     pub template_version: Version,
     /// Its slot.
     pub slot: Slot,
@@ -35,8 +36,8 @@ pub struct NewTask {
     pub not_before: Option<Timestamp>,
     /// The restarts of its slot.
     pub restart: RestartRecord,
-    /// Whether it replaces a working task. It is then refused if the service or one of its tasks changed since the
-    /// decision.
+    /// Whether it replaces a working task. If so, it is refused if the service or one of its tasks changed since
+    /// the decision.
     #[serde(default)]
     pub voluntary: bool,
 }
@@ -106,7 +107,8 @@ pub enum Change {
         by: TaskId,
     },
     /// Stops a working task to make room for its replacement. Refused if the service or one of its tasks changed
-    /// since the decision: otherwise two plans from one view could both use the update's parallelism.
+    /// since the decision. Without this check, two plans based on the same view could each use the update's full
+    /// parallelism.
     Yield {
         /// The task.
         task: TaskId,
@@ -160,8 +162,8 @@ pub struct Plan {
     pub changes: Vec<Change>,
     /// When to look at services again without an event: for each service, the end of its earliest delay.
     pub later: BTreeMap<ServiceId, Timestamp>,
-    /// Services that did not fit into this plan. The next round follows at once. It handles them and the objects
-    /// that this plan changes.
+    /// Services that did not fit into this plan. The next round follows at once. That round handles these services
+    /// and the objects that this plan changes.
     pub left: BTreeSet<ServiceId>,
 }
 

@@ -1,9 +1,9 @@
 //! Published ports.
 //!
-//! An *ingress* port belongs to a service: every node answers there. Other ports belong to the tasks on a node,
-//! which has each port once. So they are counted as generic resources with names like `port/8080/tcp`. A port
-//! without a number is [`ANY`]: the node chooses a free one when it gets the task, and reports it in the task's
-//! status.
+//! An *ingress* port belongs to a service: every node answers there. Other ports belong to individual tasks. A
+//! node has only one of each port, so these ports are counted as generic resources with names like
+//! `port/8080/tcp`. A port without a number is [`ANY`]: the node chooses a free one when it gets the task, and
+//! reports it in the task's status.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::resources::PORT_PREFIX;
 use crate::word::UnknownWord;
 
-/// The most ports of one task.
+/// Maximum number of ports of one task.
 pub const PORTS_MAX: usize = 64;
 
 /// The published port of a task whose node chooses a free port.
@@ -118,12 +118,12 @@ impl Port {
         self.mode == PublishMode::Ingress
     }
 
-    /// Whether both cannot be published at the same time: one of them takes the port on every node.
+    /// Whether the two ports conflict, because one of them takes the port number on every node.
     pub fn excludes(&self, other: &Self) -> bool {
         (self.is_ingress() || other.is_ingress()) && !self.is_free() && self.host() == other.host()
     }
 
-    /// Whether it is counted as a resource of its node, which has each port once.
+    /// Whether it is counted as a resource of its node, which has only one of each port.
     pub fn is_counted(&self) -> bool {
         !self.is_free() && !self.is_ingress()
     }
@@ -134,9 +134,9 @@ impl Port {
     }
 }
 
-/// Writes the port of a node. Older programs would take [`ANY`] for a port number. So [`ANY`] is stored as an
-/// enum variant that older formats do not have, and older programs refuse it. The bytes of the variant are those
-/// of the number 0.
+/// Writes the port of a node. Older programs would mistake [`ANY`] for a port number, so it is stored as an enum
+/// variant that older formats lack, which makes older programs refuse it. The variant is encoded as the same bytes
+/// as the number 0.
 fn published<S: Serializer>(port: &u16, to: S) -> Result<S::Ok, S::Error> {
     if *port == ANY && !to.is_human_readable() {
         return to.serialize_unit_variant("PublishMode", 0, "free");
@@ -149,7 +149,7 @@ pub(crate) fn kinds(ports: &[Port]) -> impl Iterator<Item = (String, u64)> {
     ports.iter().filter(|port| port.is_counted()).map(|port| (port.host().kind(), 1))
 }
 
-/// The ports that are published under another number than their target's. If a target is published several times,
+/// The ports that are published under a number other than their target's. If a target is published several times,
 /// only its first port counts.
 pub fn translated(ports: &[Port]) -> Vec<Port> {
     let is_first = |(at, port): &(usize, &Port)| {

@@ -1,5 +1,5 @@
-//! Sets of numbers from 1, stored as ranges. The progress of a job is such a set, so its size depends only on the
-//! number of gaps.
+//! Sets of numbers from 1, stored as ranges. A job's progress is stored as such a set, so its stored size depends
+//! only on the number of gaps.
 
 use serde::{Deserialize, Serialize};
 

@@ -75,7 +75,7 @@ pub struct NetworkReference {
     pub aliases: Vec<Name>,
 }
 
-/// The most networks of one task.
+/// Maximum number of networks of one task.
 pub const NETWORKS_MAX: usize = 16;
 
 /// The fields of a reference, mutable.

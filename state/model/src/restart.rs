@@ -12,7 +12,7 @@ use crate::meta::Revision;
 use crate::units::Timestamp;
 use crate::word::UnknownWord;
 
-/// The delay of the second restart in a row; the first one has none.
+/// The delay of the second restart in a row; the first restart has no delay.
 pub const DELAY_FIRST: Duration = Duration::from_millis(100);
 /// The longest restart delay.
 pub const DELAY_MAX: Duration = Duration::from_secs(30);

@@ -73,10 +73,10 @@ impl Roster {
     }
 }
 
-/// The values of one attribute for all nodes. Different values are numbered in their order.
+/// The values of one attribute for all nodes. The distinct values are numbered in sorted order.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Answers {
-    /// The different values; `None` where a label is not set.
+    /// The distinct values; `None` where a label is not set.
     different: Vec<Option<Box<str>>>,
     /// The number of each node's value.
     numbers: Vec<u32>,
@@ -104,7 +104,7 @@ impl Answers {
         self.different[self.numbers[at] as usize].as_deref()
     }
 
-    /// The different values, by number.
+    /// The distinct values, by number.
     pub fn different(&self) -> impl Iterator<Item = Option<&str>> {
         self.different.iter().map(Option::as_deref)
     }

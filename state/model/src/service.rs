@@ -24,7 +24,7 @@ use crate::update::{Order, UpdateKind, UpdatePhase, UpdatePolicy, UpdateState};
 
 /// Size limit for all texts of one service spec in bytes.
 pub const SPEC_BYTES_MAX: usize = 256 * 1024;
-/// Maximum number of services on which one can depend.
+/// Maximum number of services on which one service can depend.
 pub const DEPENDENCIES_MAX: usize = 32;
 /// The mode of a service, which determines its number of tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

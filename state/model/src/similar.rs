@@ -1,4 +1,4 @@
-//! Finds the name that a user probably meant with a misspelt one.
+//! Finds the name that a user probably meant when they misspelt one.
 
 /// Number of letters that are compared: the effort grows with the product of both lengths.
 const LETTERS_MAX: usize = 64;

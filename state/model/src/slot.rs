@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::NodeId;
 
-/// The most replicas of one service.
+/// Maximum number of replicas of one service.
 pub const REPLICAS_MAX: u32 = 100_000;
 
 /// The position of a task in its service: each slot has at most one running task.

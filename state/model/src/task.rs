@@ -195,7 +195,7 @@ pub struct Task {
 }
 
 impl Task {
-    /// The task for which this one makes room, while this one still holds its node.
+    /// The task for which this task is being preempted, as long as this task still occupies its node.
     pub fn makes_room_for(&self) -> Option<TaskId> {
         match self.eviction {
             Some(Eviction::Preempted { by }) if self.holds_node() => Some(by),

@@ -10,7 +10,8 @@ use crate::slot::Slot;
 
 /// The syntax for two literal opening braces.
 const BRACES: &str = r#"{{"{{"}}"#;
-/// The stored form of that syntax. Version 0.1.0 takes it for a label, but no label key contains a space.
+/// The stored form of that syntax. Version 0.1.0 reads it as a label. It cannot clash with a real label, because
+/// no label key contains a space.
 const BRACES_FIELD: &str = r#".Service.Labels. "{{""#;
 /// Fields that version 0.1.0 does not know, with their stored forms, which are made in the same way.
 const NEWER_FIELDS: [(&str, &str); 4] = [
@@ -265,7 +266,7 @@ mod tests {
         assert_eq!(stored("{{.Task.Slot}} {{"), "{{.Task.Slot}} {{");
         let refused = expanded(r#"{{"a"}}"#).expect_err("no field").to_string();
         assert!(refused.ends_with(BRACES), "{refused}");
-        // Version 0.1.0 takes the field for a label, with a key that no label has.
+        // Version 0.1.0 reads the field as a label whose key no real label can have.
         let key = BRACES_FIELD.strip_prefix(".Service.Labels.").expect("a label");
         let labels = BTreeMap::from([(key.to_owned(), String::new())]);
         assert!(crate::labels::validate_labels("Labels", &labels).is_err());

@@ -96,8 +96,8 @@ impl View {
             .filter_map(|(_, _, task)| self.tasks.get(task))
     }
 
-    /// The template of that version, shared with the tasks that use it. If no task uses it, a copy of `same`,
-    /// which must be the same template.
+    /// The template of that version, shared with the tasks that use it. If no task uses it, returns a copy of
+    /// `same`, which must equal that template.
     pub fn shared_template(
         &self,
         service: ServiceId,
@@ -119,8 +119,8 @@ impl View {
         Some(Service { template, template_version, ..service.clone() })
     }
 
-    /// Whether the template of `service` runs without an update, or completed a run of its job. It is then a
-    /// target for rollbacks, even if the history does not record it yet.
+    /// Whether the template of `service` is running with no update open or, for a job, has completed a run. Such a
+    /// template is a target for rollbacks, even if the history does not record that yet.
     pub fn is_proven(&self, service: &Service) -> bool {
         if service.spec.mode.is_job() {
             // The history records the success of later runs when they complete.

@@ -79,7 +79,7 @@ impl Change<'_> {
         Ok(self.put_node(node, Action::Update))
     }
 
-    /// Ends the trust in the CAs before number `ca`, if that is still the present one.
+    /// Ends the trust in the CAs before number `ca`, if `ca` is still the current CA.
     pub(super) fn retire_ca(&mut self, ca: u64) -> Outcome {
         let authority = self.view.cluster.as_ref().map(|cluster| &cluster.authority);
         if authority.is_none_or(|it| it.number != ca || !it.is_being_replaced()) {

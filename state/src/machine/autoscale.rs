@@ -66,7 +66,7 @@ impl Change<'_> {
 }
 
 /// The spec for a rollback of `service` to `spec`. It keeps the autoscaled number of tasks, within the limits of
-/// `spec`. Otherwise a rollback under full load could stop tasks that are needed.
+/// `spec`. Without this, a rollback under full load could stop tasks that are needed.
 pub(super) fn keep_scale(service: &Service, spec: &Arc<ServiceSpec>) -> Arc<ServiceSpec> {
     let ServiceMode::Replicated { replicas: now } = service.spec.mode else { return spec.clone() };
     let replicas = match (&spec.autoscale, &service.spec.autoscale) {

@@ -33,7 +33,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Refuses `ports` if a balancer other than `own` has published one of them. The rejection names `kind`.
+    /// Refuses `ports` if a balancer other than `own` has published one of these ports. The rejection names
+    /// `kind`.
     pub(super) fn check_ports_of_balancers(
         &self,
         own: Option<ObjectId>,

@@ -91,8 +91,8 @@ impl Change<'_> {
             Decision::Fire { service, cursor_was, cursor, due } => {
                 self.fire(*service, *cursor_was, *cursor, due)
             }
-            // Tasks are only stopped if no task of the service has changed since. A task that ended by itself
-            // counts, too.
+            // Scale down only if no task of the service has changed since the decision. A task that ended by
+            // itself counts as a change.
             Decision::Scale { service, step, .. }
                 if self.shrinks(*service, step) && self.moved_on(plan, *service) =>
             {
@@ -149,8 +149,9 @@ impl Change<'_> {
         Some(())
     }
 
-    /// Whether another log entry changed `service` or one of its tasks after the plan's base. This check prevents
-    /// that two plans from one view both use the update's parallelism, or continue an update that was just paused.
+    /// Whether another log entry changed `service` or one of its tasks after the plan's base. This check keeps two
+    /// plans based on the same view from each using the update's full parallelism. It also keeps a plan from
+    /// continuing an update that was just paused.
     fn moved_on(&self, plan: &mut PlanState, service: ServiceId) -> bool {
         let base = plan.base;
         *plan.changed.entry(service).or_insert_with(|| {
@@ -224,7 +225,7 @@ impl Change<'_> {
         };
         let known = self.view.tasks.contains_key(&new.id);
         let lost = new.node.is_some_and(|node| !self.has_room(node, new.service, &template));
-        // Without this check, two plans from one view would fill the slot twice if the leader gave up the first
+        // Without this check, two plans from one view would fill the slot twice if the leader gave up on the first
         // plan too early.
         let mut moved_on =
             self.view.tasks_in(new.service, new.slot).any(|task| self.is_later(task.meta, base));

@@ -15,7 +15,7 @@ use swarm_model::secret::SecretSpec;
 
 use super::{Change, DONE};
 
-/// Number of limited tokens above which invalid ones are removed.
+/// Invalid tokens are removed once the number of limited tokens reaches this threshold.
 const LIMITED_TOKENS_KEPT: usize = 64;
 
 impl Change<'_> {
@@ -116,7 +116,7 @@ impl Change<'_> {
         }
     }
 
-    /// Refuses a secret whose content was encrypted with another key than the current one.
+    /// Refuses a secret whose content was encrypted with a key other than the current one.
     pub(super) fn check_key(
         &self,
         key: Option<SealingKeyId>,

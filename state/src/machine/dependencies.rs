@@ -1,6 +1,6 @@
 //! Dependencies between services. A cycle is refused, because none of its services could ever start.
 //!
-//! A dependency on a service that does not exist or run yet is accepted: it may come later.
+//! A dependency on a service that does not exist or run yet is accepted, because that service may appear later.
 
 use std::collections::{BTreeMap, VecDeque};
 

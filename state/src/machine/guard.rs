@@ -5,8 +5,8 @@
 //! tasks and scheduled runs do not count.
 //!
 //! The revision of the newest such change is recorded only from the first guarded command on. Snapshots of older
-//! programs do not contain it: if it was recorded earlier, a replica that was restored from such a snapshot would
-//! decide differently from the others.
+//! programs do not contain that revision. If recording began earlier, a replica restored from such a snapshot
+//! would decide differently from the others.
 
 use swarm_model::autoscale::ScaleStep;
 use swarm_model::command::{Command, Op};
@@ -124,7 +124,8 @@ fn is_of_object(event: &Event) -> bool {
     }
 }
 
-/// The newest version among the existing objects: for removed ones, the time of their removal is unknown.
+/// The newest version among the existing objects. Removed objects are ignored, because the time of their removal
+/// is unknown.
 fn newest(view: &View) -> Revision {
     let services = view.services.values().map(|service| service.meta.version);
     let nodes = view.nodes.values().map(|node| node.meta.version);

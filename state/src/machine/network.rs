@@ -18,7 +18,7 @@ use swarm_model::task_template::TaskTemplate;
 
 use super::Change;
 
-/// When the cluster chooses a subnet, it avoids the subnet with this prefix length around each node's address.
+/// When the cluster chooses a subnet, it avoids every subnet of this prefix length that contains a node's address.
 const SITE_PREFIX: u8 = 16;
 
 fn invalid(reason: String) -> Rejection {
@@ -83,7 +83,7 @@ impl Change<'_> {
         self.create_object(INGRESS_ID, &ingress::network().into()).map(drop)
     }
 
-    /// Refuses another subnet for an existing network.
+    /// Refuses to change the subnet of an existing network.
     pub(super) fn keep_subnet(&self, id: ObjectId, spec: &ObjectSpec) -> Result<(), Rejection> {
         let Some(spec) = NetworkSpec::of(spec) else { return Ok(()) };
         match (spec.subnet, self.view.subnet(id)) {
@@ -109,7 +109,7 @@ impl Change<'_> {
         }
     }
 
-    /// Takes the virtual addresses of a deleted service back.
+    /// Releases the virtual addresses of a deleted service.
     pub(super) fn forget_service_addresses(&mut self, id: ServiceId) {
         self.forget_addresses(Holder::Service(id));
     }
@@ -122,7 +122,7 @@ impl Change<'_> {
         }
     }
 
-    /// Gives a new task its addresses, and takes them back when it has ended.
+    /// Assigns addresses to a new task, and releases them when the task has ended.
     pub(super) fn address_task(&mut self, task: &Task) {
         for network in task.template.runtime.program().networks.iter().map(|it| it.network) {
             if task.takes_slot() {
@@ -134,7 +134,7 @@ impl Change<'_> {
         }
     }
 
-    /// Takes the addresses of a task back.
+    /// Releases the addresses of a task.
     pub(super) fn forget_task_addresses(&mut self, task: &Task) {
         for network in task.template.runtime.program().networks.iter().map(|it| it.network) {
             self.view.set_address(network, Holder::Task(task.id), None);

@@ -161,7 +161,7 @@ impl Change<'_> {
     }
 
     /// Replaces [`NEWEST`] by the current newest versions. A template uses one version of an object. With
-    /// [`OnChange::Signal`] it names no version, and always uses the newest one.
+    /// [`OnChange::Signal`], the template names no version, and always uses the newest one.
     pub(super) fn settle_versions(&self, spec: &mut ServiceSpec) {
         if spec.task_template.on_change == OnChange::Signal {
             let program = spec.task_template.runtime.program_mut();

@@ -85,7 +85,7 @@ impl Change<'_> {
         } else {
             self.emit_run(&run);
             self.view.runs.insert((run.service, run.number), Arc::new(run));
-            // The previous run may have been kept only for its number.
+            // The previous run may have been kept only so that the next run's number could be derived from it.
             self.forget_runs(service);
         }
     }
@@ -154,8 +154,9 @@ impl Change<'_> {
         self.view.nodes.values().filter(fits).map(|node| node.id).collect()
     }
 
-    /// Ends a run as the leader decided at `base`. `None` if the run has ended, has less progress than the
-    /// decision assumed, or if the job has changed: its deadline or attempts may be different.
+    /// Ends a run as the leader decided at `base`. Returns `None` if the run has already ended, or has made less
+    /// progress than the decision assumed. Also returns `None` if the job has changed, because its deadline or
+    /// number of attempts may now differ.
     pub(super) fn end_run(
         &mut self,
         base: Revision,

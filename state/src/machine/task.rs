@@ -35,7 +35,7 @@ impl Change<'_> {
             if own && newer && report.status != task.status {
                 let mut task = Task::clone(task);
                 task.status = report.status.clone();
-                // Older programs can read the snapshot if the field is not set, so it is set only in these two
+                // Older programs can read a snapshot only if `ran_at` is not set, so it is set only in these two
                 // cases.
                 let is_timed = task.update.is_some() || task.template.health.is_some();
                 if task.status.state == ObservedState::Running && is_timed {

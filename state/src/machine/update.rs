@@ -189,7 +189,7 @@ impl Change<'_> {
     }
 
     /// Adjusts the spec of an automatic rollback. If the number of tasks was last changed without a new template,
-    /// that number stays: it is not related to the failed version.
+    /// that number is kept, because it is unrelated to the failed version.
     fn keep_number(&self, id: ServiceId, back: &mut SpecRecord) {
         let records = self.view.histories.get(&id).map(|history| history.records());
         let since = records.unwrap_or_default().iter().filter(|it| it.version >= back.version);
@@ -273,7 +273,7 @@ impl Change<'_> {
             (None, _) => None,
             (Some(now), Some(before)) if now.is_at(before) => service.schedule,
             // A new schedule starts now, so that earlier times do not count as missed. If a wrong clock had
-            // advanced the cursor further, it stays there.
+            // advanced the cursor further, the cursor stays where it is.
             (Some(_), _) => {
                 let before = service.schedule.map(|schedule| schedule.cursor);
                 Some(ScheduleState { cursor: before.map_or(self.now, |it| it.max(self.now)) })

@@ -1,7 +1,7 @@
 //! Volumes: services that mount a volume declare it, and the state records which nodes have its data.
 //!
 //! Data is recorded when a task has run with the volume, not when the task was assigned. Nodes delete data only if
-//! the state says that a user removed the volume, and never because a volume is missing in the state.
+//! the state says that a user removed the volume, and never because a volume is missing from the state.
 
 use std::sync::Arc;
 

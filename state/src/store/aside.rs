@@ -1,7 +1,7 @@
 //! Sets damaged tables aside, so that a node can start again without them. Keeps one copy.
 //!
-//! The caller decides this, and must first record the decision durably, because a replica that starts again has
-//! forgotten its votes.
+//! The caller decides when to do this. It must first record the decision durably, because a replica that starts
+//! over has forgotten its votes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use super::impact::Impact;
 use super::kv::{self, Kv};
 use super::{Error, FOLDER, Store, Table, migrate, rollback_counter};
 
-/// The folders of Raft's tables. The map (`kv`) is moved first: if a crash follows, the next start refuses the
-/// other tables without it.
+/// The folders of Raft's tables. The map (`kv`) is moved first: if a crash follows, the next start finds the map
+/// missing and refuses the other tables.
 const REPLICA: [&str; 3] = ["kv", "log", "snapshots"];
 
 impl Store {
@@ -61,8 +61,8 @@ impl Store {
     }
 }
 
-/// Reads the counter, and the write count of the lost map, from the other map. Both are 0 if the other map is
-/// lost, too.
+/// Reads two values from the surviving map: the rollback counter, and the lost map's write count. Both are 0 if
+/// both maps are lost.
 fn known_to(disk: &Arc<dyn Disk>, dir: &Path, table: Table) -> Result<(u64, u64), Error> {
     if is_empty(&**disk, dir) {
         return Ok((0, 0));

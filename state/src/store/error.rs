@@ -50,8 +50,8 @@ pub enum Error {
         /// A description of the mismatch.
         what: String,
     },
-    /// A table is older than the other tables know: it is an old copy, or the disk did not keep what it had
-    /// synced. Nothing was changed.
+    /// A table is older than the other tables say it should be. Either it is an old copy, or the disk did not keep
+    /// what it had synced. Nothing was changed.
     #[error(
         "{file} ({table}) has {found}, but {expected} was durable here once: it is an old copy or the disk \
          lost writes; {}", table.advice()

@@ -3,8 +3,8 @@
 //! Every file of the log and of the key-value journal is a [`Header`], then records until the first zero byte. A
 //! record has its length, index, term and the checksum of the previous record. Two CRC32Cs protect it: one over
 //! its head, so that the length can be trusted, and one over everything. Both are seeded with the file's epoch, so
-//! that bytes of another file are never valid. Head and record end with a byte that is not zero: in a file filled
-//! with zeros, an incomplete write is recognizable.
+//! that bytes of another file are never valid. Both the head and the record end with a non-zero byte, so an
+//! incomplete write is recognizable in a zero-filled file.
 
 use crc32c::{crc32c, crc32c_append};
 
@@ -12,7 +12,7 @@ use crc32c::{crc32c, crc32c_append};
 pub(crate) const HEADER: usize = 64;
 /// Bytes of a record before its payload.
 pub(crate) const HEAD: usize = 37;
-/// Bytes of a record beside its payload.
+/// Bytes of a record excluding its payload.
 pub(crate) const OVERHEAD: usize = HEAD + 1;
 /// The largest payload.
 pub(crate) const MAX_PAYLOAD: usize = 4 << 20;

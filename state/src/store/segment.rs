@@ -168,7 +168,7 @@ impl Found {
         walk
     }
 
-    /// The highest index below which, according to this file, everything was durable.
+    /// The highest index below which this file shows that all records were durable.
     pub(crate) fn evidence(&self, from: usize) -> u64 {
         let header = self.header.map_or(0, |header| header.durable_end);
         header.max(record::evidence(&self.bytes, from, self.epoch))
@@ -187,7 +187,8 @@ pub(crate) fn write_zeroed(
     step: u64,
 ) -> std::io::Result<u64> {
     let end = offset + u64::try_from(bytes.len()).map_err(std::io::Error::other)?;
-    // At least one byte more than the records: their end is always a zero byte, never the end of the file.
+    // Leave at least one byte after the records, so that they always end at a zero byte and never at the end of
+    // the file.
     let target = if end < zeroed { zeroed } else { (end + 1).next_multiple_of(step) };
     if target > zeroed {
         let length = usize::try_from(target - offset).map_err(std::io::Error::other)?;

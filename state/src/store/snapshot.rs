@@ -162,7 +162,7 @@ impl SnapshotWriter {
         self.crc
     }
 
-    /// Makes it the newest snapshot, durably, and removes the previous one. Blocks for some syncs.
+    /// Makes it the newest snapshot, durably, and removes the previous one. Blocks for several syncs.
     ///
     /// # Errors
     /// Errors of the disk: the previous snapshot stays the newest.

@@ -89,7 +89,7 @@ fn directory_of_a_killed_process_can_be_opened_at_once() {
             thread::yield_now();
         }
         holder.kill().expect("it runs");
-        // It may still be exiting, with the lock.
+        // The process may still be exiting and holding the lock.
         Store::open(dir.path()).expect("free soon");
         holder.wait().expect("the child");
         fs::remove_file(&path).expect("the lock file");

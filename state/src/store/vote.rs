@@ -54,8 +54,8 @@ impl VoteTable {
     }
 
     /// Records in another file that there is a newer vote, so that an old copy of this table is detected. Call it
-    /// soon after [`VoteTable::save`], off the critical path; otherwise the next `save` does it. Blocks for one
-    /// sync if there is anything to record.
+    /// soon after [`VoteTable::save`], off the critical path. If it is not called, the next `save` does the
+    /// recording. Blocks for one sync if there is anything to record.
     ///
     /// # Errors
     /// Errors of writing.

@@ -100,7 +100,7 @@ fn damage(random: &mut Random, bytes: &[u8]) -> (String, Option<Vec<u8>>) {
     (what, Some(bytes))
 }
 
-/// Whether the damage was refused with the right error; otherwise it must have no effect.
+/// Whether the damage was refused with the right error. Damage that is not refused must have no effect.
 fn is_refused(dir: &Path, original: &Content, table: Table, folder: &str, what: &str) -> bool {
     let mut refused = false;
     for start_again in 0..2 {

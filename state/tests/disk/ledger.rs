@@ -72,7 +72,7 @@ pub(crate) enum Op {
     Mark,
 }
 
-/// The acknowledged content (`kept`), and the content with the later calls that were not acknowledged (`asked`).
+/// The acknowledged content (`kept`), and that content plus the effects of later, unacknowledged calls (`asked`).
 #[derive(Debug)]
 pub(crate) struct Ledger {
     random: Random,

@@ -15,7 +15,7 @@ const CALLS: usize = 100;
 /// Maximum number of cut points per script.
 const POINTS: u64 = 300;
 
-/// The first run: until the end of the script or of the disk.
+/// The first run, which lasts until the script ends or the disk stops working.
 fn live(disk: &MemDisk, ledger: &mut Ledger) {
     if let Ok(mut store) = open(Arc::new(disk.clone()), Path::new(DIR)) {
         let _ended = ledger.go(&mut store, CALLS);

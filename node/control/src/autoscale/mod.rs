@@ -1,8 +1,8 @@
 //! Autoscaling: derives the next change of a service's number of tasks from the measured CPU use.
 //!
-//! The rules are those of Kubernetes' HorizontalPodAutoscaler: more tasks at once, fewer only after a window in
-//! which they were never needed. This module measures nothing and stops no task: a step changes the number of
-//! replicas in the spec, and `reconcile` starts and stops the tasks.
+//! The rules are those of Kubernetes' HorizontalPodAutoscaler: scale up immediately, and scale down only after a
+//! window in which the surplus tasks were never needed. This module measures nothing and stops no task: a step
+//! changes the number of replicas in the spec, and `reconcile` starts and stops the tasks.
 
 mod need;
 mod window;
@@ -18,9 +18,9 @@ use swarm_model::view::View;
 use self::need::Need;
 pub use self::window::{Lull, pause};
 
-/// The scaling step for `service`, given the recent CPU use of its tasks. Tasks that are missing in `used` were
-/// not measured. `None` if nothing changes, so that a steady service causes no writes. `lull` has the earlier
-/// observations of the same leader; a new leader starts with an empty one.
+/// The scaling step for `service`, given the recent CPU use of its tasks. Tasks that are missing from `used` were
+/// not measured. Returns `None` if nothing changes, so that a steady service causes no writes. `lull` holds this
+/// leader's earlier observations, and is empty for a new leader.
 pub fn step(
     view: &View,
     service: &Service,

@@ -21,7 +21,7 @@ use crate::restart::{Verdict, after_end};
 
 /// A difference of up to this many percent between use and target has no effect.
 const TOLERANCE: u64 = 10;
-/// One step increases the number of tasks at most by this factor, or by [`MORE_MAX`] tasks if that is more.
+/// One step increases the number of tasks at most by this factor, or by [`MORE_MAX`] tasks, whichever is more.
 const FACTOR_MAX: u32 = 2;
 /// The number of tasks that one step may always add.
 const MORE_MAX: u32 = 4;
@@ -33,16 +33,16 @@ const WHOLE: u64 = 1000;
 /// The number of tasks that the CPU use requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Need {
-    /// More tasks than there are.
+    /// More tasks are needed.
     More {
         /// The number, within the limits.
         replicas: u32,
         /// The reason.
         reason: String,
     },
-    /// The current number. Also used if fewer are enough, but no task may be stopped now.
+    /// All current tasks are needed. Also used if fewer would be enough, but no task may be stopped now.
     All,
-    /// Fewer tasks than there are.
+    /// Fewer tasks would be enough.
     Fewer {
         /// The sufficient number, within the limits.
         enough: u32,
@@ -51,7 +51,7 @@ pub(super) enum Need {
     Unknown,
 }
 
-/// The need of `service`, which should have `replicas` tasks.
+/// The need of `service`, whose desired number of tasks is `replicas`.
 pub(super) fn of(
     view: &View,
     service: &Service,
@@ -89,8 +89,8 @@ pub(super) fn of(
     }
 }
 
-/// Whether working tasks may be stopped now: no task of the service is missing or being replaced. Otherwise the
-/// current CPU use says little about the later use.
+/// Whether working tasks may be stopped now, which requires that no task of the service is missing or being
+/// replaced. While one is, the current CPU use is a poor predictor of later use.
 fn may_shrink(view: &View, service: &Service, replicas: u32, now: Timestamp) -> bool {
     let nothing = Default::default();
     let facts = Facts::for_reading(view, now, &nothing);

@@ -1,7 +1,7 @@
 //! Scales down only after a time window, to the largest number of tasks that was needed during it.
 //!
-//! The progress of the window is in the replicated state, except for its first part: recording short dips would
-//! fill the log. The next leader does not know that part and starts it again.
+//! The progress of the window is kept in the replicated state. The first part of the window is not, because
+//! recording short dips would fill the log. After a leader change, that part starts over.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub fn pause(scale: &Autoscale) -> Duration {
     (scale.window() / LOOKS_MIN).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
-/// A period of low CPU use that one leader has observed and that the replicated state does not have yet.
+/// A period of low CPU use that one leader has observed but that is not in the replicated state yet.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Lull(Option<Seen>);
 
@@ -30,7 +30,7 @@ pub struct Lull(Option<Seen>);
 struct Seen {
     /// The version of the service: another version may have another number of tasks.
     version: Version,
-    /// Since when fewer tasks are sufficient.
+    /// The time since which fewer tasks have been sufficient.
     since: Timestamp,
     /// The largest number that was needed since then.
     most: u32,
@@ -62,7 +62,7 @@ pub(super) fn fewer(
     };
     *lull = Lull::default();
     if since > now.after(scale.window()) {
-        // A wrong clock recorded the start, so its real time is unknown.
+        // The start was recorded with a wrong clock, so the real start time is unknown.
         return Some(ScaleStep::Needed);
     }
     if scale.shrinks_at(since) <= now {

@@ -2,9 +2,9 @@
 //! follow their assignments.
 //!
 //! It has no rules of its own: it runs `reconcile`, advances the time to the next wake-up, and records what
-//! happens. Programs are assumed to start at once and to keep running; failures are not predicted. Exceptions are
-//! jobs: the tasks of a run that begins with the change succeed at once, active tasks of other runs keep running,
-//! and no schedule is due.
+//! happens. Programs are assumed to start at once and to keep running; failures are not predicted. Jobs are the
+//! exception: the tasks of a run that the change starts succeed immediately, active tasks of other runs keep
+//! running, and no schedule is due.
 
 mod story;
 mod trace;
@@ -42,7 +42,7 @@ pub trait World {
     /// Applies a change, at the next revision and in term zero.
     fn apply(&mut self, now: Timestamp, op: Op) -> (Outcome, Vec<Event>);
 
-    /// Whether the forecast has taken too long: it then ends with its results so far.
+    /// Whether the forecast has taken too long. If so, it ends with the results so far.
     fn enough(&self) -> bool {
         false
     }
@@ -171,7 +171,8 @@ impl<W: World> Run<'_, W> {
     }
 }
 
-/// The next state that an agent reports for `task`. With `ends`, the program ends once it runs.
+/// The next state that an agent reports for `task`. If `ends` is true, the program exits as soon as it has
+/// started.
 fn behave(task: &Task, ends: bool) -> Option<ObservedState> {
     let state = task.status.state;
     let next = match task.desired {

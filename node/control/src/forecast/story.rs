@@ -72,8 +72,8 @@ fn number_batches(told: &mut [(Moment, Step)]) {
     }
 }
 
-/// Tasks that should leave a node to which the change refers, but cannot, and why. If another task waits to
-/// replace one of them, the reason is reported for that task.
+/// Tasks that should leave a node affected by the change but cannot, each with the reason. If a replacement is
+/// waiting for such a task, the reason is reported for the replacement.
 fn held_back<'a>(trace: &Trace, after: &'a View, now: Timestamp) -> Vec<(&'a Task, String)> {
     let mut held = HeldBack::new(after, now);
     let drained = trace.nodes.iter().filter(|id| is_closed(after, **id));
@@ -160,16 +160,16 @@ impl<'a> Teller<'a> {
         }
     }
 
-    /// The services with a task that waits, or that cannot leave its node, because of a node to which the change
-    /// refers. They may have no other steps.
+    /// The services that have a task which waits, or cannot leave its node, because of a node affected by the
+    /// change. These services might have no other steps.
     fn stuck(&self) -> impl Iterator<Item = ServiceId> {
         let waits = self.after.waiting.iter().filter_map(|id| self.after.tasks.get(id));
         let waits = waits.map(AsRef::as_ref).filter(|task| self.lacks_changed_node(task));
         waits.chain(self.held.iter().map(|(task, _)| *task)).map(|task| task.service)
     }
 
-    /// Whether `task` waits because of a node to which the change refers: it can only run on that node, or its
-    /// slot must leave the node.
+    /// Whether `task` waits because of a node affected by the change: either the task can run only on that node,
+    /// or its slot must leave that node.
     fn lacks_changed_node(&self, task: &Task) -> bool {
         let node = match task.slot {
             Slot::Node(node) | Slot::JobNode { node, .. } => Some(node),
@@ -180,7 +180,8 @@ impl<'a> Teller<'a> {
         changed.is_some_and(|node| is_new || is_closed(self.after, node))
     }
 
-    /// Tasks of `services` that wait at the end, and new tasks that waited until they were given up.
+    /// Tasks of `services` that are still waiting when the forecast ends, and new tasks that waited until they
+    /// were given up.
     fn waiting(&self, services: &BTreeSet<ServiceId>) -> impl Iterator<Item = &'a Task> + use<'a> {
         let waits = self.after.waiting.iter().filter_map(|id| self.after.tasks.get(id));
         let services = services.clone();
@@ -253,14 +254,14 @@ impl<'a> Teller<'a> {
         })
     }
 
-    /// The reason for the final state `ends` of the update of `service`, or the services for which it still waits.
+    /// Why the update of `service` ended in the state `ends`, or which services it still waits for.
     fn reason(&self, service: ServiceId, ends: &UpdateState) -> String {
         let waits = self.after.services.get(&service).filter(|_| ends.is_open());
         let waits = waits.and_then(|service| gate::why_shut(self.after, service));
         waits.filter(|_| ends.reason.is_empty()).map_or(ends.reason.clone(), |why| why.to_string())
     }
 
-    /// The run of job `id` that begins with the change.
+    /// The run of job `id` that the change starts.
     fn run(&self, id: ServiceId) -> Option<RunForecast> {
         let run = self.after.newest_run(id)?;
         let begins = !self.trace.before.runs.contains_key(&(id, run.number));

@@ -6,7 +6,7 @@ use swarm_model::units::Timestamp;
 
 use crate::facts::Facts;
 
-/// After leading for this time, a leader has received the earlier reports of each node, or has declared the node
+/// After leading for this long, a leader has either received each node's earlier reports or declared the node
 /// down.
 const HEARD_AFTER: Duration = Duration::from_secs(3);
 
@@ -22,8 +22,8 @@ pub(super) fn heard_at(facts: Facts<'_>, since: Timestamp) -> Option<Timestamp> 
     ahead(facts.led_since, HEARD_AFTER, facts.now).filter(|_| since < facts.led_since)
 }
 
-/// The end of `span` after `since`, if it is in the future. If it is further away than `span`, another clock
-/// recorded `since`, and it counts as over.
+/// The time `span` after `since`, if that is in the future. If it is more than `span` away, `since` was recorded
+/// with a different clock, and the span counts as elapsed.
 pub(super) fn ahead(since: Timestamp, span: Duration, now: Timestamp) -> Option<Timestamp> {
     Some(since.after(span)).filter(|at| *at > now && at.since(now) <= span)
 }

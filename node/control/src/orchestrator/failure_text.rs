@@ -35,7 +35,7 @@ pub(super) fn reason(
 }
 
 /// `reason` for pausing `update`. If a rollback fails, the text also says why the rollback began, because the user
-/// has to correct the version that failed first.
+/// has to fix the version that failed originally.
 pub(super) fn with_cause(update: &UpdateState, reason: String) -> String {
     match update.kind {
         UpdateKind::Rollback if !update.reason.is_empty() => {
@@ -45,7 +45,7 @@ pub(super) fn with_cause(update: &UpdateState, reason: String) -> String {
     }
 }
 
-/// The end of `task` as text.
+/// Describes how `task` ended.
 pub(super) fn end(task: &Task) -> String {
     let status = &task.status;
     let exit = status.exit.and_then(|exit| match (exit.code, exit.signal) {

@@ -1,8 +1,8 @@
 //! Chooses the template for the tasks of a slot during an update: the new version, or the previous one, which is
 //! known to run.
 //!
-//! Before a slot's turn, its tasks have the previous version. It is used again when a task must be replaced after
-//! the new version failed in the slot, or while the update is paused.
+//! Before a slot's turn, its tasks have the previous version. The previous version is also used when a task must
+//! be replaced after the new version failed in the slot, or while the update is paused.
 
 use swarm_model::restart::RestartRecord;
 use swarm_model::service::Service;
@@ -46,7 +46,7 @@ pub(super) fn assess<'a>(
     plan.stop.extend(gone);
     if let (Next::Create { seed, .. }, Some(keep)) = (&mut plan.next, before.keep) {
         // The update's tasks are placed like new ones, except for tasks that were preempted since the update
-        // began: they come last.
+        // began: those are placed last.
         let since = service.update.as_ref().map(|update| update.started_at);
         let lately = since.is_some_and(|since| keep.meta.created_at >= since);
         seed.record.displaced |= lately && keep.restart.displaced && keep.node.is_none();
@@ -75,8 +75,8 @@ pub(super) fn assess_as_before<'a>(
     plan
 }
 
-/// Records in a task of the previous version that the new version failed in its slot, because ended tasks are not
-/// kept for long. Earlier restarts do not lengthen its restart delay.
+/// Records in a task of the previous version that the new version failed in its slot, because the ended tasks that
+/// show the failure are not kept for long. Earlier restarts do not lengthen the task's restart delay.
 fn mark(record: &mut RestartRecord, service: &Service) {
     let update = service.update.as_ref().map(|update| update.id);
     if record.failed_update != update {

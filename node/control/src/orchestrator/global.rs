@@ -69,8 +69,8 @@ fn has_taken_over<'a>(
 }
 
 /// Stops the `tasks` of a slot whose node was removed or is excluded by the constraints. Tasks that run under the
-/// previous constraints keep running until the update is `over`, or until their node is drained. Then they are
-/// returned, and the caller stops them within the budget.
+/// previous constraints keep running until the update is `over`, or until their node is drained. At that point
+/// they are returned, and the caller stops them within the budget.
 fn leave<'a>(
     round: &mut Round<'a, '_>,
     former: Option<&'a Service>,

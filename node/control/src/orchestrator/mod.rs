@@ -61,8 +61,8 @@ pub(crate) fn plan_service<'a>(
     }
 }
 
-/// For each node that rejected a version, the newest task that records it. Contains only as many nodes as are
-/// needed to know that no other node is left to try.
+/// For each node that rejected a version, the newest task that records it. The set is capped at the number of
+/// rejections after which no further node counts as untried.
 fn rejections(tasks: &[&Task]) -> BTreeSet<TaskId> {
     let mut newest: BTreeMap<(Version, Option<NodeId>), &Task> = BTreeMap::new();
     for task in tasks.iter().filter(|task| task.status.state == ObservedState::Rejected) {

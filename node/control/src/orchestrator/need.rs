@@ -44,7 +44,7 @@ pub(crate) struct Need<'a> {
     pub(crate) replaced: Vec<&'a Task>,
     /// Whether it can be postponed while another task of the service starts.
     pub(crate) voluntary: bool,
-    /// Its role in an update, which limits how many tasks start at a time.
+    /// Its role in an update. The update limits how many tasks start at a time.
     pub(crate) trial: Trial,
 }
 
@@ -60,7 +60,7 @@ pub(crate) enum Trial {
     /// permit is free, and no task is stopped for it.
     Retry,
     /// The previous attempt found no node in time. That is not the version's fault, so the old task may be stopped
-    /// for the next attempt. Apart from that, it is treated like a retry.
+    /// for the next attempt. In all other respects, the attempt is treated like a retry.
     Late,
 }
 
@@ -84,9 +84,10 @@ pub(crate) struct Old<'a> {
 }
 
 impl Old<'_> {
-    /// Whether it is stopped now that its replacement found no node. An outdated task makes room if the new one
-    /// then fits in its place (stop-first). A task on a forbidden node must be stopped. A task on a drained node
-    /// keeps running until the deadline, because its end would free nothing that the new one could use.
+    /// Whether the old task is stopped, now that its replacement has found no node. An outdated task is stopped if
+    /// the new one would fit in its place (stop-first). A task on a forbidden node must be stopped. A task on a
+    /// drained node keeps running until the deadline, because stopping it would free nothing that the new one
+    /// could use.
     pub(crate) fn yields(&self, service: &Service, scheduler: &Scheduler<'_>) -> bool {
         match self.stance {
             Stance::Forbidden => true,

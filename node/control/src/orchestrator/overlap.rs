@@ -1,5 +1,5 @@
-//! New tasks that run beside the old one on the same node. If they share its network, the old task may answer
-//! the health command of the new one, such as `curl localhost:80`. So the command proves nothing until the old
+//! New tasks that run alongside the old task on the same node. If the two share a network, the old task may answer
+//! the new task's health command, such as `curl localhost:80`. The command therefore proves nothing until the old
 //! task has ended.
 
 use std::time::Duration;
@@ -49,9 +49,9 @@ pub(super) fn overlap(facts: Facts<'_>, tasks: &[&Task], task: &Task) -> Overlap
     overlap
 }
 
-/// How long `task` has to stay healthy after the old task has ended: enough for its health command to fail the
-/// required number of times. `None` if no other task can answer the probe; HTTP and TCP probes check the task's
-/// own sockets, and a task with a network of its own has its own `localhost`.
+/// How long `task` has to stay healthy after the old task has ended: long enough for its health command to fail
+/// the required number of times. `None` if no other task can answer the probe. HTTP and TCP probes check the
+/// task's own sockets, and a task with a network of its own has its own `localhost`.
 pub(super) fn time_alone(task: &Task) -> Option<Duration> {
     let probe = task.template.health.as_ref()?;
     let runtime = &task.template.runtime;

@@ -22,19 +22,19 @@ const END_NOTED_WITHIN: Duration = Duration::from_secs(5);
 pub(super) struct End {
     /// An outdated task is still running in the slot.
     pub(super) outdated: bool,
-    /// An outdated task ran until the new one was created. Then exit code 0 is not a success, because the service
-    /// should keep running.
+    /// An outdated task ran until the new one was created. In that case, exit code 0 is not a success, because the
+    /// service should keep running.
     pub(super) served: bool,
-    /// The task ended after another one had just ended, or it is not restarted.
+    /// The task ended shortly after its predecessor did, or it will not be restarted.
     pub(super) again: bool,
     /// Whether the old task on its node may have answered its health command.
     pub(super) overlap: Overlap,
 }
 
 /// The update under which the slot of `task` counts as failed. `task` has the current template and ended by
-/// itself. The slot has failed if it failed earlier in this update, or if `task` ended within its monitor time.
-/// While the update is active, it has also failed if tasks end repeatedly or are not restarted. After the update,
-/// a failure only counts if an outdated task is still running in the slot.
+/// itself. The slot counts as failed if it failed earlier in this update, or if `task` ended within its monitor
+/// time. While the update is active, the slot also counts as failed if its tasks end repeatedly or are not
+/// restarted. After the update, a failure only counts if an outdated task is still running in the slot.
 pub(super) fn failed_under(service: &Service, task: &Task, end: End) -> Option<Revision> {
     let update = service.update.as_ref()?;
     let id = update.id;

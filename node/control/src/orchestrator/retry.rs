@@ -1,8 +1,8 @@
 //! Retries of an update. If the new version failed in a slot where the old task still runs, new tasks are tried
-//! again with the permits that the update leaves free. So no more new tasks run beside old ones than the update
-//! may change at a time.
+//! again with the permits that the update leaves free. This keeps the number of new tasks that run alongside old
+//! ones within the update's parallelism.
 //!
-//! In slots without a running task, only the restart policy decides; they do not wait for the update.
+//! In slots without a running task, only the restart policy decides; such slots do not wait for the update.
 
 use std::time::Duration;
 
@@ -19,10 +19,10 @@ use super::slot::{self, Next, SlotPlan};
 use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits};
 use super::turns::{PlannedSlot, Turns, most_permits};
 
-/// The state of the slots after the decision which of them are updated now.
+/// The state of the slots once it has been decided which of them are updated now.
 #[derive(Default)]
 struct Found<'p, 'a> {
-    /// Number of slots in change.
+    /// Number of slots that are being updated.
     taken: usize,
     /// Number of slots with a task that waits for a node.
     waiting: usize,
@@ -34,8 +34,8 @@ struct Found<'p, 'a> {
     later: Vec<Timestamp>,
 }
 
-/// Gives free permits to slots where the new version failed, longest waiting first. Tasks that do not start
-/// running give up their permits for these slots, and for slots that were not updated yet.
+/// Gives free permits to slots where the new version failed, longest waiting first. A task that is stuck before
+/// Running gives up its permit to such a slot, or to a slot that has not been updated yet.
 pub(super) fn assign<'a>(
     round: &mut Round<'a, '_>,
     update: &UpdateState,
@@ -64,7 +64,7 @@ pub(super) fn assign<'a>(
     round.needs.permits.insert(round.service.id, free);
 }
 
-/// Classifies one slot for the others.
+/// Classifies one slot and adds it to `found`.
 fn look<'p, 'a>(
     round: &mut Round<'a, '_>,
     update: &UpdateState,

@@ -31,7 +31,7 @@ pub(super) struct Round<'a, 'b> {
 }
 
 impl<'a> Round<'a, '_> {
-    /// Requests another round for the service at `at`, even if nothing happens before.
+    /// Requests another round for the service at `at`, even if no event occurs before then.
     pub(super) fn wake(&mut self, at: Timestamp) {
         self.draft.wake(self.service.id, at);
     }

@@ -17,7 +17,7 @@ use swarm_model::update::UpdatePhase;
 /// The state of a slot in the update of its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// It had no turn yet. Its tasks have the previous version.
+    /// It has not had its turn yet. Its tasks have the previous version.
     Waiting,
     /// Its new task is starting, or has to prove itself.
     Trying,

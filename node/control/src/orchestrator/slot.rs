@@ -49,7 +49,8 @@ pub(super) struct SlotPlan<'a> {
     pub(super) slot: Slot,
     /// The service with the template for its tasks.
     pub(super) service: &'a Service,
-    /// The slot's plan with the new version, while it still keeps the previous one.
+    /// The plan that the slot would have with the new version, as long as the slot still uses the previous
+    /// version.
     pub(super) turn: Option<Box<SlotPlan<'a>>>,
     /// Whether it uses the previous version because the new one failed in it.
     pub(super) fell_back: bool,
@@ -57,7 +58,7 @@ pub(super) struct SlotPlan<'a> {
     pub(super) keep: Option<&'a Task>,
     /// A running task that stays until `keep`, or the next new task, runs.
     pub(super) old: Option<Old<'a>>,
-    /// Running tasks that must be replaced: they are stopped as far as the budget allows.
+    /// Running tasks that must be replaced: they are stopped to the extent that the budget allows.
     pub(super) overdue: Vec<&'a Task>,
     /// Tasks to stop now.
     pub(super) stop: Vec<&'a Task>,
@@ -114,8 +115,8 @@ pub(super) fn assess_as<'a>(
             }
         }
     }
-    // Of several tasks on an unreachable node, the newest one that was running keeps the slot. A new task that was
-    // not running yet is kept as well, because it may be running by now.
+    // Of several tasks on an unreachable node, the newest one that was running keeps the slot. A new task that had
+    // not been reported as running is also kept, because it may have started since.
     let best = held.iter().copied().filter(|task| runs(task));
     let best = best.max_by_key(|task| (is_current(task, service), recency(task)));
     held.retain(|task| {
@@ -159,8 +160,8 @@ impl<'a> SlotPlan<'a> {
         }
     }
 
-    /// Keeps the better one of `task` and the task kept so far: a running task is the best, then a task with a
-    /// node, then the newer task.
+    /// Keeps either `task` or the task kept so far. A running task is preferred, then a task with a node, then the
+    /// newer task.
     pub(super) fn offer(&mut self, task: &'a Task) {
         let rank = |task: &Task| (runs(task), task.node.is_some(), recency(task));
         match self.keep {
@@ -173,8 +174,8 @@ impl<'a> SlotPlan<'a> {
         }
     }
 
-    /// Keeps `old` if it runs, no better task runs, and its deadline has not passed. A new version is not better
-    /// before it has proven itself.
+    /// Keeps `old` if it runs, no better task runs, and its deadline has not passed. A task of a new version
+    /// counts as better only after it has proven itself.
     fn offer_old(&mut self, old: Old<'a>, facts: Facts<'_>, service: &Service) {
         let expired = match old.stance {
             Stance::Drained { deadline } => deadline.is_some_and(|at| at <= facts.now),
@@ -200,7 +201,7 @@ impl<'a> SlotPlan<'a> {
     }
 
     /// Whether an update has to wait for this slot before it changes the next one. A slot whose only task waits
-    /// for a node does not count: continuing makes no slot worse.
+    /// for a node does not count, because continuing leaves no slot worse off.
     pub(super) fn in_progress(&self) -> bool {
         if let Some(keep) = self.keep {
             let moves = keep.node.is_some() || keep.desired == DesiredState::Ready;
@@ -237,7 +238,7 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_
     let voluntary = old.is_some_and(|old| old.moves_to().is_some());
     let create = |seed| Next::Create { seed, voluntary };
     let outdated = old.is_some_and(|old| old.stance == Stance::Outdated);
-    // If the new version failed in this slot, the task that took over has this in its record.
+    // If the new version failed in this slot, the task that took over carries the failure in its restart record.
     let failed_beside = old.and_then(|old| old.task.restart.failed_update);
     let Some(last) = newest else {
         let displaced = lost_its_place(tasks, old);
@@ -251,8 +252,8 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_
     let is_over = former.is_some_and(|former| former != service.template_version)
         && !had_its_turn(service, tasks);
     if outdated && (is_over || last.desired >= DesiredState::Shutdown) {
-        // The service returned to an earlier template, whose tasks had been replaced. Their restarts do not count
-        // for the new task.
+        // The service returned to an earlier template, whose tasks had been replaced. The restarts of those tasks
+        // do not count against the new task.
         let failed_update =
             given_up_under(service, last).or(last.restart.failed_update).or(failed_beside);
         let record = RestartRecord { failed_update, ..RestartRecord::default() };
@@ -269,7 +270,7 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_
     let served = outdated || took_over(service, tasks);
     let again = match verdict {
         Verdict::Finished { failed } => failed,
-        // Repeated ends without an error are normal for some programs.
+        // Some programs exit successfully again and again as part of normal operation.
         Verdict::Restart { record, .. } => {
             record.streak > 1 && last.status.state != ObservedState::Complete
         }
@@ -295,8 +296,8 @@ fn took_over(service: &Service, tasks: &[&Task]) -> bool {
     before.is_some_and(|before| before.status.state == ObservedState::Shutdown)
 }
 
-/// Whether the last task of a slot with only outdated tasks was preempted. A task that only waited for a node when
-/// its template changed is created again without such a mark.
+/// Whether the last task of a slot with only outdated tasks was preempted. A task that was merely waiting for a
+/// node when its template changed is recreated without being marked as displaced.
 fn lost_its_place(tasks: &[&Task], old: Option<Old<'_>>) -> bool {
     let kept = tasks.iter().filter(|task| task.desired != DesiredState::Remove);
     let last = kept.max_by_key(|task| recency(task));
@@ -312,8 +313,8 @@ pub(super) fn successor_seed(last: &Task) -> Seed {
     Seed { record, not_before: last.not_before.filter(|_| waits) }
 }
 
-/// The task that follows `last` if its node rejected it and another one is left to try. This does not count as a
-/// restart, nor as a failure of the version.
+/// The successor of `last`, if its node rejected it and another node is left to try. This counts neither as a
+/// restart nor as a failure of the version.
 pub(super) fn elsewhere(facts: Facts<'_>, service: &Service, last: &Task) -> Option<Seed> {
     let moves = is_rejection(last, service) && !is_bound(facts.view, service, last.slot);
     let untried = (service.id, service.template_version);

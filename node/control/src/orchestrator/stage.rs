@@ -15,9 +15,10 @@ use super::slot::{self, Next, SlotPlan};
 use crate::enforcer::{Stance, meets_constraints};
 use crate::facts::{Facts, Gate, is_current};
 
-/// How long a rollback waits for a node for a task in a slot without a running task.
+/// How long a rollback waits for a task to get a node, if the task's slot has no running task.
 const PLACE_WITHIN: Duration = Duration::from_secs(5);
-/// How long a new task waits if all suitable nodes are drained or paused. The scheduler records why meanwhile.
+/// How long a new task waits if all suitable nodes are drained or paused. In the meantime, the scheduler records
+/// the reason.
 const ALL_CLOSED: Duration = Duration::from_secs(1);
 
 /// The progress of one slot.
@@ -40,7 +41,7 @@ pub(super) enum Stage {
     Failed,
     /// Its new task failed, and a task of the previous version is starting.
     FallingBack {
-        /// When that task is late.
+        /// When that task counts as overdue.
         until: Option<Timestamp>,
     },
 }
@@ -97,7 +98,7 @@ pub(super) fn stage(
         return Stage::Old;
     }
     let plan = plan.turn.as_deref().unwrap_or(plan);
-    // A task of the new version that only has to leave its node has completed its slot: its replacement is not
+    // If a task of the new version merely has to leave its node, its slot is done. The task's replacement is not
     // part of the update.
     let moves = plan.old.map(|old| old.task).filter(|task| is_current(task, service));
     let Some(keep) = plan.keep else {
@@ -142,7 +143,7 @@ fn proof(
     if let Some(at) = over_at(facts, ran_at, monitor) {
         return Stage::Moving { until: Some(at), proven: false };
     }
-    // The target of a rollback has proven itself before.
+    // The target of a rollback has already proven itself.
     let alone = time_alone(task).filter(|_| update.kind == UpdateKind::Update);
     let until = match (alone, plan.overlap) {
         (None, _) | (_, Overlap::None) => None,
@@ -166,7 +167,7 @@ fn start(
 ) -> Stage {
     let own = task.update == Some(update.id);
     let made_at = if own { task.meta.created_at } else { update.started_at };
-    // The time during which it waits for other services does not count.
+    // Time spent waiting for other services does not count.
     let open_since = match facts.gates.get(&service.id) {
         Some(Gate::Shut { .. }) => return Stage::Moving { until: None, proven: false },
         Some(Gate::Open { since }) => *since,
@@ -191,16 +192,16 @@ fn start(
     Stage::Moving { until: Some(due.min(facts.now.after(timeout))), proven: false }
 }
 
-/// Whether users have drained or paused every node that meets the constraints of `service`. Waiting does not help
-/// then, unlike for a node that is down or full.
+/// Whether users have drained or paused every node that meets the constraints of `service`. In that case waiting
+/// does not help, whereas it may if a node is down or full.
 fn are_all_closed(facts: Facts<'_>, service: &Service) -> bool {
     let nodes = facts.view.nodes.values();
     let mut suitable = nodes.filter(|node| meets_constraints(service, node)).peekable();
     suitable.peek().is_some() && suitable.all(|node| node.spec.availability != Availability::Active)
 }
 
-/// The progress of a slot to which the previous version returns. If that fails as well, or finds no node in time,
-/// the update does not wait for it.
+/// The progress of a slot to which the previous version returns. If that version fails as well, or its task finds
+/// no node in time, the update does not wait for the slot.
 fn falling_back(facts: Facts<'_>, service: &Service, plan: &SlotPlan<'_>) -> Stage {
     let fails = |record: RestartRecord| record.streak > 1;
     match (plan.keep, plan.next) {

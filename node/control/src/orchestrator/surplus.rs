@@ -15,10 +15,10 @@ use swarm_model::view::View;
 /// A node's value for each attribute over which tasks are spread, the outermost first.
 type Path<'v> = Vec<Option<Cow<'v, str>>>;
 
-/// Chooses `count` of `slots`, which are in order, each with the node of its running task. Slots without a running
-/// task come first. Then slots are chosen one by one, each from the fullest place: for example, from the zone with
-/// the most tasks of the service, there from the rack with the most, and there from the node with the most. Among
-/// equal slots, the one with the highest number is chosen.
+/// Chooses `count` of `slots`. The slots are sorted, and each comes with the node of its running task. Slots
+/// without a running task are chosen first. The rest are chosen one by one, each from the fullest place: for
+/// example, the zone with the most tasks of the service, then the fullest rack in that zone, then the fullest node
+/// in that rack. Ties go to the slot with the highest number.
 pub(super) fn surplus(
     view: &View,
     service: &Service,

@@ -1,5 +1,5 @@
-//! The permits of an update. A slot needs one while it changes, so their number limits how many slots change at
-//! the same time.
+//! The permits of an update. A slot needs a permit while it changes, so the number of permits limits how many
+//! slots change at the same time.
 
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -33,7 +33,7 @@ pub(super) struct Turns {
     pub(super) over: bool,
 }
 
-/// Maximum number of slots in change.
+/// Maximum number of slots that may change at the same time.
 pub(super) fn most_permits(service: &Service) -> usize {
     match service.update_policy().parallelism {
         0 => usize::MAX,

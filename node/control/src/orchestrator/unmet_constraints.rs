@@ -56,7 +56,8 @@ pub(super) fn unmet_constraints(
     Some(UnmetConstraints { reason: format!("no node {lack} {}", rules.join(", ")), until })
 }
 
-/// Whether the previous version had the same constraints. Then a rollback would not help: the nodes have changed.
+/// Whether the previous version had the same constraints. If so, a rollback would not help, because it is the
+/// nodes that have changed.
 fn had_them_before(round: &Round<'_, '_>, update: &UpdateState) -> bool {
     let history = round.facts.view.histories.get(&round.service.id);
     let mut records = history.into_iter().flat_map(|history| history.records());

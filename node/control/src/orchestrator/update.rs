@@ -2,8 +2,8 @@
 //! fail.
 //!
 //! It keeps no state: the progress of each slot is derived from its tasks, and that of the whole update from the
-//! service, so any leader can continue it. A due step (a pause, a rollback, the end) becomes a change of the
-//! service that is guarded by its version, so it happens only once.
+//! service, so any leader can continue it. When a step is due (pause, rollback or completion), it becomes a change
+//! that is guarded by the service's version, so the step happens only once.
 
 use swarm_model::service::Service;
 use swarm_model::update::{
@@ -47,7 +47,7 @@ pub(super) fn steer<'a>(
     missing: Missing,
 ) -> Steering<'a> {
     let service = round.service;
-    // Tasks that are stopped in any case are counted before other tasks are considered.
+    // Tasks that will be stopped anyway are counted before other tasks are considered.
     for stopped in slots.iter().flat_map(|slot| &slot.plan.stop) {
         round.draft.expect_end(stopped);
     }
@@ -110,7 +110,7 @@ fn roll<'a>(
         }
     }
     if count.had_their_turn() && !awaits_promotion(service, update, &count) || unmet.is_some() {
-        // If the reason is not empty, the new version is not a target for rollbacks.
+        // A non-empty reason disqualifies the new version as a target for rollbacks.
         let reason = match (unmet, count.failed.len()) {
             (Some(unmet), _) => unmet,
             (None, 0) if count.turned == 0 => "there was no task to prove it".to_owned(),
@@ -143,11 +143,11 @@ fn complete(round: &mut Round<'_, '_>, slots: &mut [PlannedSlot<'_, '_>], reason
 struct Tally {
     /// Slots without any task.
     missing: usize,
-    /// Slots that had no turn yet.
+    /// Slots that have not had their turn yet.
     old: usize,
-    /// Slots in change, which hold a permit.
+    /// Slots that are being updated, and therefore hold a permit.
     moving: usize,
-    /// Slots in change whose new task has not proven itself yet.
+    /// Slots that are being updated and whose new task has not proven itself yet.
     unproven: usize,
     /// Failed slots that still hold a permit.
     again: usize,
@@ -201,13 +201,13 @@ fn tally(round: &mut Round<'_, '_>, update: &UpdateState, slots: &[PlannedSlot<'
 /// The free capacity of an update.
 #[derive(Debug, Clone, Copy)]
 struct Free {
-    /// How many more slots may be in change.
+    /// How many more slots may be updated at the same time.
     permits: usize,
     /// How many more slots may have their turn.
     turns: usize,
 }
 
-/// How many more slots may be in change. Also detects that a canary has proven itself.
+/// How many more slots may be updated at the same time. Also detects that a canary has proven itself.
 fn free_permits(
     round: &mut Round<'_, '_>,
     update: &UpdateState,
@@ -231,8 +231,8 @@ fn free_permits(
     Free { permits, turns: canary.saturating_sub(count.turned) }
 }
 
-/// Whether a user must promote the update before it can end. The canary may contain all slots after the service
-/// was scaled down, but that does not promote the update.
+/// Whether a user must promote the update before it can end. After a scale-down, the canary may cover all slots,
+/// but the update still needs to be promoted.
 fn awaits_promotion(service: &Service, update: &UpdateState, count: &Tally) -> bool {
     let promotes_itself = service.update_policy().auto_promote && count.failed.is_empty();
     match service.update_policy().canary.and(update.canary) {
@@ -242,7 +242,7 @@ fn awaits_promotion(service: &Service, update: &UpdateState, count: &Tally) -> b
     }
 }
 
-/// How many of `all` slots have their turn before the update is promoted; `None` if all have.
+/// How many of `all` slots have their turn before the update is promoted; `None` if there is no such limit.
 fn canary_of(service: &Service, update: &UpdateState, all: usize) -> Option<usize> {
     match update.canary? {
         Canary::Trying | Canary::Waiting => {
@@ -335,8 +335,8 @@ fn action(service: &Service, update: &UpdateState) -> FailureAction {
     }
 }
 
-/// Postpones all voluntary replacements except `most` of them, minus those in progress. Retries of failed slots do
-/// not count.
+/// Postpones voluntary replacements so that at most `most` are under way, including those already in progress.
+/// Retries of failed slots do not count.
 fn allow(service: &Service, slots: &mut [PlannedSlot<'_, '_>], most: usize) {
     let mut in_progress = 0;
     let mut candidates = Vec::new();

@@ -90,7 +90,7 @@ fn at_once(service: &(Service, Counts), tasks: &[TaskSummary], monitor: Duration
     judged(service, tasks, monitor, &mut Seen::default(), Duration::ZERO)
 }
 
-/// The running and the wanted tasks, and the reasons, of a service that is waited for.
+/// The running and the wanted tasks, and the reasons, of a service that has not converged yet.
 fn waits(verdict: Verdict) -> (u32, u32, Vec<String>) {
     let Verdict::Waiting { running, desired, reasons, .. } = verdict else { panic!("{verdict:?}") };
     (running, desired, texts(reasons))
@@ -186,7 +186,8 @@ fn tasks_of_both_versions_count_while_an_update_waits_for_a_user() {
     }
     let mut global = paused(2);
     Arc::make_mut(&mut global.0.spec).mode = ServiceMode::Global {};
-    // Nodes that the new version excludes keep their tasks. Nodes that only the new version includes get none yet.
+    // Nodes that the new version excludes keep their tasks. Nodes that only the new version includes get no task
+    // yet.
     for desired in [0, 1, 7] {
         global.1.desired = desired;
         assert_eq!(judge(&global, &tasks[..2]), Verdict::Converged { tasks: 2 });

@@ -44,7 +44,8 @@ pub fn drain(view: &View, node: &Node, now: Timestamp) -> Progress {
     }
 }
 
-/// Why `task` is still on its node, if that is known. The reason of its waiting replacement is used as well.
+/// Why `task` is still on its node, if that is known. If its replacement is waiting, the replacement's reason is
+/// also considered.
 fn reason(view: &View, task: &Task, summaries: &mut Summaries<'_>) -> Option<Reason> {
     let summary = summaries.of(task);
     let others = view.tasks_in(task.service, task.slot);

@@ -10,7 +10,7 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use super::report::{Cause, Ended, Reason, Seen};
 use crate::summary::TaskSummary;
 
-/// Why tasks do not run. For each name whose newest task does not run, the newest known reason.
+/// Why tasks do not run. Returns the newest known reason for each task name whose newest task is not running.
 pub(super) fn reasons<'a>(
     tasks: impl IntoIterator<Item = &'a TaskSummary>,
     condition: RestartCondition,
@@ -36,8 +36,8 @@ pub(super) fn reasons<'a>(
     by_name.into_values().filter_map(reason).collect()
 }
 
-/// Whether the first of these tasks waits for the end of the one before it, which still has the port or the
-/// resources that it needs. In this case, the reason of the scheduler is not reported.
+/// Whether the first of `tasks` is waiting for its predecessor to end, because the predecessor still holds the
+/// port or the resources that it needs. In that case, the scheduler's reason is not reported.
 fn predecessor(tasks: &[&TaskSummary]) -> Option<Reason> {
     let (newest, others) = tasks.split_first()?;
     let status = &newest.task.status;

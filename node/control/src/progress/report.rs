@@ -10,9 +10,9 @@ use swarm_model::units::Timestamp;
 /// What a caller waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expect {
-    /// Updates that began at this version or later decide about success; `None` if no update does.
+    /// Updates that began at this version or later determine success; `None` if no update does.
     pub since: Option<Version>,
-    /// Whether a rollback was requested. Otherwise a rollback is a failure.
+    /// Whether a rollback was requested. A rollback that was not requested is a failure.
     pub back: bool,
     /// Time for which every task has to run.
     pub monitor: Duration,
@@ -21,7 +21,7 @@ pub struct Expect {
 /// What a caller keeps from one report to the next.
 #[derive(Debug, Default)]
 pub struct Seen {
-    /// Time since the first report, by a clock that never jumps. The caller sets it.
+    /// Time since the first report, on a monotonic clock. The caller sets it.
     pub elapsed: Duration,
     /// The last lines that failed tasks wrote to stderr; `None` for a task that wrote none. The caller adds them.
     pub last_lines: BTreeMap<Ended, Option<String>>,
@@ -33,8 +33,8 @@ pub struct Seen {
     pub(super) run: Option<u64>,
 }
 
-/// How a task ended. Later tasks with the same name and end usually write the same lines, so only the output of
-/// the first one is read.
+/// How a task ended. Later tasks with the same name and error usually write the same lines, so only the first
+/// task's output is read.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ended {
     /// The name of the task.
@@ -59,8 +59,8 @@ pub struct Unread {
 pub struct Progress {
     /// The phase.
     pub phase: Phase,
-    /// Number of tasks that are as wanted: that run, have the new version, or succeeded. For a node, the number of
-    /// tasks that it still has.
+    /// Number of tasks in the wanted state: running, updated to the new version, or succeeded. For a node, the
+    /// number of tasks that it still has.
     pub ready: u32,
     /// Number of wanted tasks.
     pub desired: u32,
@@ -72,7 +72,7 @@ pub struct Progress {
     pub downloads: Vec<Reason>,
     /// When the next delayed task or scheduled run starts.
     pub next_at: Option<Timestamp>,
-    /// Time after which the report may change although the state does not.
+    /// Time after which the report may change even if the state does not.
     pub look_again: Option<Duration>,
     /// The failed tasks in this report whose last line on stderr is not known.
     pub unread: Vec<Unread>,
@@ -100,7 +100,7 @@ pub enum Phase {
 pub enum Ending {
     /// All wanted tasks run.
     Converged,
-    /// The canary runs; a user decides about the other tasks.
+    /// The canary runs; a user decides whether the other tasks follow.
     CanaryWaits,
     /// The run of the job is complete.
     RunComplete,

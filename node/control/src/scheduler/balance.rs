@@ -1,5 +1,5 @@
-//! Rebalancing of one service: the benefit of moving one of its tasks to another node, by the criteria of
-//! placement and including earlier moves.
+//! Rebalancing of one service: the benefit of moving one of its tasks to another node, judged by the placement
+//! criteria and taking earlier moves into account.
 //!
 //! It chooses nodes, not tasks. A difference of one does not justify a move, because the move would only reverse
 //! the difference.
@@ -88,7 +88,7 @@ impl<'a> Balance<'a> {
         let (facts, nodes) = (self.facts, &mut self.nodes);
         let class = self.classes.entry(service.id);
         let class = class.or_insert_with(|| Class::new(facts, nodes, service, 1));
-        // The old task holds its node until the new one runs, but does not count as staying.
+        // The old task holds its node until the new one is running, but does not count as staying.
         class.shares[pair.from].staying = class.shares[pair.from].staying.saturating_sub(1);
         class.take(&mut self.nodes, pair.to);
         *self.leaving.entry(pair.from).or_default() += 1;

@@ -29,13 +29,13 @@ use crate::platforms::Lacks;
 const FAILURES_MAX: u32 = 5;
 /// Older failures do not count.
 const FAILURES_WITHIN: Duration = Duration::from_secs(300);
-/// After this many nodes have rejected a version, only the restart policy causes attempts on others.
+/// Once this many nodes have rejected a version, further nodes are tried only as the restart policy allows.
 pub(crate) const REJECTIONS_MAX: usize = 32;
-/// In larger clusters, a small number of tasks is placed on a sample of the nodes.
+/// In clusters with more nodes than this, small batches of tasks are placed on a sample of the nodes.
 const SAMPLE_FROM: usize = 1000;
 /// Number of suitable nodes in a sample. (Kubernetes considers at least 100.)
 const SAMPLE: usize = 128;
-/// For more tasks of a service in one round, all nodes are considered.
+/// If a round places more tasks of one service than this, all nodes are considered.
 const FEW: usize = 16;
 
 /// The tasks of one service on one node.
@@ -43,8 +43,8 @@ const FEW: usize = 16;
 pub(super) struct Share {
     /// Tasks that hold the node, including those that are ending; limited by `max_replicas_per_node`.
     pub(super) held: u32,
-    /// Tasks that will stay. Spreading counts only these: if tasks that are about to be replaced counted, the
-    /// result of an update would be uneven.
+    /// Tasks that will stay. Spreading counts only these, because counting tasks that are about to be replaced
+    /// would leave the service uneven after an update.
     pub(super) staying: u32,
     /// Number of recent failures.
     pub(super) failures: u32,
@@ -117,15 +117,15 @@ pub(super) struct Class<'a> {
     tree: Option<Tree>,
     /// Whether the tree has only a sample of the suitable nodes.
     sampled: bool,
-    /// Number of picks in the round when the last one was made for this class.
+    /// The round's total number of picks when this class last picked a node.
     seen: usize,
-    /// Why no node is suitable. It is set once that is known, and stays valid until resources are released.
+    /// Why no node is suitable. Cached once known, and valid until resources are released.
     refusal: Option<Rc<str>>,
-    /// The same at the end of the round.
+    /// Why no node is suitable at the end of the round.
     last_refusal: Option<Rc<str>>,
     /// Whether its ports are taken on all nodes; determined at the end of the round.
     lacks_ports: Option<bool>,
-    /// No task can be stopped for it on any node.
+    /// Whether there is no node on which stopping tasks would make room for this class.
     pub(super) yields_nowhere: bool,
 }
 
@@ -165,8 +165,8 @@ impl<'a> Class<'a> {
         class
     }
 
-    /// Whether all suitable nodes have rejected the version. Then nodes for whose platform an image does not exist
-    /// are tried, too: code that reads the view without knowing the platforms would count them as untried.
+    /// Whether all suitable nodes have rejected the version. If so, nodes whose platform has no image are tried as
+    /// well, because code that reads the view without knowing the platforms would count those nodes as untried.
     fn is_rejected_by_all(&self, nodes: &NodeSet<'_>) -> bool {
         let mut suitable = (0..nodes.len()).filter(|at| self.may_use(nodes, *at)).peekable();
         !self.lacks.is_empty()
@@ -221,7 +221,7 @@ impl<'a> Class<'a> {
         }
     }
 
-    /// Why no node fits after all placements of the round, or why the node `only` does not.
+    /// Why no node fits after all placements of the round, or why the node `only` does not fit.
     pub(super) fn refusal(
         &mut self,
         nodes: &NodeSet<'_>,
@@ -252,8 +252,8 @@ impl<'a> Class<'a> {
         filter::check(&place).is_ok()
     }
 
-    /// Whether other tasks use the ports that the class needs on every suitable node, and none becomes free soon.
-    /// Call it after all placements of the round.
+    /// Whether other tasks use the ports that the class needs on every suitable node, and none of those ports will
+    /// become free soon. Call it after all placements of the round.
     pub(super) fn lacks_ports(
         &mut self,
         nodes: &NodeSet<'_>,
@@ -280,8 +280,8 @@ impl<'a> Class<'a> {
         candidate(nodes, (self.service, &self.needs, &self.lacks), &self.shares, at)
     }
 
-    /// The same for the only node on which a task can run. Platforms are ignored: if an image does not exist for
-    /// the node, the node rejects the task, which otherwise would wait forever.
+    /// The same for the only node on which a task can run. Platforms are ignored, so that a node without a
+    /// matching image rejects the task. The task would wait forever if the node were filtered out.
     fn own_place<'n>(&'n self, nodes: &NodeSet<'n>, at: usize) -> Candidate<'n> {
         const NOTHING: &Lacks<&str> = &Lacks::new();
         Candidate { lacks: NOTHING, ..self.candidate(nodes, at) }
@@ -295,8 +295,8 @@ impl<'a> Class<'a> {
             && !self.lacks.contains_key(place.node.description.arch.as_str())
     }
 
-    /// Among the suitable nodes that rejected the version, the one that did so first: it may accept the version by
-    /// now.
+    /// Among the suitable nodes that rejected the version, the one whose rejection is oldest. That node may accept
+    /// the version by now.
     fn longest_rejected(&self, nodes: &NodeSet<'_>) -> Option<usize> {
         let shares = self.shares.iter().enumerate();
         let rejected = shares.filter_map(|(at, share)| Some((share.rejected?, at)));
@@ -304,7 +304,7 @@ impl<'a> Class<'a> {
         rejected.filter(|(_, at)| fits(*at)).min().map(|(_, at)| at)
     }
 
-    /// Whether a suitable node has not rejected the version.
+    /// Whether at least one suitable node has not rejected the version.
     pub(super) fn has_untried(&self, nodes: &NodeSet<'_>) -> bool {
         let rejected = self.shares.iter().filter(|share| share.rejected.is_some()).count();
         let fits = |at: usize| filter::check(&self.candidate(nodes, at)).is_ok();
@@ -322,7 +322,8 @@ impl<'a> Class<'a> {
         self.tree.as_mut()?.pick(&look)
     }
 
-    /// Whether no node of the cluster would be better, apart from the number of its other tasks.
+    /// Whether the node at `at` is as good as any in the cluster, ignoring how many tasks of other services it
+    /// has.
     fn is_as_good_as_any(&self, at: usize) -> bool {
         self.shares[at].staying == 0 && !self.shares[at].is_last_choice()
     }
@@ -395,7 +396,7 @@ impl<'a> Class<'a> {
         self.take(nodes, at)
     }
 
-    /// Drops cached results about nodes: one of them has more free resources than before.
+    /// Drops cached results about nodes, because a node has more free resources than before.
     pub(super) fn look_anew(&mut self) {
         self.tree = None;
         self.refusal = None;

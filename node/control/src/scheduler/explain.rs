@@ -36,7 +36,8 @@ pub(crate) struct OneMore {
     pub(crate) nodes: Vec<NodeVerdict>,
 }
 
-/// The result for one more task of `service`; `may` tells whether the services on which it depends allow a start.
+/// The result for one more task of `service`; `may` says whether the service's dependencies allow the task to
+/// start.
 pub(crate) fn one_more(facts: Facts<'_>, service: &Service, may: bool) -> OneMore {
     let view = facts.view;
     let mut nodes = NodeSet::new(view, &BTreeSet::new());

@@ -94,7 +94,7 @@ pub(crate) fn is_untried(facts: Facts<'_>, service: &Service) -> bool {
 pub(crate) struct Scheduler<'a> {
     facts: Facts<'a>,
     nodes: Option<NodeSet<'a>>,
-    /// By service and template version: a service in an update has two.
+    /// Keyed by service and template version, so a service in an update has two classes.
     classes: BTreeMap<ClassKey, Class<'a>>,
     /// How many tasks of each service the round places.
     demand: BTreeMap<ServiceId, usize>,
@@ -156,7 +156,7 @@ impl<'a> Scheduler<'a> {
         }
     }
 
-    /// Chooses a node for `task`, which waits: first the one on which room was made for it.
+    /// Chooses a node for the waiting `task`, preferring the node on which room was made for it.
     ///
     /// # Errors
     /// Why no node is suitable.
@@ -186,8 +186,8 @@ impl<'a> Scheduler<'a> {
         Ok(placed)
     }
 
-    /// Finds tasks of lower priority that must be stopped to make room for `task`, which waits and found no node.
-    /// `fate` has the effect of the plan on other tasks.
+    /// Finds tasks of lower priority that must be stopped to make room for the waiting `task`, which found no
+    /// node. `fate` gives the plan's effect on other tasks.
     pub(crate) fn make_room(
         &mut self,
         task: &Task,
@@ -203,13 +203,13 @@ impl<'a> Scheduler<'a> {
         self.preemption.make_room(facts, nodes, class, task, wish.only, fate)
     }
 
-    /// Whether room is reserved for `task`, which waits.
+    /// Whether room is reserved for the waiting `task`.
     pub(crate) fn keeps_room(&self, task: &Task) -> bool {
         self.nodes.as_ref().is_some_and(|nodes| nodes.held_for(task.id).is_some())
     }
 
     /// Whether `service` has no suitable node because its ports are taken on all of them. Other resources become
-    /// free after a while, but a port is usually kept.
+    /// free after a while, but a port usually stays in use.
     pub(crate) fn lacks_ports(
         &mut self,
         service: &'a Service,

@@ -1,7 +1,7 @@
 //! The total and used resources of each node, and the node's attribute values.
 //!
-//! It only counts. A task uses its reservation from the time when it gets the node until it has ended, and room
-//! that is reserved for one task is not available to others. It exists for one round.
+//! It only counts. A task uses its reservation from its assignment to the node until it has ended. Room that is
+//! reserved for one task is not available to others. The counts live for one round.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,8 +24,8 @@ pub(crate) struct NodeInfo<'a> {
     pub(crate) node: &'a Node,
     /// The usage in the view.
     usage: Option<&'a NodeUsage>,
-    /// Whether it is reachable and accepts tasks. This and its resources are copied here, so that a search over
-    /// all nodes reads one contiguous block of memory.
+    /// Whether it is reachable and accepts tasks. This flag and the node's resources are copied here, so that a
+    /// search over all nodes reads one contiguous block of memory.
     pub(crate) open: bool,
     offered_cpu: MilliCpu,
     offered_memory: Bytes,
@@ -33,7 +33,7 @@ pub(crate) struct NodeInfo<'a> {
     cpu: MilliCpu,
     /// Used memory.
     memory: Bytes,
-    /// Number of tasks of all services that hold it.
+    /// Number of tasks, of all services, that occupy the node.
     pub(crate) tasks: u32,
 }
 
@@ -52,7 +52,7 @@ struct Hold {
     by: TaskId,
     service: ServiceId,
     needs: Resources,
-    /// Number of tasks that are stopped for it; zero if the tasks that end in any case are enough.
+    /// Number of tasks that are stopped for it; zero if the tasks that are ending anyway free enough room.
     ending: usize,
 }
 
@@ -126,8 +126,8 @@ impl<'a> NodeSet<'a> {
         nodes
     }
 
-    /// Reserves the room that is being made for tasks that still wait, on nodes that accept tasks. Tasks that end
-    /// on a node that became unreachable or closed in the meantime free no usable room.
+    /// Reserves the room that is being made for tasks that still wait, on nodes that accept tasks. If a node has
+    /// since become unreachable or closed, the tasks that end there free no usable room.
     fn find_holds(&mut self, view: &View, gone: &BTreeSet<TaskId>) {
         let mut pairs = view.making_room.iter().peekable();
         while let Some((by, first)) = pairs.next() {
@@ -144,7 +144,8 @@ impl<'a> NodeSet<'a> {
             }
             let waits = view.waiting.contains(by) && !gone.contains(by);
             let Some(waiting) = view.tasks.get(by).filter(|_| waits) else { continue };
-            // There are several nodes if the first one came back after room was made on a second one.
+            // Room can be in the making on several nodes: the first node may have come back after a second one was
+            // chosen.
             if let Some((at, ending)) = on.into_iter().min_by_key(|(_, ending)| *ending) {
                 let comes = match self.kept.get(&at) {
                     Some(kept) => kept.comes.clone(),
@@ -155,8 +156,8 @@ impl<'a> NodeSet<'a> {
         }
     }
 
-    /// Reserves `needs` for `task` on the node at `at`, where `ending` tasks are stopped for it and `comes`
-    /// becomes free in total.
+    /// Reserves `needs` for `task` on the node at `at`, where `ending` tasks are being stopped for it. `comes` is
+    /// the total that will become free on the node.
     pub(crate) fn hold(
         &mut self,
         at: usize,
@@ -258,7 +259,8 @@ impl<'a> NodeSet<'a> {
         if let Some(task) = gone {
             used.subtract(&task.needs());
         }
-        // The larger one of the current usage, and of the usage after tasks have ended and reservations are met.
+        // Use the larger of two values: the current usage, and the usage once the ending tasks are gone and the
+        // reservations are met.
         let later = kept.map(|kept| {
             let own = kept.holds.iter().find(|hold| Some(hold.by) == by);
             let mut later = used.clone().plus(&kept.needs);
@@ -335,7 +337,8 @@ impl<'a> NodeSet<'a> {
         self.attributes.len() - 1
     }
 
-    /// A number for the value of an attribute on the node at `at`; the numbers have the order of the values.
+    /// A number for the value of an attribute on the node at `at`; the numbers sort in the same order as the
+    /// values.
     pub(crate) fn value(&self, attribute: usize, at: usize) -> u32 {
         self.attributes[attribute].1.number(at)
     }

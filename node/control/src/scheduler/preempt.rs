@@ -1,8 +1,8 @@
 //! Preemption: chooses the tasks of lower priority that are stopped to make room for one of higher priority.
 //!
 //! It is used only if no node is suitable, and never for a task that replaces a preempted one (no cascades). It
-//! never stops more tasks than needed: room that becomes free in any case is waited for. The room is reserved for
-//! the task that needs it.
+//! never stops more tasks than needed: if room will become free anyway, the task waits for it. The room is
+//! reserved for the task that needs it.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::budget::{Budgets, Spent};
 use crate::facts::Facts;
 
 /// Maximum number of nodes that are examined in one round: many waiting tasks in a full cluster must not delay
-/// everything else. (In tests it is small, so that a few nodes reach it.)
+/// everything else. (In tests it is small, so that a few nodes are enough to reach it.)
 const EXAMINED_MAX: usize = if cfg!(test) { 50 } else { 50_000 };
-/// This part is used in order of priority. The rest is distributed randomly, so that a few tasks for which no room
-/// can be made do not block all others permanently.
+/// The part of the limit that is spent in priority order. The rest is handed out randomly, so that a few tasks for
+/// which no room can be made do not block all others permanently.
 const EXAMINED_IN_ORDER: usize = EXAMINED_MAX / 2;
 
 /// The result of a search for room.
@@ -31,7 +31,7 @@ const EXAMINED_IN_ORDER: usize = EXAMINED_MAX / 2;
 pub(crate) enum PreemptionResult<'a> {
     /// No room can be made, or it becomes free without preemption.
     None,
-    /// The limit of this round was reached by other tasks.
+    /// Other tasks have used up this round's limit.
     Later,
     /// These tasks must be stopped, all on one node.
     Victims(Vec<&'a Task>),
@@ -50,7 +50,7 @@ pub(super) struct Preemption {
 /// The cost of stopping some tasks on one node: the lowest is chosen.
 type Harm = (Priority, u32, usize, usize);
 
-/// The task for which room is searched.
+/// The task that needs room.
 #[derive(Clone, Copy)]
 pub(super) struct Asker<'t> {
     /// The waiting task; `None` for one more task of a service.
@@ -91,8 +91,8 @@ impl Preemption {
                 return PreemptionResult::None;
             }
             // Some of the tasks that were to be stopped for it will not end, so the room will not be sufficient.
-            // The search starts again at once: in another round, other tasks could take the room that becomes
-            // free.
+            // Search again immediately, because by the next round other tasks could have taken the room that
+            // becomes free.
         } else if class.yields_nowhere {
             return PreemptionResult::None;
         } else if only.is_none() && !self.has_turn(facts, class, nodes.len()) {
@@ -171,7 +171,7 @@ fn made<'a>(
     if tasks.is_empty() { PreemptionResult::None } else { PreemptionResult::Victims(tasks) }
 }
 
-/// Reserves the room that was being made for `before` for one more task of `class`, if it is sufficient.
+/// Transfers the room that was being made for `before` to one more task of `class`, if that room is sufficient.
 pub(super) fn pass_on<'a>(
     facts: Facts<'a>,
     nodes: &mut NodeSet<'a>,
@@ -194,8 +194,8 @@ fn is_nothing(resources: &Resources) -> bool {
     *resources == Resources::default()
 }
 
-/// The resources at `at` that become free without further changes. For the asking task, this includes a task in
-/// its own slot, regardless of how long that one takes to end.
+/// The resources at `at` that become free without further changes. This includes the resources of an ending task
+/// in the asker's own slot, however long that task takes to end.
 fn coming(
     facts: Facts<'_>,
     nodes: &NodeSet<'_>,
@@ -261,7 +261,8 @@ fn priority_of(facts: Facts<'_>, task: &Task) -> Priority {
 }
 
 /// The tasks to stop on the node at `at`: those with the lowest priority, the youngest first, and no more than
-/// needed. Empty if the tasks that end in any case are enough; `None` if stopping all of them would not be enough.
+/// needed. Empty if the tasks that are ending anyway free enough room; `None` if stopping all candidates would not
+/// be enough.
 fn victims<'a>(
     facts: Facts<'a>,
     nodes: &NodeSet<'a>,

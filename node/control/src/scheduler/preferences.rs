@@ -1,7 +1,7 @@
 //! Placement preferences of a service, level by level.
 //!
-//! Preferences are nested in the order in which they are written: each one divides the nodes that are equal in the
-//! previous one. Consecutive affinities form one level: their weights are added.
+//! Preferences are nested in the order in which they are written: each preference subdivides the nodes that tie on
+//! the previous one. Consecutive affinities form one level: their weights are added.
 
 use swarm_model::placement::{Affinity, AffinityTarget, Preference};
 use swarm_model::service::Service;
@@ -29,7 +29,7 @@ pub(super) struct Preferences {
 }
 
 impl Preferences {
-    /// The preferences of `service`. `holds` tells where tasks of another service are, by its name.
+    /// The preferences of `service`. `holds` returns, for each node, whether it matches an affinity's target.
     pub(super) fn of<'a>(
         nodes: &mut NodeSet<'a>,
         service: &'a Service,

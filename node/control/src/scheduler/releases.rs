@@ -9,7 +9,8 @@ use swarm_model::resources::Resources;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
-/// No task waits for the end of a task with a longer grace period, unless that one is stopped to make room.
+/// If a stopping task has a longer grace period than this, other tasks do not wait for it to end, unless it was
+/// stopped to make room.
 const GRACE_MAX: Duration = Duration::from_secs(60);
 
 /// The effect of the plan under construction on a task.

@@ -1,8 +1,8 @@
 //! Picking: a tree of nodes by the preferences of a service, with the best node at the top.
 //!
-//! On a level of values, the value with the fewest tasks of the service comes first. On a level of scores, the
-//! highest score comes first. Within a group, the node with the lowest rank comes first. The tree knows nothing of
-//! resources: the caller tells whether a node is still suitable, and its current rank.
+//! At a `spread` level, the attribute value with the fewest tasks of the service comes first. At an affinity
+//! level, the highest score comes first. Within a group, the node with the lowest rank comes first. The tree knows
+//! nothing of resources: the caller reports whether a node is still suitable and what its current rank is.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -17,7 +17,7 @@ pub(super) struct Rank {
     pub(super) shunned: bool,
     /// Number of tasks of the service there; with `binpack`, how empty the node is.
     pub(super) first: u64,
-    /// Number of tasks there; with `binpack`, fewer are worse.
+    /// Number of tasks there; inverted with `binpack`, so that more tasks rank first.
     pub(super) second: u64,
     /// Its position among all nodes.
     pub(super) at: usize,
@@ -51,12 +51,12 @@ pub(super) enum Tree {
 /// The nodes that are equal in one preference.
 #[derive(Debug)]
 pub(super) struct Group {
-    /// Lower is better. It has the number of tasks of the service per node (and of all tasks), times a thousand;
-    /// or the negative score.
+    /// Lower is better. For a `spread` level, this is the result of `load`. For an affinity level, it is the
+    /// negated score.
     rank: (i64, u64),
     /// Its position among the groups of its branch, in the order of values: breaks ties.
     at: usize,
-    /// Whether tasks of the service make it worse.
+    /// Whether each task of the service worsens the group's rank.
     even: bool,
     tree: Tree,
 }
@@ -121,7 +121,8 @@ fn grouped<K: Ord + Copy>(entries: Vec<Entry>, key: impl Fn(&Entry) -> K) -> Vec
         .collect()
 }
 
-/// Number of tasks of the service per node in a group, and of all tasks, times a thousand.
+/// The load of a group: its number of tasks of the service, and its number of all tasks per node, times a
+/// thousand.
 fn load(entries: &[Entry]) -> (i64, u64) {
     let service_tasks = entries.iter().map(|entry| i64::from(entry.service_tasks)).sum();
     let tasks: u64 = entries.iter().map(|entry| u64::from(entry.tasks)).sum();
@@ -130,7 +131,7 @@ fn load(entries: &[Entry]) -> (i64, u64) {
 }
 
 /// The best of `nodes`. An outdated rank is corrected when its node is at the top, and a full node is removed
-/// permanently. Ranks may only rise, except for that of a node that was just picked here.
+/// permanently. Ranks may only increase, except for the rank of a node that this function has just picked.
 fn pick_node(nodes: &mut BinaryHeap<Reverse<Rank>>, look: &Look<'_>) -> Option<usize> {
     let mut picked = None;
     while picked.is_none()

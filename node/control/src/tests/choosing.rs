@@ -171,7 +171,7 @@ fn cluster(chance: &mut Chance) -> View {
 struct Model<'a> {
     view: &'a View,
     tasks: Vec<(NodeId, ServiceId)>,
-    /// The positions of a service's tasks when it was first placed in this round: affinities use them.
+    /// Where the tasks were when the service was first placed in this round. Affinities use these positions.
     before: Vec<(NodeId, ServiceId)>,
 }
 
@@ -225,7 +225,7 @@ impl<'a> Model<'a> {
                     };
                     let least = left.iter().map(tasks).min();
                     left.retain(|node| Some(tasks(node)) == least);
-                    // The choice among equal groups is open: each of them is followed separately, see `is_best`.
+                    // Any of the equal groups may be chosen, so each is followed separately; see `is_best`.
                     at += 1;
                     if let [first, rest @ ..] = left.as_slice()
                         && rest.iter().all(|node| attribute.of(node) == attribute.of(first))

@@ -1,5 +1,5 @@
-//! Updates that change constraints: new constraints do not stop tasks that run under the old ones before they have
-//! proven themselves.
+//! Updates that change constraints. Tasks that run under the old constraints are not stopped until the new version
+//! has proven itself.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ fn running_of(cluster: &Cluster, service: ServiceId, name: &str) -> usize {
     cluster.running(service).iter().filter(|task| program(task) == name).count()
 }
 
-/// Rounds, agents and time until the update is over; `holds` must be true throughout.
+/// Runs rounds and agents, and advances the time, until the update is over; `holds` must be true throughout.
 fn until_over(cluster: &mut Cluster, service: ServiceId, holds: impl Fn(&Cluster)) -> UpdateState {
     for _ in 0..500 {
         let idle = cluster.round().changes.is_empty();
@@ -113,7 +113,8 @@ fn tasks_move_to_another_zone_and_back_by_the_update_policy() {
     cluster.update(web, |spec| spec.task_template = only_in("z1", "ok"));
     assert_eq!(until_over(&mut cluster, web, at_least(4)).kind, UpdateKind::Update);
     cluster.settle();
-    // There is hardly room for a rollback: it goes slot by slot, each in the place of an ended task.
+    // There is barely room for a rollback, so it proceeds slot by slot: each new task takes the place of an ended
+    // one.
     let mut filler = spec("filler", None, only_in("z0", "ok"));
     filler.task_template.resources.reservations.memory = OFFERED_MEMORY;
     cluster.create(filler);

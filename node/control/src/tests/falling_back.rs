@@ -13,7 +13,7 @@ use swarm_model::update::{FailureAction, Order, UpdatePhase, UpdatePolicy};
 use super::update_policies::{running_of, service, set_program, state, until_over};
 use crate::testing::{Cluster, OFFERED_MEMORY, program, spec, template};
 
-/// Pauses when tasks fail, with all slots in change at the same time.
+/// Pauses when tasks fail, and updates all slots at the same time.
 fn pauses(policy: &mut UpdatePolicy) {
     (policy.parallelism, policy.failure_action) = (0, Some(FailureAction::Pause));
 }
@@ -38,7 +38,7 @@ fn one(cluster: &Cluster, web: ServiceId) -> (TaskId, NodeId) {
     (task.id, task.node.expect("the task has a node"))
 }
 
-/// Lets rounds, agents and time continue for `span`, because failing tasks never settle.
+/// Runs the cluster for a fixed `span`, because failing tasks never settle.
 fn go_on(cluster: &mut Cluster, span: Duration) {
     let end = cluster.now.after(span);
     loop {

@@ -72,7 +72,7 @@ impl Case {
     }
 }
 
-/// Rounds of leaders with the current view, or with an old one, until nothing is left to do.
+/// Runs rounds on the current view or on an old one, until nothing is left to do.
 fn rest(cluster: &mut Cluster, mut past: Vec<View>, faults: &[Fault]) {
     for round in 0..2000 {
         past.push(cluster.view().clone());

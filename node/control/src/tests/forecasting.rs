@@ -446,7 +446,8 @@ impl Act {
             runtime: runtime.clone(),
             ..shape.that_runs().template()
         };
-        // Otherwise a second change of a job would restore its old program.
+        // Sets the program on every change, because a second change of a job would otherwise restore its old
+        // program.
         let alter = |id: ServiceId, how: &dyn Fn(&mut ServiceSpec)| {
             change(cluster, id, |spec| {
                 if spec.mode.is_job() {
@@ -625,7 +626,7 @@ proptest! {
             }
             (foretold, outcome) => panic!("{foretold:#?} but {outcome:?}"),
         };
-        // As a leader that considers everything once.
+        // Acts like a leader that runs one round over everything.
         cluster.scope = Scope::everything();
         cluster.settle();
         prop_assert!(told.finished);

@@ -58,7 +58,7 @@ fn stuck_drain_causes_no_failure_of_an_update() {
     apart.placement.max_replicas_per_node = 1;
     let mut spec = spec("web", Some(2), apart);
     (spec.update, spec.rollback) = (UpdatePolicy::default(), UpdatePolicy::default());
-    // The second slot has its turn after the first task's replacement is late.
+    // The second slot has its turn only after the first task's replacement is overdue.
     (spec.update.start_timeout_ms, spec.update.delay_ms) = (1000, 10_000);
     let web = cluster.create(spec);
     cluster.settle();

@@ -1,4 +1,5 @@
-//! Plans of leaders that did not know other decisions: outdated changes are refused and decided again.
+//! Plans from leaders that were unaware of other decisions. Outdated changes are refused, and the decision is made
+//! again.
 
 use std::time::Duration;
 
@@ -72,7 +73,7 @@ fn step() -> impl Strategy<Value = Step> {
     let at = 0usize..100;
     let replicas = prop_oneof![6 => (1u32..9).prop_map(Some), 1 => Just(None)];
     let reach = prop_oneof![Just(Reachability::Down), Just(Reachability::Ready)];
-    // Otherwise memory and CPU would be used up before the devices.
+    // Some shapes need only generic resources. Without them, memory and CPU would run out before the devices.
     let shape = || {
         let shape = || shape().prop_map(Shape::that_runs);
         prop_oneof![shape(), shape().prop_map(Shape::counted_alone)]

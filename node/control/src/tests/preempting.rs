@@ -334,15 +334,15 @@ fn free(view: &View, node: NodeId) -> Resources {
     free
 }
 
-/// Victims have a strictly lower priority, are on one node, are no more than needed, and are not stopped for a
-/// preempted task.
+/// Checks that the victims have a strictly lower priority, are all on one node, are no more than needed, and are
+/// not stopped for a preempted task.
 fn check_victims(view: &View, plan: &Plan) {
     let mut victims: BTreeMap<TaskId, BTreeSet<TaskId>> = BTreeMap::new();
     // Nodes on which several tasks get room at the same time.
     let mut shared: Vec<NodeId> = Vec::new();
     let kept = view.making_room.iter().filter_map(|(_, victim)| view.tasks[victim].node);
     shared.extend(kept);
-    // Tasks that end in any case, including through this plan, make room for some waiting task.
+    // Tasks that are ending anyway, including those that this plan stops, make room for some waiting task.
     let ending = view.tasks.values().filter(|task| task.holds_node() && !task.is_active());
     shared.extend(ending.filter_map(|task| task.node));
     for change in &plan.changes {
@@ -387,8 +387,8 @@ fn check_victims(view: &View, plan: &Plan) {
     }
 }
 
-/// Checks that no task preempts others if it would fit after all tasks that end in any case have ended, and all
-/// other reservations are met.
+/// Checks that a task does not preempt others if it would fit once the tasks that are ending anyway are gone and
+/// all other reservations are met.
 fn check_needed(before: &View, after: &View, plan: &Plan) {
     let by = plan.changes.iter().filter_map(|change| match change {
         Change::Preempt { by, .. } => Some(*by),
@@ -420,8 +420,8 @@ fn check_needed(before: &View, after: &View, plan: &Plan) {
     }
 }
 
-/// The resources of `node` that remain for `task` after all tasks before it. These use both the free room and the
-/// room that becomes free.
+/// The resources of `node` that remain for `task` once all tasks ahead of it are served. Those tasks use both the
+/// room that is free and the room that will become free.
 fn left_of(before: &View, after: &View, node: NodeId, task: &Task) -> Resources {
     let now = free(after, node);
     let mut later = now.clone();
@@ -449,7 +449,8 @@ fn left_of(before: &View, after: &View, node: NodeId, task: &Task) -> Resources 
     }
 }
 
-/// Checks that a task which waited for room that is free now has it, unless a task of higher precedence took it.
+/// Checks that a waiting task gets the room that it waited for once that room is free, unless a higher-ranked task
+/// took it.
 fn check_held(before: &View, after: &View) {
     for id in &before.waiting {
         let made = before.tasks.values().filter(|task| {
@@ -495,7 +496,7 @@ proptest! {
         for id in &view.waiting {
             let task = &view.tasks[id];
             prop_assert!(!task.status.error.is_empty() && task.desired <= DesiredState::Running);
-            // A task waits only if all tasks that could be stopped for it have at least its priority.
+            // A task waits only if no task that could be stopped for it has a lower priority.
             if !task.restart.displaced {
                 let told = explain(view, task.service, crowd.cluster.now).expect("the service exists");
                 prop_assert_eq!(told.preemption, "", "{:#?}", task);

@@ -458,7 +458,7 @@ impl World {
                     spec.job.deadline_ms = None;
                     return;
                 }
-                // Otherwise a task that finds no node in time would cause a rollback.
+                // With another failure action, a task that finds no node in time would cause a rollback.
                 spec.update.failure_action = Some(FailureAction::Continue);
                 (spec.update.canary, spec.update.auto_promote) = (None, false);
             });
@@ -539,8 +539,8 @@ fn leaves_for_a_port(view: &View, plan: &Plan, change: &Change) -> bool {
     follows && node.is_some_and(|node| node.spec.availability == Availability::Drain)
 }
 
-/// Whether `task` still waited for a node when the plan paused its update: a paused update starts nothing, so the
-/// next round gives up the task.
+/// Whether `task` still waited for a node when the plan paused its update. A paused update starts nothing, so the
+/// next round gives up on the task.
 fn waited_for_the_update(view: &View, plan: &Plan, task: TaskId) -> bool {
     let task = &view.tasks[&task];
     let is_of_it = task.template_version == view.services[&task.service].template_version;
@@ -551,7 +551,8 @@ fn waited_for_the_update(view: &View, plan: &Plan, task: TaskId) -> bool {
     task.node.is_none() && is_of_it && pauses
 }
 
-/// Whether `plan` removes, with an unwanted slot, the record that a node rejected the version of `service`.
+/// Whether `plan`, by removing an unwanted slot, also removes the record that a node rejected the version of
+/// `service`.
 fn forgets_a_rejection(before: &View, plan: &Plan, service: ServiceId) -> bool {
     plan.changes.iter().any(|change| match change {
         Change::RemoveTask { task, .. } => before.tasks.get(task).is_some_and(|task| {

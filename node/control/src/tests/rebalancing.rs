@@ -275,7 +275,7 @@ proptest! {
             if next.is_empty() {
                 return Ok(());
             }
-            // Otherwise the room that became free may justify more moves.
+            // In all other cases, the room that became free may justify more moves.
             if last && roomy {
                 let again = moves(&cluster, most);
                 prop_assert!(again.is_empty(), "after {round}: {next:#?}, then {again:#?}");

@@ -1,4 +1,4 @@
-//! Nodes that reject a version: other nodes are tried before any of them is tried again.
+//! Nodes that reject a version: all other nodes are tried before a rejecting node is tried again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,7 +27,7 @@ fn agents(cluster: &mut Cluster, name: &str, able: &[NodeId]) -> bool {
     cluster.agents() || !rejected.is_empty()
 }
 
-/// Rounds at the current time, until nothing changes any more.
+/// Runs rounds at the current time, until nothing changes any more.
 fn settle_now(cluster: &mut Cluster, name: &str, able: &[NodeId]) {
     for _ in 0..200 {
         let planned = !cluster.round().changes.is_empty();

@@ -1,4 +1,4 @@
-//! Room is made only once for a task, and room that becomes free in any case is waited for.
+//! Room is made only once for a task, and tasks wait for room that will become free anyway.
 
 use std::collections::BTreeSet;
 

@@ -37,7 +37,7 @@ fn phases(cluster: &Cluster, id: ServiceId) -> Vec<&'static str> {
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Rounds at the requested times, until `until`.
+/// Runs rounds at the requested wake-up times, up to `until`.
 fn live(cluster: &mut Cluster, until: Timestamp) {
     loop {
         cluster.settle_now();
@@ -126,7 +126,7 @@ fn wake_up_for_a_due_time_considers_only_that_job() {
     let mut other = scheduled("once", "*/7 * * * *", Overlap::Skip, CatchUp::Last);
     other.name = "other".parse().expect("is a name");
     let other = cluster.create(other);
-    // Like a new leader without knowledge, and like the periodic full round.
+    // Behaves like a new leader, which knows nothing yet, and like the periodic full round.
     cluster.scope = Scope::everything();
     cluster.settle_now();
     // It is 00:16:40.
@@ -183,7 +183,7 @@ fn story(cluster: &Cluster, id: ServiceId) -> Vec<(u64, &'static str)> {
         .collect()
 }
 
-/// A job that is due every twenty seconds and takes three, with a leader that returns two and a half minutes after
+/// A job that is due every twenty seconds and takes three seconds. The leader returns two and a half minutes after
 /// midnight.
 fn frequent(overlap: Overlap, catch_up: CatchUp) -> Vec<(u64, &'static str)> {
     let mut cluster = Cluster::new(1);

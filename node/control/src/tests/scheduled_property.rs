@@ -186,7 +186,7 @@ proptest! {
         }
     }
 
-    /// Several times are due at once here, because there is no leader for up to some minutes.
+    /// Several times are due at once here, because there is no leader for up to a few minutes.
     #[test]
     fn due_time_is_skipped_only_if_it_falls_into_an_active_run(
         catch_up in select(vec![CatchUp::All, CatchUp::Last, CatchUp::None]),

@@ -1,4 +1,5 @@
-//! The rules of updates: how many slots change at once, monitor time, failures, rollbacks, and changes of leaders.
+//! The rules of updates: how many slots change at a time, monitor time, failures, rollbacks, and changes of
+//! leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -52,7 +53,7 @@ pub(super) fn state(cluster: &Cluster, service: ServiceId) -> UpdateState {
     cluster.view().services[&service].update.clone().expect("the service has an update")
 }
 
-/// Rounds, agents and time until the update is no longer rolling.
+/// Runs rounds and agents, and advances the time, until the update is no longer rolling.
 pub(super) fn until_over(cluster: &mut Cluster, service: ServiceId) -> UpdateState {
     for _ in 0..200 {
         cluster.settle_now();
@@ -647,7 +648,7 @@ fn update_from_before_there_were_policies_continues_slot_by_slot() {
     assert_eq!(cluster.view().services[&web].update, None);
 }
 
-/// Rounds, agents and time until a canary waits or the update is over.
+/// Runs rounds and agents, and advances the time, until a canary waits or the update is over.
 fn until_a_user_must_decide(cluster: &mut Cluster, service: ServiceId) -> UpdateState {
     for _ in 0..200 {
         cluster.settle_now();

@@ -91,7 +91,7 @@ impl Case {
         }
     }
 
-    /// Maximum number of slots in change.
+    /// Maximum number of slots that may change at the same time.
     fn permits(self) -> usize {
         let most = |policy: UpdatePolicy| match policy.parallelism {
             0 => self.replicas as usize,
@@ -144,7 +144,7 @@ impl World {
         self.cluster.view().services[&self.web].update.clone().expect("the service has an update")
     }
 
-    /// Rounds until the update is over and, if possible, everything is settled.
+    /// Runs rounds until the update is over and, if possible, everything is settled.
     fn run(&mut self, faults: &[Fault]) {
         let mut past: Vec<View> = Vec::new();
         for round in 0..2000 {
@@ -212,8 +212,8 @@ impl World {
         (!plan.changes.is_empty(), plan.wake_at())
     }
 
-    /// Checks the limits: the number of slots in change, and of slots without a running task although nothing
-    /// failed there.
+    /// Checks the limits on the number of slots that are being updated, and on the number of slots that have no
+    /// running task although nothing failed in them.
     fn check(&self, view: &View) {
         let mut slots: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
         for task in view.tasks_of(self.web) {

@@ -4,7 +4,7 @@
 //! map, the first variant of an enum if it has no fields, or a struct whose fields are all left out. Fields with
 //! another default are listed here.
 //!
-//! A line must agree with the field's `#[serde(default)]`, and can never change: stored bytes depend on it.
+//! Each entry must agree with the field's `#[serde(default)]`, and can never change: stored bytes depend on it.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

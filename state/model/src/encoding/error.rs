@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use super::Format;
 
-/// Why a value cannot be written, or bytes cannot be read. Trying again fails again.
+/// Why a value cannot be written, or bytes cannot be read. Retrying does not help.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The value contains something that the format does not know.
@@ -17,7 +17,7 @@ pub enum Error {
         /// The first format that knows it.
         since: Format,
     },
-    /// The bytes have a field or variant that this program does not know: a newer one wrote them.
+    /// The bytes have a field or variant that this program does not know: a newer program wrote them.
     #[error("{name} has no \"{part}\" in this version of swarm: upgrade this node")]
     Unknown {
         /// The type.

@@ -2,7 +2,7 @@
 //!
 //! Each line lists the variants of an enum (`Op::`), or the fields of a struct or of a variant (`Op::StopRun`).
 //! The names after the first bar were added by the second format, those after the second bar by the third, and so
-//! on. A type that is not listed is as new as the field or variant that contains it.
+//! on. An unlisted type belongs to the same format as the field or variant that contains it.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

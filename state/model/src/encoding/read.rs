@@ -299,7 +299,7 @@ impl<'de> MapAccess<'de> for Elements<'_, 'de> {
 enum Known {
     /// The fields that the format of the bytes knows; `None` means all fields.
     Listed(Option<&'static Names>),
-    /// This number of fields, from the first one.
+    /// The first fields, up to this number.
     First(usize),
 }
 

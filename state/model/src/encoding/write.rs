@@ -34,7 +34,7 @@ struct Writer {
 enum Layout {
     /// By position.
     Places,
-    /// By position. Their number is written before them, at this byte.
+    /// By position. The field count precedes the fields, at this byte offset.
     Counted(usize),
     /// By name.
     Named,
@@ -50,8 +50,8 @@ impl Writer {
         self.bytes.extend(text.as_bytes());
     }
 
-    /// Writes the variant. The first variant is written without its name if it `is_bare`, that is, has no fields.
-    /// So it can be a default.
+    /// Writes the variant. If the first variant has no fields (`is_bare`), it is written without its name, so that
+    /// it can serve as a default.
     fn variant(
         &mut self,
         name: &'static str,

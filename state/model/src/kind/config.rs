@@ -17,7 +17,7 @@ use crate::name::Name;
 use crate::spec_error::SpecError;
 use crate::template::{self, Context};
 
-/// The most bytes of one config.
+/// Maximum size of one config in bytes.
 pub const CONFIG_BYTES_MAX: usize = 1000 * 1024;
 
 /// The label that makes the content of a config a template. It is a label and not a field, so that members of
@@ -112,7 +112,7 @@ pub struct ConfigSpec {
 }
 
 impl ConfigSpec {
-    /// The content for a task: if the config is a template, its fields have the values of `context`.
+    /// The content for a task: if the config is a template, its fields are filled in from `context`.
     ///
     /// # Errors
     /// Why the template is invalid, for users.

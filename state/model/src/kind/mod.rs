@@ -23,8 +23,8 @@ use network::NetworkSpec;
 use secret::SecretSpec;
 use volume::VolumeSpec;
 
-// Kind, its name, a command that shows such objects, and the spec if they are named objects. Stored data contain
-// the number of a row, so the order must not change.
+// Each row has a kind, its name, a command that shows such objects and, for named objects, the spec. Stored data
+// contains row numbers, so the order must not change.
 kinds! {
     /// The cluster itself.
     Cluster("cluster", "swarm status"),
@@ -44,6 +44,6 @@ kinds! {
     Volume("volume", "swarm volume ls") = VolumeSpec,
     /// Connects the containers of services.
     Network("network", "swarm network ls") = NetworkSpec,
-    /// Leads to the containers with certain labels.
+    /// Forwards traffic to the containers with certain labels.
     Balancer("balancer", "swarm balancer ls") = BalancerSpec,
 }

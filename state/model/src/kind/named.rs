@@ -11,8 +11,8 @@ pub trait Named {
     /// A description for help texts, where it follows "Manage configs: ". It may have further paragraphs.
     const ABOUT: &'static str;
 
-    /// The valid sizes of an object's content in bytes. Users provide the content as a file, and the spec has it
-    /// in `Data`. The default is for kinds without content.
+    /// The valid sizes of an object's content in bytes. Users provide the content as a file, and the spec stores
+    /// it in `Data`. The default is for kinds without content.
     const CONTENT_BYTES: RangeInclusive<usize> = 0..=0;
 
     /// Unique among the objects of its kind. It never changes.

@@ -13,7 +13,7 @@ use crate::subnet::Subnet;
 
 /// The only driver: packets between nodes are encrypted.
 pub const OVERLAY: &str = "overlay";
-/// The length of subnets that the cluster chooses: 4,094 addresses.
+/// The prefix length of the subnets that the cluster chooses: 4,094 addresses.
 pub const PREFIX: u8 = 20;
 /// The cluster chooses subnets in this range.
 pub const POOL: Subnet = Subnet::new(Ipv4Addr::new(10, 128, 0, 0), 9);

@@ -13,8 +13,8 @@ use crate::spec_error::SpecError;
 
 /// Maximum size of a secret in bytes.
 pub const SECRET_BYTES_MAX: usize = 500 * 1024;
-/// The label of a secret that is the login for a registry, and of a config with the registry's mirrors. Its value
-/// is the registry's host, with the port if it has one.
+/// The label that marks a secret as the login for a registry, or a config as the list of the registry's mirrors.
+/// Its value is the registry's host, with the port if it has one.
 pub const REGISTRY_LABEL: &str = "swarm.registry";
 /// Maximum number of bytes that sealing adds to a secret.
 const SEALED_MORE: usize = 1024;

@@ -31,7 +31,8 @@ pub struct Cron {
     days: Field,
     months: Field,
     weekdays: Field,
-    /// Whether a day must match both of its fields, because one of them begins with a star.
+    /// Whether a day must match both the day-of-month and the day-of-week field. This is the case if either field
+    /// begins with a star.
     both: bool,
 }
 

@@ -45,7 +45,7 @@ impl Kind {
         let (name, least, most) = (self.name, self.least, self.most);
         let word = self.words.iter().position(|word| word.eq_ignore_ascii_case(text));
         if let Some(at) = word.and_then(|at| u8::try_from(at).ok()) {
-            // Months count from 1 and weekdays from 0, which are their smallest numbers.
+            // Months count from 1 and weekdays from 0: in each case, the field's smallest number.
             return Ok(at + least);
         }
         let plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());

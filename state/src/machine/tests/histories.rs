@@ -76,7 +76,7 @@ fn any_object_op() -> impl Strategy<Value = Op> {
     })
 }
 
-/// One to three new objects or services; now and then also a removal, which fails unless its version is right.
+/// One to three new objects or services; occasionally also a removal, which fails unless its version is right.
 fn any_edits() -> impl Strategy<Value = Op> {
     let made = (0usize..4, 0usize..3, any::<u8>()).prop_map(|(kind, name, content)| match kind {
         3 => {

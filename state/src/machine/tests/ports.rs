@@ -1,4 +1,4 @@
-//! Ports on which every node answers: their network, and who has them.
+//! Ports on which every node answers: their network, and which service owns them.
 
 use swarm_model::container::ContainerSpec;
 use swarm_model::ingress::{INGRESS, INGRESS_ID};

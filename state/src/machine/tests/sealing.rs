@@ -1,5 +1,5 @@
-//! The key with which managers seal secrets: the state has its id, and marks it as outdated when another node
-//! knows it.
+//! The key with which managers seal secrets. The state records the key's id, and marks the key as outdated when a
+//! node that is not a manager knows it.
 
 use swarm_model::cluster::SealingKey;
 use swarm_model::id::{ObjectId, RequestId, SealingKeyId};

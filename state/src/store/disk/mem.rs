@@ -29,7 +29,7 @@ pub enum FaultKind {
 pub struct Fault {
     /// The operation that fails.
     pub kind: FaultKind,
-    /// How many operations of that kind succeed before.
+    /// How many operations of that kind succeed first.
     pub after: u32,
 }
 
@@ -310,7 +310,8 @@ impl DiskFile for MemFile {
         let inode = &mut platter.inodes[self.inode];
         let pending = std::mem::take(&mut inode.pending);
         if failed {
-            // Linux marks the pages clean: they can still be read, are never written, and cause no second error.
+            // Linux marks the pages clean. They remain readable, but they are never written, and no second error
+            // is reported.
             return Err(eio());
         }
         for (offset, bytes) in pending {

@@ -14,7 +14,7 @@ use crate::store::Error;
 
 /// Name of the lock file in a data directory.
 pub(super) const LOCK: &str = "lock";
-/// Time in which a killed process releases the lock.
+/// How long to wait for a killed process to release the lock.
 const EXIT: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 
 /// Real files, readable for their owner only. A locked disk holds the lock of its data directory. All tables share

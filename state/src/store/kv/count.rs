@@ -1,9 +1,9 @@
 //! Counts the durable batches of a map. Both the map itself and the other map of its store record the number.
 //! Pure.
 //!
-//! After each durable batch, the number is written to the other map without a sync. It is never too high; it
-//! survives a killed process, but a power cut may revert it. So if a durable batch is missing, the next start
-//! detects it, even if all remaining bytes are valid.
+//! After each durable batch, the number is written to the other map without a sync. The recorded number is never
+//! too high. It survives a killed process, but a power cut may revert it. It lets the next start detect that a
+//! durable batch is missing, even if all remaining bytes are valid.
 
 use super::batch::{Map, Write};
 

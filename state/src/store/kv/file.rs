@@ -27,8 +27,8 @@ pub(super) struct FoundJournal {
 impl FoundJournal {
     /// Returns the file for appending, with everything durable; `None` if it must be rewritten.
     ///
-    /// After a failed sync and a restart, the kernel returns bytes that it will never write. So they are written
-    /// again.
+    /// After a failed sync and a restart, the kernel may return cached bytes that it will never write to disk.
+    /// This function therefore writes them again.
     pub(super) fn secure(self, disk: &dyn Disk, dir: &Path) -> Result<Option<Journal>, Error> {
         let Some(journal) = self.journal else { return Ok(None) };
         journal.file.write_at(0, &self.bytes).map_err(Error::io("write", &self.path))?;
@@ -53,7 +53,7 @@ pub(super) fn read(
     let mut epochs = segment::epochs(disk, dir, table)?;
     let Some(newest) = epochs.pop() else { return Ok(None) };
     let found = Found::read(disk, dir, table, newest)?;
-    // A file gets its name after its sync, so a missing header was lost later.
+    // A file gets its final name only after it is synced, so a missing header must have been lost afterwards.
     let header = found
         .header
         .ok_or_else(|| Error::damaged(table, &found.path, 0, "the header is missing"))?;
@@ -175,7 +175,7 @@ impl Journal {
     /// Records that everything below `end` is durable, and writes a mark to the file if no other write follows.
     /// Without the mark, damage to the last batch could look like an incomplete write.
     ///
-    /// The mark itself needs no sync: it is only lost in a power cut, and is never written too early.
+    /// The mark itself needs no sync: only a power cut can lose it, and is never written too early.
     pub(super) fn synced(&mut self, end: u64) {
         self.durable_end = end;
         let room = self.offset + u64::try_from(record::OVERHEAD).expect("a small constant");

@@ -160,7 +160,7 @@ impl Kv {
     }
 
     /// Writes a batch: visible at once, durable after [`Kv::sync`]. After a crash, the map has the whole batch or
-    /// nothing of it, unless the batch is larger than one record (4 MiB).
+    /// none of it, unless the batch is larger than one record (4 MiB).
     ///
     /// # Errors
     /// [`Error::TooLarge`], [`Error::DiskFull`], [`Error::Io`]: nothing changed, and the call may be retried. A
@@ -210,7 +210,7 @@ impl Kv {
         Ok(())
     }
 
-    /// Makes all batches durable that were applied before the call.
+    /// Makes durable all batches that were applied before the call.
     ///
     /// # Errors
     /// [`Error::Poisoned`] if the disk fails, now and in all later calls.

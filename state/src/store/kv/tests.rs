@@ -125,7 +125,7 @@ proptest! {
         let mut kv = open(&disk);
         // After a crash, every state since the last sync is possible.
         let mut states: Vec<BTreeMap<Vec<u8>, Vec<u8>>> = vec![BTreeMap::new()];
-        // So are states with a failed batch, until a later batch succeeds.
+        // States that include a failed batch are also possible, until a later batch succeeds.
         let mut ghosts = Vec::new();
         for (round, (key, size, what)) in rounds.into_iter().enumerate() {
             let mark = vec![u8::try_from(round).expect("few rounds"); size];

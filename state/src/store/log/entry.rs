@@ -9,7 +9,7 @@ use crate::store::Position;
 pub struct Record {
     /// Its index; the next record's is one higher.
     pub index: u64,
-    /// The Raft term; it never falls along the log.
+    /// The Raft term; it never decreases along the log.
     pub term: u64,
     /// At most 4 MiB; opaque.
     pub payload: Bytes,

@@ -1,8 +1,8 @@
 //! The Raft log: append-only segment files with a cache of the newest records.
 //!
 //! It has one writer ([`LogTable`]), any number of readers ([`LogReader`]) and syncing threads ([`SyncHandle`]).
-//! So records can be written and read during a sync. Raft defines the payloads. docs/design/storage.md has the
-//! format and the crash rules.
+//! Records can therefore be written and read during a sync. Raft defines the payloads. docs/design/storage.md has
+//! the format and the crash rules.
 
 mod cache;
 mod digest;
@@ -207,7 +207,7 @@ impl LogTable {
         }
         // The remaining records must not depend on files that are removed.
         handle.sync_paused(&mut mark)?;
-        // This is written first, so that missing old files are always explained.
+        // This is written first, so that a restart can always account for missing old files.
         self.shared.meta.set_last_purged(last)?;
         let beyond = {
             let mut state = self.shared.state();
@@ -217,7 +217,7 @@ impl LogTable {
             state.jump_gap()
         };
         if beyond {
-            // Until that is done, no record may follow in the old segment.
+            // Until the new segment exists, no record may be appended to the old one.
             self.dirty_tail = true;
             self.shared.begin_segment(Some(last.index + 1))?;
             self.dirty_tail = false;

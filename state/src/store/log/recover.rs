@@ -1,9 +1,10 @@
 //! Reads the log after a restart and classifies its end.
 //!
-//! A segment invalidates all records of older segments from its own first index on. So one new file is enough to
-//! cut off records. If records end too early, there are three possible causes. An incomplete write whose sync
-//! never finished is cut off with a warning; damage and old copies are refused. They are distinguished by the
-//! high-water mark, by the durable position in later records, and by the zeros that an incomplete write leaves.
+//! A segment invalidates all records of older segments from its own first index on. Creating one new file is
+//! therefore enough to truncate the log. If the records end too early, the cause is an incomplete write, damage,
+//! or an old copy. An incomplete write whose sync never finished is cut off with a warning; damage and old copies
+//! are refused. The three causes are distinguished by the high-water mark, by the durable position in later
+//! records, and by the zeros that an incomplete write leaves.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -153,8 +154,8 @@ impl Recovery<'_> {
         Ok(end)
     }
 
-    /// Rewrites records that are not known to be durable: after a failed sync and a restart, the kernel returns
-    /// bytes that it will never write.
+    /// Rewrites records that are not known to be durable: after a failed sync and a restart, the kernel may return
+    /// cached bytes that it will never write to disk.
     fn rewrite_unsure(&self, found: &Found) -> Result<(), Error> {
         let segment = self.segments.back().expect("the walk pushed it");
         let sure = self.mark.map_or(0, |mark| mark.index + 1);

@@ -135,8 +135,8 @@ impl State {
         }
     }
 
-    /// If all records up to a position beyond the log's end were purged, continues after it. Returns whether that
-    /// was the case.
+    /// If the log was purged up to a position beyond its end, continues the log after that position. Returns
+    /// whether that was the case.
     pub(super) fn jump_gap(&mut self) -> bool {
         let beyond = self.end < self.start;
         if beyond {
@@ -218,8 +218,8 @@ impl Shared {
     }
 
     /// Begins a new segment. Without `cut` it starts at the log's end and becomes durable with the next sync. With
-    /// `cut` it starts at that index and is durable at once; it cuts off later records in older segments, or jumps
-    /// over a gap.
+    /// `cut` it starts at that index and is durable immediately. Such a segment cuts off later records in older
+    /// segments, or jumps over a gap.
     pub(super) fn begin_segment(&self, cut: Option<u64>) -> Result<(), Error> {
         let (end, start, epoch, last, prev) = {
             let state = self.state();

@@ -28,11 +28,11 @@ impl SyncHandle {
         Ok(guard)
     }
 
-    /// Makes every record durable that was appended before the call, and returns the newest one.
+    /// Makes durable every record that was appended before the call, and returns the newest one.
     ///
     /// # Errors
-    /// [`Error::Poisoned`] if the disk fails, now and in all later calls: nothing may be acknowledged that was not
-    /// durable before.
+    /// [`Error::Poisoned`] if the disk fails, now and in all later calls. After that, only records that were
+    /// already durable may be acknowledged.
     pub fn sync(&self) -> Result<Option<Position>, Error> {
         let mut saved = self.pause()?;
         self.sync_paused(&mut saved)
@@ -57,7 +57,7 @@ impl SyncHandle {
             shared.fault.watch(&shared.dir, shared.disk.sync_dir(&shared.dir))?;
         }
         shared.durable_end.store(end, Ordering::Release);
-        // A new segment has begun, which happens once in some thousand records. This is a good time to save the
+        // A new segment has begun, which happens once every few thousand records. This is a good time to save the
         // mark.
         let noted = if dir_dirty { self.save(saved, last) } else { self.hint(saved, last) };
         if let Err(error) = noted {
@@ -98,7 +98,7 @@ impl SyncHandle {
         if planted(Mistake::LoseHighWater) {
             return Ok(());
         }
-        // A restart may find the new mark even if writing it failed. So the higher of both marks counts when
+        // A restart may find the new mark even if writing it failed, so the higher of the two marks counts when
         // records are cut off.
         let at = saved.at.max(mark);
         *saved = Mark { at, durable: false };
@@ -107,9 +107,9 @@ impl SyncHandle {
         Ok(())
     }
 
-    /// Writes the mark without a sync, if no record was appended after `last`. Later records would also show that
-    /// `last` was durable. With the mark, the next start after a kill recognizes a broken end of the log as
-    /// damage.
+    /// Writes the mark without a sync, if no record was appended after `last`. (If one was, that record already
+    /// shows that `last` was durable.) The mark lets the next start after a kill recognize a broken end of the log
+    /// as damage.
     fn hint(&self, saved: &mut Mark, last: Option<Position>) -> Result<(), Error> {
         let Some(last) = last.filter(|last| Some(*last) != saved.at) else { return Ok(()) };
         if planted(Mistake::LoseHighWater) {
@@ -123,7 +123,7 @@ impl SyncHandle {
         Ok(())
     }
 
-    /// Lowers the high-water mark below `end`, before the records from there on are cut off.
+    /// Lowers the high-water mark below `end`, before the records from `end` onwards are cut off.
     pub(super) fn lower_high_water(&self, saved: &mut Mark, end: u64) -> Result<(), Error> {
         if saved.at.is_none_or(|mark| mark.index < end) {
             return Ok(());

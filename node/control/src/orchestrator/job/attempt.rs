@@ -73,7 +73,8 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], stop: &[&Task]) ->
     match restart::after_end(last, &service.restart_policy(), facts.now) {
         Verdict::Restart { record, not_before } => create(Seed { record, not_before }),
         Verdict::Finished { failed: true } => Next::Finished { failed: true, under: None },
-        // The success did not count, because its run had not begun, or another run had the same number.
+        // The success did not count, because the task's run had not begun, or because another run had the same
+        // number.
         Verdict::Finished { failed: false } => create(Seed::default()),
     }
 }

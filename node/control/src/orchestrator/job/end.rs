@@ -1,6 +1,6 @@
 //! Ends runs that cannot succeed, or that only wait for removed nodes.
 //!
-//! The success of the last slot ends a run by itself, in the state machine.
+//! A successful run needs no decision here: the state machine ends it when its last slot succeeds.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub(super) fn is_gone(facts: Facts<'_>, slot: Slot) -> bool {
     }
 }
 
-/// The result of the run if it ends now. Otherwise requests a wake-up at its deadline.
+/// The result of the run, if it ends now. If it does not, requests a wake-up at its deadline.
 pub(super) fn end_of(
     round: &mut Round<'_, '_>,
     run: &Run,
@@ -44,7 +44,7 @@ pub(super) fn end_of(
         return Some(failure(format!("task {}{said}; {why}", plan.slot)));
     }
     if run.open_slots().all(|(_, slot)| is_gone(round.facts, slot)) {
-        // The state machine ends a run with its last success. So this run only waits for nodes that were removed.
+        // The state machine ends a run when its last slot succeeds, so this run is only waiting for removed nodes.
         let none = run.succeeded.count() == 0;
         let reason = "all its nodes were removed from the cluster".to_owned();
         return Some(if none { RunPhase::Failed { reason } } else { RunPhase::Complete });
@@ -66,7 +66,7 @@ pub(super) fn end_of(
             "its deadline has passed, and {left} of {of} tasks have not succeeded{why}"
         )));
     }
-    // A start in the future was recorded by another clock.
+    // A start time in the future was recorded with a different clock.
     round.wake(due.min(now.after(deadline)));
     None
 }

@@ -28,8 +28,8 @@ use crate::draft::CHANGES_MAX;
 use crate::schedule::{Due, Schedule};
 use crate::scheduler::Wish;
 
-/// Maximum number of tasks of a run that wait for a node. So a job of 100,000 tasks does not create all of them at
-/// once only to let them wait.
+/// Maximum number of tasks of a run that wait for a node. The limit keeps a job of 100,000 tasks from creating
+/// them all at once as pending tasks.
 const WAITING_MAX: usize = 256;
 
 /// A slot of a run and its tasks.
@@ -205,7 +205,7 @@ fn wish(round: &Round<'_, '_>, slot: Slot) -> Wish {
     }
 }
 
-/// Requests tasks in the lowest slots that had none yet.
+/// Requests tasks in the lowest slots that have not had a task yet.
 fn create_missing(round: &mut Round<'_, '_>, run: &Run, known: &BTreeSet<Slot>, most: usize) {
     let facts = round.facts;
     let open = run.open_slots().map(|(_, slot)| slot);

@@ -21,7 +21,7 @@ pub(crate) struct Candidate<'a> {
     pub(crate) needs: &'a Resources,
     /// The free resources.
     pub(crate) free: Resources,
-    /// Number of tasks of the same service that hold it.
+    /// Number of tasks of the same service that occupy the node.
     pub(crate) held: u32,
     /// The template of the task.
     pub(crate) template: &'a TaskTemplate,
@@ -94,7 +94,7 @@ impl Refusal<'_> {
     }
 }
 
-/// The alternate form is for several nodes.
+/// The alternate form (`{:#}`) describes several nodes at once.
 impl fmt::Display for Refusal<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let has = if f.alternate() { "at most" } else { "has" };
