@@ -42,10 +42,10 @@ impl Register {
         Some(self.acknowledged.load(Ordering::SeqCst)).filter(|number| *number != NOTHING)
     }
 
-    /// Checks the result of a read. `floor` is the acknowledged number at its start.
+    /// Checks the result of a read. `floor` is the number that was acknowledged when the read began.
     ///
     /// # Errors
-    /// The error in the result.
+    /// When the result is wrong.
     pub fn check(&self, seen: Option<u64>, floor: Option<u64>) -> Result<(), String> {
         let tried = self.tried.load(Ordering::SeqCst);
         let name = &self.name;

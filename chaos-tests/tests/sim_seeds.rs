@@ -54,7 +54,7 @@ fn random_faults_break_no_invariant() {
     }
 }
 
-/// The second run uses another directory, a larger environment, other addresses, and runs under another load.
+/// The second run has a different directory, a larger environment, different addresses and a different load.
 #[test]
 fn one_seed_gives_the_same_trace_in_every_environment() {
     let (held, text) = fuzz(&["--from", "1000", "--seeds", "5", "--twice"]);

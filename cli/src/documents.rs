@@ -104,7 +104,7 @@ fn documents_show_only_commands_and_options_that_exist() {
     assert!(seen > 100, "only {seen} commands were found");
 }
 
-/// Examples contain shortened join tokens, which are the only invalid values in them.
+/// The shortened join tokens are the only invalid values in the examples.
 #[test]
 fn examples_in_the_help_are_valid() {
     fn examples(command: &clap::Command, all: &mut Vec<String>) {

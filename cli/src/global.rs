@@ -10,7 +10,7 @@ use crate::exit::Failure;
 /// The data directory of a node that runs as root.
 const SYSTEM_DATA_DIR: &str = "/var/lib/swarm";
 
-/// Environment variable with the data directory, for commands without the option.
+/// Environment variable with the data directory, used if the option is not given.
 const DATA_DIR: &str = "SWARM_DATA_DIR";
 
 /// Options of every command.

@@ -10,8 +10,8 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// The log filter, like `info` or `swarm_raft=debug,info`.
 const VARIABLE: &str = "SWARM_LOG";
-/// The filter of a daemon. openraft warns of each election, and QUIC of some clients that reconnect: both are
-/// normal.
+/// The log filter of a daemon. It hides openraft's warning about each election, and QUIC's warnings about some
+/// reconnecting clients. Both events are normal.
 const OF_DAEMONS: &str = "info,openraft=error,quinn_proto=error";
 
 /// Starts logging. Commands log nothing unless SWARM_LOG is set.

@@ -1,5 +1,5 @@
-//! Errors of the command line: a short usage line, and advice for users who type a command or option of Docker
-//! that has another name here or does not exist.
+//! Command line errors: a short usage line, and advice for Docker commands and options that have another name here
+//! or do not exist.
 
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -7,7 +7,7 @@ use clap::{Command, CommandFactory as _, Error};
 
 use crate::args::Cli;
 
-/// Commands of Docker that do not exist here: the command before them, their names, and what to use instead.
+/// Commands of Docker that do not exist here: their parent command, their names, and what to use instead.
 const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("swarm", &["swarm"], "leave out the second word, as in `swarm init`"),
     (
@@ -85,7 +85,7 @@ const OPTIONS: &[(&str, &[&str], &str)] = &[
     ("swarm service", &["--isolation", "--credential-spec"], "leave it out: it is about Windows"),
 ];
 
-/// Completes `error` about the command line `words`.
+/// Adds the usage line and advice to `error`, which was caused by the command line `words`.
 pub(crate) fn explain(mut error: Error, words: &[String]) -> Error {
     if error.get(ContextKind::Usage).is_none() {
         return error;
@@ -122,7 +122,7 @@ pub(crate) fn explain(mut error: Error, words: &[String]) -> Error {
     error
 }
 
-/// The command of `words`, up to the word `unknown`.
+/// The subcommand that `words` select, ignoring everything from the word `unknown` on.
 fn named<'a>(root: &'a mut Command, words: &[String], unknown: &str) -> &'a mut Command {
     let mut command = root;
     for word in words.iter().take_while(|word| *word != unknown) {

@@ -73,7 +73,7 @@ fn context(home: &Path) -> Result<String> {
     Ok(context.display().to_string())
 }
 
-/// The time of a command of buildah. It has a mount namespace of its own, in which its store stays mounted.
+/// Times a buildah command. buildah runs in its own mount namespace, in which its store stays mounted.
 fn buildah(home: &Path, words: &[&str]) -> Result<Duration> {
     let mut command = Command::new("unshare");
     command.args(["-m", "buildah", "--storage-driver", "overlay"]);

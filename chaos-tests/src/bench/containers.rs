@@ -28,9 +28,9 @@ use crate::real::{BUSYBOX, Cluster, Stopwatch, Swarm, busybox, processes, spec};
 const IMAGE: &str = "bench:1";
 /// Maximum time until one replica runs, as a multiple of a bare start.
 const ONE: u32 = 5;
-/// Number of replicas of which each node gets some.
+/// A number of replicas that is large enough for each node to get some.
 const SPREAD: u32 = 9;
-/// Number of replicas when memory is measured: ten on each node, since they share a part of it.
+/// Number of replicas when memory is measured: ten on each node, since they share some of their memory.
 const DENSE: u32 = 30;
 /// Maximum time until 100 replicas run.
 const HUNDRED: Duration = Duration::from_secs(3);
@@ -121,7 +121,7 @@ async fn memory(cluster: &Cluster, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// The memory of a process, with its share of what it has in common with others.
+/// The memory of a process, including its proportional share of shared memory.
 fn share_of(pid: i32) -> Result<u64> {
     let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
     let line = rollup.lines().find_map(|line| line.strip_prefix("Pss:")).context("no Pss")?;
@@ -175,7 +175,7 @@ impl Bare {
             ensure!(runtime.wait(task).await.code == Some(0), "a bare container failed");
             runtime.remove(task).await?;
         }
-        // The time of the process that forks supervisors counts when it has ended.
+        // The CPU time of the process that forks supervisors is only counted once that process has exited.
         drop(runtime);
         let processor = (used()? - before) / STARTS;
         let runc = runc::measure(&scratch.join("bundle"), layer, STARTS);

@@ -11,11 +11,11 @@ use crate::real::{Cluster, processes};
 /// Time for start-up work to finish.
 const SETTLE: Duration = Duration::from_secs(20);
 const WINDOW: Duration = Duration::from_secs(60);
-/// 2 MiB more than a node needs without the code for containers.
+/// 2 MiB more than a node needs without container support.
 const RSS_TARGET: u64 = 206 * (1 << 20) / 10;
 const CPU_TARGET: f64 = 0.5;
 const DISK_TARGET: u64 = 10 << 10;
-/// `USER_HZ`, which has this value on all Linux platforms of Rust.
+/// `USER_HZ`, which has this value on all Linux targets that Rust supports.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Adds the rows with the highest use among the three nodes.

@@ -23,7 +23,7 @@ pub struct Row {
 }
 
 impl Row {
-    /// A duration with the maximum `target`, compared with the time that the machine needs in any case.
+    /// A row for a duration that must not exceed `target`, compared with the minimum time that the machine needs.
     pub fn span(what: &str, figure: Duration, raw: (&str, Duration), target: Duration) -> Self {
         let ratio = figure.as_secs_f64() / raw.1.as_secs_f64().max(1e-9);
         Self {
@@ -36,7 +36,7 @@ impl Row {
         }
     }
 
-    /// A duration with the maximum `target`, and nothing to compare it with.
+    /// A row for a duration that must not exceed `target`, without a baseline.
     pub(super) fn alone(what: &str, figure: Duration, target: Duration) -> Self {
         Self {
             raw: String::new(),

@@ -1,5 +1,5 @@
-//! The time of a rolling update, compared with the sum of its batches: starting their tasks, and the monitor
-//! time.
+//! The time of a rolling update, compared with the sum of the times of its batches. The time of a batch is the
+//! start of its tasks plus the monitor time.
 
 use std::time::Duration;
 

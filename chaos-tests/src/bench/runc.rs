@@ -13,8 +13,8 @@ use super::containers::used;
 /// The system calls by name, and which programs may use them.
 const CALLS: &str = include_str!("../../../node/runtime/src/container/seccomp/syscalls.txt");
 
-/// The mean CPU time of a container's start and end. Like the containers that it is compared with, it has a filter
-/// of system calls. Its root is a plain directory, because `runc` mounts no layers.
+/// The mean CPU time of a container's start and end. The container has a system call filter, like those that it is
+/// compared with. Its root is a plain directory, because `runc` mounts no layers.
 pub(super) fn measure(bundle: &Path, layer: &Path, starts: u32) -> Result<Duration> {
     fs::create_dir_all(bundle)?;
     let spec = Command::new("runc").args(["spec", "-b"]).arg(bundle).status()?;
@@ -36,7 +36,7 @@ pub(super) fn measure(bundle: &Path, layer: &Path, starts: u32) -> Result<Durati
     Ok((used()? - before) / starts)
 }
 
-/// The filter of system calls that containers have without further options, in the notation of `runc`.
+/// The default system call filter of containers, in the notation of `runc`.
 fn filter() -> Value {
     let calls = CALLS.lines().filter(|line| !line.starts_with('#'));
     let allowed = calls.filter(|line| line.ends_with(" all") || line.ends_with(" some"));

@@ -38,7 +38,7 @@ impl Samples {
         self.percentile(50)
     }
 
-    /// The smallest duration that at least `percent` percent of all do not exceed; zero if there are none.
+    /// The nearest-rank percentile of the durations; zero if there are none.
     pub fn percentile(&self, percent: usize) -> Duration {
         let mut sorted = self.0.clone();
         sorted.sort_unstable();

@@ -9,7 +9,7 @@ use super::report::{Report, Row};
 use super::samples::median;
 use crate::real::Stopwatch;
 
-/// Numbers of nodes and tasks, and the minimum of placements per second.
+/// Numbers of nodes and tasks, and the minimum number of placements per second.
 const SIZES: [(u32, u32, f64); 2] = [(1_000, 10_000, 100_000.0), (5_000, 150_000, 50_000.0)];
 /// Number of nodes in the full cluster, each with 30 tasks.
 const FULL: u32 = 5_000;

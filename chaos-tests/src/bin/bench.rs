@@ -37,11 +37,11 @@ fn options() -> Result<Options> {
 }
 
 fn main() -> Result<ExitCode> {
-    // The supervisor of containers without a cluster is this program.
+    // This program also acts as the supervisor of the containers that run without a cluster.
     if let Some(code) = process::run_if_asked(std::env::args_os()) {
         return Ok(code);
     }
-    // The tasks in networks are this program, too.
+    // This program also acts as the tasks in networks.
     if let Some(done) = swarm_chaos::traffic::run_if_asked(std::env::args()) {
         return done.map(|()| ExitCode::SUCCESS);
     }

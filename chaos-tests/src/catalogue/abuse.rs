@@ -161,7 +161,7 @@ async fn taken(cluster: &Cluster, service: &str) -> Result<Taken> {
         let all = node.task_processes()?;
         let children = all.iter().filter(|it| it.parent == program.pid).count();
         taken.most_children = taken.most_children.max(u64::try_from(children)?);
-        // A program that has ended meanwhile is counted as a task below.
+        // If a program has ended in the meantime, its task is counted below.
         if let Ok(usage) = processes::usage(program.pid) {
             taken.ticks += usage.ticks;
             taken.most_mib = taken.most_mib.max(usage.rss / (1024 * 1024));
@@ -178,7 +178,7 @@ async fn taken(cluster: &Cluster, service: &str) -> Result<Taken> {
 async fn greedy_tasks(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, MANAGERS, WORKERS).await?;
     stage.floor = 10.0;
-    // When the limit is reached, the shell retries its fork, but its request for more memory is refused.
+    // At its limit, the shell retries a failed fork, whereas a request for more memory is simply refused.
     let greedy = [
         ("cpu", "while :; do :; done"),
         ("memory", "x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done"),

@@ -26,8 +26,8 @@ impl Ask {
         self.rounds.unwrap_or(if self.short { short } else { full })
     }
 
-    /// The duration: `full` seconds, or `short` in a short run. A given number of rounds counts as tens of
-    /// seconds.
+    /// The duration: `full` seconds, or `short` in a short run. If a number of rounds was given, the duration is
+    /// ten seconds per round.
     pub fn seconds(&self, full: u64, short: u64) -> Duration {
         let asked = self.rounds.map(|rounds| 10 * u64::try_from(rounds).unwrap_or(u64::MAX / 10));
         Duration::from_secs(asked.unwrap_or(if self.short { short } else { full }))

@@ -28,7 +28,7 @@ const EXACT: Duration = Duration::from_secs(60);
 const RSS_MIB: u64 = 256;
 /// Maximum time for a node to answer a read at the end.
 const ANSWERS: Duration = Duration::from_secs(30);
-/// Process numbers in the history for the final reads, one for each node, above those of all clients.
+/// The first process number for the final reads in the history. Each node gets one, above those of all clients.
 const READERS: u32 = 1_000;
 
 impl Stage {
@@ -142,8 +142,8 @@ async fn gone(cluster: &Cluster, churned: &Churned) -> Result<()> {
     gone.await.map_err(|error| error.context(format!("{last:?}")))
 }
 
-/// Invariant D for services: checks that every node has the acknowledged services in their acknowledged state and
-/// none of the removed ones, and that their programs run with the last settings.
+/// Invariant D for services. Checks that every node has the acknowledged services in their acknowledged state, and
+/// none of the removed ones. Also checks that their programs run with the latest settings.
 async fn services(cluster: &Cluster, churned: &Churned) -> Result<()> {
     let mut there = BTreeMap::new();
     for node in 0..cluster.len() {

@@ -1,5 +1,5 @@
-//! Flips one bit in each file of a stopped node. The next start must correct it, continue without the file, or
-//! refuse with the file's name. No answer may be wrong.
+//! Flips one bit in each file of a stopped node. On its next start, the node must repair the file, continue
+//! without it, or refuse to start and name the file. No answer may be wrong.
 
 use std::fs;
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
@@ -29,7 +29,8 @@ const RUNS_WITHIN: Duration = Duration::from_secs(30);
 /// Files that are skipped: texts for users, files without relevant content, and files of tasks.
 const PASSED_OVER: [&str; 7] =
     ["daemon.log", "logs", "swarm.pid", "lock", "reserve", "exit.new", "layer"];
-/// Unpacked layers of images. Their damage is found later than at the start: `node/images/src/scrub_tests.rs`.
+/// Unpacked image layers. Damage to them is not detected at the start but later: see
+/// `node/images/src/scrub_tests.rs`.
 const UNPACKED: &str = "fs";
 /// The API paths that are compared, and the fields that must stay the same (all if empty).
 const ASKED: [(&str, &[&str]); 7] = [
@@ -41,7 +42,7 @@ const ASKED: [(&str, &[&str]); 7] = [
     ("services", &["ID", "Spec"]),
     ("nodes", &["ID", "Spec", "Description"]),
 ];
-/// Words with which the advice in a refusal begins.
+/// Words that can begin the advice in a refusal.
 const WAYS_OUT: [&str; 5] = ["restore", "join", "`swarm", "remove", "backup"];
 
 /// The result of a start on a damaged file.
@@ -172,12 +173,13 @@ async fn start(cluster: &mut Cluster, path: &Path, truth: &[Value]) -> Result<St
     Ok(Start::Whole { named: saved.code != 0 || told(cluster) })
 }
 
-/// Whether `text` names the file: by its path, since a word like `id` alone may mean anything.
+/// Whether `text` names the file by its path. The path is required, since a word like `id` alone may mean
+/// anything.
 fn is_named(path: &Path, text: &str) -> bool {
     path.file_name().is_some_and(|name| text.contains(&format!("/{}", name.to_string_lossy())))
 }
 
-/// Flips a bit of a file before the zeros at its end. Returns the position of the bit.
+/// Flips a bit of a file, ignoring any trailing zeros. Returns the position of the bit.
 fn flip(path: &Path, chance: &mut Chance) -> Result<u32> {
     let bytes = fs::read(path)?;
     let used = bytes.iter().rposition(|byte| *byte != 0).map_or(bytes.len(), |last| last + 1);

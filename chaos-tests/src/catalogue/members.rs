@@ -309,7 +309,7 @@ async fn snapshot_killed(ask: Ask) -> Result<Sheet> {
         let leader = stage.cluster.leader().await?;
         let number = (leader + 1) % 3;
         stage.kill(number)?;
-        // The next snapshot is due when the log has grown by the size of the last one.
+        // The next snapshot is due when the log has grown by the size of the previous snapshot.
         for _ in 0..2 {
             ballast(&stage, "update").await?;
         }

@@ -1,5 +1,5 @@
-//! The catalogue of faults on real clusters. Each scenario has a fault, a load, checks and a figure. It only uses
-//! the binary from outside. `docs/reliability.md` tells how to run it.
+//! The catalogue of faults on real clusters. Each scenario has a fault, a load, checks and a figure. Scenarios
+//! treat the binary as a black box. `docs/reliability.md` explains how to run them.
 
 mod abuse;
 mod ask;
@@ -62,7 +62,7 @@ pub struct Scenario {
     pub run: Run,
 }
 
-/// The catalogue has to cover the scenarios with the numbers from 1 to this one.
+/// The catalogue has to cover all scenario numbers from 1 up to this number.
 pub const ASKED: u8 = 82;
 
 /// All scenarios, sorted by number.

@@ -1,4 +1,4 @@
-//! The requirements of scenarios on the machine. Where possible, a check tries the operation itself.
+//! What scenarios require of the machine. Where possible, a check tries the operation itself.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -124,7 +124,7 @@ fn no_power_cuts(mib: u64) -> Result<Option<String>> {
     }))
 }
 
-/// The reason why `disk` cannot be created on this machine, if so.
+/// The reason why `disk` cannot be created on this machine, if there is one.
 fn no_mount(what: &str, disk: impl Fn(&Path) -> Result<Disk>) -> Option<String> {
     if !is_root() {
         return Some("root is needed".to_owned());

@@ -1,4 +1,4 @@
-//! Faults of daemons and machines while requests and open connections pass the networks of containers.
+//! Faults of daemons and machines while requests and open connections pass through container networks.
 
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ fn connections(shop: &Shop, entries: usize) -> Result<Vec<Connection>> {
     Ok(connections)
 }
 
-/// Returns the time until all have answered.
+/// Returns the time until all connections have answered.
 fn all_answer(connections: &mut [Connection]) -> Result<Duration> {
     let began = Stopwatch::start();
     for (number, connection) in connections.iter_mut().enumerate() {
@@ -151,7 +151,7 @@ async fn upgrade(ask: Ask) -> Result<Sheet> {
     for round in 0..ask.rounds(9, 3) {
         let node = shop.cluster.node(round % MACHINES);
         node.stop().await?;
-        // A daemon of another version ends the data plane like this.
+        // This is how a daemon of another version ends the data plane.
         Client::new(&node.dir.join(DATA_PLANE)).ask(&Request::End, PATIENCE)?;
         node.restart()?;
         sheet.injected("daemon and data plane replaced", 1);
@@ -169,7 +169,7 @@ async fn upgrade(ask: Ask) -> Result<Sheet> {
 
 async fn paths(_ask: Ask) -> Result<Sheet> {
     let (mut sheet, shop) = (Sheet::default(), Shop::start().await?);
-    // The clients outside know the address of the last machine, which changes.
+    // Outside clients do not connect to the last machine, because its address changes.
     let (last, mut connections) = (MACHINES - 1, connections(&shop, MACHINES - 1)?);
     let mut continues = async |what: &str| {
         sheet.injected(what, 1);

@@ -91,8 +91,8 @@ async fn power_one(ask: Ask) -> Result<Sheet> {
     let (rounds, mut lost, mut outages) = (ask.rounds(50, 3), 0, Vec::new());
     for round in 0..rounds {
         sleep(chance.millis(100, 1_500)).await;
-        // The leader is hit in every other round: it syncs before it answers clients, the others before they
-        // acknowledge entries.
+        // The leader is hit in every other round. The leader syncs before it answers clients, and followers sync
+        // before they acknowledge entries.
         let leader = stage.cluster.leader().await?;
         let drawn = chance.between(0, 4) as usize;
         let hit = if round % 2 == 0 { leader } else { drawn };

@@ -132,7 +132,7 @@ async fn leftovers(ask: Ask) -> Result<Sheet> {
     let mut differing = None;
     let clean = wait_until("nothing is left", PATIENCE, async || {
         let after = state(&shop).await.ok()?;
-        // Only additions count: the chain for a certain number of tasks may have been removed in the meantime.
+        // Only additions count: the chain for a particular number of tasks may have been removed in the meantime.
         let additional = |(what, mut words): (String, Vec<String>)| {
             for known in before.get(&what).into_iter().flatten() {
                 words.binary_search(known).map(|at| words.remove(at)).ok();

@@ -115,7 +115,7 @@ impl Figure {
     }
 }
 
-/// The smallest duration that at least `percent` percent of `spans` do not exceed.
+/// The nearest-rank percentile of `spans`.
 pub fn percentile(spans: &[Duration], percent: usize) -> Duration {
     let mut sorted = spans.to_vec();
     sorted.sort();

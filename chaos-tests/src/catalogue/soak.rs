@@ -20,7 +20,8 @@ const NODES: usize = MANAGERS + WORKERS;
 /// Time between two complete checks.
 const PART: Duration = Duration::from_secs(150);
 const DISK_MIB: u64 = 256;
-/// Minimum number of operations per second for a meaningful part. The cluster is unavailable for half of the time.
+/// Minimum number of operations per second for a part of the run to be meaningful. The cluster is unavailable half
+/// of the time.
 const FLOOR: f64 = 10.0;
 
 /// A fault.

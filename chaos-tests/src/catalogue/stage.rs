@@ -112,7 +112,7 @@ impl Stage {
         Ok(Duration::from_micros(end - from))
     }
 
-    /// Waits until another node than `old` is the leader. Returns the time that this took.
+    /// Waits until a node other than `old` is the leader. Returns the time that this took.
     ///
     /// # Errors
     /// When there is no other leader for a long time.
@@ -184,11 +184,12 @@ impl Stage {
 /// Minimum number of operations per second for a meaningful run: a tenth of what the clients attempt.
 const FLOOR: f64 = 30.0;
 
-/// Length of the intervals in which a write is acknowledged or not.
+/// Length of the intervals that are each checked for an acknowledged write.
 const SLOT_US: u64 = 1_000_000;
 
 impl Stage {
-    /// Adds the percentage of whole seconds since `from_us` in which a write was acknowledged, with a minimum.
+    /// Reports the percentage of whole seconds since `from_us` in which a write was acknowledged. `least` is the
+    /// required minimum.
     pub fn slots(&mut self, from_us: u64, least: f64) {
         let journal = self.load.journal();
         let whole = (journal.now_us().saturating_sub(from_us)) / SLOT_US;

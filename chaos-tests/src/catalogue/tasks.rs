@@ -142,7 +142,7 @@ async fn killed_placing(ask: Ask) -> Result<Sheet> {
     stage.finish().await
 }
 
-/// Change of the delay before the kill from round to round.
+/// How much the delay before the kill changes from round to round.
 const STEP: Duration = Duration::from_micros(700);
 
 /// Client A writes a key while the leader is killed, client B overwrites it, and A repeats its write. If A's first
@@ -198,7 +198,7 @@ async fn killed_replying(ask: Ask) -> Result<Sheet> {
         })
         .await?;
         let last = number(&other.get::<Config>(&format!("/v1/configs/{name}")).await?)?;
-        // If the first attempt was applied, B's value remains. Otherwise the repetition is the actual write and
+        // If the first attempt was applied, B's value remains. If it was not, the retry is the actual write and
         // comes last.
         let wanted = if seen == 1 { 2 } else { 1 };
         let told = first.as_ref().map(|it| it.revision == second.revision).unwrap_or(true);

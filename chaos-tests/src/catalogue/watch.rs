@@ -19,7 +19,7 @@ use crate::real::{Client, Cluster, Stopwatch, processes};
 
 /// Pause between two polls of a node.
 const PACE: Duration = Duration::from_millis(100);
-/// One poll out of this many also includes tasks, nodes and memory.
+/// Every this many polls, tasks, nodes and memory are read as well.
 const WIDE_EVERY: u64 = 10;
 /// Time for a node to answer. If it does not, the next poll tries again.
 const PATIENCE: Duration = Duration::from_millis(800);
@@ -33,7 +33,7 @@ pub struct Watch {
     seen: Arc<Mutex<Seen>>,
 }
 
-/// A leader, when it was first seen.
+/// A leader, and when it was first seen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Led {
     /// The time since the start.
@@ -109,7 +109,7 @@ impl Watch {
         self.seen().downs.clone()
     }
 
-    /// Discards the reports of nodes as down.
+    /// Forgets which nodes were reported as down.
     pub fn forget_downs(&self) {
         self.seen().downs.clear();
     }
@@ -117,7 +117,7 @@ impl Watch {
     /// Stops polling.
     ///
     /// # Errors
-    /// Violations that were observed, or that nothing was observed.
+    /// When violations were observed, or when nothing was observed at all.
     pub async fn stop(mut self) -> Result<Watched> {
         self.stop.cancel();
         while let Some(ended) = self.looking.join_next().await {
@@ -206,7 +206,7 @@ impl Seen {
                 }
             }
             let pid = i32::try_from(info.daemon_pid).unwrap_or_default();
-            // If the daemon was killed meanwhile, its last memory use remains.
+            // If the daemon was killed meanwhile, its last known memory use is kept.
             if let Ok(usage) = processes::usage(pid) {
                 let rss = self.rss.entry(number).or_default();
                 *rss = usage.rss.max(*rss);

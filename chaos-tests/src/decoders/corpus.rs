@@ -1,7 +1,7 @@
 //! Inputs that once broke a decoder, one per line in hexadecimal, in `chaos-tests/corpus/found/`.
 //!
-//! A test feeds the inputs in `<target>.hex` again, and every run also changes them further. The line before each
-//! input describes the failure.
+//! A test feeds the inputs in `<target>.hex` again, and every run also mutates them. The line before each input
+//! describes the failure.
 
 use std::fmt::Write as _;
 use std::fs;

@@ -17,7 +17,7 @@ thread_local! {
 
 fn count(bytes: usize, sign: isize) {
     let bytes = isize::try_from(bytes).unwrap_or(isize::MAX);
-    // The counters of a thread may be gone when it ends.
+    // A thread's counters may already be destroyed while the thread exits.
     let _ended = LIVE.try_with(|live| {
         live.set(live.get().saturating_add(bytes.saturating_mul(sign)));
         let _ended = PEAK.try_with(|peak| peak.set(peak.get().max(live.get())));
@@ -48,8 +48,7 @@ unsafe impl GlobalAlloc for Meter {
     }
 }
 
-/// Runs `work`. Returns its result and the maximum of bytes that it allocated at the same time (0 without a
-/// [`Meter`]).
+/// Runs `work`. Returns its result and the peak number of bytes that it had allocated (0 without a [`Meter`]).
 pub fn measure<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = LIVE.get();
     PEAK.set(before);

@@ -1,8 +1,8 @@
-//! Feeds hostile bytes to every decoder. Valid input from peers, disks and clients is slightly changed,
+//! Feeds hostile bytes to every decoder. Valid input from peers, disks and clients is slightly mutated,
 //! reproducibly by seed. A decoder must accept or refuse it without a panic, and without using much more memory
-//! than the input has bytes.
+//! than the size of the input.
 //!
-//! The changes start from valid values, and accepted results are changed further. Code coverage is not used. The
+//! Mutations start from valid values, and accepted results are mutated further. Code coverage is not used. The
 //! decoders are listed by the `fuzz` modules of their crates.
 
 pub mod corpus;

@@ -1,5 +1,4 @@
-//! Changes valid inputs at random from a seed: flips bits, cuts, repeats and joins parts, inserts extreme
-//! numbers.
+//! Mutates valid inputs at random from a seed: flips bits, cuts, repeats and joins parts, inserts extreme numbers.
 
 /// Numbers that are likely to cause errors.
 const EDGES: [u64; 12] = [
@@ -78,7 +77,7 @@ impl Random {
     }
 }
 
-/// A changed copy of a random input in `pool`.
+/// A mutated copy of a random input in `pool`.
 pub(super) fn mutant(random: &mut Random, pool: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = pool.get(random.below(pool.len())).cloned().unwrap_or_default();
     for _ in 0..=random.below(4) {
@@ -106,7 +105,7 @@ fn change(random: &mut Random, bytes: &mut Vec<u8>, pool: &[Vec<u8>]) {
             overwrite(bytes, at, part);
         }
         7 => {
-            // Repeats a part many times, since a few bytes can then cause much memory use.
+            // Repeats a part many times, since a few bytes repeated in this way can cause high memory use.
             let range = random.range(length.min(64));
             let times = 1 << random.below(12);
             let part = bytes[range].repeat(times);

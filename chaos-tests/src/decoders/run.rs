@@ -13,19 +13,19 @@ use super::{corpus, targets};
 
 /// Stack size of the decoding thread, a fraction of what the program's threads have.
 pub const STACK: usize = 512 << 10;
-/// Memory that is allowed for any input. For a sequence that only claims its length, serde allocates up to 1 MiB
-/// on each nesting level.
+/// Memory that is allowed for any input. For a sequence that declares a length without containing the elements,
+/// serde allocates up to 1 MiB on each nesting level.
 const BASE: usize = 4 << 20;
-/// Additional memory that is allowed for each byte of input. An empty text in a sequence has one byte of input and
-/// takes 24 of memory, and the sequence grows by doubling.
+/// Additional memory that is allowed for each byte of input. An empty string in a sequence takes one byte of input
+/// but 24 bytes of memory, and the sequence grows by doubling.
 const FACTOR: usize = 128;
 /// Minimum length of inputs for measuring the memory per byte.
 const LONG: usize = 16 << 10;
 /// Maximum time of a case.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Maximum number of inputs that are changed further.
+/// Maximum number of inputs that are mutated further.
 const POOL: usize = 256;
-/// Maximum length of accepted inputs that are changed further.
+/// Maximum length of accepted inputs that are mutated further.
 const POOLED: usize = 4096;
 
 /// An input that broke a target.
@@ -90,7 +90,7 @@ fn message(panic: &(dyn Any + Send)) -> String {
 /// When no thread can be started.
 pub fn run(target: &Target, cases: u64, seed: u64) -> Report {
     let target = *target;
-    // A stack overflow ends the process with the name of the thread.
+    // If the stack overflows, the process aborts and prints the name of the thread.
     let thread = std::thread::Builder::new().name(target.name.to_owned()).stack_size(STACK);
     let running = thread.spawn(move || many(&target, cases, seed)).expect("a thread");
     running.join().expect("panics are caught inside")

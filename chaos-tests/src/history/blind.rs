@@ -116,7 +116,8 @@ fn search(operations: &[&Operation]) -> Verdict {
             }
             continue;
         }
-        // The answer of an operation without a place in the order. An earlier step has to be undone.
+        // The search has reached the answer of an operation that has no place in the order yet, so it has to
+        // backtrack.
         if let Some(operation) = calls.answered(at) {
             stuck = stuck.max(Some((taken.len(), operation)));
         }

@@ -1,7 +1,7 @@
 //! The check with revisions: in the order of their revisions, the answers must be those of a single copy of the
 //! state, and that order must agree with real time. It takes O(n log n) for all registers together.
 //!
-//! The outcome of writes without an answer is taken from the log if there is one, otherwise from what reads
+//! The outcome of an unanswered write is taken from the log. Without a log, it is inferred from what reads
 //! returned.
 
 mod real_time;
@@ -26,8 +26,8 @@ pub struct Written {
 /// Additional knowledge besides the answers.
 #[derive(Debug, Clone, Copy)]
 pub enum Evidence<'a> {
-    /// None. A write without an answer stays open unless a read returned its value. A history should therefore end
-    /// with reads of all registers.
+    /// No evidence. The outcome of an unanswered write stays unknown unless a read returned its value. A history
+    /// should therefore end with reads of all registers.
     Nothing,
     /// All writes that were committed at revision `from` or later.
     Log {
@@ -47,7 +47,7 @@ pub struct Checked {
     pub unplaced: usize,
     /// Number of writes without an answer that took effect according to the log.
     pub resolved: usize,
-    /// Number of writes without an answer that a complete log does not contain.
+    /// Number of unanswered writes that are missing from a complete log.
     pub refuted: usize,
 }
 

@@ -13,7 +13,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 /// Reads every register through every node and compares the results.
 ///
 /// # Errors
-/// The lost writes, or that a node does not answer.
+/// When writes were lost, or a node does not answer.
 pub async fn acknowledged_writes_are_kept(cluster: &Cluster, registers: &Registers) -> Result<()> {
     for node in 0..cluster.len() {
         let mut client = cluster.client(node);

@@ -14,7 +14,7 @@ pub struct OneLeaderATerm {
 }
 
 impl OneLeaderATerm {
-    /// Compares the leader according to a node with the known one.
+    /// Compares the leader that a node reports with the known leader.
     ///
     /// # Errors
     /// Names two leaders of the same term.

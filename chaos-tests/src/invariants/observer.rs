@@ -50,7 +50,7 @@ impl Observer {
     /// Stops polling and returns the number of polls.
     ///
     /// # Errors
-    /// The first violation, or that no node ever answered.
+    /// The first violation. Also fails if no node ever answered.
     pub async fn stop(mut self) -> Result<usize> {
         self.stop.cancel();
         let looks = self.watching.join_next().await.context("no watch")?.context("panicked")??;

@@ -25,7 +25,7 @@ pub async fn programs_are_tasks(
             Ok(tasks) => Some(tasks),
             Err(error) => {
                 last = format!("{error:#}");
-                // Each check reads everything from the API and all of /proc, which is too expensive for every 10
+                // Each check reads everything from the API and all of /proc, which is too expensive to do every 10
                 // ms.
                 tokio::time::sleep(Duration::from_millis(200)).await;
                 None

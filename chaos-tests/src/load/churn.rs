@@ -17,7 +17,7 @@ use crate::real::{Client, ClientError, Cluster, spec};
 /// Pause between two changes.
 const PACE: Duration = Duration::from_millis(700);
 const PATIENCE: Duration = Duration::from_secs(12);
-/// The client keeps one service out of this many, up to the maximum.
+/// The client keeps one in this many services, up to the maximum.
 const KEEPS_EVERY: usize = 4;
 const KEPT_MAX: usize = 3;
 /// The environment variable that updates change.
@@ -37,7 +37,7 @@ pub struct Churned {
     pub removed: BTreeSet<String>,
     /// Services that may or may not exist.
     pub open: BTreeSet<String>,
-    /// Open services whose creation was not acknowledged. They may still be created later.
+    /// The services in `open` whose creation was not acknowledged. They may still be created later.
     pub unborn: BTreeSet<String>,
     /// Services that were created and kept, with their possible specs: the last acknowledged one, and those
     /// requested without an answer.
@@ -190,7 +190,7 @@ impl Churned {
     }
 }
 
-/// The variable that updates of the load set in a service's programs, and its value in this spec.
+/// The variable that the load's updates set in a service's programs, and its value in this spec.
 pub fn updated(spec: &ServiceSpec) -> (&'static str, Option<&String>) {
     let process = spec.task_template.runtime.program();
     (UPDATED, process.env.get(UPDATED))

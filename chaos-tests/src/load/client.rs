@@ -20,7 +20,7 @@ use crate::register::number;
 
 /// Longer than a node takes to report that it has no quorum.
 const PATIENCE: Duration = Duration::from_secs(12);
-/// One operation out of this many is a write.
+/// One in this many operations is a write.
 const WRITES_EVERY: u64 = 2;
 /// If the node of a client was not available, the client returns to it after this many operations.
 const COMES_HOME_EVERY: u64 = 16;

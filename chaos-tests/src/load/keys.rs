@@ -1,5 +1,5 @@
-//! Selects the register for the next operation. Only few are in use at a time, so that clients conflict, and each
-//! is used for a limited number of operations.
+//! Selects the register for the next operation. Only a few registers are in use at a time, so that clients
+//! conflict. Each is used for a limited number of operations.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

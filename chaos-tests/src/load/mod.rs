@@ -1,7 +1,7 @@
 //! The load of a chaos run: clients that use registers and services through all nodes, and their history.
 //!
 //! The clients behave like real ones. If a node is not available, they use the next one. If an answer does not
-//! arrive, the outcome of the write remains open.
+//! arrive, the outcome of the write remains unknown.
 
 mod churn;
 mod client;

@@ -35,7 +35,7 @@ impl Block {
         let mut blocks = RETURNED
             .wait_while(blocks, |blocks| blocks.taken == u16::MAX)
             .unwrap_or_else(PoisonError::into_inner);
-        // A returned block rests as long as possible, because programs on its addresses may still be ending.
+        // A released block is reused as late as possible, because programs on its addresses may still be exiting.
         let after = blocks.last + 1;
         let number = (after + blocks.taken.rotate_right(after).trailing_ones()) % u16::BITS;
         blocks.taken |= 1 << number;
@@ -57,7 +57,7 @@ impl Block {
     /// When the number is beyond the end of the block.
     pub fn ip(&self, number: usize) -> Result<Ipv4Addr> {
         let number = u32::try_from(number)?;
-        // The first address of the first block is that of the network itself.
+        // The first address of the first block is the network address.
         ensure!(number + 1 < BLOCK, "a block has {} addresses", BLOCK - 1);
         Ok(Ipv4Addr::from_bits(self.base() + number + 1))
     }

@@ -72,7 +72,7 @@ impl Reply {
     /// Parses the body of a success, or the error of a refusal.
     ///
     /// # Errors
-    /// The refusal, or that the body cannot be parsed.
+    /// When the request was refused, or the body cannot be parsed.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
         if self.status.is_success() {
             return serde_json::from_slice(&self.body)

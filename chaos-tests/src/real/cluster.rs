@@ -262,7 +262,7 @@ impl Cluster {
         bail!("no running node is {id}")
     }
 
-    /// The number of the leader, which a majority of the running nodes has to confirm.
+    /// The number of the leader, as confirmed by a majority of the running nodes.
     ///
     /// # Errors
     /// When there is no such leader in time.

@@ -1,8 +1,8 @@
-//! File systems for nodes: ext4 on a loop device whose power can be cut, or a small one in memory that can be
-//! filled. Dropping a disk unmounts it.
+//! File systems for nodes: ext4 on a loop device whose power can be cut, or a small in-memory file system that can
+//! be filled. Dropping a disk unmounts it.
 //!
-//! A power cut is simulated by ext4's own shutdown without a flush of its journal, as in the tests of file
-//! systems. From then on, no unsynced data reaches the device. The next mount replays the journal.
+//! A power cut is simulated by ext4's own shutdown without a flush of its journal, as in file system test suites.
+//! From then on, no unsynced data reaches the device. The next mount replays the journal.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,11 +10,11 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-/// `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH` for all given directories. A single process does it, so
-/// that all stop within a millisecond.
+/// `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH` for all given directories. A single process issues all
+/// calls, so that the file systems stop within a millisecond.
 const SHUTDOWN: &str = r#"for my $at (@ARGV) { open(my $fh, "<", $at) or die "$at: $!";
     my $flags = pack("L", 2); ioctl($fh, 0x8004587D, $flags) or die "$at: $!"; }"#;
-/// The images are stored in memory if it is large enough, since only the file system on them is tested.
+/// The images are stored in memory if there is enough of it, since only the file systems on them are under test.
 const MEMORY: &str = "/dev/shm";
 /// Minimum size of that memory. It is enough for the disks of every cluster in the tests.
 const MEMORY_MIB: u64 = 2048;

@@ -67,7 +67,7 @@ impl NodeProcess {
     }
 
     /// From the next start on, runs the daemon through the program in `words`, or directly if `words` is empty.
-    /// The program has to become the daemon itself, like `strace -D`.
+    /// The program has to exec the daemon in its own process, like `strace -D`.
     pub fn wrap(&mut self, words: Vec<String>) {
         self.wrapper = words;
     }

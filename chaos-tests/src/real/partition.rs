@@ -68,7 +68,8 @@ impl Partition {
     fn with(links: impl IntoIterator<Item = (SocketAddr, SocketAddr)>, rule: &str) -> Result<Self> {
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let table = format!("swarm_chaos_{}_{number}", std::process::id());
-        // The rules apply at the receiver, since a drop at the sender would be reported to it as an error.
+        // The rules apply at the receiver, since a drop at the sender would be reported to the sending program as
+        // an error.
         let mut rules = format!(
             "table ip {table} {{ chain cut {{ type filter hook input priority 0; policy accept;\n"
         );

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
-/// The fault of all responses.
+/// The fault that affects all responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Outage {
     /// No fault.
@@ -44,8 +44,8 @@ struct State {
 }
 
 /// The registry, which runs until this process exits. Its images are in the repository `app`. The repository
-/// `private` has the same ones for the user `me` with the password [`PASSWORD`], `lying` returns wrong bytes, and
-/// no other repository exists.
+/// `private` serves the same images to the user `me` with the password [`PASSWORD`]. The repository `lying`
+/// returns wrong bytes. No other repository exists.
 #[derive(Debug, Clone)]
 pub struct Registry {
     address: SocketAddr,
@@ -246,7 +246,7 @@ impl Registry {
             wanted.and_then(|wanted| state.blobs.get(wanted).cloned())
         };
         let status = match (repository, &blob) {
-            // Clients check a login with a request for no repository.
+            // Clients check a login with a request that names no repository.
             (Some(""), _) if has_login => "200 x",
             (Some("" | "private"), _) => "401 x\r\nwww-authenticate: Basic realm=\"x\"",
             (Some("lying"), _) => "200 x",

@@ -1,4 +1,4 @@
-//! Random choices from a seed. Each user has its own generator, so that an additional choice in one place does
+//! Random choices from a seed. Each consumer has its own generator, so that an additional choice in one place does
 //! not affect others.
 
 use std::time::Duration;

@@ -12,7 +12,7 @@ use super::chance::Chance;
 /// The start time of simulations: 1 January 2026.
 const EPOCH_MS: u64 = 1_767_225_600_000;
 
-/// A wall clock that follows tokio's clock, optionally with an error.
+/// A wall clock that follows tokio's clock, optionally with an offset.
 #[derive(Debug)]
 pub struct SimClock {
     origin: Instant,
@@ -30,7 +30,7 @@ impl SimClock {
         Self { origin: self.origin, wrong_by_ms: AtomicI64::new(0) }
     }
 
-    /// Sets the error of the clock in milliseconds.
+    /// Sets the offset of the clock in milliseconds.
     pub fn set(&self, wrong_by_ms: i64) {
         self.wrong_by_ms.store(wrong_by_ms, Ordering::Relaxed);
     }

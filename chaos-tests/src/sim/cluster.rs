@@ -76,7 +76,8 @@ pub struct Shape {
     pub workers: u32,
     /// Number of log entries between two snapshots.
     pub snapshot_interval: u64,
-    /// Maximum number of learners that the leader replicates to. The other nodes read the log from one of them.
+    /// Maximum number of learners that the leader replicates to. The other nodes read the log from one of these
+    /// learners.
     pub max_learners: usize,
 }
 
@@ -118,7 +119,7 @@ impl Cluster {
     /// Starts a cluster of this shape. Has to be called in a runtime with paused time.
     ///
     /// # Errors
-    /// When the cluster does not start, which is an error of the product.
+    /// When the cluster does not start, which is a bug in the product.
     pub async fn start(seed: u64, shape: Shape) -> anyhow::Result<Self> {
         let world = World::new(Arc::new(SimClock::start()));
         let home = home()?;
@@ -259,7 +260,7 @@ impl Cluster {
                     ask_at = frame::decode(&refusal.detail)?;
                 }
                 Err(CallError::Refused(refusal)) if refusal.code == RefusalCode::Unavailable => {
-                    // A leader without a connection to the others would refuse forever. The first node may know a
+                    // A leader that is cut off from the others would refuse forever. The first node may know a
                     // newer leader.
                     ask_at = first;
                     tokio::time::sleep(Duration::from_millis(200)).await;
@@ -474,7 +475,7 @@ impl Cluster {
         Ok((machine.tasks.take(), up))
     }
 
-    /// Sets the error of a machine's wall clock in milliseconds.
+    /// Sets the offset of a machine's wall clock in milliseconds.
     ///
     /// # Errors
     /// When the machine does not exist.

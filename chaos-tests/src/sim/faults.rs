@@ -299,8 +299,8 @@ fn request(cluster: &Cluster, op: Op, seed: u64) {
     world.note(&format!("{op:?}"));
     let mut chance = Chance::new(seed, "node update");
     let managers = world.up();
-    // The request belongs to a node that may be killed. It is not repeated then, as if the operator's machine had
-    // failed.
+    // The request runs on a node that may be killed. If that happens, the request is not retried, as if the
+    // operator's machine had failed.
     if let Some((_, up)) = managers.first() {
         let keeper = up.node.core().tasks.clone();
         keeper.spawn("sim node update", async move {

@@ -1,6 +1,6 @@
 //! Reads the committed writes of a run from the log on the leader's disk.
 //!
-//! The log begins after the newest snapshot. In half of the runs, it is complete. The writes are checked by
+//! The log begins after the newest snapshot. In half of the runs, the log is complete. The writes are checked by
 //! [`revisions`](crate::history::revisions).
 
 use std::collections::{BTreeMap, BTreeSet};

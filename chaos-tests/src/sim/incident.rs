@@ -60,8 +60,8 @@ impl Incident {
         Self::Nothing
     }
 
-    /// Starts the clients, and causes the incident under their load. An incident that would lose their writes
-    /// happens before they start.
+    /// Starts the clients, and causes the incident under their load. If the incident would lose their writes, it
+    /// happens before the clients start.
     ///
     /// # Errors
     /// The violated check.
@@ -103,8 +103,8 @@ async fn old_copy(run: &mut Run) -> anyhow::Result<()> {
     run.cluster.boot(victim).await
 }
 
-/// At least one machine keeps its address. Otherwise the nodes would need broadcasts to find each other, which
-/// this network does not support.
+/// At least one machine keeps its address. If all of them moved, the nodes would need broadcasts to find each
+/// other, and this network has no broadcasts.
 async fn moved(run: &mut Run) -> anyhow::Result<()> {
     let most = run.cluster.numbers().len() - 1;
     let moving = some(run, most);
@@ -124,7 +124,7 @@ async fn moved(run: &mut Run) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Either all machines are off, or only some, while the others renew their certificates in time.
+/// Either all machines are off, or only some are. In the second case, the others renew their certificates in time.
 async fn off_for_a_season(run: &mut Run) -> anyhow::Result<()> {
     let numbers = run.cluster.numbers();
     let off = if run.chance.percent(50) { numbers.clone() } else { some(run, 1) };

@@ -1,5 +1,5 @@
-//! Invariant D: the ledger of all acknowledged writes. Every state of at least the same revision must contain
-//! them.
+//! Invariant D: the ledger of all acknowledged writes. Each write must be present in every state at its revision
+//! or later.
 //!
 //! Each object has a single writer, which waits for an answer before its next write. So there is only one correct
 //! value at a time. Nothing is checked while an answer is missing.

@@ -64,8 +64,8 @@ impl Observer {
                 }
                 leader = leader.max(Some((status.term, number, status.voters.clone())));
             }
-            // The status is empty until consensus has run for the first time. With a broken disk, it has a term
-            // that the node could not store, and that no other node knows.
+            // The status is empty until consensus has run for the first time. With a broken disk, the status has a
+            // term that the node could not store, and that no other node knows.
             if !status.voters.is_empty() && status.fault.is_none() {
                 self.progress.see(number, seen(&up, &status))?;
             }
@@ -121,7 +121,7 @@ impl Observer {
     }
 }
 
-/// Whether `leader` reaches a majority of voters, without which it cannot commit that a task has to stop.
+/// Whether `leader` reaches a majority of voters. Without one, it cannot commit the decision to stop a task.
 fn has_majority(world: &World, leader: u32, voters: &BTreeSet<NodeId>) -> bool {
     let up = world.up().into_iter();
     let reached = up.filter(|(number, up)| {

@@ -100,7 +100,7 @@ impl Run {
     }
 }
 
-/// Runs `seed` with a random cluster, load and faults, and in half of the runs an incident before them.
+/// Runs `seed` with a random cluster, load and faults. In half of the runs, an incident precedes the faults.
 pub fn random(seed: u64) -> Report {
     let mut chance = Chance::new(seed, "shape");
     let shape = Shape {

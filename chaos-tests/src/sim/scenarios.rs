@@ -425,8 +425,8 @@ fn daemon_restart_adopts(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// A worker that is disconnected, or whose daemon is killed, loses its tasks to other nodes. When it is back, it
-/// stops them.
+/// A worker that is disconnected, or whose daemon is killed, loses its tasks to other nodes. When the worker
+/// returns, it stops its old tasks.
 fn worker_lost_and_back(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 10).await?;
@@ -476,7 +476,7 @@ fn leaders_change_during_update(run: &mut Run) -> BoxFuture<'_, anyhow::Result<(
             let Some(old) = leader(&run.cluster) else { continue };
             if run.chance.percent(50) {
                 let node = run.cluster.node(old)?;
-                // The end of the scenario checks the leader.
+                // The leader is checked at the end of the scenario.
                 drop(node.core().consensus.transfer_leadership(|_| true).await);
             } else {
                 run.cluster.kill(old, Kill::Process).await?;

@@ -35,8 +35,8 @@ const REPLICAS_MAX: u32 = 5;
 const ATTEMPT: Duration = Duration::from_secs(11);
 /// Time after which a client gives up.
 const PATIENCE: Duration = Duration::from_secs(45);
-/// Percentage of writes with a very short timeout, and the range of that timeout in milliseconds. The client then
-/// often does not learn that its write was applied.
+/// Percentage of writes with a very short timeout, and the range of that timeout in milliseconds. With such a
+/// timeout, the client often does not learn that its write was applied.
 const HURRIED: u32 = 10;
 const HURRY_MS: (u32, u32) = (3, 60);
 /// Maximum time for a read.
@@ -82,7 +82,7 @@ pub enum Settled {
     GaveUp,
 }
 
-/// A service with `replicas` replicas and the label `value`. Another `program` changes the task template.
+/// A service with `replicas` replicas and the label `value`. A different `program` changes the task template.
 pub fn service_spec(name: &str, replicas: u32, value: u64, program: u64) -> ServiceSpec {
     let process =
         Program { command: vec!["serve".to_owned(), program.to_string()], ..Program::default() };
@@ -230,8 +230,8 @@ impl Client {
         self.writes
     }
 
-    /// Writes until the outcome is known. Returns `None` if it stays unknown or if the write was refused, which
-    /// must not happen to the only writer of an object.
+    /// Writes until the outcome is known. Returns `None` if the outcome stays unknown or the write was refused. A
+    /// refusal must not happen, since each object has only one writer.
     async fn write(&mut self, name: &str, value: Option<u64>, op: Op) -> Option<(Revision, Done)> {
         self.ledger.begin(name);
         let begun = Record::write(self.world.clock.micros(), self.process, name, value);

@@ -12,7 +12,7 @@ use super::namespace::{Namespace, Thread};
 use super::server::{LAST, MORE};
 use crate::real::Stopwatch;
 
-/// How long an open connection may be without an answer.
+/// How long an open connection may go without an answer.
 const STALL: Duration = Duration::from_secs(60);
 
 /// The answer of a task.
@@ -55,7 +55,7 @@ pub(crate) fn question(name: &str) -> Vec<u8> {
     [message, vec![0, 0, 1, 0, 1]].concat()
 }
 
-/// An address of a name, in the network of a task.
+/// Resolves a name to one of its addresses, from within the network of a task.
 pub(crate) fn look_up(name: &str) -> Result<Ipv4Addr> {
     let socket = UdpSocket::bind("0.0.0.0:0")?;
     socket.set_read_timeout(Some(Duration::from_secs(5)))?;
@@ -89,7 +89,7 @@ impl Connection {
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) answered: u64,
-    /// When each failed request has ended, since the start of the clients, and why; sorted.
+    /// For each failed request, the time at which it ended (since the clients started) and the reason. Sorted.
     pub(crate) failed: Vec<(Duration, String)>,
 }
 

@@ -15,8 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long clients continue after a machine has died.
 const AFTERWARDS: Duration = Duration::from_secs(6);
 
-/// Starts tasks one by one. Returns for each the time from the start of its process until tasks on all machines
-/// have found its name, and have reached it by the virtual address.
+/// Starts tasks one by one. For each task, measures from the start of its process until tasks on all machines have
+/// resolved its name and have reached it through the virtual address.
 pub(crate) async fn new_task(shop: &Shop, count: usize) -> Result<Vec<Duration>> {
     shop.create("fresh").await?;
     let mut times = Vec::new();
@@ -45,8 +45,8 @@ pub(crate) async fn new_task(shop: &Shop, count: usize) -> Result<Vec<Duration>>
     Ok(times)
 }
 
-/// Replaces all tasks of `web` again and again, until this number of requests has passed all machines. Returns the
-/// results, and the number of updates.
+/// Replaces all tasks of `web` again and again, until `requests` requests, sent through all machines, have been
+/// answered. Returns the results, and the number of updates.
 pub(crate) async fn updates(shop: &Shop, requests: u64) -> Result<(Tally, u64)> {
     let ways: Vec<_> = (0..MACHINES).map(|machine| shop.ways(machine)).collect::<Result<_>>()?;
     let clients = Clients::start(&ways.concat(), Duration::ZERO, Duration::from_secs(10));

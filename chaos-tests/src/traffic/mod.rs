@@ -1,6 +1,6 @@
 //! Traffic through the networks of a real cluster, for scenarios and benchmarks.
 //!
-//! The tasks are this program ([`run_if_asked`]), and the clients are threads that enter network namespaces.
+//! The tasks run this program ([`run_if_asked`]), and the clients are threads that enter network namespaces.
 
 mod clients;
 mod figures;

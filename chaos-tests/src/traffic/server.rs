@@ -51,7 +51,7 @@ fn serve() -> Result<()> {
         Ok(())
     };
     for stream in TcpListener::bind(("0.0.0.0", PORT))?.incoming().flatten() {
-        // Probes close their connections without a question.
+        // Probes close their connections without sending a request.
         std::thread::spawn(move || drop(answer(stream)));
     }
     Ok(())

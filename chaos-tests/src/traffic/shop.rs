@@ -30,14 +30,14 @@ pub(crate) fn can_run() -> bool {
 pub(crate) struct Shop {
     pub(crate) cluster: Cluster,
     pub(crate) site: Site,
-    /// The network of a task on each machine.
+    /// For each machine, the network namespace of a task on it.
     pub(crate) inside: Vec<Namespace>,
     /// The namespace of the switch, for clients outside of the cluster.
     pub(crate) outside: Namespace,
 }
 
 impl Shop {
-    /// Starts everything, and waits until all tasks of `web` answer on all ways.
+    /// Starts everything, and waits until all tasks of `web` answer on every route.
     pub(crate) async fn start() -> Result<Self> {
         let site = Site::build(MACHINES)?;
         let switch = site.network("switch");
@@ -63,7 +63,7 @@ impl Shop {
         Ok(shop)
     }
 
-    /// Waits until the client on a machine runs, and returns its network.
+    /// Waits until the client on a machine runs, and returns its network namespace.
     pub(super) async fn client(&self, machine: usize) -> Result<Namespace> {
         let line = format!(
             "service ps client{machine} --filter desired-state=running --format {{{{.PID}}}}"
@@ -97,7 +97,7 @@ impl Shop {
         (Ipv4Addr::new(10, 66, 0, u8::try_from(machine + 1).unwrap_or_default()), 80).into()
     }
 
-    /// The address of a name, as a task on a machine finds it.
+    /// Resolves a name as a task on a machine would.
     pub(crate) fn find(&self, machine: usize, name: &str) -> Result<SocketAddr> {
         let name = name.to_owned();
         Ok((self.inside[machine].run(move || look_up(&name))?, PORT).into())
@@ -110,7 +110,7 @@ impl Shop {
         Ok([inside, (self.outside.clone(), Self::published(machine))])
     }
 
-    /// Waits until each task of `web` has answered on each way.
+    /// Waits until each task of `web` has answered on every route.
     pub(crate) async fn serves(&self) -> Result<()> {
         for machine in 0..MACHINES {
             let ways =

@@ -85,7 +85,7 @@ async fn nodes_with_clocks_behind_the_newest_certificate_keep_running() -> Resul
     }
     let mut leftovers = ClockLeftovers::default();
     let mut cluster = Cluster::start(2, 1).await?;
-    // As on boards without a battery: all clocks are behind, and then one of them is set.
+    // As on boards without a battery: all clocks are behind, and then one of them is corrected.
     for number in 0..3 {
         cluster.node(number).kill()?;
     }

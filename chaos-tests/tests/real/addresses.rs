@@ -1,4 +1,4 @@
-//! Machines whose addresses change, because the site is renumbered or a lease is new. Each node has its own
+//! Machines whose addresses change, because the site is renumbered or a DHCP lease changes. Each node has its own
 //! network namespace.
 
 use anyhow::{Result, ensure};
@@ -10,7 +10,7 @@ use swarm_node::api::types::{NodeEntry, Written};
 
 use crate::support::{LONG, SOON, skip};
 
-/// Waits until node 0 knows `number` ready nodes, all of them in `net`.
+/// Waits until node 0 knows of `number` ready nodes, all of them in `net`.
 async fn found(cluster: &Cluster, number: usize, net: &str) -> Result<()> {
     let mut last = Vec::new();
     let found = wait_until("the nodes find each other", LONG, async || {

@@ -80,7 +80,7 @@ async fn a_build_stops_before_the_disk_is_full() -> Result<()> {
     site.progress("FROM base:1\nRUN >/works", &[]).await.map(drop)
 }
 
-/// Steps that aim at the directory `OUT` of the machine. They succeed, and stay within the build.
+/// Steps that try to reach the host directory `OUT`. They succeed, but stay confined to the build.
 const CONTAINED: &str = "
 FROM base:1 AS links
 RUN busybox ln -s / /top && busybox ln -s OUT /out

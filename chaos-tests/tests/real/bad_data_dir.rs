@@ -94,7 +94,7 @@ async fn tables_or_identity_of_another_cluster_are_refused() -> Result<()> {
     let output = start(dir).await?;
     ensure!(output.code == 1 && output.stderr.contains("another node"), "{output:?}");
 
-    // The identity is completely that of the other node, but the tables are not.
+    // The identity files all come from the other node, but the tables do not.
     fs::copy(strange.join("node.json"), dir.join("node.json"))?;
     let output = start(dir).await?;
     ensure!(output.code == 1 && !output.stderr.is_empty(), "{output:?}");

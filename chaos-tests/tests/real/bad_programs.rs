@@ -1,4 +1,4 @@
-//! Programs that do not exist or exit at once. The task contains the reason, and the node is not affected.
+//! Programs that do not exist or exit at once. The task reports the reason, and the node is not affected.
 
 use anyhow::{Result, ensure};
 use serde_json::Value;

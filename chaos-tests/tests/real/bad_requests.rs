@@ -146,7 +146,7 @@ async fn a_body_of_100_mebibytes_is_refused_and_the_node_continues() -> Result<(
     ensure!(answer.starts_with("HTTP/1.1 413"), "answered {answer:?}");
     ensure!(answer.contains("too_large"), "answered {answer:?}");
 
-    // A body that fits into a request is also refused if the config in it is too large.
+    // Even a body within the request size limit is refused if the config in it is too large.
     let mut client = cluster.client(0);
     let large = spec::config("large", &vec![0; 1100 << 10])?;
     let reply =

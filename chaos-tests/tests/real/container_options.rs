@@ -11,7 +11,7 @@ use crate::support::{SOON, skip};
 /// Creates a service without waiting longer than its tasks need to start or stop.
 const CREATE: &str = "service create --monitor 0s --stop-grace-period 0s";
 
-/// Options, a command in the container, and words that its output has only because of the options.
+/// Options, a command to run in the container, and words that appear in its output only because of the options.
 const OPTIONS: [(&str, &str, &str); 13] = [
     ("--read-only", "cat /proc/mounts", "overlay / overlay ro,"),
     ("--init", "cat /proc/1/comm", "task-init"),

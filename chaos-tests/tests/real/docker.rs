@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(90);
 /// The program of the image: prints a line, and runs until it is stopped.
 const PROGRAM: &str = "echo ready $COLOUR; trap 'exit 0' TERM; while :; do busybox sleep 0.1; done";
 
-/// Early clients need the version.
+/// Older clients require the `version` key.
 const SHOP: &str = "
 version: '3.8'
 services:
@@ -223,7 +223,7 @@ async fn requests_have_dockers_versions_errors_and_bodies() -> Result<()> {
         ensure!(status == expected && message.contains(word), "{target}: {status} {body}");
     }
 
-    // A program of the host has settings that Docker does not know. They stay.
+    // A host program has settings that Docker does not know. They are preserved.
     let (_, mut web, _) = send(Method::GET, "/v1.41/services/web", &Value::Null).await?;
     web["Spec"]["Mode"]["Replicated"]["Replicas"] = json!(2);
     let update =

@@ -52,7 +52,7 @@ async fn run_connects_the_client_with_the_program() -> Result<()> {
         "{facts}"
     );
 
-    // More than all pipes and sockets on the way hold.
+    // More data than all pipes and sockets along the way can buffer.
     let (data, file) = (fs::read("/bin/busybox")?, Path::new("/bin/busybox"));
     for init in ["--init=false", "--init"] {
         let mut command = docker.command(&format!("{run} -i {init} app:1 cat"));

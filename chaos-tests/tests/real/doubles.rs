@@ -71,7 +71,7 @@ async fn gives_way(cluster: &mut Cluster, earlier: usize, load: Run) -> Result<(
     cluster.node(3).restart()?;
     cluster.node(3).serving().await?;
     let process = cluster.node(earlier);
-    // The later one may have to start twice and to get a new replica first.
+    // The later process may first have to start twice and get a new replica.
     wait_until("the earlier process ends", LONG, async || (!process.is_running()).then_some(()))
         .await?;
     let log = cluster.nodes()[earlier].log_end();

@@ -22,7 +22,7 @@ use crate::support::{LONG, SOON, fails};
 
 /// Time until all processes of an ended program are gone, including a margin for a busy machine.
 const GONE: Duration = Duration::from_secs(5);
-/// Number of attempts to read a terminal size that is still being transferred.
+/// Number of attempts to read the terminal size, since the new size may still be in transit.
 const ROUNDS: u32 = 1000;
 /// Two processes that must end with their program, one of them in its own session.
 const MARK: &str = "sleep 43211";
@@ -201,7 +201,7 @@ async fn additional_programs_end_with_their_client_and_their_task() -> Result<()
     gone("the task has ended", &dirs[1]).await
 }
 
-/// A terminal: the end of the user, and that of the command.
+/// A pseudo-terminal: the user's end and the command's end.
 fn terminal() -> Result<(OwnedFd, OwnedFd)> {
     let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
     let master = openpt(flags)?;

@@ -58,7 +58,7 @@ async fn first_steps(cluster: &Cluster, places: &[(PathBuf, SocketAddr)]) -> Res
     let [create, ps, logs, update, scale, rm] = &steps[..] else {
         anyhow::bail!("other commands: {steps:?}")
     };
-    // The image that takes the place of nginx does not name its program.
+    // The image that stands in for nginx has no default command.
     run(second, &format!("{create} /bin/app")).await?;
     let tasks = run(third, ps).await?;
     ensure!(tasks.matches("Running").count() >= 3, "{tasks}");

@@ -102,7 +102,8 @@ async fn a_machine_with_text_in_an_old_encoding_runs_and_stops_programs() -> Res
         &passwd,
         b"root:x:0:0:root:/root:/bin/sh\nj\xf6:x:70:70:J\xf6rg:/:\nweb:x:71:71::/:\n",
     )?;
-    // The kernel keeps 15 bytes of a name, which cuts this one within a letter; the other name is no UTF-8.
+    // The kernel keeps 15 bytes of a process name, which cuts this name in the middle of a character. The other
+    // name is not valid UTF-8.
     let half = cluster.scratch().join("aaaaaaaaaaaaaaé-dienst");
     let latin = cluster.scratch().join(std::ffi::OsString::from_vec(b"d\xe9mon".to_vec()));
     for program in [&half, &latin] {

@@ -16,8 +16,7 @@ use tokio::process::Child;
 
 use crate::support::{SOON, fails, skip};
 
-/// A server that sends its slot number and then repeats its input until the end. It listens on an address for its
-/// slot.
+/// A server that sends its slot number and then echoes its input until EOF. Each slot listens on its own address.
 const ECHO: &str = r#"use IO::Socket::INET; $SIG{CHLD} = "IGNORE"; my $slot = $ENV{SWARM_TASK_SLOT};
     my $l = IO::Socket::INET->new(LocalAddr => "127.9.$ARGV[0].$slot", LocalPort => 7070,
         Listen => 9, ReuseAddr => 1) or die $!;

@@ -1,4 +1,4 @@
-//! Backups from the middle of a replacement of the certificate authority (CA): the cluster has two CAs then.
+//! Backups made in the middle of replacing the certificate authority (CA), while the cluster has two CAs.
 
 use std::fs;
 use std::path::Path;
@@ -24,7 +24,7 @@ use crate::support::{LONG, SOON, fails};
 enum Keys {
     /// Those of both CAs.
     Both,
-    /// That of the former CA: the manager had not received the new one.
+    /// Only the key of the former CA: the manager had not received the new key yet.
     Former,
 }
 

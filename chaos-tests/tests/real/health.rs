@@ -153,7 +153,7 @@ async fn health_and_readiness_have_separate_probes() -> Result<()> {
     let is_ready = |it: &TaskEntry| it.task.status.is_ready();
     let task = sees(&cluster, "the task is ready", is_ready).await?.task;
     ensure!(task.id == waits.id, "the task was restarted");
-    // A task that is stopped first becomes not ready, and then gets the signal.
+    // When a task is stopped, it first becomes not ready and only then gets the signal.
     cluster
         .client(0)
         .post::<Written>("/v1/services/web/update", &{
@@ -198,7 +198,7 @@ fn hangs_when(file: &Path, seconds: &str) -> Check {
     ))
 }
 
-/// A sleeping time that no other process on this machine uses. Each test has its own number.
+/// A sleep duration that no other process on this machine uses. Each test has its own number.
 fn own_seconds(test: u32) -> String {
     assert!(test < TESTS, "the number belongs to the tests of another process");
     format!("{}", 4_000_000_000 - TESTS * std::process::id() - test)

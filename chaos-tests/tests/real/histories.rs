@@ -1,5 +1,5 @@
-//! Replicas of one cluster with different histories, because a disk is a copy. They become equal, and the node
-//! that loses records names them.
+//! Replicas of one cluster with different histories, because a disk is a copy. The replicas converge, and the node
+//! that loses records reports which ones.
 
 use std::collections::BTreeSet;
 use std::fs;

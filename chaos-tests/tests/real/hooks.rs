@@ -1,5 +1,5 @@
-//! Hooks and sidecars with real daemons. A failed hook causes a rollback, sidecars live as long as their task,
-//! and this also holds when daemons are killed.
+//! Hooks and sidecars with real daemons. A failed hook causes a rollback, and sidecars live as long as their task.
+//! Both hold even when daemons are killed.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Ports on which every node answers, seen by a client that only reaches one of them.
+//! Ports that are published on every node, as seen by a client that can only reach one node.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -46,7 +46,7 @@ async fn every_node_answers_at_an_ingress_port_and_tasks_see_the_client() -> Res
         asked.ok()?.status.success().then_some(())
     })
     .await?;
-    // The delay is longer than the nodes need to hear that a task ends, also on a busy machine.
+    // The delay is longer than the nodes need to learn that a task is stopping, even on a busy machine.
     let create = "service create --name web --replicas 2 --publish 80:8080 --health-tcp 8080 --drain-delay 5s";
     run(&dir, &format!("{create} app:1 /bin/app")).await?;
     let networks = run(&dir, "network ls -q --filter name=ingress").await?;
@@ -58,7 +58,8 @@ async fn every_node_answers_at_an_ingress_port_and_tasks_see_the_client() -> Res
     fails(&refused, 4, "port 80/tcp is in use by service web")?;
     a_program_keeps_its_port(&dir, other).await?;
 
-    // Each machine has a door for the client, who is not on the site. No other machine knows the way to the client.
+    // The client is outside the site and has a direct link, `door`, to one machine at a time. No other machine has
+    // a route to the client.
     for machine in 0..3 {
         let (own, client) = (site.network(&machine.to_string()), format!("client{machine}"));
         let _outside = Outside::build(&own, &site.network(&client))?;
@@ -77,7 +78,7 @@ async fn every_node_answers_at_an_ingress_port_and_tasks_see_the_client() -> Res
     updates_lose_no_request(&site, &dir).await
 }
 
-/// A command of busybox on a machine. It ends with the value.
+/// A busybox command on a machine. Dropping its child handle kills it.
 fn on(site: &Site, machine: usize, words: &[&str]) -> Command {
     let mut command = Command::new("nsenter");
     command.arg(format!("--net=/run/netns/{}", site.network(&machine.to_string())));
@@ -85,7 +86,7 @@ fn on(site: &Site, machine: usize, words: &[&str]) -> Command {
     command
 }
 
-/// `service ps` names a program that has a port of the service. Afterwards it ends.
+/// `service ps` names a program that occupies a port of the service. The program is killed afterwards.
 async fn a_program_keeps_its_port(dir: &Path, mut program: Child) -> Result<()> {
     let process = program.id().context("it runs")?;
     let wanted = format!("does not publish port 80/tcp: busybox (process {process}) has it");
@@ -99,7 +100,7 @@ async fn a_program_keeps_its_port(dir: &Path, mut program: Child) -> Result<()> 
     Ok(program.kill().await?)
 }
 
-/// Containers that only have ports do not reach each other.
+/// Containers that only publish ports cannot reach each other.
 async fn neighbours_are_apart(dir: &Path) -> Result<()> {
     let address = run(dir, "exec web.2 busybox hostname -i").await?;
     let reach = ["exec", "web.1", "busybox", "nc", address.trim(), "8080"];
@@ -108,7 +109,7 @@ async fn neighbours_are_apart(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Asks without a pause while all tasks are replaced.
+/// Sends requests continuously while all tasks are replaced.
 async fn updates_lose_no_request(site: &Site, dir: &Path) -> Result<()> {
     let client = site.network("client");
     let _outside = Outside::build(&site.network("0"), &client)?;
@@ -132,7 +133,7 @@ async fn updates_lose_no_request(site: &Site, dir: &Path) -> Result<()> {
     }
 }
 
-/// What port 80 of the machine behind the door answers to a client.
+/// The answer that a client gets from port 80 of the machine at the other end of its `door` link.
 async fn ask(client: &str) -> Result<String> {
     let network = File::open(format!("/run/netns/{client}"))?;
     let ask = move || {
@@ -144,7 +145,7 @@ async fn ask(client: &str) -> Result<String> {
         stream.read_to_string(&mut answer)?;
         Ok(answer.lines().last().unwrap_or_default().to_owned())
     };
-    // This thread does not return from the client's network, so it is used once.
+    // This thread never leaves the client's network namespace, so it is not reused.
     let (tell, told) = oneshot::channel();
     std::thread::spawn(move || tell.send(ask()));
     told.await?

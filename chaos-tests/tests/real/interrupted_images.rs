@@ -25,7 +25,7 @@ const LAYER: usize = 6 << 20;
 const LARGE: usize = 96 << 20;
 const SMALL: u64 = 320;
 
-/// An archive with one file of `size` bytes, each `fill`.
+/// An archive with one file of `size` bytes, all set to `fill`.
 fn archive(scratch: &Path, name: &str, size: usize, fill: u8) -> Result<Vec<u8>> {
     fs::write(scratch.join(name), vec![fill; size])?;
     let packed = Command::new("tar").arg("-c").arg("-C").arg(scratch).arg(name).output()?;
@@ -48,7 +48,7 @@ fn unfinished(images: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Waits until neither processes nor directories nor mounts of tasks are left.
+/// Waits until no processes, directories or mounts of tasks are left.
 async fn is_empty(node: &NodeProcess) -> Result<()> {
     let mut left = String::new();
     let empty = wait_until("nothing of the tasks is left", SOON, async || {
@@ -80,7 +80,7 @@ async fn a_kill_during_the_start_of_a_container_leaves_no_remains() -> Result<()
         let image = registry.image(vec![program.clone(), layer]);
         run(&["service", "create", "-d", "--name", &name, &image]).await?;
         sleep(LATER * round).await;
-        // Every second time, the supervisors of tasks are killed as well.
+        // In every other round, the supervisors of tasks are killed as well.
         let node = cluster.node(0);
         if round % 2 == 0 {
             node.kill()?
@@ -165,7 +165,7 @@ async fn a_container_runs_again_after_its_program_was_damaged_on_the_disk() -> R
     run(&create).await?;
     let layers = fs::read_dir(dir.join("images/layers"))?.collect::<Result<Vec<_>, _>>()?;
     let program = layers.first().context("a layer")?.path().join("fs/bin/app");
-    // `exec` becomes `dxec`: one bit. The update fails and is rolled back.
+    // Flipping one bit turns `exec` into `dxec`. The update fails and is rolled back.
     fs::File::options().write(true).open(&program)?.write_all_at(b"d", 10)?;
     let update = Swarm::at(&dir, &["service", "update", "--force", "web"]).run().await?;
     fails(&update, 1, "exit code 127")?;

@@ -48,7 +48,7 @@ async fn an_interrupted_wait_fails_and_the_cluster_completes_the_work() -> Resul
     let output = interrupted(&cluster, "service scale web=4 api=2", "web.1: pending").await?;
     fails(&output, 1, "not changed: api")?;
 
-    // The only node: its task cannot move.
+    // This is the only node, so its task cannot move.
     let create =
         ["service", "create", "--runtime", "process", "--name", "here", "--", "sleep", "1000"];
     Swarm::at(dir, &create).run().await?.ok()?;

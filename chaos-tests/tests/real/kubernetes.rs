@@ -10,7 +10,7 @@ use crate::images::can_run;
 use crate::networks::{prints, run};
 use crate::support::{SOON, fails, skip};
 
-/// Two init containers write the page in order, and a sidecar with its own user and secret adds another one.
+/// Two init containers write the page in order, and a sidecar with its own user and secret adds a second page.
 const WEB: &str = r##"
 apiVersion: apps/v1
 kind: Deployment
@@ -106,7 +106,7 @@ async fn serves(dir: &Path, url: &str, page: &str) -> Result<()> {
     prints(dir, &format!("exec client.shop busybox wget -qO- http://{url}"), page).await
 }
 
-/// The records of running tasks are on the disk, but no variable from a secret.
+/// The records of running tasks are on disk, but they contain no variable that comes from a secret.
 async fn secrets_stay_in_their_containers(dir: &Path) -> Result<()> {
     let env = run(dir, "exec web.shop.1 busybox env").await?;
     ensure!(env.contains("PASS=swordfish") && !env.contains("GREETING"), "{env}");

@@ -134,8 +134,8 @@ async fn if_all_managers_leave_at_once_one_of_them_stays() -> Result<()> {
     Ok(())
 }
 
-/// The leader is killed while tasks that do not stop delay the departure. The departing node may then become the
-/// leader.
+/// The leader is killed while a node's departure is delayed by tasks that do not stop. The departing node may then
+/// become the leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn leaving_continues_when_the_leader_dies() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;

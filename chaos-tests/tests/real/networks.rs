@@ -1,4 +1,4 @@
-//! Networks of containers on several nodes: names, virtual addresses, and who reaches whom.
+//! Networks of containers on several nodes: names, virtual addresses, and isolation.
 
 use std::path::Path;
 
@@ -33,7 +33,7 @@ fn hostname() -> Result<String> {
     Ok(std::fs::read_to_string("/etc/hostname")?.trim().to_owned())
 }
 
-/// Programs of the host are in networks like containers.
+/// Host programs can join networks just like containers.
 async fn programs_of_the_host_are_in_networks(dir: &Path) -> Result<()> {
     let program = "service create --name native --runtime process --network shop \
         -- /bin/busybox httpd -f -p 80 -h /etc";
@@ -46,7 +46,8 @@ async fn programs_of_the_host_are_in_networks(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// With `--endpoint-mode dnsrr`, the name of a service has the addresses of its tasks, which continue to run.
+/// With `--endpoint-mode dnsrr`, the name of a service resolves to the addresses of its tasks. The tasks keep
+/// running.
 async fn names_can_have_all_addresses(dir: &Path) -> Result<()> {
     let tasks = run(dir, "service ps -q web").await?;
     run(dir, "service update --endpoint-mode dnsrr web").await?;
@@ -95,7 +96,7 @@ async fn services_reach_each_other_by_name_on_all_nodes_and_only_in_their_networ
     // Tasks have host names, by which the others find them.
     prints(&dir, "exec client hostname", "client-1").await?;
     prints(&dir, "exec client busybox wget -qO- http://web-2/", "web 2").await?;
-    // The servers of this machine are not asked for names in this domain.
+    // This machine's DNS servers are not queried for names in this domain.
     let stranger = ["exec", "stranger", "busybox", "wget", "-qO-", "http://web.swarm.internal/"];
     let outside = Swarm::at(&dir, &stranger).run().await?;
     ensure!(outside.stderr.contains("bad address"), "another network has the name: {outside:?}");

@@ -169,7 +169,7 @@ async fn each_task_gets_a_free_port_and_keeps_it() -> Result<()> {
     ensure!(crashed == first, "a crash changed the ports: {crashed:?}, {first:?}");
     all_answer(&first).await?;
 
-    // Another program takes the port while the task waits for its restart, which needs the daemon.
+    // Another program takes the port before the task is restarted. Freezing the daemon delays the restart.
     let pid = first_process(&dir).await?;
     cluster.node(0).freeze()?;
     signal(pid, Signal::KILL)?;

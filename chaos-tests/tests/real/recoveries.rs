@@ -1,5 +1,5 @@
-//! Recoveries that other nodes follow, that conflict with each other, and that are refused. Backups that are
-//! refused.
+//! Recoveries that other nodes follow, recoveries that conflict with each other, and refused recoveries and
+//! backups.
 
 use std::collections::BTreeSet;
 use std::fs;

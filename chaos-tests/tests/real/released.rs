@@ -17,7 +17,7 @@ pub(crate) fn file(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released/7ecdda8").join(name)
 }
 
-/// The first part of `want` that `have` lacks. Later versions may have more fields.
+/// The first part of `want` that is missing from `have`. Later versions may have more fields.
 fn missing(want: &Value, have: &Value, at: &str) -> Option<String> {
     match (want, have) {
         (Value::Object(want), Value::Object(have)) => want.iter().find_map(|(key, want)| {

@@ -1,5 +1,5 @@
-//! Managers that were removed or demoted while they were away: they leave when they come back. If one creates its
-//! own cluster, the one that it belonged to is not affected.
+//! Managers that were removed or demoted while they were away: they leave when they come back. If such a manager
+//! creates its own cluster, its former cluster is not affected.
 
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, spec, wait_until};
@@ -65,7 +65,7 @@ async fn a_manager_that_was_demoted_while_off_takes_over_no_node() -> Result<()>
     Ok(())
 }
 
-/// The vote on its disk names itself as the leader, and all others refuse its calls.
+/// The vote on the removed node's disk names that node as the leader, and all other nodes refuse its calls.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_that_was_removed_while_it_was_down_leaves_when_it_returns() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;

@@ -1,4 +1,5 @@
-//! `swarm upgrade --all`: all nodes get another program, one after the other, and the first failure ends it.
+//! `swarm upgrade --all`: all nodes get another program, one after the other, and the first failure ends the
+//! upgrade.
 
 use std::fs;
 use std::io::Write as _;

@@ -1,4 +1,4 @@
-//! `swarm upgrade`: a node gets another program, and has the old one back if the new one does not work.
+//! `swarm upgrade`: a node gets a new program, and goes back to the old one if the new one does not work.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -75,7 +75,7 @@ impl Machine {
         Ok(Output { code: output.status.code().unwrap_or(-1), stdout, stderr })
     }
 
-    /// A new program: a script, or the same one again.
+    /// A new program: either a script or another copy of the same program.
     fn download(&self, script: Option<&str>) -> Result<String> {
         let path = self.home.path().join("download");
         match script {
@@ -132,7 +132,7 @@ async fn a_node_gets_a_new_program_and_keeps_its_tasks() -> Result<()> {
     machine.run(&machine.program, &create.split(' ').collect::<Vec<_>>()).await?.ok()?;
     let all = processes::of_node(&machine.data_dir)?;
     let program = all.iter().find(|it| it.command == "/bin/sleep 30000").context("no new task")?;
-    // The supervisor runs from a mount of the file, so the path does not tell.
+    // The supervisor runs from a mount of the file, so its path does not show which file it is.
     let supervisor = fs::metadata(format!("/proc/{}/exe", program.parent))?;
     ensure!(supervisor.ino() == fs::metadata(&machine.program)?.ino(), "it has an old supervisor");
 
@@ -156,7 +156,7 @@ async fn a_new_program_that_does_not_work_is_replaced_by_the_old_one() -> Result
     let refused = machine.run(&swarm()?, &["upgrade", "/bin/true"]).await?;
     fails(&refused, 2, "is no swarm program for this machine")?;
 
-    // The new program cannot start. The command is run with another program than the node's, as for a node whose
+    // The new program cannot start. The command is run with a program other than the node's, as for a node whose
     // version lacks this command.
     let download = machine.download(Some(BROKEN))?;
     let old = machine.home.path().join("swarm.old");
@@ -177,7 +177,7 @@ async fn a_new_program_that_does_not_work_is_replaced_by_the_old_one() -> Result
     fails(&failed, 1, "the node was not back in its cluster after 1s")?;
     machine.info().await?;
 
-    // The power fails meanwhile. After the boot, systemd runs this:
+    // The power fails during an upgrade. The test then runs `upgrade --finish`, as systemd would after the boot.
     let mut upgrade = machine.command(&machine.program, &["upgrade", &download]).spawn()?;
     wait_until("the new program runs on trial", SOON, async || {
         (machine.step()? == "Rejoin").then_some(())

@@ -1,7 +1,7 @@
-//! Checks that a test runs each code block of the manual that has commands of `swarm`, `docker` or `kubectl`.
+//! Checks that each code block in the manual with `swarm`, `docker` or `kubectl` commands is run by a test.
 //!
-//! `real/documents.rs` runs the blocks that are marked `console`. A test or a script in `.ci` runs another block
-//! by naming its page and its heading. The rule does not check that the test runs every line of the block.
+//! `real/documents.rs` runs the blocks that are marked `console`. A test or a script in `.ci` runs any other block
+//! by naming the block's page and heading. The rule does not check that the test runs every line of the block.
 
 use super::expect_none;
 use super::tree::{Text, files};
@@ -12,7 +12,7 @@ const EXCEPTIONS: [(&str, &str, &str); 3] = [
     ("docs/operations.md", "From version 0.3.0 and older", "needs ssh and other machines"),
     ("docs/operations.md", "From version 0.1.0", "needs systemd and replaces installed files"),
 ];
-/// The scripts that run blocks with `example` of `.ci/examples.sh`.
+/// The scripts that run blocks with `example` from `.ci/examples.sh`.
 const SCRIPTS: [&str; 3] = [".ci/examples", ".ci/compose", ".ci/kubectl"];
 /// The directory of the tests with real daemons.
 const TESTS: &str = "chaos-tests/tests/real/";
@@ -45,7 +45,8 @@ fn blocks(page: &str) -> Vec<Block<'_>> {
     found
 }
 
-/// Whether a line calls one of the programs, also by the name of a downloaded file like `./swarm-0.5.0-arm64`.
+/// Whether a line calls one of the programs, including under the name of a downloaded file like
+/// `./swarm-0.5.0-arm64`.
 fn has_command(line: &str) -> bool {
     let code = line.split(" # ").next().unwrap_or(line);
     let words: Vec<&str> = code.split([' ', '(', ';', '|', '&']).collect();

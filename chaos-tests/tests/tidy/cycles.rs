@@ -1,12 +1,12 @@
-//! The rule that at most two files of a crate depend on each other. A file depends on the files that define what
-//! it names; modules and re-exports only give a path to it.
+//! The rule that at most two files of a crate depend on each other. A file depends on the files that define the
+//! items it uses. Modules and re-exports only provide a path to an item.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::expect_none;
 use super::tree::{Text, files};
 
-/// The segments of a path: of a module from the root of its crate, or as the code has them.
+/// The segments of a path: either a module's path from its crate root, or a path as written in the code.
 type Path = Vec<String>;
 /// The files of one crate by their modules.
 type Crate = BTreeMap<Path, Source>;
@@ -31,7 +31,7 @@ fn tokens(file: &Text) -> Vec<String> {
     tokens.filter(|token| !token.is_empty()).collect()
 }
 
-/// Reads an import from `at` on: adds its names with their paths to `found`.
+/// Parses an import that starts at `at`, and adds its names with their paths to `found`.
 fn import(tokens: &[String], at: &mut usize, mut path: Path, found: &mut BTreeMap<String, Path>) {
     let is = |at: usize, symbol: &str| tokens.get(at).is_some_and(|token| token == symbol);
     while *at < tokens.len() {
@@ -74,7 +74,8 @@ impl Source {
                 path.push(tokens[at + 1].clone());
                 at += 2;
             }
-            // A lower-case name alone may be a variable or a method, unless it is called.
+            // A bare lower-case name may be a variable or a method, so it only counts if it is called as a
+            // function.
             let is_called = tokens.get(at).is_some_and(|token| token == "(");
             let is_method = at > 1 && tokens[at - 2] == ".";
             if path.len() > 1 || path[0] != path[0].to_lowercase() || is_called && !is_method {
@@ -85,7 +86,8 @@ impl Source {
     }
 }
 
-/// The module that defines what `path` names in `module`; `None` for a module, and for other crates.
+/// The module that defines the item to which `path` refers in `module`. `None` if `path` refers to a module or to
+/// another crate.
 fn definition(all: &Crate, module: &[String], path: &[String], depth: usize) -> Option<Path> {
     let mut at = None;
     for (index, name) in path.iter().enumerate() {

@@ -123,7 +123,7 @@ fn messages_on_the_troubleshooting_page_exist() {
     let mut messages = String::new();
     for file in files(&[".rs"]) {
         for line in file.content.lines() {
-            // A backslash at the end of a line continues the text.
+            // A backslash at the end of a line continues the string.
             let rest = if is_break(&messages) { line.trim_start() } else { line };
             messages.truncate(messages.len() - usize::from(is_break(&messages)));
             messages.push_str(rest);

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::{Client, Lines, connection};
 use crate::exit::Failure;
 
-/// The size of chunks, and the maximum number of them that wait for the node.
+/// The size of a chunk, and the maximum number of chunks that are queued for the node.
 const CHUNK: usize = 128 << 10;
 const CHUNKS: usize = 8;
 
@@ -42,7 +42,7 @@ impl Client {
         let ((chunks, mut body), (fail, mut failed)) = (mpsc::channel(CHUNKS), oneshot::channel());
         let write = move || {
             let mut out = BufWriter::with_capacity(CHUNK, Chunks(chunks.clone()));
-            // If the node has closed the connection, its answer has the reason.
+            // If the node has closed the connection, its answer gives the reason.
             if let Err(failure) = produce(&mut out).and_then(|()| Ok(out.flush()?))
                 && !chunks.is_closed()
             {

@@ -16,7 +16,7 @@ pub(crate) const SOCKET: &str = "swarm.sock";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     socket: PathBuf,
-    /// Path of the socket if no file can be created in the data directory.
+    /// Fallback path of the socket, used if no file can be created in the data directory.
     spare: Option<PathBuf>,
 }
 

@@ -41,7 +41,7 @@ use connection::{Reply, SendError};
 const DEADLINE: Duration = Duration::from_secs(20);
 /// Pause before the first retry; doubles up to [`RETRY_PAUSE_MAX`].
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// Time for a stopped daemon to listen again. An upgrade restarts it at once.
+/// How long to wait for a stopped daemon to listen again. An upgrade restarts the daemon at once.
 const RESTART: Duration = Duration::from_secs(5);
 /// The longest pause between two retries.
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -54,7 +54,7 @@ pub(crate) type Query<'a> = &'a [(&'a str, &'a str)];
 pub(crate) struct Client {
     endpoint: Endpoint,
     tasks: TaskGroup,
-    /// Whether a warning of a stale answer was printed. One is enough for a command with several requests.
+    /// Whether a warning about a stale answer was printed. A command with several requests warns only once.
     has_warned: Arc<AtomicBool>,
 }
 
@@ -72,7 +72,7 @@ impl Client {
     /// Reads an object. Prints a warning if the answer may be stale.
     ///
     /// # Errors
-    /// The refusal of the API with its exit code, or unreachable if no node answers.
+    /// The refusal of the API with its exit code, or `Exit::Unreachable` if no node answers.
     pub(crate) async fn get<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -87,7 +87,7 @@ impl Client {
     /// Sends a change.
     ///
     /// # Errors
-    /// The refusal of the API with its exit code, or unreachable if no node answers.
+    /// The refusal of the API with its exit code, or `Exit::Unreachable` if no node answers.
     pub(crate) async fn post<B: Serialize + Sync, T: DeserializeOwned>(
         &self,
         path: &str,
@@ -137,7 +137,7 @@ impl Client {
     /// Removes an object of the cluster.
     ///
     /// # Errors
-    /// The refusal of the API with its exit code, or unreachable if no node answers.
+    /// The refusal of the API with its exit code, or `Exit::Unreachable` if no node answers.
     pub(crate) async fn delete(&self, path: &str, query: Query<'_>) -> Result<Written, Failure> {
         self.remove(path, query).await
     }
@@ -160,7 +160,7 @@ impl Client {
     /// Opens a stream of JSON lines.
     ///
     /// # Errors
-    /// The refusal of the API with its exit code, or unreachable if no node answers.
+    /// The refusal of the API with its exit code, or `Exit::Unreachable` if no node answers.
     pub(crate) async fn stream(&self, path: &str, query: Query<'_>) -> Result<Lines, Failure> {
         let request = connection::Request::new(Method::GET, target(path, query), None, None);
         let answer = self.open(&request).await?;
@@ -168,7 +168,7 @@ impl Client {
         Ok(Lines::new(answer.into_body()))
     }
 
-    /// Starts an action that reports its progress as JSON lines. Dropping the lines ends the action.
+    /// Starts an action that reports its progress as JSON lines. Dropping the returned stream ends the action.
     ///
     /// # Errors
     /// The same as for [`Client::stream`].
@@ -249,7 +249,7 @@ impl Client {
         }
     }
 
-    /// Warns once of stale answers, unless `--stale` was given.
+    /// Warns once about stale answers, unless `--stale` was given.
     fn warn_if_stale(&self, headers: &HeaderMap, query: Query<'_>) {
         let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let is_wanted = query.iter().any(|(key, _)| *key == "stale");

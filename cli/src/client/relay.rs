@@ -1,4 +1,4 @@
-//! Forwards requests that this program receives as a server to the node, and streams their bodies.
+//! Forwards the requests that this program receives as a server. They go to the node, with their bodies streamed.
 
 use bytes::Bytes;
 use http::{Method, Response, StatusCode, header};
@@ -29,7 +29,7 @@ impl Client {
         self.accepted(answer).await
     }
 
-    /// The answer if it is a success, or else the reason in its body.
+    /// Returns the answer if it is a success. Otherwise, fails with the reason in its body.
     pub(super) async fn accepted(
         &self,
         answer: Result<Response<Incoming>, connection::SendError>,

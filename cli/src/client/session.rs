@@ -24,7 +24,7 @@ impl Client {
     /// Starts a session. Dropping the session ends the program or connection behind it.
     ///
     /// # Errors
-    /// The refusal of the API with its exit code, or unreachable if no node answers.
+    /// The refusal of the API with its exit code, or `Exit::Unreachable` if no node answers.
     pub(crate) async fn open_session<B: Serialize + Sync>(
         &self,
         path: &str,

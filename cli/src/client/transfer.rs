@@ -1,4 +1,5 @@
-//! Request and answer bodies that are too large for memory: archives to and from a node. Nothing is sent again.
+//! Request and answer bodies that are too large for memory: archives to and from a node. These requests are never
+//! retried.
 
 use std::fmt;
 use std::io;
@@ -53,7 +54,7 @@ impl Source {
         }
     }
 
-    /// The next bytes, at most `most`; none at the end.
+    /// Reads up to `most` bytes. The result is empty at the end of the data.
     ///
     /// # Errors
     /// When the data cannot be read. The message names the file.

@@ -58,7 +58,8 @@ impl Exec {
     /// Runs the command until it exits.
     ///
     /// # Errors
-    /// The exit code of the program if it is not 0; the refusal of the API; unreachable if no node answers.
+    /// The exit code of the program if it is not 0; the refusal of the API; `Exit::Unreachable` if no node
+    /// answers.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         if self.tty && self.interactive && !terminal::is_input() {
             let hint = "leave out -t, or run the command on a terminal";

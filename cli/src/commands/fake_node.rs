@@ -26,7 +26,7 @@ pub(super) struct FakeNode {
 
 impl FakeNode {
     /// `answer` is called with the method and the target, like `GET /v1/info`. An answer with a `Code` and no
-    /// `State` is sent as an error. The answer about a service's progress may be an array of lines.
+    /// `State` is sent as an error. For a service's progress, the answer may be an array of lines.
     pub(super) fn new(answer: impl Fn(&str) -> Value + Send + 'static) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let endpoint = Endpoint::of_data_dir(dir.path());

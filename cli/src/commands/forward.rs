@@ -22,7 +22,7 @@ use crate::output;
 
 /// Maximum number of open connections. Further ones wait to be accepted.
 const CONNECTIONS_MAX: usize = 256;
-/// Pause if accepting fails, for example without free file descriptors.
+/// Pause after a failed `accept`, for example when no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Forward a local port to the tasks of a service
@@ -84,7 +84,7 @@ impl Forward {
         match accept(&listener, client, &path, self.ports.remote).await {}
     }
 
-    /// The API path for the service or task with this name, if it runs.
+    /// The API path for the service or task with this name, provided that it is running.
     async fn find(&self, client: &Client) -> Result<String, Failure> {
         let name = encode(&self.reference);
         let filters = serde_json::json!({ "service": [self.reference] }).to_string();

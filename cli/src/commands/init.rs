@@ -65,7 +65,7 @@ impl Init {
     /// Creates the cluster, starts the node, and shows how other machines join.
     ///
     /// # Errors
-    /// The reason of the failure. A failed attempt leaves nothing behind.
+    /// The reason for the failure. A failed attempt leaves nothing behind.
     pub(crate) async fn run(self, data_dir: &Path) -> Result<(), Failure> {
         if self.force_new_cluster {
             return self.force(data_dir).await;
@@ -106,7 +106,7 @@ impl Init {
         line(recover::text(&backend::examine(data_dir)?).trim_end())?;
         let report = backend::force(data_dir)?;
         if self.node.foreground {
-            // Unlike for a new node, the directory is kept if the start fails.
+            // The directory is kept if the start fails, unlike that of a new node.
             return backend::run_daemon(data_dir, &Default::default()).await;
         }
         let client = recover::start(data_dir).await?;

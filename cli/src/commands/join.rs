@@ -64,7 +64,7 @@ impl Join {
     /// Joins the cluster, starts the node, and shows its id and role.
     ///
     /// # Errors
-    /// The reason of the failure. A failed attempt leaves nothing behind on this machine.
+    /// The reason for the failure. A failed attempt leaves nothing behind on this machine.
     pub(crate) async fn run(self, data_dir: &Path) -> Result<(), Failure> {
         let token = self.read_token()?;
         let managers = resolve(&self.managers)?;
@@ -106,7 +106,7 @@ fn read_token(path: &Path) -> Result<JoinToken, Failure> {
     backend::token(&text_file::read(path)?).map_err(failed)
 }
 
-/// Adds a hint to `failure`: the cluster already lists the node as a member, which only a manager can remove.
+/// Adds a hint to `failure`: the cluster already lists the node as a member, and only a manager can remove it.
 fn member_left(failure: Failure, prepared: &Prepared) -> Failure {
     let hint = format!(
         "{failure}; the cluster lists it as a member: remove it there with `swarm node rm --force \

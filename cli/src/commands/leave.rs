@@ -16,7 +16,7 @@ use crate::interrupt;
 use crate::output::line;
 use crate::output::progress::Progress;
 
-/// Time for the cluster to remove the node. The deadlines of the cluster itself are far shorter.
+/// Time for the cluster to remove the node. The cluster's own deadlines are far shorter.
 const LEAVE_DEADLINE: Duration = Duration::from_secs(5 * 60);
 /// Time for the daemon to exit after the node has left. Tasks that could not move still have their grace periods.
 const END_DEADLINE: Duration = Duration::from_secs(5 * 60);
@@ -70,12 +70,13 @@ impl Leave {
         let unsure = match asked {
             Ok(_left) => None,
             Err(failure) if socket.exists() => return Err(failure),
-            // The answer can be lost because the daemon exits. The state of the directory then shows whether the
+            // The answer can be lost because the daemon exits. In that case, the data directory shows whether the
             // node left.
             Err(failure) => Some(failure),
         };
         progress.show("left the cluster: waiting for the daemon to exit");
-        // The node restarts within its daemon if it learns meanwhile that it was excluded from the cluster.
+        // If the node learns in the meantime that it was excluded from the cluster, it restarts within the same
+        // process.
         let is_unsure = unsure.is_some();
         let serves_again = || is_unsure && socket.exists();
         let ended = interrupt::watch(has_ended(info.daemon_pid, serves_again), REST).await?;
@@ -112,7 +113,8 @@ impl Leave {
     }
 }
 
-/// Waits until the process has exited. Returns `false` if it still runs after the deadline, or serves again.
+/// Waits until the process has exited. Returns `false` if it is still running at the deadline, or if it starts
+/// serving again.
 async fn has_ended(pid: u32, serves_again: impl Fn() -> bool) -> bool {
     let end = Instant::now() + END_DEADLINE;
     while is_alive(pid) {
@@ -132,8 +134,8 @@ fn is_empty(data_dir: &Path) -> bool {
     )
 }
 
-/// Whether the process runs. It exits after its directory is empty. A zombie still counts as running while it
-/// has other threads, since they keep the port open.
+/// Whether the process is running. The daemon exits only after emptying its directory. A zombie counts as running
+/// while it has other threads, since they keep the port open.
 fn is_alive(pid: u32) -> bool {
     let stat = std::fs::read(format!("/proc/{pid}/stat"));
     stat.is_ok_and(|stat| !is_zombie(&String::from_utf8_lossy(&stat)))

@@ -54,7 +54,7 @@ use crate::exit::Failure;
 use crate::hosting::arguments;
 use crate::log;
 
-/// Number of threads of a daemon. Disk work has its own threads.
+/// Number of threads of a daemon. Disk I/O runs on separate threads.
 const DAEMON_THREADS: usize = 2;
 /// Stack size of these threads.
 const DAEMON_STACK: usize = 1 << 20;
@@ -66,8 +66,8 @@ const DAEMON_STACK: usize = 1 << 20;
 pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
     let Cli { global, command } = cli;
     if matches!(command, Command::Daemon(_)) {
-        // Only for `daemon`: other commands that become a daemon may still have to read a file from the shell,
-        // like `<(…)`.
+        // Only `daemon` does this. Other commands that become a daemon may still have to read a file that they
+        // inherited from the shell, like `<(…)`.
         close_inherited();
     }
     let is_daemon = match &command {
@@ -94,7 +94,7 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
         .build()
         .map_err(|error| Failure::failed(format!("cannot start the event loop: {error}")))?;
     let result = runtime.block_on(Box::pin(dispatch(&global, command)));
-    // The results of threads that still block are not needed.
+    // Do not wait for threads that are still blocked: their results are not needed.
     runtime.shutdown_background();
     result
 }

@@ -12,7 +12,7 @@ use crate::interrupt;
 use crate::output::format::Format;
 use crate::output::{inspect, line, note, table};
 
-/// Time for the answer. Scheduling that is in progress is completed first.
+/// Time for the answer. Any scheduling in progress has to finish first.
 const DEADLINE: Duration = Duration::from_secs(40);
 /// Printed after Ctrl-C: what continues without this command.
 const REST: &str = "tasks may still move without this command: see `swarm events`";

@@ -24,7 +24,7 @@ use crate::output::{inspect, line, note, raw, table};
 const LEADS_WITHIN: Duration = Duration::from_secs(60);
 /// Time for a newly started daemon to hear from the other managers.
 const HEARS_WITHIN: Duration = Duration::from_secs(10);
-/// Time without an answer that is tolerated while a daemon restarts itself.
+/// How long a daemon may stay silent while it restarts itself.
 const SILENT_FOR: Duration = Duration::from_secs(2);
 /// Pause between two requests.
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
@@ -60,8 +60,8 @@ impl Recover {
     /// Shows the report, asks for confirmation, recovers, and waits until the survivor leads.
     ///
     /// # Errors
-    /// A conflict if there is quorum, or the reason why this node cannot recover the cluster. Nothing is changed
-    /// then.
+    /// A conflict if there is quorum, or the reason why this node cannot recover the cluster. In both cases,
+    /// nothing is changed.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
         let held = match answers(&client).await {
@@ -88,7 +88,7 @@ impl Recover {
         self.done(&report, &info)
     }
 
-    /// The template or JSON format, if one was given. Stdout then contains only the report.
+    /// The template or JSON format, if one was given. With such a format, stdout contains only the report.
     fn program(&self) -> Option<&Format> {
         self.format.as_ref().filter(|format| **format != Format::Table)
     }
@@ -124,10 +124,10 @@ async fn answers(client: &Client) -> Result<(), Failure> {
     }
 }
 
-/// Starts the stopped node, because only a running one can tell whether other managers are reachable. Returns what
-/// the data directory contains.
+/// Starts the stopped node, because only a running node can tell whether other managers are reachable. Returns
+/// what the data directory contains.
 async fn wake(data_dir: &Path) -> Result<RecoveryReport, Failure> {
-    // If the recovery can already be refused, the daemon stays stopped.
+    // If it is already clear that the recovery will be refused, the daemon stays stopped.
     let held = backend::examine(data_dir)?;
     note("The node's daemon is stopped. It is started to find out which managers answer.");
     start(data_dir).await.map_err(|failure| {
@@ -168,7 +168,7 @@ pub(crate) fn done(report: &RecoveryReport, info: &Info) -> String {
     )
 }
 
-/// Starts the daemon of a stopped node. Unlike for a new node, the directory is kept if the start fails.
+/// Starts the daemon of a stopped node. The directory is kept if the start fails, unlike that of a new node.
 pub(crate) async fn start(data_dir: &Path) -> Result<Client, Failure> {
     let mut daemon = launch::start(data_dir, true)?;
     launch::wait_until_serving(&mut daemon, data_dir).await

@@ -7,7 +7,7 @@ use swarm_options::address::{DEFAULT_PORT, LocalAddress, LocalHost};
 
 use crate::exit::Failure;
 
-/// Prefixes of interfaces for containers and virtual machines. Other nodes cannot reach their addresses.
+/// Name prefixes of the interfaces of containers and virtual machines. Other nodes cannot reach their addresses.
 const INNER: [&str; 10] =
     ["docker", "br-", "veth", "virbr", "cni", "flannel", "cali", "podman", "lxc", "vxlan"];
 
@@ -23,7 +23,8 @@ pub(crate) struct NodeAddresses {
 /// Chooses both addresses. `fallback` is advertised if the options do not determine an address.
 ///
 /// # Errors
-/// When an interface is unknown, or when the machine has no suitable address or several. The message lists them.
+/// When an interface is unknown, or when the machine does not have exactly one suitable address. The message lists
+/// the choices.
 pub(crate) fn decide(
     listen: Option<&LocalAddress>,
     advertise: Option<&LocalAddress>,

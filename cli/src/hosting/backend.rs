@@ -43,7 +43,7 @@ const TASK_GRACE: Duration = Duration::from_secs(3);
 /// Prepares the first node of a new cluster.
 ///
 /// # Errors
-/// The reason of the failure. The directory is unchanged then.
+/// The reason for the failure. A failure leaves the directory unchanged.
 pub(crate) fn init(options: &InitOptions) -> Result<Prepared, Failure> {
     setup::init(options, &SystemClock, &mut || RandomIds.draw()).map_err(|error| failure(&error))
 }
@@ -51,7 +51,7 @@ pub(crate) fn init(options: &InitOptions) -> Result<Prepared, Failure> {
 /// Prepares a new node of an existing cluster.
 ///
 /// # Errors
-/// The reason of the failure. The directory is unchanged then.
+/// The reason for the failure. A failure leaves the directory unchanged.
 pub(crate) async fn join(options: &JoinOptions) -> Result<Prepared, Failure> {
     setup::join(options, Arc::new(SystemClock)).await.map_err(|error| failure(&error))
 }
@@ -98,7 +98,7 @@ fn unrecovered(error: &RecoverError) -> Failure {
     Failure::new(exit, chain(error))
 }
 
-/// Fails if the cluster of the backup still runs, because restoring the backup would end it.
+/// Fails if the cluster of the backup still runs, because restoring the backup would end that cluster.
 ///
 /// # Errors
 /// The message names the leader that answered.
@@ -123,7 +123,7 @@ pub(crate) async fn check_ended(backup: &Backup) -> Result<(), Failure> {
 /// Restores a cluster from a verified backup.
 ///
 /// # Errors
-/// The reason of the failure. The directory is unchanged then.
+/// The reason for the failure. A failure leaves the directory unchanged.
 pub(crate) fn restore(options: &RestoreOptions, backup: &Backup) -> Result<Restored, Failure> {
     let restored = restore::restore(options, backup, &SystemClock, &mut || RandomIds.draw());
     restored.map_err(|error| match &error {
@@ -174,7 +174,7 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Refuses while the daemon of a data directory runs.
+/// Fails if the daemon of a data directory is running.
 async fn check_stopped(data_dir: &Path, then: &str) -> Result<(), Failure> {
     let client = Client::new(Endpoint::of_data_dir(data_dir));
     if client.get::<serde_json::Value>("/v1/ping", &[]).await.is_ok() {
@@ -200,7 +200,7 @@ pub(crate) async fn readdress(data_dir: &Path, addr: &LocalAddress) -> Result<()
 }
 
 /// Runs the daemon of a data directory until SIGTERM or SIGINT. Its tasks keep running, unless the machine shuts
-/// down. Then they are stopped, and the next daemon starts them again.
+/// down. In that case they are stopped, and the next daemon starts them again.
 ///
 /// # Errors
 /// The reason why the daemon could not start or had to stop.
@@ -249,7 +249,7 @@ async fn shut_down_tasks(data_dir: &Path) {
     }
 }
 
-/// Stops all tasks of a stopped node until its next daemon starts them again.
+/// Stops all tasks of a stopped node. Its next daemon starts them again.
 ///
 /// # Errors
 /// When its daemon runs, or a task cannot be stopped.

@@ -1,4 +1,4 @@
-//! The log file of a daemon in the background: finds the reason of a failure, and limits the size.
+//! The log file of a daemon in the background: finds the reason for a failure, and limits the size.
 
 use std::convert::Infallible;
 use std::fs::{File, OpenOptions};
@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 /// Maximum size in bytes. A longer log loses its oldest lines.
 const BYTES_MAX: u64 = 8 << 20;
-/// Number of bytes that are kept then.
+/// Number of bytes that are kept when the log is shortened.
 const BYTES_KEPT: u64 = 2 << 20;
 /// Time between two checks of the size.
 const LOOK_PAUSE: Duration = Duration::from_secs(60);

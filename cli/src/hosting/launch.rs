@@ -32,7 +32,7 @@ pub(crate) enum Daemon {
 }
 
 /// Starts the daemon of a prepared data directory. It becomes a systemd unit if `use_systemd` is set and systemd
-/// runs, otherwise a process in its own session that logs to `daemon.log`.
+/// is running. Otherwise, it runs in its own session and logs to `daemon.log`.
 ///
 /// # Errors
 /// When the daemon cannot be started.
@@ -65,7 +65,7 @@ pub(crate) fn arguments(data_dir: &Path) -> [&OsStr; 4] {
     ["daemon".as_ref(), "--new-session".as_ref(), "--data-dir".as_ref(), data_dir.as_os_str()]
 }
 
-/// The log of a data directory's daemon, to be written to.
+/// Opens the log of a data directory's daemon for writing.
 ///
 /// # Errors
 /// When it cannot be opened.
@@ -126,7 +126,7 @@ impl Daemon {
         };
         let pid = i32::try_from(child.id()).ok().and_then(rustix::process::Pid::from_raw);
         if let (Ok(None), Some(pid)) = (child.try_wait(), pid) {
-            // The process is not reaped yet, so its id cannot belong to another one.
+            // The process has not been reaped yet, so its id cannot have been reused.
             let _gone = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
         }
         let end = Instant::now() + STOP_WITHIN;

@@ -18,7 +18,7 @@ const EXTENSION: Duration = Duration::from_secs(60);
 
 /// Whether the whole machine or container shuts down, and not only this daemon.
 pub(crate) async fn is_shutting_down() -> bool {
-    // The end of process 1 ends the whole container.
+    // When process 1 exits, the whole container ends.
     if std::process::id() == 1 {
         return true;
     }

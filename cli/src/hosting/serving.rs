@@ -71,7 +71,8 @@ pub(crate) async fn in_foreground(
     result
 }
 
-/// The same as [`in_foreground`], but the directory is always kept, since other nodes may already follow this one.
+/// The same as [`in_foreground`], but the directory is always kept, since other nodes may already be following
+/// this node.
 ///
 /// # Errors
 /// The reason why the daemon stopped or the announcement failed.

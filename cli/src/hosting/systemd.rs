@@ -74,16 +74,16 @@ fn quoted(path: &Path) -> String {
     quoted
 }
 
-/// A path for settings other than command lines. It needs no quotes, since its text extends to the end of the
-/// line.
+/// Formats a path for settings other than command lines. No quotes are needed, since such a value extends to the
+/// end of the line.
 fn plain(path: &Path) -> String {
     path.to_string_lossy().replace('%', "%%")
 }
 
 /// The mount units for a directory and all its parents, whether they exist or not.
 ///
-/// `RequiresMountsFor=` would also name them, but too strictly: systemd would never start the daemon if a disk is
-/// late, and would stop it for good if a disk is gone for a moment.
+/// `RequiresMountsFor=` would cover the same units, but is too strict. With it, systemd would never start the
+/// daemon if a disk appeared late, and would stop the daemon for good if a disk briefly disappeared.
 fn mounts(dir: &Path) -> String {
     let above = dir.ancestors().filter(|dir| dir.parent().is_some());
     above.map(|dir| format!("{}.mount", escaped(dir))).collect::<Vec<_>>().join(" ")
@@ -104,8 +104,8 @@ fn escaped(path: &Path) -> String {
     name
 }
 
-/// The content of the unit. Tasks outlive the daemon, so systemd stops only the daemon itself. At a shutdown of
-/// the machine the daemon stops the tasks, while network and disks are still available.
+/// The content of the unit. Tasks outlive the daemon, so systemd stops only the daemon itself. When the machine
+/// shuts down, the daemon stops the tasks while the network and disks are still available.
 pub(crate) fn unit(program: &Path, data_dir: &Path) -> String {
     let log = data_dir.join(DAEMON_LOG);
     // Mount units are named after the resolved path.
@@ -194,7 +194,7 @@ pub(crate) fn install_upgrade(helper: &Path, data_dir: &Path) -> Result<(), Fail
     systemctl(&["enable", "--now", &name])
 }
 
-/// Removes the unit of a complete upgrade. The caller may run in this unit.
+/// Removes the unit of a completed upgrade. The caller may be running in this unit.
 pub(crate) fn remove_upgrade(data_dir: &Path) {
     let (name, path) = upgrade_name(data_dir);
     if is_in_charge() && path.exists() {
@@ -240,8 +240,8 @@ pub(crate) fn renew(program: &Path, data_dir: &Path) -> Result<String, Failure> 
     write(program, data_dir).map(|()| unit_name(data_dir))
 }
 
-/// Writes the unit and makes systemd load it. A package's unit with the same content is used instead: the
-/// package keeps it up to date.
+/// Writes the unit and makes systemd load it. If a package has installed a unit with the same content, that unit
+/// is used instead, since the package keeps it up to date.
 fn write(program: &Path, data_dir: &Path) -> Result<(), Failure> {
     let (path, text) = (unit_path(data_dir), unit(program, data_dir));
     if fs::read_to_string(packaged(data_dir)).is_ok_and(|packaged| packaged == text) {

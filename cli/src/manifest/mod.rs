@@ -1,5 +1,5 @@
 //! Reads files that declare services, configs, secrets, volumes and networks, in JSON, YAML or TOML, with the
-//! names of the API.
+//! field names of the API.
 //!
 //! The parsers of all formats return the same tree, which `typed` converts to the API's types. No node is needed
 //! for that: `POST /v1/apply` resolves names and compares the file with the cluster.
@@ -65,7 +65,7 @@ struct SecretEntry {
     labels: BTreeMap<String, String>,
     /// A path relative to the folder of the manifest.
     file: Option<PathBuf>,
-    /// Only read to refuse it with a hint.
+    /// This field is parsed only so that it can be refused with a hint.
     content: Option<IgnoredAny>,
     data: Option<IgnoredAny>,
 }
@@ -91,7 +91,7 @@ pub(crate) fn of_text(path: &Path, text: &str) -> Result<ApplyRequest, Failure> 
 /// Reads the built-in example, which is JSON.
 ///
 /// # Errors
-/// Never, as a test checks.
+/// Never; a test verifies this.
 pub(crate) fn example(text: &str) -> Result<ApplyRequest, Failure> {
     parse(text, Some("json"), Path::new("")).map_err(|fault| of("the example", fault))
 }
@@ -238,7 +238,7 @@ impl ConfigEntry {
     /// The config with its content.
     ///
     /// # Errors
-    /// When there is no content or more than one, or the file cannot be read.
+    /// When the content is missing or given in more than one form, or the file cannot be read.
     fn read(self, folder: &Path) -> Result<ConfigSpec, String> {
         let Self { name, labels, data, file, content } = self;
         let data = match (data, file, content) {

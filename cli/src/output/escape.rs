@@ -38,7 +38,8 @@ pub(crate) fn lines(text: &str) -> String {
 pub(crate) fn json(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
-        // Control characters below 0x7f are line breaks between values, since JSON strings cannot contain them.
+        // Any control character below 0x7f is a line break between values, since JSON strings cannot contain such
+        // characters.
         if c >= '\u{7f}' && is_active(c) {
             out.push_str(&format!("\\u{:04x}", u32::from(c)));
         } else {

@@ -1,7 +1,7 @@
 //! The progress of a command that waits: a line on a terminal that is updated in place, and nothing elsewhere.
 //!
-//! The reasons why nothing runs yet are printed as well, each one once, also without a terminal. All texts are
-//! reduced to one line, since they may contain errors from tasks.
+//! Each reason why nothing runs yet is printed once, even without a terminal. All texts are reduced to one line,
+//! since they may contain errors from tasks.
 
 use std::collections::BTreeSet;
 

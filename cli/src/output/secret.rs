@@ -7,10 +7,10 @@ use swarm_model::template::written;
 
 /// Replaces a hidden value.
 pub(crate) const HIDDEN: &str = "********";
-/// Parts of names whose values are secret.
+/// Substrings that mark a name as having a secret value.
 const PARTS: [&str; 6] = ["PASSWORD", "PASSWD", "PASSPHRASE", "SECRET", "TOKEN", "CREDENTIAL"];
 
-/// Ends of names whose value is the location of a secret rather than the secret itself.
+/// Suffixes of names whose value is the location of a secret rather than the secret itself.
 const PLACES: [&str; 3] = ["FILE", "PATH", "DIR"];
 
 /// Whether the value of the variable or option `name` is secret. `KEY` only counts at the end of a word, so

@@ -13,7 +13,7 @@ use crate::bench::Samples;
 use crate::real::Stopwatch;
 use crate::traffic::{Namespace, PATIENCE};
 
-/// How long data flows, and the bytes of each call that reads or writes.
+/// How long data flows, and the number of bytes per read or write call.
 const FLOW: Duration = Duration::from_millis(1500);
 const PART: usize = 256 << 10;
 /// The number of small datagrams.
@@ -29,7 +29,7 @@ fn own_cpu() -> Result<Duration> {
     cpu(Path::new("/proc/thread-self"))
 }
 
-/// The CPU time of the data planes, and of the kernel's threads for packets.
+/// The CPU time of the data planes and of the kernel's packet-processing threads.
 fn helpers_cpu(hosts: [&Host; 2]) -> Result<Duration> {
     let is_for_packets = |process: &fs::DirEntry| {
         fs::read_to_string(process.path().join("comm"))
@@ -42,7 +42,7 @@ fn helpers_cpu(hosts: [&Host; 2]) -> Result<Duration> {
     Ok(threads.iter().filter_map(|thread| cpu(&thread.path()).ok()).sum())
 }
 
-/// Sends data through one connection. Returns gigabits per second, and the seconds of CPU time for a gigabit.
+/// Sends data through one connection. Returns gigabits per second, and the seconds of CPU time per gigabit.
 pub(super) fn flow([a, b]: [&Host; 2], way: Way) -> Result<(f64, f64)> {
     let (address, there) = (b.address(way), b.namespace(way)?);
     let listener = there.run(move || Ok(TcpListener::bind((address, 0))?))?;
@@ -69,7 +69,7 @@ pub(super) fn flow([a, b]: [&Host; 2], way: Way) -> Result<(f64, f64)> {
     Ok((gigabits / time.as_secs_f64(), all.as_secs_f64() / gigabits))
 }
 
-/// The round trips of 64 bytes to a program at `address`, which returns them.
+/// Measures round trips of 64 bytes to an echo server at `address`.
 pub(super) fn echo(
     from: &Namespace,
     there: &Namespace,

@@ -35,7 +35,7 @@ pub(super) struct Host {
     name: String,
     node: NodeId,
     client: Client,
-    /// Its data plane, and then its task.
+    /// The host's data plane, followed by its task.
     children: Vec<Child>,
 }
 

@@ -1,5 +1,5 @@
-//! Measures the data plane between two hosts on this machine. The same rounds measure two baselines: the veth pair
-//! below it, and VXLAN, which does not encrypt.
+//! Measures the data plane between two hosts on this machine. Each round also measures two baselines: the
+//! underlying veth pair, and VXLAN, which does not encrypt.
 
 mod flows;
 mod hosts;
@@ -19,15 +19,15 @@ use crate::real::Stopwatch;
 use crate::traffic::{can_run, look_up, question};
 
 const WAYS: [Way; 3] = [Way::Veth, Way::Vxlan, Way::Overlay];
-/// Maximum CPU time for a gigabit on both hosts, also as a multiple of that of veth.
+/// Maximum CPU time per gigabit for both hosts together: in seconds, and as a multiple of veth's CPU time.
 const CPU: f64 = 0.6;
 const CPU_RATIO: f64 = 6.0;
 /// Minimum speed of one connection, in gigabits per second.
 const SPEED: f64 = 3.0;
-/// Maximum round trip in addition to that of veth.
+/// Maximum round-trip time on top of that of veth.
 const ROUND_TRIP: Duration = Duration::from_micros(80);
 const ANSWER: Duration = Duration::from_millis(1);
-/// Services and their tasks, and the maximum times until rules and names for them exist.
+/// The numbers of services and tasks, and the time limits for creating their rules and names.
 const SERVICES: u32 = 1000;
 const TASKS: u32 = 10;
 const LOAD: Duration = Duration::from_millis(150);
@@ -107,7 +107,7 @@ fn balancing([a, b]: [&Host; 2], runs: usize, report: &mut Report) -> Result<()>
         let node = next.remote.remove(&old).context("the task has no node")?;
         next.remote.insert(new, node);
         let change = Change::between(&now, &next).context("it is no change of tasks")?;
-        // The daemon gathers changes for this time.
+        // The daemon batches changes for this long.
         std::thread::park_timeout(Duration::from_millis(20));
         changes.push(timed(Request::Change(Box::new(change)))?);
         now = next;

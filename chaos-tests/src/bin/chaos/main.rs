@@ -63,7 +63,7 @@ fn parse(mut given: impl Iterator<Item = String>) -> Result<Args> {
 }
 
 fn main() -> ExitCode {
-    // The tasks of scenarios with networks are this program.
+    // This program also acts as the tasks of scenarios with networks.
     if let Some(done) = swarm_chaos::traffic::run_if_asked(std::env::args()) {
         return done.map_or_else(|error| skipped(&error), |()| ExitCode::SUCCESS);
     }
@@ -179,7 +179,7 @@ fn worst(verdicts: &[Verdict]) -> u8 {
     [1, 3, 4].into_iter().find(|code| codes.contains(code)).unwrap_or(0)
 }
 
-/// Runs `work` to its end or until Ctrl-C. Dropping it then removes everything that it created.
+/// Runs `work` to its end or until Ctrl-C. On Ctrl-C, `work` is dropped, which removes everything that it created.
 fn until_interrupted(work: impl Future<Output = u8>) -> ExitCode {
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,

@@ -1,7 +1,7 @@
 //! Makes the randomness of this process reproducible. tokio's choice among ready branches and the order of hash
 //! maps depend on the system's `getrandom`, which std allows a program to replace.
 //!
-//! Only this program does so. It communicates with nothing outside, so predictable random numbers are safe.
+//! Only this program replaces it. It communicates with nothing outside, so predictable random numbers are safe.
 
 use std::ffi::{c_uint, c_void};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,5 @@
-//! Two data structures for the search: a list of requests and answers in order of time, from which operations are
-//! removed and restored in constant time, and the set of operations that have taken effect.
+//! Two data structures for the search. One is a list of requests and answers in time order, in which operations
+//! are removed and restored in constant time. The other is the set of operations that have taken effect.
 
 use crate::history::Operation;
 
@@ -87,7 +87,7 @@ impl Calls {
         self.unlink(end);
     }
 
-    /// Restores an operation. They have to be restored in the reverse order of their removal.
+    /// Restores an operation. Operations have to be restored in the reverse order of their removal.
     pub(super) fn put_back(&mut self, operation: usize) {
         let (begin, end) = self.places[operation];
         self.link(end);

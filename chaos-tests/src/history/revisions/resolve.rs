@@ -11,7 +11,7 @@ use crate::history::{F, Operation, Outcome};
 pub(super) struct Resolved {
     /// Positions of writes without an answer that took effect.
     pub(super) late: BTreeSet<usize>,
-    /// Number of writes without an answer that did not.
+    /// Number of writes without an answer that did not take effect.
     pub(super) never: usize,
 }
 

@@ -1,5 +1,5 @@
-//! Generated histories: those of a correct register service with concurrent clients must pass, and must fail
-//! after one answer is falsified.
+//! Generated histories of a correct register service with concurrent clients. They must pass the checks, and must
+//! fail once a single answer is falsified.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,10 @@
-//! A short notation for histories. `x w1 0-5 @3` writes 1 to x from 0 to 5 µs and has the answer revision 3. `x
-//! r1 6-8 @3` reads that value, and `r-` finds no register. `-?` has an unknown outcome, and `-!` failed.
+//! A short notation for histories. `x w1 0-5 @3` writes 1 to x from 0 to 5 µs and is answered with revision 3.
+//! `x r1 6-8 @3` reads that value, and `r-` finds no register. `-?` has an unknown outcome, and `-!` failed.
 
 use crate::history::revisions::Written;
 use crate::history::{History, Kind, Record};
 
-/// A history of these operations, each by another process.
+/// A history of these operations, each by a different process.
 pub(super) fn history(operations: &[&str]) -> History {
     let mut records = Vec::new();
     for (process, text) in operations.iter().enumerate() {

@@ -33,7 +33,7 @@ impl Cluster {
     }
 
     /// Starts the daemon of a machine whose files may grow by `free` bytes in total. Returns false if that is not
-    /// enough for a start: the daemon then waits for disk space without contacting the others.
+    /// enough for a start: in that case, the daemon waits for disk space without contacting the others.
     ///
     /// # Errors
     /// When the daemon does not start for another reason.
@@ -41,7 +41,8 @@ impl Cluster {
         self.world.note(&format!("n{number}: room for {free} bytes"));
         self.disk(number)?.set_free(Some(free));
         let Err(error) = self.boot(number).await else { return Ok(true) };
-        // Check the store's error itself: an `OpenError` passes on the source of that error, but not the error.
+        // Check the store's error directly: the source chain of an `OpenError` skips that error and has only its
+        // source.
         let reason: &(dyn std::error::Error + 'static) = match error.downcast_ref() {
             Some(OpenError::Store(error)) => error,
             Some(_) | None => error.as_ref(),
@@ -51,7 +52,7 @@ impl Cluster {
         Ok(false)
     }
 
-    /// Tells the network each renewed certificate of the node at once.
+    /// Passes each renewed certificate of the node to the network immediately.
     pub(super) fn follow_certificate(&self, node: &Node) {
         let (network, core) = (self.network.clone(), node.core().clone());
         let clock = Arc::clone(&core.clock);

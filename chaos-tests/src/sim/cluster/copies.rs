@@ -1,4 +1,4 @@
-//! Copies of data directories, which are restored later or meanwhile run as a separate cluster.
+//! Copies of data directories. They are either restored later or run as a separate cluster in the meantime.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -22,7 +22,7 @@ impl Cluster {
     /// The CA with its key, from the data directory of a manager.
     ///
     /// # Errors
-    /// When the machine is no manager.
+    /// When the machine is not a manager.
     pub fn steal_ca(&self, number: u32) -> anyhow::Result<Root> {
         Ok(Root::load(&self.machine(number)?.dir.join(CA_FILE))?)
     }

@@ -9,7 +9,7 @@ pub struct Leaders {
 }
 
 impl Leaders {
-    /// Records that a node is the leader in `term`. Returns whether this was unknown.
+    /// Records that a node is the leader in `term`. Returns whether this is new information.
     ///
     /// # Errors
     /// When another node was the leader in that term.

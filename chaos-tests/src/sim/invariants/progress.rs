@@ -1,15 +1,15 @@
 //! Invariant M: the term and the log of a node never go back, not even after a power cut. The applied revision
 //! never goes back within an incarnation.
 //!
-//! A node may show a term or record shortly before that is on its own disk. At that moment, the node has not told
-//! any other node about it, or a majority of the others has stored it. After a power cut, the node is therefore
-//! compared with its state a few polls earlier.
+//! A node may show a term or record shortly before writing it to its own disk. At that moment, the node has not
+//! told any other node about it, or a majority of the others has stored it. After a power cut, the node is
+//! therefore compared with its state a few polls earlier.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::Verdict;
 
-/// Number of polls after which the shown state must be on disk. They take longer than two syncs.
+/// Number of polls after which the shown state must be on disk. That many polls take longer than two syncs.
 const LOOKS_TO_DISK: usize = 3;
 
 /// The position of a node.

@@ -1,5 +1,6 @@
-//! Invariant O: at most one task runs per slot on nodes that the leader reaches, except for the time in which the
-//! older one is told to stop. A leader without a majority cannot stop tasks, so it is not checked.
+//! Invariant O: at most one task runs per slot on nodes that the leader reaches, except while the older task is
+//! being told to stop. A leader without a majority cannot stop tasks, so the invariant is not checked in that
+//! case.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +24,7 @@ pub struct Running {
     pub machine: u32,
 }
 
-/// The pairs of tasks in the same slot, and since when they run together.
+/// The pairs of tasks in the same slot, and the time since which both have been running.
 #[derive(Debug, Default)]
 pub struct Slots {
     doubles: BTreeMap<(TaskId, TaskId), u64>,

@@ -18,7 +18,7 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// Checks the view of a node. Older views than the newest one are ignored.
+    /// Checks the view of a node. Views older than the newest one are ignored.
     ///
     /// # Errors
     /// When a task has gone back.

@@ -23,16 +23,17 @@ use crate::sim::run::Run;
 
 /// Time limit for all nodes to have certificates of the new CA.
 const REPLACED_WITHIN: Duration = Duration::from_secs(60);
-/// How long the owner of the first CA's key tries to reach a node that comes back.
+/// How long an attacker with the first CA's key tries to reach a node that comes back.
 const BOTHERED: Duration = Duration::from_secs(8);
-/// Days until the worker comes back. The others renew their certificates after the first of them.
+/// The days to which the clocks advance while the worker is away. The other nodes renew their certificates after
+/// the first step.
 const ABSENCE: [i64; 2] = [60, 100];
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// More than the interval at which running nodes check their certificates.
 const RENEWED: Duration = Duration::from_secs(15);
 
 /// The leader dies while it hands out the new key, and while nodes report their new certificates. The second
-/// replacement begins during the first. A manager and a worker miss both. Somebody has the key of the first CA.
+/// replacement begins during the first. A manager and a worker miss both. An attacker has the key of the first CA.
 pub(super) fn replaced_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -92,7 +93,8 @@ pub(super) fn replaced_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow:
 }
 
 /// Scenario 58 of the catalogue: the CA is replaced while the leader and another manager, perhaps with the worker,
-/// are cut off from the majority. They cannot replace it themselves, and get new certificates after the heal.
+/// are cut off from the majority. The minority cannot replace the CA itself, and gets new certificates once the
+/// partition heals.
 pub(super) fn replaced_during_a_partition(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 12).await?;
@@ -143,7 +145,8 @@ pub(super) fn replaced_during_a_partition(run: &mut Run) -> BoxFuture<'_, anyhow
     .boxed()
 }
 
-/// All managers but one are lost during a replacement. The survivor may not know of it, or lack the new key.
+/// All managers but one are lost during a replacement. The survivor may not know of the replacement, or may lack
+/// the new key.
 pub(super) fn replaced_and_recovered(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 6).await?;
@@ -237,7 +240,7 @@ fn replaced(run: &Run, absent: &[u32]) -> Result<(), String> {
     Ok(())
 }
 
-/// The owner of the first CA's key waits for a node that still trusts it.
+/// An attacker with the first CA's key keeps calling a node that may still trust that CA. No call may be served.
 async fn bother(run: &Run, thief: &dyn Transport, number: u32) -> anyhow::Result<()> {
     let (to, end) = (run.cluster.id(number)?, Instant::now() + BOTHERED);
     while Instant::now() < end {

@@ -1,4 +1,4 @@
-//! Disks that fail. A daemon ends at once after a failed sync, and everything that it acknowledged before
+//! Disks that fail. A daemon exits at once after a failed sync, and everything that it acknowledged before
 //! survives the following power cuts.
 
 use std::time::Duration;

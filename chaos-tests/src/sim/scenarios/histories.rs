@@ -1,5 +1,5 @@
-//! Disks with another history of the same cluster, from copies that ran separately or from a majority that lost
-//! committed records.
+//! Disks that hold a different history of the same cluster. They come from copies that ran separately, or from a
+//! majority that lost committed records.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ const TOLD_WITHIN: Duration = Duration::from_secs(30);
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(30);
 
 /// The cluster was copied while it was stopped or running, and the copies ran as well. One of their disks replaces
-/// that of a machine.
+/// the disk of an original machine.
 pub(super) fn disk_of_a_clone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -124,9 +124,9 @@ pub(super) fn majority_went_back(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
     .boxed()
 }
 
-/// One voter gets an old copy of its disk and continues with voters that were off: a majority that lacks committed
-/// records. Then the other voters are restarted, or reconnected if they kept running. They must report the lost
-/// records. No other writes may happen in the meantime.
+/// One voter gets an old copy of its disk and continues with voters that were off. Together they form a majority
+/// that lacks committed records. Then the other voters are restarted, or reconnected if they kept running. Those
+/// voters must report the lost records. No other writes may happen in the meantime.
 pub(in crate::sim) async fn majority_goes_back(run: &mut Run) -> anyhow::Result<()> {
     write(run, "before").await?;
     until_settled(run, 30).await?;
@@ -164,7 +164,7 @@ pub(in crate::sim) async fn majority_goes_back(run: &mut Run) -> anyhow::Result<
         run.cluster.boot(*number).await?;
     }
     for number in 0..run.chance.between(1, 20) {
-        // The write may fail through a disconnected machine.
+        // The write may fail if it goes through a disconnected machine.
         drop(write_config(&world, &mut run.chance, &format!("meanwhile-{number}")).await);
     }
     if runs_on {
@@ -222,7 +222,7 @@ async fn write(run: &mut Run, name: &str) -> anyhow::Result<Revision> {
     }
 }
 
-/// Kills a machine whose disk will be lost, after the other machines have all acknowledged writes.
+/// Kills a machine whose disk will be lost, and waits until the other machines have applied all records so far.
 pub(in crate::sim) async fn kill_replaceable(
     cluster: &mut Cluster,
     number: u32,

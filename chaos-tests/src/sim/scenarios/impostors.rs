@@ -1,4 +1,4 @@
-//! Somebody has the disk of a removed manager, and signs certificates with the key of the CA on it.
+//! An attacker has the disk of a removed manager, and signs certificates with the key of the CA on it.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::sim::run::Run;
 
 /// Time limit for a call.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// The calls with which somebody could read secrets or change the cluster.
+/// The calls with which an attacker could read secrets or change the cluster.
 pub(super) const PRIZES: [Method; 6] = [
     Method::ManagerKeys,
     Method::HoldSealingKey,
@@ -80,7 +80,7 @@ pub(super) fn with_the_key_of_the_ca(run: &mut Run) -> BoxFuture<'_, anyhow::Res
     .boxed()
 }
 
-/// A worker pretends to lead the group. The other nodes take records of managers only.
+/// A worker pretends to lead the group. The other nodes accept records only from managers.
 pub(super) fn as_a_leading_worker(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -104,7 +104,7 @@ pub(super) fn as_a_leading_worker(run: &mut Run) -> BoxFuture<'_, anyhow::Result
     .boxed()
 }
 
-/// Whether the call reached its handler, which finds no request in it.
+/// Whether the call reached its handler. A refusal as malformed counts, since the call contains no request.
 pub(super) fn is_served(answer: &Result<(), CallError>) -> bool {
     match answer {
         Ok(()) => true,

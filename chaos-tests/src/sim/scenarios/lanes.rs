@@ -39,8 +39,8 @@ pub(super) fn gossip(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// A leader without a raft lane is replaced although the others see it as alive. A follower without one has no
-/// effect.
+/// A leader without a raft lane is replaced although the others see it as alive. Blocking a follower's raft lane
+/// has no effect.
 pub(super) fn raft(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);

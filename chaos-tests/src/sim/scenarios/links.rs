@@ -93,8 +93,8 @@ pub(super) fn readdressed(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Scenario 13 of the catalogue: all machines are disconnected from each other for a while. No task ends,
-/// not even after the heal, when a leader still considers all others down.
+/// Scenario 13 of the catalogue: all machines are disconnected from each other for a while. No task ends, not even
+/// just after the links are restored, when a leader still considers all other nodes down.
 pub(super) fn dark(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 10).await?;

@@ -136,7 +136,8 @@ pub(super) fn two_of_five(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// A damaged node cannot recover while the others have no majority without it. It recovers when they have one.
+/// A damaged node cannot recover while the others have no majority without it. It recovers once they have a
+/// majority again.
 pub(super) fn without_a_majority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -184,9 +185,9 @@ pub(super) fn emptied(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
 pub(super) fn old_copy(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
-        // The copy is made while the node runs or while it is down. If it is down, the other nodes know of its
-        // next start. If it runs, it must be a follower, because only the leader knows which records a follower
-        // had.
+        // The copy is made while the node runs or while it is down. If the node is down, the other nodes learn of
+        // its next start. If the node is running, it must be a follower, because only the leader knows which
+        // records a follower had.
         let live = run.chance.percent(50);
         let leading = leader_of(run)?;
         let victim = if live { others(run, &[leading])[0] } else { victim(run)? };

@@ -53,8 +53,9 @@ pub(super) fn one_seven_one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> 
     .boxed()
 }
 
-/// Both workers of a manager are promoted, and it fails at once. One of them may lead before it has the managers'
-/// keys, and gets them from the first manager later.
+/// A cluster has one manager and two workers. Both workers are promoted, and the first manager fails right
+/// afterwards. A promoted node may lead before it has the managers' keys. It gets them from the first manager
+/// later.
 pub(super) fn promoted_and_alone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -85,8 +86,8 @@ pub(super) fn promoted_and_alone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
     .boxed()
 }
 
-/// As many voters die as the cluster tolerates, including the leader. A manager then leaves while they are still
-/// recorded as ready. Dead nodes must get neither the leadership nor a majority of the votes.
+/// As many voters die as the cluster tolerates, including the leader. A manager then leaves while the dead voters
+/// are still recorded as ready. Dead nodes must get neither the leadership nor a majority of the votes.
 pub(super) fn leaves_after_deaths(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);

@@ -21,8 +21,8 @@ const MEMBERS_MAX: usize = 7;
 /// The directory for snapshots on every simulated disk, and the extension of an incomplete one.
 const SNAPSHOTS: &str = "/data/store/snapshots";
 const UNFINISHED: &str = "tmp";
-/// Number of kills during a snapshot. More follow, up to the maximum, until one has interrupted the writing of the
-/// file.
+/// Number of kills during a snapshot. If none of them has interrupted the writing of the file, more follow, up to
+/// the maximum.
 const KILLS: u32 = 5;
 const KILLS_MAX: u32 = 15;
 /// Number of changes to the disk while a snapshot is written: header, content, sync, rename and so on.
@@ -37,7 +37,7 @@ pub(super) fn cut_short(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
             ensure!(kills < KILLS_MAX, "none of {kills} kills hit the writing of a snapshot");
             let numbers = run.cluster.numbers();
             let number = *run.chance.pick(&numbers).context("there is no machine")?;
-            // The disk fails from a random change on. Then the process is killed.
+            // The disk fails after a random number of changes. Then the process is killed.
             let changes = run.chance.between(0, CHANGES);
             run.cluster.disk(number)?.cut_power_in(Path::new(SNAPSHOTS), changes.into());
             in_a_snapshot(run, number).await?;
@@ -73,7 +73,7 @@ fn is_unfinished(run: &Run, number: u32) -> anyhow::Result<bool> {
     Ok(files.any(|(path, _size)| path.extension().is_some_and(|end| end == UNFINISHED)))
 }
 
-/// Scenario 49 of the catalogue: members join and leave forever while others are disconnected or lose power, and
+/// Scenario 49 of the catalogue: members join or leave for good while others are disconnected or lose power, and
 /// the log is truncated continuously.
 pub(super) fn members_and_partitions(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {

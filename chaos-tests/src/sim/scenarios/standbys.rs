@@ -1,5 +1,5 @@
-//! Standby managers. One of them replaces a voter that has failed, preferably in the same zone, so that the
-//! voters stay spread. The same happens when a zone has no voter while another has several.
+//! Standby managers. One of them replaces a voter that has failed, preferably in the same zone, so that the voters
+//! stay spread. A standby also takes over a vote when a zone has no voter while another has several.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,8 +26,8 @@ const ZONES: [&str; 3] = ["a", "b", "c"];
 /// The zone of each machine.
 type Zones = BTreeMap<u32, &'static str>;
 
-/// Three of six managers vote, one in each zone. More voters fail than three voters could survive at once, but
-/// each is replaced before the next one fails.
+/// Three of six managers vote, one in each zone. In total, more voters fail than a group of three could tolerate
+/// at once, but each is replaced before the next one fails.
 pub(super) fn take_votes(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let view = run.cluster.node(1)?.view();
@@ -121,7 +121,7 @@ fn voters(run: &Run) -> anyhow::Result<BTreeSet<NodeId>> {
     Ok(leading.core().consensus.status_now().voters)
 }
 
-/// Kills a voter with a standby manager in its zone, and waits until that one has replaced it.
+/// Kills a voter that has a standby manager in its zone, and waits until the standby has replaced it.
 async fn one_is_replaced(run: &mut Run, zones: &Zones) -> anyhow::Result<u32> {
     let before = voters(run)?;
     let (mut voting, mut standing_by) = (Vec::new(), Vec::new());

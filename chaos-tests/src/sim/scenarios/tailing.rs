@@ -1,5 +1,5 @@
-//! Clusters with more nodes than the leader replicates to. The others read the log from a replica, run tasks like
-//! all nodes, and lose nothing when that replica fails.
+//! Clusters with more nodes than the leader replicates to. The remaining nodes read the log from a replica, run
+//! tasks like all nodes, and lose nothing when that replica fails.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,8 +38,8 @@ fn apart(run: &Run) -> anyhow::Result<Vec<u32>> {
     Ok(apart)
 }
 
-/// Each member of the group is killed once, including leaders and sources of other nodes. Meanwhile, new tasks
-/// start on the nodes outside the group, and clients continue.
+/// Each member of the group is killed once, including leaders and members from which other nodes read the log.
+/// Meanwhile, new tasks start on the nodes outside the group, and clients continue.
 pub(super) fn sources_die(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -85,7 +85,7 @@ async fn run_on(run: &Run, service: ServiceId, numbers: &[u32]) -> anyhow::Resul
 }
 
 /// A worker that becomes a manager takes the place of another node in the group. A node that leaves frees its
-/// place, and one that was down for long returns without one.
+/// place, and a node that was down for a long time returns without a place.
 pub(super) fn places_change_hands(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(4);

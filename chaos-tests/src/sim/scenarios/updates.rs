@@ -47,14 +47,14 @@ pub(super) fn program(task: &Task) -> &str {
     &process.command[0]
 }
 
-/// Leaders hand over or are killed at random moments, with or without their machines.
+/// At random moments, leaders hand over or are killed. A kill ends either the daemon alone or the whole machine.
 pub(super) async fn change_leaders(run: &mut Run) -> anyhow::Result<()> {
     for _ in 0..4 {
         sleep(run.chance.millis(50, 900)).await;
         let Some(old) = leader(&run.cluster) else { continue };
         if run.chance.percent(50) {
             let node = run.cluster.node(old)?;
-            // The end of the scenario checks the leader.
+            // The leader is checked at the end of the scenario.
             drop(node.core().consensus.transfer_leadership(|_| true).await);
         } else {
             let kind = if run.chance.percent(50) { Kill::Process } else { Kill::Power };
@@ -148,7 +148,7 @@ pub(super) fn canary(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// Checks that `tried` ran in no more slots than the canary's, which are two of six.
+/// Checks that `tried` ran only in as many slots as the canary has: two of six.
 fn only_canary(run: &Run, id: ServiceId, tried: &str) -> anyhow::Result<()> {
     let view = leading_view(run)?;
     let tried = view.tasks_of(id).filter(|task| program(task) == tried);
@@ -157,7 +157,8 @@ fn only_canary(run: &Run, id: ServiceId, tried: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A node is drained while a failed update is paused. The version that works replaces its tasks on other nodes.
+/// A node is drained while a failed update is paused. The node's tasks are replaced on other nodes, using the
+/// version that works.
 pub(super) fn drained_while_paused(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let id = first_runs(run).await?;

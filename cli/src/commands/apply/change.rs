@@ -20,7 +20,7 @@ use crate::output::format::Format;
 use crate::output::progress::Progress;
 use crate::output::{self, inspect, line};
 
-/// Pause between two attempts to remove objects that ending tasks use.
+/// Pause between two attempts to remove objects that are still in use by stopping tasks.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Declared objects, and how they are applied.
@@ -32,7 +32,7 @@ pub(crate) struct Change<'a> {
     pub(crate) guard: &'a Guard,
     pub(crate) format: &'a Format,
     pub(crate) wait: &'a WaitOptions,
-    /// The command that makes the change of a plan with this revision.
+    /// Builds the command line that applies a plan made at this revision.
     pub(crate) again: fn(Revision) -> String,
 }
 
@@ -68,7 +68,7 @@ impl Change<'_> {
         self.complete(client, answer).await
     }
 
-    /// Waits until all objects are removed that ending tasks use.
+    /// Waits for the removal of all objects that are still in use by stopping tasks.
     async fn complete(&self, client: &Client, mut answer: ApplyAnswer) -> Result<(), Failure> {
         let progress = Progress::new(self.wait.quiet);
         let rest = "repeat the command to remove the other networks";
@@ -118,7 +118,7 @@ impl Change<'_> {
         plan::judge(forecast)
     }
 
-    /// Prints the warnings of the node, and warns of arguments like `$PORT` that no shell expands.
+    /// Prints the warnings of the node, and warns about arguments like `$PORT` that no shell expands.
     fn warn(&self, answer: &ApplyAnswer) {
         answer.warnings.iter().for_each(|warning| output::warning(warning));
         for spec in &self.request.services {
@@ -153,7 +153,7 @@ impl Change<'_> {
     }
 }
 
-/// The objects that are removed when their tasks have ended.
+/// The objects that will be removed once the tasks that use them have ended.
 fn ending(answer: &ApplyAnswer) -> Vec<String> {
     let objects = answer.objects.iter().filter(|object| object.change == ObjectChange::Ending);
     objects.map(|object| format!("{} {}", object.kind, object.name)).collect()

@@ -57,7 +57,7 @@ impl Create {
     /// Creates the backup.
     ///
     /// # Errors
-    /// The reason of the failure. No file is left behind.
+    /// The reason for the failure. No file is left behind.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let passphrase = self.passphrase.read()?.map(|passphrase| passphrase.words);
         if passphrase.is_none() && !self.plain {
@@ -111,9 +111,9 @@ fn failed(error: &backup::BackupError) -> Failure {
     Failure::failed(error.to_string())
 }
 
-/// The path of the new file. In a directory, the file gets a name of its own.
+/// The path of the new file. If `to` is a directory, the file name is generated.
 fn place(to: &Path, manifest: &Manifest) -> Result<PathBuf, Failure> {
-    // The revision stays the same while nothing changes, so there may be a backup of this revision.
+    // The revision stays the same while nothing changes, so a backup of this revision may already exist.
     let own = |number| to.join(name(manifest, number));
     let free = match to.is_dir() {
         true => (1..=u32::MAX).map(own).find(|path| !path.exists()),
@@ -122,13 +122,13 @@ fn place(to: &Path, manifest: &Manifest) -> Result<PathBuf, Failure> {
     free.ok_or_else(|| taken(to))
 }
 
-/// The name of the backup with this number among those of the same revision.
+/// The file name of a backup. `number` distinguishes backups of the same revision.
 fn name(manifest: &Manifest, number: u32) -> String {
     let more = if number > 1 { format!("-{number}") } else { String::new() };
     format!("swarm-{}-{}{more}.{EXTENSION}", manifest.cluster_id.short(), manifest.revision)
 }
 
-/// Fails if there is no directory for the file `to`. A name that ends with a slash is that of a directory.
+/// Fails if the directory for the file `to` does not exist. A path that ends with a slash names a directory.
 fn check_place(to: &Path) -> Result<(), Failure> {
     if to.as_os_str() == "-" {
         return Err(Failure::usage(

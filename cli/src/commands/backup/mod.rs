@@ -32,7 +32,7 @@ impl Backup {
     /// Runs the command.
     ///
     /// # Errors
-    /// The reason of the failure. No incomplete file or directory is left behind.
+    /// The reason for the failure. No incomplete file or directory is left behind.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::Create(command) => command.run(&global.client()?).await,

@@ -67,8 +67,8 @@ impl Restore {
     /// Checks the backup, restores it, and starts the node.
     ///
     /// # Errors
-    /// The reason of the failure. A restored node is kept if only its daemon does not start; other failures
-    /// leave nothing behind.
+    /// The reason for the failure. If the restore succeeds but the daemon does not start, the node is kept. Other
+    /// failures leave nothing behind.
     pub(crate) async fn run(self, data_dir: &Path) -> Result<(), Failure> {
         let file = std::fs::read(&self.from).map_err(|error| {
             let exit = match error.kind() {

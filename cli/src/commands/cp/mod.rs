@@ -139,7 +139,7 @@ async fn copy_from_task(session: Session, to: Place) -> Result<(), Failure> {
         Some(unpacking) => unpacking.await.map_err(|error| Failure::failed(error.to_string()))?,
         None => Ok(LeftOut::default()),
     };
-    // An error in the task comes first, since it explains an incomplete archive.
+    // An error in the task takes precedence, since it explains an incomplete archive.
     messages.verdict(&ended)?;
     let left_out = unpacked.map_err(|error| Failure::failed(error.to_string()))?;
     left_out.sentences().for_each(|it| output::warning(&it));
@@ -166,7 +166,7 @@ async fn copy_to_task(session: Session, source: Option<Source>) -> Result<(), Fa
         while let Some(part) = packed_parts.recv().await {
             writer.send(&Chunk::Input(part)).await?;
         }
-        // If packing fails, `InputEnd` is not sent, so the other end knows that the archive is incomplete.
+        // If packing fails, `InputEnd` is not sent. This tells the other end that the archive is incomplete.
         let packed = match packing {
             Some(packing) => packing.await.map_err(io::Error::other)?,
             None => Ok(LeftOut::default()),

@@ -7,7 +7,7 @@ use swarm_runtime::chunk::{Chunk, ChunkWriter, DATA_MAX};
 use tokio::io::{AsyncReadExt as _, AsyncWrite};
 use tokio::sync::mpsc;
 
-/// Sends stdin until its end.
+/// Sends stdin until EOF.
 ///
 /// # Errors
 /// When stdin cannot be read, or the other end closed the connection.

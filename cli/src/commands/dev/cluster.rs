@@ -53,7 +53,7 @@ impl DevCluster {
     pub(super) fn new(nodes: u16) -> Result<Self, Failure> {
         let dir = tempfile::Builder::new()
             .prefix("swarm-dev-")
-            // Tasks of other users need to reach their own directories below it.
+            // Tasks that run as other users need to reach their own directories below this one.
             .permissions(Permissions::from_mode(0o711))
             .tempdir()
             .map_err(|error| Failure::failed(format!("cannot make a directory: {error}")))?;
@@ -82,7 +82,7 @@ impl DevCluster {
             } else {
                 self.join(&data_dir, address, number < usize::from(MANAGERS)).await?;
             }
-            // The node is recorded before waiting for it, so that it is also removed after an interruption.
+            // Record the node before waiting for it, so that it is removed even after an interruption.
             let daemon = launch::start(&data_dir, false)?;
             self.nodes.push(DevNode { data_dir, daemon });
             if let Some(DevNode { data_dir, daemon }) = self.nodes.last_mut() {
@@ -214,7 +214,7 @@ impl DevCluster {
             }
         }
         if let Some(failure) = failed {
-            // The run directories are kept, since they tell which tasks are left.
+            // The run directories are kept, since they show which tasks are left.
             let left = self.dir.keep();
             let message = format!("some tasks may still run, see {}: {failure}", left.display());
             return Err(Failure::failed(message));
@@ -224,7 +224,7 @@ impl DevCluster {
     }
 }
 
-/// A loopback address for each node. All use the same port, which is free on each.
+/// A loopback address for each node. All addresses use the same port, which is free on each of them.
 fn free_addresses(nodes: u16) -> Result<Vec<SocketAddr>, Failure> {
     let address = |number: u16, port: u16| {
         let [high, low] = number.to_be_bytes();

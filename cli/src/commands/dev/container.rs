@@ -86,7 +86,7 @@ fn pack(scratch: &Path) -> io::Result<PathBuf> {
     let maps = fs::read("/proc/self/maps")?;
     for library in libraries(&String::from_utf8_lossy(&maps)) {
         put(&library, &library.to_string_lossy())?;
-        // The path of the dynamic loader is part of the program. It is usually a link to this file.
+        // The path of the dynamic loader is embedded in the program. That path is usually a link to this file.
         if let Some(name) = library.file_name().and_then(|name| name.to_str())
             && name.starts_with("ld-")
         {

@@ -152,8 +152,7 @@ async fn show(
     let info: Value = client.get("/v1/info", &[]).await?;
     let mut hints = vec![
         format!("alias swarm={}", shell_word(&program())),
-        // The last node rather than the first: the first one leads, and the user may kill it with the command
-        // below.
+        // Use the last node: the first one is the leader, which the user may kill with the command below.
         format!("export SWARM_HOST={}", cluster.last_endpoint()?),
         "swarm status".to_owned(),
         format!("swarm service logs -f {name}"),

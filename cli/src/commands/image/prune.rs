@@ -29,7 +29,7 @@ impl Prune {
     /// Removes the images and shows them.
     ///
     /// # Errors
-    /// Errors of the disk.
+    /// Disk errors.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let query: &[_] = if self.all { &[("all", "true")] } else { &[] };
         let gone: ImagesRemoved =

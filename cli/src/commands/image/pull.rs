@@ -27,7 +27,7 @@ impl Pull {
     /// Pulls the image and shows its name.
     ///
     /// # Errors
-    /// The reason of the failure. The next pull continues with the downloaded data.
+    /// The reason for the failure. The next pull reuses the data that was already downloaded.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let pulled = registry(client, "/v1/images/pull", self.name, self.quiet).await?;
         line(&pulled.name.unwrap_or(pulled.id))

@@ -25,7 +25,7 @@ impl Push {
     /// Pushes the image and shows its name.
     ///
     /// # Errors
-    /// The reason of the failure.
+    /// The reason for the failure.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let pushed = registry(client, "/v1/images/push", self.name, self.quiet).await?;
         line(&pushed.name.unwrap_or(pushed.id))

@@ -28,7 +28,7 @@ impl Save {
     /// Writes the archive.
     ///
     /// # Errors
-    /// When an image is not on the node, or the disk is full. An existing file stays unchanged then.
+    /// When an image is not on the node, or the disk is full. In that case, an existing file is left unchanged.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let names: Vec<_> = self.images.iter().map(|name| ("name", name.as_str())).collect();
         archive_file::write(self.output.as_deref(), async |mut to| {

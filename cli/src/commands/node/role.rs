@@ -58,11 +58,11 @@ pub(super) async fn set(client: &Client, to: Nodes, role: Role) -> Result<(), Fa
     .await
 }
 
-/// Moves the node that answers to the end: as a worker, it could not change the others.
+/// Moves the node that serves this command to the end of the list. Once demoted, it could not change the others.
 async fn own_last(client: &Client, nodes: Vec<String>) -> Vec<String> {
     let (mut others, mut own) = (Vec::new(), Vec::new());
     for node in nodes {
-        // The change itself reports a node that is not found.
+        // If a node is not found, the role change reports that later.
         let found = client.get::<NodeEntry>(&path(&node), &[]).await;
         match found.is_ok_and(|entry| entry.is_self) {
             true => own.push(node),

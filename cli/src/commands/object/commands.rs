@@ -1,7 +1,7 @@
 //! `swarm config`, `swarm secret`, and the commands of every other kind in the model's table of kinds.
 //!
-//! In the texts, KIND stands for the name of the kind. Volumes have commands of their own, and networks have
-//! another one.
+//! In the texts, KIND stands for the name of the kind. Volumes have their own commands, and networks have one
+//! additional command.
 
 use clap::builder::{Resettable, StyledStr};
 use clap::error::ErrorKind;
@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::list::ListOptions;
 
-/// Examples of `create` with a content.
+/// Examples of `create` for kinds that have content.
 const CONTENT_EXAMPLES: &str = "Examples:\n  \
     swarm KIND create my-KIND ./my-KIND.txt\n  \
     openssl rand -base64 20 | swarm KIND create --label team=a my-KIND -";
@@ -120,7 +120,7 @@ impl SpecVisitor for Describe {
     }
 }
 
-/// An example of `create` without a content, with the options that the kind requires.
+/// An example of `create` for a kind without content, with the options that the kind requires.
 fn example(create: &Command) -> String {
     let required = create.get_arguments().filter(|option| option.is_required_set());
     let written = required.filter_map(|option| {
@@ -152,7 +152,7 @@ pub(crate) struct ObjectCommand(Given);
 
 #[derive(Debug)]
 enum Given {
-    /// One that all kinds have.
+    /// A command that all kinds have.
     Common(Verb, Run),
     /// `swarm network status`.
     NetworkStatus(NetworkStatus),

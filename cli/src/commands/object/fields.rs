@@ -1,6 +1,7 @@
 //! The options of `create` and `update` that differ between the kinds of named objects.
 //!
-//! They follow from the type of the spec: `--days-to-keep` sets its field `DaysToKeep`, and the content is a file.
+//! The options are derived from the type of the spec: `--days-to-keep` sets the field `DaysToKeep`. The content is
+//! read from a file.
 
 use std::io::Read as _;
 
@@ -19,7 +20,7 @@ use crate::exit::Failure;
 const CONTENT: &str = "content";
 /// Id and name of the option that makes a config a template.
 const TEMPLATE: &str = "template-driver";
-/// Start of the ids of the other options, before the name of the field.
+/// Prefix of the ids of all other options. The field name follows it.
 const PREFIX: &str = "spec.";
 
 /// The content and the fields that were given.
@@ -30,7 +31,7 @@ pub(super) struct Fields {
     values: Vec<(String, Value)>,
 }
 
-/// Whether objects of this kind have a content.
+/// Whether objects of this kind have content.
 pub(super) fn has_content<S: Declaration>() -> bool {
     *S::CONTENT_BYTES.end() > 0
 }
@@ -75,7 +76,7 @@ impl Fields {
         self.file.is_none() && self.template_driver.is_none() && self.values.is_empty()
     }
 
-    /// Changes a spec in the JSON of the API.
+    /// Applies the options to a spec in the API's JSON form.
     ///
     /// # Errors
     /// When the file cannot be read, or a value is invalid.

@@ -1,4 +1,4 @@
-//! `swarm network status`: the paths of containers' packets to the other nodes.
+//! `swarm network status`: the paths that container traffic takes to the other nodes.
 
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ impl Row for PathRow {
             "ReceivedBytes" => Some(Bytes(path.received_bytes).to_string()),
             _ => return None,
         };
-        // A silent node has no round trip now.
+        // A silent node has no current round-trip time.
         let is_old = path.state == PathState::Silent && field == "RoundTripUs";
         Some(text.filter(|_| !is_old).unwrap_or_else(|| "-".to_owned()))
     }

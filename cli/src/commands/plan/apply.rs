@@ -1,4 +1,4 @@
-//! Builds the command that applies a plan: the same arguments without `plan` and its own options, plus the
+//! Builds the command that applies a plan: the same arguments, minus `plan` and the plan-only options, plus the
 //! revision.
 //!
 //! This works on the arguments as text, so options of the planned command need no code here.
@@ -15,8 +15,8 @@ pub(super) fn own_words() -> Vec<String> {
     std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
-/// The command that applies the plan made by `words`. It fails if the state changed after `revision`. For a new
-/// service, `name` is added unless it was given, since it may have been generated.
+/// The command that applies the plan made by `words`. That command fails if the state changed after `revision`.
+/// The name of a new service may have been generated, so `name` is added unless the user gave one.
 pub(super) fn command(words: &[String], revision: Revision, name: Option<&str>) -> String {
     let mut out = vec!["swarm".to_owned()];
     // Counts `plan`, the noun and the verb. New options are inserted after the verb.
@@ -51,17 +51,17 @@ pub(super) fn command(words: &[String], revision: Revision, name: Option<&str>) 
     quoted.join(" ")
 }
 
-/// The command of this process without `plan`. It fails if the state changed after `revision`.
+/// The command of this process without `plan`. That command fails if the state changed after `revision`.
 pub(crate) fn planned(revision: Revision) -> String {
     command(&own_words(), revision, None)
 }
 
-/// The command of this process without `--dry-run`. It fails if the state changed after `revision`.
+/// The command of this process without `--dry-run`. That command fails if the state changed after `revision`.
 pub(crate) fn without_dry_run(revision: Revision) -> String {
     applied(&own_words(), revision)
 }
 
-/// The command `words` without `--dry-run`. It fails if the state changed after `revision`.
+/// The command `words` without `--dry-run`. That command fails if the state changed after `revision`.
 fn applied(words: &[String], revision: Revision) -> String {
     let mut out = vec!["swarm".to_owned()];
     let mut is_named = false;

@@ -19,7 +19,7 @@ use crate::commands::text_file;
 use crate::exit::{Exit, Failure};
 use crate::output;
 
-/// Maximum time for the program of a credential store, which may ask the user to unlock it.
+/// Maximum time for a credential helper, which may ask the user to unlock its store.
 const HELPER_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Store a login that all nodes use for their images

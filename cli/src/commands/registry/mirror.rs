@@ -1,4 +1,4 @@
-//! `swarm registry mirror`: other addresses at which all nodes reach a registry.
+//! `swarm registry mirror`: alternative addresses at which all nodes reach a registry.
 
 use clap::Args;
 use swarm_images::Mirrors;

@@ -1,4 +1,4 @@
-//! `swarm registry`: the logins and mirrors of registries that all nodes use, and the built-in registry.
+//! `swarm registry`: the cluster-wide registry logins and mirrors, and the built-in registry.
 
 mod login;
 mod logout;

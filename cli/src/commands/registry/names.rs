@@ -1,6 +1,6 @@
-//! The names of registries and of the secrets with their logins.
+//! The names of registries, and of the secrets that store their logins.
 
-/// The name of the secret with the login for a registry, and of the config with its mirrors.
+/// The name of both the secret that stores a registry's login and the config that stores its mirrors.
 pub(super) fn object_name(registry: &str) -> String {
     format!("registry-{}", registry.replace(':', "-"))
 }

@@ -31,7 +31,7 @@ impl<T: FromArgMatches> FromArgMatches for Adding<T> {
 
 fn renamed(option: Arg) -> Arg {
     let name = option.get_long().unwrap_or_default();
-    // Docker calls it `--add-host` everywhere.
+    // Docker uses the name `--add-host` in all commands.
     let name = if name.starts_with("add-") { name.to_owned() } else { format!("{name}-add") };
     option.long(name).short(None)
 }

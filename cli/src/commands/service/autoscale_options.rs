@@ -72,7 +72,7 @@ pub(super) struct AutoscaleOptions {
 }
 
 impl AutoscaleOptions {
-    /// Applies the option to `spec` and moves the number of replicas into the bounds.
+    /// Applies the option to `spec` and clamps the number of replicas to the bounds.
     ///
     /// # Errors
     /// When the service cannot be scaled automatically.
@@ -121,7 +121,7 @@ impl Given {
 /// Refuses a number of replicas outside the bounds of autoscaling.
 ///
 /// # Errors
-/// When the number is outside. The message names the bounds and how to change them.
+/// When the number is out of bounds. The message names the bounds and how to change them.
 pub(super) fn fits(spec: &ServiceSpec, replicas: u32) -> Result<(), Failure> {
     let leaves_out =
         |bounds: &Autoscale| bounds.min <= bounds.max && bounds.nearest(replicas) != replicas;

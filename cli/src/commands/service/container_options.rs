@@ -208,7 +208,7 @@ fn host(text: &str) -> Result<HostEntry, String> {
 /// The settings of the container that the service runs.
 ///
 /// # Errors
-/// When the service runs a program of the host.
+/// When the service runs a host program.
 pub(super) fn container(runtime: &mut RuntimeSpec) -> Result<&mut ContainerSpec, Failure> {
     match runtime {
         RuntimeSpec::Container(container) => Ok(container),

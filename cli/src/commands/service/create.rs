@@ -198,7 +198,7 @@ impl CreateOptions {
     }
 }
 
-/// A container if there is an image, otherwise a program of the host.
+/// A container if there is an image, otherwise a host program.
 ///
 /// # Errors
 /// When the image is the path of a program.
@@ -286,7 +286,7 @@ mod tests {
         }
     }
 
-    /// A node that returns a warning for each change. The service has two replicas, and none after a change.
+    /// A node that returns a warning for each change. The service has two replicas, and zero after a change.
     fn warning_node() -> fake_node::FakeNode {
         let changed = AtomicBool::new(false);
         fake_node::FakeNode::new(move |request| match request.split_once(' ') {

@@ -145,7 +145,8 @@ fn row(node: &NodeVerdict) -> Vec<String> {
     row
 }
 
-/// The value of the preference: few tasks, a full node or a high number, depending on its kind.
+/// A node's value for a preference: its number of tasks, how full it is, or a score, depending on the kind of
+/// preference.
 fn preference_text(score: &PreferenceScore) -> String {
     match &score.preference {
         Preference::Spread(_) => {

@@ -68,7 +68,7 @@ fn sidecar_image(text: &str) -> Result<(Name, String), String> {
     Ok((name.parse().map_err(|error| format!("{name}: {error}"))?, image.to_owned()))
 }
 
-/// Returns `image`, or `None` for an empty text, which means the task's own image.
+/// Returns `image`, or `None` if it is empty, which selects the task's own image.
 fn own(image: String) -> Option<String> {
     (!image.is_empty()).then_some(image)
 }

@@ -175,7 +175,8 @@ fn rule_of(preference: &mut Preference) -> Option<&mut Constraint> {
     }
 }
 
-/// Replaces references to nodes by their ids in a comma-separated list. References to unknown nodes are kept.
+/// Replaces each node reference in a comma-separated list with the node's id. References to unknown nodes are
+/// kept.
 async fn whole_ids(client: &Client, references: &str) -> Result<String, Failure> {
     let mut ids = Vec::new();
     for one in references.split(',') {
@@ -189,8 +190,8 @@ async fn whole_ids(client: &Client, references: &str) -> Result<String, Failure>
 }
 
 impl Removed {
-    /// Replaces nodes in the rules to remove by their full ids, because services store full ids. Rules that
-    /// `old` contains literally are kept.
+    /// Expands node references to full ids in the rules to be removed, because services store full ids. A rule
+    /// that appears verbatim in `old` is left as it is.
     ///
     /// # Errors
     /// When the node does not answer.
@@ -213,7 +214,7 @@ impl Removed {
     /// Removes the items from `spec`. Prints a warning for each item that is not set.
     ///
     /// # Errors
-    /// When an option for containers is given and the service runs none.
+    /// When an option for containers is given but the service runs no container.
     pub(super) fn apply(self, spec: &mut ServiceSpec) -> Result<(), Failure> {
         remove_keys("label", &mut spec.labels, &self.label_rm);
         remove("dependency", &mut spec.depends_on, &self.depends_on_rm, Name::eq);
@@ -270,8 +271,9 @@ impl Lists {
     }
 }
 
-/// Finds the port that a user means by `PORT[/PROTOCOL]`. As in Docker, this is its number on the nodes, or else
-/// its target port. If several ports have this target, the port whose number the nodes choose is meant.
+/// Finds the port that a user means by `PORT[/PROTOCOL]`. As in Docker, PORT is matched against the published port
+/// first, then against the target port. If several ports have this target, the one whose published number is
+/// chosen by the nodes is returned.
 fn named(ports: &[Port], name: HostPort) -> Option<Port> {
     let fixed = ports.iter().find(|port| port.host() == name);
     let leads_there = |port: &&Port| (port.target, port.protocol) == (name.number, name.protocol);

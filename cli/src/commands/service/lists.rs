@@ -37,7 +37,7 @@ pub(super) fn add<T>(list: &mut Vec<T>, added: Vec<T>, is_same: impl Fn(&T, &T) 
     }
 }
 
-/// Appends all items. They replace those with the same key, as `is_same` decides.
+/// Appends all items. Each replaces any existing item with the same key, as decided by `is_same`.
 pub(super) fn replace<T>(list: &mut Vec<T>, added: Vec<T>, is_same: impl Fn(&T, &T) -> bool) {
     list.retain(|old| !added.iter().any(|new| is_same(new, old)));
     list.extend(added);

@@ -17,7 +17,8 @@ use crate::clock::{now, zone};
 use crate::exit::Failure;
 use crate::output::{self, escape};
 
-/// Maximum delay of a line. During this time, earlier lines of slower services can still be sorted in.
+/// Maximum time for which a line is held back, so that earlier lines from slower services can be sorted in before
+/// it.
 const WINDOW: Duration = Duration::from_millis(300);
 
 /// Show the output of services or tasks

@@ -94,7 +94,8 @@ impl From<ServiceEntry> for ServiceRow {
     }
 }
 
-/// The ports of a service. Ports that nodes chose are listed by target, and consecutive numbers as a range.
+/// The ports of a service. Ports that the nodes chose are grouped by target, and consecutive numbers are shown as
+/// a range.
 fn published(ports: &[Port], chosen: &[Port]) -> Vec<String> {
     let text = |port: &Port| {
         let fixed = |number: u16| ports.iter().any(|it| it.published == number);

@@ -40,7 +40,8 @@ fn hostname(text: &str) -> Result<String, String> {
     check_hostname(text).map(|()| text.to_owned()).map_err(|error| error.reason)
 }
 
-/// An option without effect, for Docker scripts. In Docker, it sends the login for the registry to the nodes.
+/// An option that is accepted for Docker scripts but has no effect. In Docker, it sends the registry login to the
+/// nodes.
 pub(crate) fn with_registry_auth() -> Arg {
     Arg::new("with_registry_auth")
         .long("with-registry-auth")
@@ -121,7 +122,7 @@ fn set<T>(field: &mut T, value: Option<T>) {
     }
 }
 
-/// Sets `field` if there is a value. Zero or an empty text clears it.
+/// Sets `field` if there is a value. Zero or an empty string clears it.
 fn set_or_clear<T: Default + PartialEq>(field: &mut Option<T>, value: Option<T>) {
     if let Some(value) = value {
         *field = (value != T::default()).then_some(value);

@@ -42,7 +42,7 @@ fn defaults() -> &'static Value {
 fn subtract(value: &mut Value, other: &Value) {
     let Value::Object(fields) = value else { return };
     fields.retain(|field, value| {
-        // The mode of an endpoint is a word, that of a service an object.
+        // `Mode` is a string in an endpoint, but an object in a service.
         let is_empty = *value == json!([]) || field == "Mode" && value.is_string();
         if SHOWN.contains(&field.as_str()) && !is_empty {
             return true;

@@ -1,4 +1,4 @@
-//! Describes the state of autoscaling, and repeats changes that conflicted with an autoscaling step.
+//! Describes the state of autoscaling, and retries changes that conflicted with an autoscaling step.
 
 use swarm_manifest::duration;
 use swarm_model::service::{ServiceMode, ServiceSpec};
@@ -6,8 +6,8 @@ use swarm_node::api::types::ServiceEntry;
 
 use crate::clock::{ago, now};
 
-/// The bounds of autoscaling, the reason for the current number of tasks, and whether it is about to decrease.
-/// `None` without autoscaling.
+/// The bounds of autoscaling, the reason for the current number of tasks, and whether that number is about to
+/// decrease. `None` without autoscaling.
 pub(super) fn scaling_line(entry: &ServiceEntry) -> Option<String> {
     let spec = &entry.service.spec;
     let (scale, ServiceMode::Replicated { replicas }) = (spec.autoscale?, spec.mode) else {
@@ -32,7 +32,7 @@ pub(super) fn scaling_line(entry: &ServiceEntry) -> Option<String> {
     Some(line)
 }
 
-/// Repeats a user's change on a service that autoscaling has scaled meanwhile. The user changed `old` to `spec`;
+/// Reapplies a user's change to a service that was autoscaled in the meantime. The user changed `old` to `spec`;
 /// the service now has `new`. Returns `None` unless an autoscaling step is the only difference between `old` and
 /// `new`.
 pub(super) fn rebase(

@@ -1,4 +1,4 @@
-//! Warns if arguments like `$PORT` are passed to a program without a shell, since nothing expands them then.
+//! Warns if arguments like `$PORT` are passed to a program without a shell, where nothing expands them.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ const SHELLS: [&str; 8] = ["sh", "bash", "dash", "ash", "zsh", "ksh", "fish", "b
 /// Variables that every task has, besides those that begin with `SWARM_`.
 const ALWAYS: [&str; 5] = ["HOME", "HOSTNAME", "PATH", "PORT", "USER"];
 
-/// The warning about an argument with a variable that the task has but no shell expands.
+/// The warning for an argument that refers to one of the task's variables when there is no shell to expand it.
 pub(crate) fn warning(spec: &ServiceSpec) -> Option<String> {
     let process = spec.task_template.runtime.program();
     let (program, arguments) = process.command.split_first()?;

@@ -57,7 +57,7 @@ impl SpecOptions {
     pub(super) fn apply(self, lists: Lists, spec: &mut ServiceSpec) -> Result<(), Failure> {
         self.autoscale.apply(spec)?;
         spec.priority = self.priority.unwrap_or(spec.priority);
-        // Before the hooks, whose options can set the image of a sidecar.
+        // The lists are applied before the hook options, which can set the image of a sidecar.
         lists.apply(spec)?;
         self.endpoint.apply(&mut spec.endpoint);
         let (template, restart) = (&mut spec.task_template, self.template.restart_condition());

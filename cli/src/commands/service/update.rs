@@ -19,7 +19,7 @@ use crate::commands::guard::Guard;
 use crate::exit::{Exit, Failure};
 use crate::output;
 
-/// Maximum number of retries of a change because the service's own update advanced meanwhile.
+/// Maximum number of times that a change is retried because the service's running update advanced in the meantime.
 const STEPS_MAX: u32 = 5;
 
 /// Change a service and wait until the change runs
@@ -74,8 +74,8 @@ pub(crate) struct ChangeOptions {
     command: Vec<String>,
 }
 
-/// Removes the default from the help of an option that `create` shares: in an update, an absent option keeps its
-/// value.
+/// Removes the default from the help of an option shared with `create`. In an update, omitting an option keeps the
+/// current value.
 fn keeps_value(option: Arg) -> Arg {
     let help = option.get_help().map(ToString::to_string).unwrap_or_default();
     match help.split_once(" [default: ") {
@@ -123,7 +123,7 @@ impl ChangeOptions {
         let reference = self.service.clone();
         let mut spec = self.changed(old)?;
         files.apply(client, spec.task_template.runtime.program_mut()).await?;
-        // Writing an unchanged spec resumes a paused update, so it is allowed then.
+        // Writing an unchanged spec resumes a paused update, so it is allowed while an update is paused.
         let paused = entry.service.update.as_ref().is_some_and(UpdateState::is_open);
         if spec == **old && !paused {
             return Err(Failure::usage(format!(
@@ -204,7 +204,7 @@ pub(super) async fn write(
     if wait.detach {
         return Ok(());
     }
-    // Releasing a canary continues the existing update, so the command waits for that one.
+    // Releasing a canary continues the existing update, so the command waits for that update.
     let expect = match frees_a_canary(&entry.service, spec) {
         true => Expect::resumed(false),
         false => Expect::update(written.version),
@@ -230,8 +230,8 @@ fn was_steered(before: &Service, now: &Service) -> bool {
     state(before) != state(now)
 }
 
-/// Writes the new spec of `entry`. If its update or autoscaling has advanced meanwhile, this is no conflict: the
-/// change is repeated on the new state.
+/// Writes the new spec of `entry`. Progress of its update or of autoscaling in the meantime does not count as a
+/// conflict: the change is reapplied to the new state.
 async fn post(
     client: &Client,
     entry: &ServiceEntry,

@@ -39,7 +39,7 @@ pub(crate) struct WaitOptions {
 pub(super) struct Expect {
     /// Only updates from this version on are relevant; `None` ignores all updates.
     since: Option<Version>,
-    /// Whether a rollback was requested, so that it counts as success.
+    /// Whether the user requested a rollback, in which case a rollback counts as success.
     back: bool,
 }
 

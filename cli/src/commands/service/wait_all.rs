@@ -26,8 +26,8 @@ pub(crate) struct Awaited {
     pub(crate) needs: Vec<String>,
 }
 
-/// Waits until all `services` run. Ctrl-C ends only this command. If one has failed, those that depend on it are
-/// not waited for.
+/// Waits until all `services` run. Ctrl-C ends only this command. If a service fails, the command stops waiting
+/// for the services that depend on it.
 ///
 /// # Errors
 /// The first failure, together with the messages of the others.
@@ -71,7 +71,7 @@ async fn all<F: Future<Output = (usize, Result<(), Failure>)>>(
             continue;
         }
         failed.push(failure);
-        // After a failed update, the previous version may run.
+        // After a failed update, the previous version may still be running.
         let entry = client.get::<ServiceEntry>(&path(&services[at].id), &[]).await;
         if entry.is_ok_and(|entry| entry.service_status.running_tasks > 0) {
             continue;

@@ -18,16 +18,17 @@ const LINKS_MAX: usize = 40;
 /// Where an archive goes.
 pub(crate) type Output<'a> = &'a mut (dyn AsyncWrite + Unpin + Send);
 
-/// Where the data of `--output FILE` go until they are complete.
+/// Where the data for `--output FILE` is written until it is complete.
 #[derive(Debug)]
 enum Place {
     /// To the file itself: a device, a pipe, or a file that another program has open, such as `/dev/stdout`.
     Itself,
-    /// To a new file beside this one, which it then replaces.
+    /// To a new file next to this path. The new file then replaces it.
     Beside(PathBuf),
 }
 
-/// Lets `fill` write an archive to `file`, or to stdout. A file is unchanged if that fails or is interrupted.
+/// Lets `fill` write an archive to `file`, or to stdout. If `fill` fails or is interrupted, an existing file is
+/// left unchanged.
 ///
 /// # Errors
 /// When `file` is a directory, stdout is a terminal, the disk is full, or `fill` fails.
@@ -52,7 +53,8 @@ pub(crate) async fn write(
             return Err(Failure::usage(message));
         }
         Some(Place::Itself) => {
-            // Appending keeps what other programs write to the same file. Devices and pipes ignore it.
+            // Appending keeps what other programs write to the same file. Devices and pipes ignore the append
+            // flag.
             let mut open = File::options().append(true).open(file).await.map_err(failed)?;
             return fill(&mut open).await;
         }
@@ -74,7 +76,7 @@ fn above(path: &Path) -> &Path {
     path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Where the data go; `None` for a directory.
+/// Where the data goes; `None` for a directory.
 fn place(file: &Path) -> io::Result<Option<Place>> {
     match fs::metadata(file) {
         Ok(about) if about.is_dir() => return Ok(None),

@@ -30,7 +30,7 @@ impl Guard {
         self.if_revision.is_some()
     }
 
-    /// After a change of this command, expects its revision for the next change.
+    /// After this command has made a change, expects the revision of that change for the next one.
     pub(crate) fn follow(&mut self, written: &Written) {
         self.if_revision.iter_mut().for_each(|seen| *seen = written.revision.to_string());
     }

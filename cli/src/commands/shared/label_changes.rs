@@ -26,7 +26,7 @@ impl LabelChanges {
         self.label_add.is_empty() && self.label_rm.is_empty()
     }
 
-    /// Applies the options to `labels`. Returns a warning for each label to remove that was not set.
+    /// Applies the options to `labels`. Returns a warning for each label that was to be removed but was not set.
     pub(crate) fn apply(self, labels: &mut BTreeMap<String, String>) -> Vec<String> {
         let warnings = absent("label", &self.label_rm, |key| labels.contains_key(key));
         labels.retain(|key, _| !self.label_rm.contains(key));

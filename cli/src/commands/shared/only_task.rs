@@ -31,7 +31,7 @@ pub(crate) async fn open_session<B: Serialize + Sync>(
     }
 }
 
-/// The id of the only running task of a service. Fails with `unknown` if there is no such service either.
+/// The id of the only running task of a service. Fails with `unknown` if no service has this name either.
 async fn of_service(client: &Client, name: &str, unknown: Failure) -> Result<String, Failure> {
     let filters = filters_json(&[("service".to_owned(), name.to_owned())]).unwrap_or_default();
     let tasks = client.get::<Vec<TaskEntry>>("/v1/tasks", &[("filters", &filters)]).await;
@@ -69,8 +69,8 @@ mod tests {
     use super::*;
     use crate::commands::fake_node::{self, FakeNode};
 
-    /// Runs `swarm exec web` for a service with these tasks, given by slot, state and whether they are desired.
-    /// Returns the failure and the requested changes.
+    /// Runs `swarm exec web` for a service with these tasks, each given as its slot, its state and whether it is
+    /// desired. Returns the failure and the requested changes.
     async fn exec(tasks: &[(u32, &str, bool)]) -> (Failure, Vec<String>) {
         let task = |(slot, state, is_desired): &(u32, &str, bool)| {
             let mut task = fake_node::task(*slot, state);

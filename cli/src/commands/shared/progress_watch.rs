@@ -1,5 +1,5 @@
-//! Follows the progress of a service or of a node's drain. The node decides whether it is done; this module shows
-//! what the node reports.
+//! Follows the progress of a service or of a node's drain. The node decides whether the operation is done; this
+//! module shows what the node reports.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::output::progress::Progress;
 
 /// Pause before the node is asked again after a lost connection.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// Time for which lost connections are tolerated, since a daemon may restart.
+/// How long the connection may stay lost, since the daemon may be restarting.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// The state of a wait that did not end in time.
@@ -25,7 +25,7 @@ pub(crate) struct Late {
     pub(crate) span: String,
     /// The last known state, with a reason.
     pub(crate) state: String,
-    /// Whether it waited for the run of a job.
+    /// Whether the wait was for the run of a job.
     pub(crate) is_job: bool,
 }
 
@@ -65,7 +65,7 @@ impl Watch {
         }
     }
 
-    /// Waits for the end of the progress, for at most `limit`. Returns a text for the result.
+    /// Waits up to `limit` for the operation to finish. Returns a text for the result.
     ///
     /// # Errors
     /// When the node reports a failure, or does not answer.
@@ -111,7 +111,7 @@ impl Watch {
         let query: Vec<_> = self.query.iter().map(|(key, value)| (*key, value.as_str())).collect();
         let mut lines = match client.stream(&target, &query).await {
             Err(failure) if failure.is_not_found() => {
-                // An older node has the service, but not this function of the API.
+                // An older node knows the service, but does not have this API route.
                 let _known: IgnoredAny = client.get(&self.path, &[]).await?;
                 return Err(Failure::failed(format!(
                     "the change was made, but the daemon of this node is older than this program and does not \

@@ -5,12 +5,12 @@ use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Waits for these signals. As soon as this value exists, they no longer end the process.
+/// Waits for these signals. Once this value has been created, they no longer end the process.
 #[derive(Debug)]
 pub(crate) struct Quit(Vec<(u8, Signal)>);
 
 impl Quit {
-    /// Begins to watch for signals of the terminal (Ctrl-C) and of other processes.
+    /// Begins to watch for signals from the terminal (Ctrl-C) and from other processes.
     ///
     /// # Errors
     /// When the system refuses.

@@ -176,8 +176,8 @@ fn error_text(entry: &TaskEntry) -> String {
     }
 }
 
-/// For a task that has not ended: the progress of its image, a note that its pre hook still runs, or the result of
-/// its probes.
+/// For a task that has not ended: the progress of fetching its image, a note that its pre hook still runs, or the
+/// result of its probes.
 fn detail_text(entry: &TaskEntry) -> Cow<'static, str> {
     let status = &entry.task.status;
     if status.state == ObservedState::Preparing && status.message.starts_with(PULLS) {
@@ -199,8 +199,8 @@ fn detail_text(entry: &TaskEntry) -> Cow<'static, str> {
     text.into()
 }
 
-/// The exit code or signal of a failed task, if no error contains it. Tasks that were stopped on purpose have not
-/// failed.
+/// The exit code or signal of a failed task, unless an error message already contains it. Tasks that were stopped
+/// on purpose have not failed.
 fn exit_text(entry: &TaskEntry) -> String {
     if entry.task.status.state == ObservedState::Shutdown {
         return String::new();

@@ -12,7 +12,7 @@ use crate::commands::image::BuildRequest;
 use crate::exit::Failure;
 use crate::output;
 
-// Which services with the key `build` are built.
+// Selects which of the services with a `build` key are built.
 #[derive(Debug, Args)]
 pub(super) struct Builds {
     /// Also build the images of services that have both `build` and `image`
@@ -27,7 +27,7 @@ impl Builds {
     /// Builds the images, and pins `services` to them. A plan builds nothing.
     ///
     /// # Errors
-    /// When a build fails. Images that were built before stay.
+    /// When a build fails. Images that were already built are kept.
     pub(super) async fn run(
         &self,
         client: &Client,

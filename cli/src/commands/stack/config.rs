@@ -1,4 +1,4 @@
-//! `swarm stack config`: shows Compose files as a single one.
+//! `swarm stack config`: shows Compose files merged into one.
 
 use clap::Args;
 

@@ -93,7 +93,7 @@ struct How<'a> {
 }
 
 impl DeployOptions {
-    /// Shows what the deployment would change. `again` makes the command for it.
+    /// Shows what the deployment would change. `again` builds the command that performs the deployment.
     ///
     /// # Errors
     /// When a file has mistakes, the change would be refused, or a task would not run.

@@ -12,7 +12,7 @@ use crate::commands::text_file;
 use crate::exit::Failure;
 use crate::output;
 
-/// The files that are read if none is given, each with the one that is merged into it.
+/// The files that are read if none is given, each with its override file.
 const DEFAULTS: [(&str, &str); 4] = [
     ("compose.yaml", "compose.override.yaml"),
     ("compose.yml", "compose.override.yml"),
@@ -72,7 +72,7 @@ impl Sources {
         Ok((request, translated.builds))
     }
 
-    /// The files as a single one. Without `replaces`, variables stay as they are.
+    /// The files merged into one. Variables are only substituted if `replaces` is set.
     ///
     /// # Errors
     /// The same as for [`Self::objects`].
@@ -110,7 +110,7 @@ fn warn(warnings: &[Warning]) {
     warnings.iter().for_each(|warning| output::warning(&warning.to_string()));
 }
 
-/// The Compose file of this directory, and the one that is merged into it.
+/// The Compose file of this directory, and its override file.
 fn defaults() -> Result<Vec<PathBuf>, Failure> {
     let found = DEFAULTS.iter().find(|(file, _)| Path::new(file).is_file());
     let (file, other) = found.ok_or_else(|| {

@@ -46,7 +46,7 @@ impl<'a> Rollout<'a> {
     /// Reads the programs.
     ///
     /// # Errors
-    /// When one cannot be read or is not for a node.
+    /// When a program cannot be read or is not one that a node can run.
     pub(super) fn new(
         client: &'a Client,
         binaries: &[PathBuf],
@@ -84,7 +84,7 @@ impl<'a> Rollout<'a> {
         Ok(())
     }
 
-    /// Refuses before anything changes if a node cannot run any of the programs.
+    /// Fails if some node can run none of the programs. This is checked before anything changes.
     fn check_architectures(&self, nodes: &[NodeEntry]) -> Result<(), Failure> {
         let lacks = |node: &&NodeEntry| {
             Binary::choose(&self.binaries, &node.node.description.arch).is_none()
@@ -157,7 +157,7 @@ impl<'a> Rollout<'a> {
         }
     }
 
-    /// Waits until the cluster keeps its majority without the node. Fails if that takes too long.
+    /// Waits until the cluster would keep its majority without the node. Fails if that takes too long.
     async fn wait_until_spare(&self, node: &NodeEntry) -> Result<(), Failure> {
         let end = Instant::now() + self.within;
         loop {
@@ -187,7 +187,7 @@ impl<'a> Rollout<'a> {
         Ok(())
     }
 
-    /// Sends the program. `None` if the connection was lost: then the upgrade may have begun.
+    /// Sends the program. Returns `None` if the connection was lost, in which case the upgrade may have begun.
     async fn send(
         &self,
         node: &NodeEntry,
@@ -201,7 +201,7 @@ impl<'a> Rollout<'a> {
         Ok(session.feed(Some(input)).await.ok().as_ref().and_then(state))
     }
 
-    /// Asks until the upgrade has ended. `begun` is the node's first answer.
+    /// Polls until the upgrade has ended. `begun` is the node's first answer.
     async fn follow(
         &self,
         node: &NodeEntry,
@@ -255,7 +255,8 @@ impl<'a> Rollout<'a> {
     }
 }
 
-/// Refuses before anything changes if a node runs a version that cannot receive a program from others.
+/// Fails if a node runs a version that cannot receive a program from other nodes. This is checked before anything
+/// changes.
 fn check_versions(nodes: &[NodeEntry]) -> Result<(), Failure> {
     let is_old = |node: &&NodeEntry| Release::of(&node.node.description.version) < FIRST;
     let old: Vec<_> = nodes.iter().filter(|node| is_ready(node)).filter(is_old).map(name).collect();

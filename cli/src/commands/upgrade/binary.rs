@@ -20,7 +20,7 @@ const ARCHITECTURES: [(u16, &str, &str); 3] =
 pub(super) struct Binary {
     /// The path that the user gave.
     path: PathBuf,
-    /// Its file stays open, since the upgrade of this machine may give the path to another program.
+    /// The file is kept open, since upgrading this machine may put another program at the same path.
     open: File,
     /// The architecture of the nodes that can run it; `None` for a script.
     arch: Option<&'static str>,
@@ -32,7 +32,7 @@ impl Binary {
     /// Reads all files.
     ///
     /// # Errors
-    /// When a file cannot be read or is no program, or when two programs have the same architecture.
+    /// When a file cannot be read or is not a program, or when two programs have the same architecture.
     pub(super) fn read_all(paths: &[PathBuf]) -> Result<Vec<Self>, Failure> {
         let mut all: Vec<Self> = Vec::with_capacity(paths.len());
         for path in paths {
@@ -90,7 +90,7 @@ fn architecture(head: &[u8]) -> Result<Option<&'static str>, String> {
         return Ok(None);
     }
     let Some(b"\x7fELF") = head.get(..4) else { return Err("it is no ELF file".to_owned()) };
-    // All known ones are little-endian.
+    // All known architectures are little-endian.
     let machine = match head.get(5..20) {
         Some([1, .., low, high]) => u16::from_le_bytes([*low, *high]),
         _ => return Err("its byte order is not that of a node".to_owned()),

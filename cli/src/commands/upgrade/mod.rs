@@ -70,7 +70,7 @@ impl Upgrade {
     /// Upgrades this machine's node, or all nodes.
     ///
     /// # Errors
-    /// The reason of the failure. The node runs the old program then.
+    /// The reason for the failure. After a failure, the node runs the old program.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         if self.all {
             let client = global.client()?;

@@ -36,7 +36,7 @@ impl Export {
     /// Writes the archive.
     ///
     /// # Errors
-    /// When the volume has no data, or a file changes during the copy. The output file is unchanged then.
+    /// When the volume has no data, or a file changes during the copy. In that case, the output file is unchanged.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         archive_file::write(self.output.as_deref(), async |to| {
             let asked = VolumeCopy { transfer: VolumeTransfer::Export, node: self.node };
@@ -48,7 +48,7 @@ impl Export {
 
 /// Copies the archive from the node to `to`.
 async fn fetch(session: Session, to: Output<'_>) -> Result<(), Failure> {
-    // The writer is kept open, since the node would end the session without it.
+    // The writer is kept open, since closing it would make the node end the session.
     let Session { mut reader, writer: _open } = session;
     let failed =
         |error: std::io::Error| Failure::failed(format!("cannot write the archive: {error}"));

@@ -39,8 +39,8 @@ impl Import {
     /// Sends the archive to the node.
     ///
     /// # Errors
-    /// When the volume already has data there or is in use, the archive is refused, or the user presses Ctrl-C.
-    /// Nothing is left of the archive then.
+    /// When the volume already has data there or is in use, the archive is refused, or the user presses Ctrl-C. In
+    /// these cases, nothing from the archive is left on the node.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let input = Source::open(&self.file).await?;
         let mut quit = Quit::new()?;
@@ -53,8 +53,8 @@ impl Import {
             sent = async { send(copy(client, &volume, &asked).await?, input).await } => sent,
             signal = quit.asked() => Err(Failure::new(Exit::Program(128 + signal), "")),
         };
-        // If the import failed, for example on an unknown node, the new volume is removed again. After a lost
-        // connection it is kept, since it may have data.
+        // If the import failed, for example because the node is unknown, the new volume is removed again. After a
+        // lost connection it is kept, since it may have data.
         if is_new && sent.as_ref().is_err_and(|failure| failure.exit != Exit::Unreachable) {
             let path = object::path(Kind::Volume, &volume);
             tokio::select! {
@@ -71,7 +71,7 @@ impl Import {
         let name = self.volume.as_str();
         let found: Result<Entry, _> = client.get(&object::path(Kind::Volume, name), &[]).await;
         match found {
-            // The API also accepts the beginning of another volume's id.
+            // The API also matches id prefixes, so the name may have matched another volume.
             Ok(found) if found.spec.name != self.volume && found.id.to_string() != name => Ok(None),
             Ok(found) => Ok(Some(found.id.to_string())),
             Err(failure) if failure.is_not_found() => Ok(None),

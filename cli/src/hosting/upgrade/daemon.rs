@@ -29,7 +29,8 @@ pub(super) fn is_ours(data_dir: &Path, pid: u32) -> bool {
     systemd::has_unit(data_dir) || in_background(data_dir).iter().any(|it| is(*it, pid))
 }
 
-/// The data directory as the command line of its daemon spells it. The name of the systemd unit depends on that.
+/// The data directory as spelled on its daemon's command line. The name of the systemd unit depends on this
+/// spelling.
 pub(super) fn spelling(data_dir: &Path, pid: u32) -> PathBuf {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
     let spelled = pid.and_then(|pid| spelling_in(&words(pid), data_dir));
@@ -105,7 +106,7 @@ fn in_background(data_dir: &Path) -> Vec<Pid> {
     pids.filter_map(Pid::from_raw).filter(|pid| is_launched(&words(*pid), data_dir)).collect()
 }
 
-/// Whether this is the command line of a daemon in the background, with any path to the data directory.
+/// Whether this is the command line of a daemon in the background, whichever path it uses for the data directory.
 fn is_launched(words: &[Vec<u8>], data_dir: &Path) -> bool {
     let [options @ .., _dir] = launch::arguments(data_dir).map(|word| word.as_bytes().to_vec());
     let has_options = words.split_last().is_some_and(|(_dir, before)| before.ends_with(&options));

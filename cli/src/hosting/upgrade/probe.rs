@@ -13,11 +13,11 @@ use tokio::time::timeout;
 use super::daemon::is_ours;
 use crate::exit::{Exit, Failure};
 
-/// Time for a program to print its version. Reading it from a slow memory card takes long.
+/// Time for a program to print its version. Loading the program from a slow memory card can take a long time.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
-/// The file of the program that the daemon runs, and a path to the running program that works even if the file was
-/// replaced.
+/// Returns two paths: the daemon's program file, and a path to the running program that works even if that file
+/// was replaced.
 ///
 /// # Errors
 /// When the program cannot be determined, or the daemon could not be restarted.

@@ -18,7 +18,7 @@ pub(crate) struct Programs {
     pub(crate) program: PathBuf,
     /// The program before the last upgrade.
     pub(crate) old: PathBuf,
-    /// The former old program, until the upgrade has ended. It is the old one again if the upgrade fails.
+    /// The previous `old` program, kept until the upgrade has ended. It becomes `old` again if the upgrade fails.
     older: PathBuf,
     /// The next program, until it replaces the current one.
     pub(crate) new: PathBuf,
@@ -45,7 +45,7 @@ impl Programs {
     /// Copies the next program, and the one at `running`, into the directory of the program.
     ///
     /// # Errors
-    /// Disk errors. The program is unchanged then.
+    /// Disk errors. A failure leaves the program unchanged.
     pub(crate) fn prepare(&self, next: &Path, running: &Path) -> io::Result<()> {
         let copied = copy(next, &self.new).and_then(|()| self.keep(running));
         if copied.is_err() {
@@ -54,7 +54,7 @@ impl Programs {
         copied
     }
 
-    /// Keeps the program at `running` as the old one: every version looks for it there to roll an upgrade back.
+    /// Saves the program at `running` as `old`, which is where every version looks for it during a rollback.
     fn keep(&self, running: &Path) -> io::Result<()> {
         if is_same(running, &self.old) {
             return Ok(());
@@ -73,7 +73,7 @@ impl Programs {
     /// Replaces the program by the next one, unless that has been done already.
     ///
     /// # Errors
-    /// Disk errors. The program is unchanged then.
+    /// Disk errors. A failure leaves the program unchanged.
     pub(crate) fn replace(&self) -> io::Result<()> {
         if self.new.exists() { rename(&self.new, &self.program) } else { Ok(()) }
     }
@@ -81,7 +81,7 @@ impl Programs {
     /// Restores the old program.
     ///
     /// # Errors
-    /// Disk errors. The program is unchanged then.
+    /// Disk errors. A failure leaves the program unchanged.
     pub(crate) fn restore(&self) -> io::Result<()> {
         remove(&self.new)?;
         if is_same(&self.old, &self.program) {
@@ -101,8 +101,8 @@ impl Programs {
         remove(&self.older)
     }
 
-    /// Cleans up after an upgrade that was refused or rolled back: the old program is the one from before it.
-    /// [`Self::restore`] must not be called afterwards.
+    /// Cleans up after an upgrade that was refused or rolled back. `old` is reset to what it was before the
+    /// upgrade. [`Self::restore`] must not be called afterwards.
     ///
     /// # Errors
     /// Disk errors.

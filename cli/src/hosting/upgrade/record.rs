@@ -40,7 +40,7 @@ pub(crate) enum Step {
     Replace,
     /// Wait until the node has rejoined its cluster.
     Rejoin,
-    /// Put the old program back for this reason, and restart the daemon.
+    /// Put the old program back and restart the daemon. The string is the reason.
     Restore(String),
     /// The upgrade is complete: the new program runs.
     Done,
@@ -78,7 +78,7 @@ impl Record {
     /// Stores the record durably.
     ///
     /// # Errors
-    /// When the disk fails. The former record stays valid then.
+    /// When the disk fails. In that case, the previous record stays valid.
     pub(crate) fn save(&self, data_dir: &Path) -> Result<(), Failure> {
         let path = data_dir.join(RECORD);
         let written = serde_json::to_vec(self).map_err(io::Error::from);

@@ -13,8 +13,7 @@ use super::trial::{Request, begin};
 use crate::client::{Client, Endpoint};
 use crate::exit::{Exit, Failure};
 
-/// Time for the other steps of an upgrade, besides the node's time to rejoin. systemd may wait 90 s for a daemon
-/// to stop.
+/// Time allowed for an upgrade on top of the node's time to rejoin. systemd may wait 90 s for a daemon to stop.
 pub(crate) const LEEWAY: Duration = Duration::from_secs(120);
 
 /// The versions of an upgrade that has begun.
@@ -26,7 +25,8 @@ pub(crate) struct Begun {
     pub(crate) to: String,
 }
 
-/// Checks that no upgrade is in progress. `invocation` is the command line for this node, for the hint.
+/// Checks that no upgrade is in progress. `invocation` is the command line that selects this node, and is used in
+/// the hint.
 ///
 /// # Errors
 /// A conflict that says how to complete an interrupted upgrade.
@@ -46,7 +46,7 @@ pub(crate) fn check_idle(data_dir: &Path, invocation: &str) -> Result<(), Failur
 /// upgrade if another node asked for it.
 ///
 /// # Errors
-/// The reason why the upgrade cannot start. Nothing has changed then.
+/// The reason why the upgrade cannot start. In that case, nothing has changed.
 pub(crate) async fn start(
     data_dir: &Path,
     binary: &Path,
@@ -87,7 +87,7 @@ pub(crate) fn danger(status: &ClusterStatus, is_voter: bool) -> Option<String> {
         );
     }
     let majority = voters / 2 + 1;
-    // With one or two voters, every restart interrupts the cluster, so it is always allowed.
+    // With one or two voters, every restart interrupts the cluster, so a restart is always allowed.
     let is_needed = is_voter && voters > 2 && reachable <= majority;
     is_needed.then(|| {
         format!(
@@ -134,7 +134,7 @@ mod tests {
         check(true, 3, 5, Some("needs 3"));
         check(false, 2, 3, None);
         check(false, 1, 3, Some("no majority"));
-        // Otherwise these clusters could never be upgraded.
+        // If this were refused, these clusters could never be upgraded.
         check(true, 1, 1, None);
         check(true, 2, 2, None);
     }

@@ -51,7 +51,7 @@ pub(super) struct Request {
 /// Prepares an upgrade and starts the process that performs it.
 ///
 /// # Errors
-/// When a file cannot be written, or another upgrade is in progress. The node is unchanged then.
+/// When a file cannot be written, or another upgrade is in progress. A failure leaves the node unchanged.
 pub(super) fn begin(asked: Request) -> Result<(), Failure> {
     let Some(lock) = Lock::take(&asked.data_dir)? else { return Err(busy()) };
     let files = Programs::of(&asked.program);
@@ -109,8 +109,8 @@ fn start(record: &Record, data_dir: &Path) -> Result<(), Failure> {
     })
 }
 
-/// Continues an interrupted upgrade when the daemon starts, unless another process already does. Under systemd,
-/// the unit of the upgrade does this instead.
+/// Continues an interrupted upgrade when the daemon starts, unless another process is already performing it. Under
+/// systemd, the upgrade's own unit continues it instead.
 pub(crate) fn resume(data_dir: &Path) {
     let Ok(Some(record)) = Record::load(data_dir) else { return };
     if record.step.is_last() || systemd::has_unit(data_dir) {
@@ -149,7 +149,8 @@ pub(crate) async fn run(data_dir: &Path) -> Result<Record, Failure> {
     let cleaned = match (&record.step, saved) {
         (Step::Done, _) => files.commit(),
         (_, Ok(())) => files.abandon(),
-        // The rollback may be repeated, so the old program has to stay the one that runs.
+        // The record could not be saved, so the rollback may be repeated. `old` has to remain the program that now
+        // runs.
         (_, Err(_)) => programs::remove(&files.helper),
     };
     if let Err(error) = cleaned {
@@ -193,7 +194,7 @@ async fn restore(files: &Programs, data_dir: &Path) -> Result<(), String> {
     files.restore().map_err(|error| error.to_string())?;
     let restarted = daemon::restart(&files.program, data_dir).await;
     let mut daemon = restarted.map_err(|failure| failure.message)?;
-    // Waits so that the user's next command works. A daemon that takes longer is left alone.
+    // Wait for the daemon, so that the user's next command works. If it is too slow, it is left running.
     if let Err(failure) = launch::wait_until_serving(&mut daemon, data_dir).await {
         tracing::warn!(error = failure.message, "the old program does not serve yet");
     }

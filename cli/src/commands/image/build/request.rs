@@ -23,7 +23,7 @@ const KEPT: usize = 50;
 pub(crate) struct Request {
     /// If `options.text` is set, no Dockerfile is read.
     pub(crate) options: Options,
-    /// A directory; `-` is stdin.
+    /// A directory, or `-` for stdin.
     pub(crate) context: PathBuf,
     pub(crate) file: Option<PathBuf>,
 }
@@ -150,7 +150,7 @@ async fn follow(lines: &mut Lines, show: &mut dyn FnMut(String)) -> Result<Strin
             }
             Event::Cached(number) => show(format!("[{number}] cached")),
             Event::Output { number, text, .. } => {
-                // Progress bars go back to the start of their line.
+                // Progress bars use a carriage return to redraw their line.
                 let last = text.trim_end_matches('\r').rsplit('\r').next().unwrap_or_default();
                 show(format!("[{number}] | {}", escape::log_line(last)));
             }

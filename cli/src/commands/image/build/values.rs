@@ -9,7 +9,7 @@ use swarm_build::{SECRET_MAX, Secret};
 use crate::commands::text_file;
 use crate::exit::Failure;
 
-/// Where a secret comes from. If only the id is given, it names a variable, or else a file.
+/// Where a secret comes from. If only the id is given, it names an environment variable or, failing that, a file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct SecretSource {
     id: String,
@@ -54,7 +54,7 @@ impl SecretSource {
     }
 }
 
-/// The name and value of `--build-arg`; `None` for a name that the environment does not have.
+/// The name and value of `--build-arg`; `None` for a bare name that is not set in the environment.
 pub(super) fn argument(text: &str) -> Option<(String, String)> {
     match text.split_once('=') {
         Some((name, value)) => Some((name.to_owned(), value.to_owned())),

@@ -32,7 +32,7 @@ const CONNECTIONS_MAX: usize = 128;
 const HEAD_PATIENCE: Duration = Duration::from_secs(20);
 /// Pause after a failed `accept`, which usually means that no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Minimum length of a password. Attempts to guess it are not limited.
+/// Minimum length of a password. Login attempts are not rate-limited.
 const PASSWORD_LEAST: usize = 16;
 
 /// Serve the images of this node as a registry, until Ctrl-C

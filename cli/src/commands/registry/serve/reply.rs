@@ -16,7 +16,7 @@ pub(super) type Reply = Response<Either<Full<Bytes>, Incoming>>;
 pub(super) struct Refusal(pub(super) StatusCode, pub(super) &'static str, pub(super) String);
 
 impl Refusal {
-    /// The refusal for a failed request to the node. `code` is for mistakes of the client.
+    /// The refusal for a failed request to the node. `code` is used for client errors.
     pub(super) fn of(code: &'static str) -> impl FnOnce(Failure) -> Self {
         move |failure| match failure.exit {
             Exit::NotFound => Self(StatusCode::NOT_FOUND, code, failure.message),

@@ -7,7 +7,7 @@ use swarm_images::Digest;
 /// What a path names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Target<'a> {
-    /// `/v2/`, with which clients check their login.
+    /// `/v2/`, which clients request to check their login.
     Base,
     /// A manifest by its tag or digest.
     Manifest {
@@ -15,7 +15,7 @@ pub(super) enum Target<'a> {
         reference: &'a str,
     },
     Blob(Digest),
-    /// An upload. After its content is stored, its path ends with the digest, so the server keeps no state.
+    /// An upload. Once its content is stored, its path ends with the digest, so the server needs to keep no state.
     Upload {
         repository: &'a str,
         stored: Option<Digest>,
@@ -44,8 +44,8 @@ pub(super) fn digest(text: &str) -> Option<Digest> {
     text.replace("%3A", ":").replace("%3a", ":").parse().ok()
 }
 
-/// Whether the header `Authorization` has the password with this digest. Digests are compared, so the time of the
-/// comparison tells nothing about the password.
+/// Whether the `Authorization` header contains the password with this digest. Comparing digests keeps the timing
+/// of the comparison from revealing anything about the password.
 pub(super) fn has_password(header: &str, password: Digest) -> bool {
     let login = header.split_once(' ').filter(|(kind, _)| kind.eq_ignore_ascii_case("basic"));
     let login = login.and_then(|(_, login)| STANDARD.decode(login.trim()).ok()).unwrap_or_default();
