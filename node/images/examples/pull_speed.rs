@@ -1,9 +1,9 @@
-//! Measures the duration of a pull, compared with the work that every pull needs.
+//! Measures the duration of a pull, compared with the minimum work that any pull must do.
 //!
 //! `pull_speed REGISTRY DIR [ROUNDS]` builds an image of about 100 MB from this machine's libraries, pushes it to
-//! a registry on a loopback address, and pulls it into new folders below DIR. Alternating with that, one thread
-//! decompresses the same blob, computes its digest and writes it to a file. Apart from the pulled blob, nothing is
-//! synced in either case.
+//! a registry on a loopback address, and pulls it into new folders below DIR. Between the pulls, as a baseline,
+//! one thread decompresses the same blob, computes its digest and writes it to a file. Apart from the pulled blob,
+//! nothing is synced in either case.
 #![expect(
     clippy::print_stdout,
     clippy::disallowed_methods,
@@ -43,7 +43,7 @@ fn layer(path: &Path) {
     tar.into_inner().unwrap().finish().unwrap();
 }
 
-/// The work that every pull needs.
+/// The baseline: the minimum work that any pull must do.
 fn least(blob: &Path, to: &Path) -> Duration {
     let begun = Instant::now();
     let mut input = GzDecoder::new(BufReader::new(File::open(blob).unwrap()));

@@ -1,9 +1,9 @@
 //! Removes images that are not needed, and frees space before the disk is full.
 //!
-//! An image is needed if it has a tag, if a service may start it or return to it ([`Images::pin`]), if a task
-//! runs on it ([`Tasks`](crate::Tasks)), or if it is being started or pulled (leases). Needed images stay even
-//! if disk space is low. Unneeded ones are then removed earlier, and so are blobs that a registry can send
-//! again. The cached steps of builds stay for a week, or until space is low.
+//! An image is needed if it has a tag, if a service may start it or roll back to it ([`Images::pin`]), if a task
+//! runs on it ([`Tasks`](crate::Tasks)), or if it is being started or pulled (leases). Needed images stay even if
+//! disk space is low. When space is low, unneeded images are removed earlier, and so are blobs that can be
+//! downloaded again from a registry. The cached steps of builds stay for a week, or until space is low.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -71,7 +71,8 @@ struct Needed {
 }
 
 impl Images {
-    /// Keeps `images` until the next call. They are the images of all services, including their earlier specs.
+    /// Keeps `images` until the next call. Pass the images of all services, including those of their earlier
+    /// specs.
     ///
     /// # Errors
     /// Errors of the disk.
@@ -79,11 +80,11 @@ impl Images {
         self.names().pin(images)
     }
 
-    /// Removes data that was not needed for an hour, and more if less than twice the reserve is free. Also makes
-    /// new layers durable. Call it every few minutes. Blocks on the disk.
+    /// Removes data that has not been needed for an hour. Removes more if the free space is less than twice the
+    /// reserve. Also makes new layers durable. Call it every few minutes. Blocks on the disk.
     ///
     /// # Errors
-    /// Errors of the disk, and an unreadable record of a task: then nothing is removed.
+    /// When the disk fails, or a task's record is unreadable. In the latter case, nothing is removed.
     pub fn collect(&self, now: SystemTime) -> Result<Freed, Error> {
         self.settle()?;
         let freed = self.sweep(Reach::Older(now - AGE_MIN))?;
@@ -122,7 +123,7 @@ impl Images {
     /// Frees space for layers that will be pulled, both compressed and unpacked.
     ///
     /// # Errors
-    /// [`Error::DiskFull`] if they do not even fit in compressed form.
+    /// [`Error::DiskFull`] if even the compressed layers do not fit.
     pub(crate) fn room_for(&self, layers: &[Descriptor]) -> Result<(), Error> {
         let packed = layers.iter().map(|layer| layer.size).fold(0, u64::saturating_add);
         let reserve = self.settings().reserve_bytes;
@@ -145,8 +146,7 @@ impl Images {
         if free < least { full(free) } else { Ok(()) }
     }
 
-    /// Completes an error about a full disk: adds the space that the image `digest` needs, and the space that is
-    /// free.
+    /// Adds two figures to a disk-full error: the space that the image `digest` needs, and the free space.
     pub(crate) fn measured(&self, digest: Digest, error: Error) -> Error {
         let Error::DiskFull { path, lacks: Lack::Unknown } = error else { return error };
         let lacks = match (self.disk(), self.still_needs(digest)) {
@@ -172,7 +172,8 @@ impl Images {
         Ok(needs)
     }
 
-    /// Describes for users what needs the image `digest`, and what frees it. `in_use` are the images of tasks.
+    /// Tells the user what is using the image `digest`, and how to release the image. `in_use` lists the images of
+    /// tasks.
     pub(crate) fn user_of(&self, digest: Digest, in_use: &[InUse]) -> Option<&'static str> {
         if in_use.iter().any(|task| task.image == Some(digest)) {
             return Some("a task: remove its service, or try again when the task has stopped");
@@ -190,7 +191,7 @@ impl Images {
         tasks.in_use().map_err(Error::io("ask tasks for their images in", self.dir()))
     }
 
-    /// Removes those of `parts` that are not needed.
+    /// Removes the unneeded blobs and layers among `parts`.
     pub(crate) fn free_parts(&self, parts: &BTreeSet<Digest>) -> Result<Freed, Error> {
         self.sweep(Reach::Only(parts))
     }
@@ -252,7 +253,7 @@ impl Images {
         let lost: Vec<_> = self.names().images().into_keys().filter(lost).collect();
         self.names().remove(&[], &lost)?;
         drop(leased);
-        // Removing files without a name may take long, so no lock is held.
+        // Deleting the discarded files may take a long time, so no lock is held.
         gone.iter().chain(&self.layers().leftovers()?).for_each(|path| clear(path));
         Ok(freed)
     }
@@ -291,11 +292,11 @@ fn free(disk: &StatVfs) -> u64 {
     disk.f_bavail.saturating_mul(disk.f_frsize)
 }
 
-/// Removes files that have lost their name. Remaining ones are removed by the next collection.
+/// Deletes discarded files. The next collection deletes any that remain.
 fn clear(path: &Path) {
     let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     match removed {
-        // A layer of an earlier process is listed twice, and is gone the second time.
+        // A layer left by an earlier process is listed twice, so the second removal does not find it.
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             tracing::warn!(path = %path.display(), %error, "files of an image not removed yet");
         }

@@ -9,7 +9,7 @@ use crate::{Digest, Error, ImageConfig, Images, Platform};
 /// Maximum number of layers for overlayfs: the kernel refuses 501.
 const LAYERS_MAX: usize = 500;
 
-/// Each layer's content, with a digest of all layers below it.
+/// Pairs each layer's digest with a digest of all layers below it.
 pub(crate) fn stacked(diff_ids: &[Digest]) -> impl Iterator<Item = (Digest, Digest)> {
     let mut on = Digest::of(b"");
     diff_ids.iter().map(move |diff_id| {
@@ -19,7 +19,7 @@ pub(crate) fn stacked(diff_ids: &[Digest]) -> impl Iterator<Item = (Digest, Dige
     })
 }
 
-/// Refuses more different layers than the kernel can stack.
+/// Refuses an image with more distinct layers than the kernel can stack.
 pub(crate) fn check_count(diff_ids: impl Iterator<Item = Digest>) -> Result<(), Error> {
     match diff_ids.collect::<BTreeSet<_>>().len() {
         count if count > LAYERS_MAX => Err(Error::TooManyLayers { count, most: LAYERS_MAX }),

@@ -23,10 +23,10 @@ impl Digest {
         Self::from_ring(digest(&SHA256, bytes))
     }
 
-    /// The digest of everything that `from` gives.
+    /// The digest of all data read from `from`.
     ///
     /// # Errors
-    /// Those of `from`.
+    /// When reading fails.
     pub fn of_reader(mut from: impl Read) -> io::Result<Self> {
         let (mut hasher, mut part) = (Hasher::new(), vec![0; 64 << 10]);
         loop {
@@ -43,7 +43,7 @@ impl Digest {
         Self(made.as_ref().try_into().expect("SHA-256 makes 32 bytes"))
     }
 
-    /// Only the 64 digits, which are the name of a file.
+    /// The 64 digits without the prefix, as used in file names.
     pub fn hex(&self) -> String {
         self.0.iter().map(|byte| format!("{byte:02x}")).collect()
     }

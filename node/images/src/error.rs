@@ -1,4 +1,4 @@
-//! Errors of images, with variants by what the caller can do. The messages are for people.
+//! Image errors, with variants grouped by what the caller can do. The messages are written for users.
 
 use std::fmt;
 use std::io;
@@ -8,7 +8,7 @@ use rustix::io::Errno;
 
 use crate::{Digest, Platform};
 
-/// Maximum number of characters of an external text that are shown.
+/// Maximum number of characters shown of a text from an external source.
 const SHOWN_MAX: usize = 300;
 
 /// Why an operation on an image failed. Incomplete data never gets a name; downloaded parts are kept for the next
@@ -91,7 +91,7 @@ pub enum Error {
     /// An entry of an archive is refused.
     #[error("{what} is refused: {entry}: {why}")]
     Refused {
-        /// The archive: a layer with the digest of its content, or files.
+        /// Describes the archive: either a layer, with the digest of its content, or plain files.
         what: String,
         /// The entry's path.
         entry: String,
@@ -142,7 +142,7 @@ pub enum Error {
     InUse {
         /// Its name.
         image: String,
-        /// Its user, and what frees the image.
+        /// What uses the image, and how to release it.
         by: &'static str,
     },
     /// An error of the system.

@@ -93,8 +93,8 @@ impl Images {
         Self::open_as(dir, settings, None)
     }
 
-    /// Opens the existing folder `dir` without any write. Containers can start from its images. Operations that
-    /// need to write are refused with the reason `why`, until the folder is opened again.
+    /// Opens the existing folder `dir` without writing to it. Containers can start from its images. Operations
+    /// that need to write are refused with the reason `why`, until the folder is opened again.
     ///
     /// # Errors
     /// The same as for [`Images::open`].
@@ -224,7 +224,7 @@ impl Images {
     }
 
     /// The reason why the layer `blob` could not be unpacked. A blob that is damaged on the disk is removed, so
-    /// that the next pull or load brings it again.
+    /// that the next pull or load replaces it.
     fn examined(&self, blob: Digest, error: Error) -> Error {
         let may_be_damage =
             matches!(error, Error::Damaged { .. } | Error::Mismatch { .. } | Error::Refused { .. });
@@ -262,8 +262,8 @@ impl Images {
             let layer = loop {
                 let unpacked = self.layers().unpack(diff_id, on, &stack, || open(blob));
                 let layer = unpacked.map_err(|error| self.examined(blob.digest, error))?;
-                // A damaged layer may be replaced before the container starts. This lease then keeps the damaged
-                // one.
+                // A damaged layer may be replaced before the container starts. In that case, this lease keeps the
+                // damaged layer from being removed.
                 lease.add(layer.when_retired());
                 if self.layers().read(layer.number).is_some() {
                     break layer;

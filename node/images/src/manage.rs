@@ -92,8 +92,8 @@ impl Images {
         Summary { digest, tags, source, platforms, created, size }
     }
 
-    /// Resolves `name` on this node, without asking a registry. For images that were loaded and may be in no
-    /// registry.
+    /// Resolves `name` on this node, without asking a registry. Use it for loaded images, which may not exist in
+    /// any registry.
     ///
     /// # Errors
     /// [`Error::Unknown`].
@@ -178,8 +178,8 @@ impl Images {
         Ok(removed)
     }
 
-    /// Gives all images a name after the table of names was lost: `recovered/` and the first digits of their
-    /// digest.
+    /// Names all images after the loss of the name table. Each name is `recovered/` plus the first digits of the
+    /// image's digest.
     pub(crate) fn rename_all(&self) -> Result<(), Error> {
         let mut found = BTreeMap::new();
         for digest in self.blobs().all()? {

@@ -59,7 +59,7 @@ fn count(dir: &Path) -> (usize, usize) {
     (count("blobs/sha256"), count("layers"))
 }
 
-/// A time after everything in `dir` was created.
+/// A time later than the creation of everything in `dir`.
 fn later(dir: &Path) -> SystemTime {
     fs::metadata(dir.join("names")).unwrap().modified().unwrap() + 2 * HOUR
 }

@@ -76,7 +76,7 @@ where
 }
 
 impl Document {
-    /// Parses a document; the error is for people.
+    /// Parses a document; the error is a message for the user.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, String> {
         let fields: BTreeMap<String, serde_json::Value> = serde_json::from_slice(bytes)
             .map_err(|error| format!("it is no JSON object: {error}"))?;

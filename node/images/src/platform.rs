@@ -22,7 +22,7 @@ pub struct Platform {
     pub variant: Option<String>,
 }
 
-/// The architectures of kernels, each with the platforms of the nodes that may run there, the usual one first. A
+/// Maps each kernel architecture to the platforms of the nodes that can run on it, the usual platform first. A
 /// 64-bit kernel may run a 32-bit node.
 const MACHINES: [(&str, &[&str]); 9] = [
     ("x86_64", &["linux/amd64", "linux/386"]),
@@ -36,8 +36,8 @@ const MACHINES: [(&str, &[&str]); 9] = [
     ("s390x", &["linux/s390x"]),
 ];
 
-/// The architectures of kernels that cannot run an image for the platforms `offered`. Each one is mapped to the
-/// platform that it needs.
+/// The kernel architectures that cannot run an image built for the platforms `offered`. Each architecture is
+/// mapped to the platform that it needs.
 pub fn machines_without(offered: &[Platform]) -> BTreeMap<String, String> {
     let can_run = |platform: &&str| {
         let platform: Result<Platform, _> = platform.parse();
@@ -71,7 +71,7 @@ impl Platform {
         (is_same && offered.version() <= self.version()).then(|| offered.version())
     }
 
-    /// The number of the variant. Without a variant it is the oldest one for which images are still built.
+    /// The number of the variant. Defaults to the oldest variant for which images are still built.
     fn version(&self) -> u32 {
         let digits = self.variant.as_deref().unwrap_or_default().trim_start_matches('v');
         let usual = match self.architecture.as_str() {

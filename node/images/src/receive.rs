@@ -12,7 +12,7 @@ impl Images {
         self.blobs().size(digest)
     }
 
-    /// Stores a blob, and returns its digest and size. It is removed after an hour unless an image has it.
+    /// Stores a blob, and returns its digest and size. It is removed after an hour unless an image references it.
     ///
     /// # Errors
     /// When `content` or the disk fails. Nothing is stored in that case.

@@ -30,7 +30,7 @@ const OPENING: u64 = 16 << 10;
 /// A scrub in progress.
 #[derive(Debug)]
 pub struct Scrub {
-    /// The numbers of the layers that follow.
+    /// The numbers of the layers that are still to be read.
     ahead: BTreeSet<u64>,
     walk: Option<Walk>,
     buffer: Vec<u8>,
@@ -54,7 +54,7 @@ pub struct Damage {
     pub path: PathBuf,
     /// What is wrong with it.
     pub why: String,
-    /// An image with the layer.
+    /// An image that contains the layer.
     pub image: Option<Reference>,
     pub(crate) layer: Layer,
     /// The layer as a blob.
@@ -149,8 +149,8 @@ impl Walk {
             });
             match opened {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(Stop::Gone),
-                // A path that is short enough within the layer can be too long here, because this one begins at
-                // the root of the node. Such files are not verified: replacing the layer would not help.
+                // A path that is short enough within the layer can become too long when the layer's directory is
+                // prepended. Such files are not verified: replacing the layer would not help.
                 Err(error) if Errno::from_io_error(&error) == Some(Errno::NAMETOOLONG) => {}
                 Err(error) => return Err(Stop::Damaged(dir, error.to_string())),
                 Ok(()) => {}
@@ -183,7 +183,7 @@ impl Scrub {
     /// Reads about `bytes` bytes with a low priority. Blocks on the disk.
     pub fn step(&mut self, images: &Images, bytes: u64) -> Scrubbed {
         std::thread::scope(|scope| {
-            // Only a separate thread can have its own priority, both for the processor and for the disk.
+            // Use a separate thread, so that the low CPU and I/O priority applies only to this work.
             let work = scope.spawn(|| {
                 if let Err(error) = rustix::process::setpriority_process(None, 19) {
                     tracing::debug!(%error, "a scrub runs with the usual priority");
@@ -220,7 +220,7 @@ impl Scrub {
 }
 
 impl Images {
-    /// An image with the layer, and the blob of the layer. Prefers an image whose blob is stored here.
+    /// An image that contains the layer, and the layer's blob. Prefers an image whose blob is stored here.
     fn user_of_layer(&self, layer: &Layer) -> Option<(Reference, Descriptor)> {
         let mut found = None;
         for (digest, known) in self.names().images() {

@@ -40,7 +40,7 @@ fn scrub(images: &Images) -> Option<Damage> {
     }
 }
 
-/// Flips the bit `at` of a file, counted from its start and starting again at its end.
+/// Flips bit number `at` of a file. The position wraps around at the end of the file.
 fn flip(path: &Path, at: usize) {
     let mut bytes = fs::read(path).unwrap();
     let at = at % (bytes.len() * 8);

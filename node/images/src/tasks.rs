@@ -13,7 +13,7 @@ pub trait Tasks: Debug + Send + Sync {
     /// The images of all tasks that have a run directory. Blocks on the disk.
     ///
     /// # Errors
-    /// When the record of a task cannot be read. The error names the record, and nothing is removed then.
+    /// When the record of a task cannot be read. The error names the record. No images are removed in that case.
     fn in_use(&self) -> io::Result<Vec<InUse>>;
 }
 

@@ -60,7 +60,7 @@ fn measure() -> ExitCode {
         walls.push(began.elapsed());
     }
     walls.sort_unstable();
-    // The time of the process that forks supervisors counts when it has ended.
+    // The CPU time of the process that forks supervisors is counted only after that process has ended.
     drop(runtime);
     let each = (used() - before) / u32::try_from(count).unwrap();
     println!("processor time {each:?} each, wall time {:?} (median)", walls[walls.len() / 2]);

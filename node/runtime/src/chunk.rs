@@ -1,7 +1,8 @@
 //! Chunks: the messages between a user and a program in a task, which carry the program's input and output.
 //!
-//! On byte streams (the API after its upgrade, the pipes of a keeper): kind (u8), length (u32, big endian), body.
-//! In the mesh, whose messages have their own boundaries: kind, body. Other modules handle the chunks.
+//! On byte streams (an upgraded API connection, the pipes of a keeper), a chunk consists of kind (u8), length
+//! (u32, big endian) and body. The mesh frames its messages itself, so a chunk there consists of kind and body.
+//! Other modules handle the chunks.
 
 use std::io;
 
@@ -26,7 +27,7 @@ pub enum Chunk {
     InputEnd,
     /// The user's terminal has a new size.
     Resize(Size),
-    /// A keep-alive of the user's side.
+    /// A keep-alive from the user's side.
     Ping,
     /// Output of the program.
     Output(Bytes),
@@ -200,7 +201,7 @@ pub struct ChunkReader<R> {
 }
 
 impl<R: AsyncRead + Unpin> ChunkReader<R> {
-    /// Reads from `io`; the bytes `before` were already read from it.
+    /// Reads from `io`. `before` contains bytes that were already read from `io`.
     pub fn new(io: R, before: &[u8]) -> Self {
         Self { io, buffer: BytesMut::from(before) }
     }

@@ -1,4 +1,4 @@
-//! Actions inside a running task in addition to its own program, and the session for communicating with them.
+//! Additional actions that run inside a task beside its own program, and the sessions that communicate with them.
 
 use std::fmt;
 
@@ -59,8 +59,9 @@ pub type ExecInput = ChunkWriter<Box<dyn AsyncWrite + Send + Unpin>>;
 /// The receiving side for chunks.
 pub type ExecOutput = ChunkReader<Box<dyn AsyncRead + Send + Unpin>>;
 
-/// A session with a started action. The last chunk is `Ended`, unless the keeper (the supervisor of the action)
-/// was killed: then the stream ends without it. Dropping the input kills everything that was started, at once.
+/// A session with a started action. The last chunk is `Ended`. If the keeper (the supervisor of the action) is
+/// killed, the stream ends without that chunk. Dropping the input immediately kills everything that the action
+/// started.
 pub struct ExecSession {
     /// Accepts `Input`, `InputEnd` and `Resize`.
     pub input: ExecInput,

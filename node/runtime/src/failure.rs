@@ -168,8 +168,8 @@ pub enum Failure {
     },
 }
 
-/// What to do if an image has no such program. Words after the image's name are the command, also those that were
-/// meant as options of the service.
+/// What to do if an image has no such program. All words after the image's name form the command, even those that
+/// were meant as options of the service.
 fn remedy(program: &str) -> &'static str {
     match program.starts_with('-') {
         true => "write options of the service before the image, or correct the command",
@@ -187,8 +187,8 @@ fn listed(ports: &BTreeSet<u16>) -> String {
 }
 
 impl Failure {
-    /// Whether another attempt on this node is pointless until somebody changes something: the task is then
-    /// Rejected, not Failed.
+    /// Whether another attempt on this node is pointless until somebody changes something. Such a failure makes
+    /// the task Rejected instead of Failed.
     pub fn is_permanent(&self) -> bool {
         match self {
             Self::EmptyCommand

@@ -1,5 +1,5 @@
-//! Process tasks with run directories on the disk, or in memory if they were started while the disk was not
-//! writable. A task keeps its directory until it ends.
+//! Runs process tasks with their run directories on the disk, or in memory if the disk is not writable when they
+//! start. A task keeps its directory until it ends.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -60,7 +60,7 @@ impl Fallback {
         *self.in_memory() = tasks.clone();
         for mut adopted in self.0.disk.adopt().await? {
             if !self.0.writable && matches!(adopted.state, AdoptedState::Lost { .. }) {
-                // The leader does not learn of the loss, so it does not replace the task. The task runs here
+                // Do not report the loss to the leader, so that it does not replace the task. The task runs here
                 // again, as after a reboot.
                 adopted.state = AdoptedState::Lost { rebooted: true };
             }

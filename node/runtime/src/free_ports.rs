@@ -27,8 +27,8 @@ pub(crate) fn range() -> RangeInclusive<u16> {
 }
 
 /// Chooses the ports for tasks; `first..=last` is the range of outgoing connections. If the usual range overlaps
-/// with it, returns as many ports directly above or below it. If there are not enough, returns the usual range:
-/// a task that loses its port to a connection gets another one.
+/// with it, returns a range of the same size directly above or below the outgoing range. If neither fits, returns
+/// the usual range anyway: a task that loses its port to a connection gets another one.
 fn beside(first: u16, last: u16) -> RangeInclusive<u16> {
     let (start, end) = USUAL.into_inner();
     let more = end - start;

@@ -1,4 +1,4 @@
-//! A launch: one task's program with everything it needs, with expanded templates.
+//! A launch: one task's program and everything it needs, with all templates expanded.
 //!
 //! Nothing here is checked against this machine; [`TaskRuntime::prepare`](super::TaskRuntime) does that.
 
@@ -47,7 +47,7 @@ pub struct Launch {
     pub namespaces: BTreeSet<Namespace>,
     /// Its resource limits.
     pub limits: Limits,
-    /// Its interface in the networks of the cluster. With one, it has a network namespace of its own.
+    /// Its interface in the networks of the cluster. A task with an interface has its own network namespace.
     pub interface: Option<Interface>,
     /// The published ports. A program that listens on the target port gets the published port instead.
     pub ports: Vec<Port>,
@@ -63,7 +63,7 @@ pub struct Launch {
     pub pre: Option<Hook>,
     /// Runs after the program.
     pub post: Option<Hook>,
-    /// Run beside the program, and are restarted when they end.
+    /// Programs that run beside the main program, and are restarted when they end.
     pub sidecars: Vec<Sidecar>,
     /// The signal that stops it.
     pub stop_signal: Signal,
@@ -179,7 +179,7 @@ impl FileDirs {
 /// One file in the task's directory for configs or secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ConfigFile {
-    /// The path relative to the directory. For a program of the host a leading `/` is ignored; `..` is refused.
+    /// The path relative to the directory. For a host program, a leading `/` is ignored; `..` is refused.
     pub path: String,
     /// Its content.
     pub content: Bytes,

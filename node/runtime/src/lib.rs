@@ -54,9 +54,9 @@ pub use process::{ProcessConfig, ProcessRuntime};
 pub use registry::Registry;
 pub use sample::{CpuTimes, ProcessSample, Samples};
 
-/// Runs tasks in one way (a process, a container, …). Calls for one task do not overlap, with these exceptions:
-/// `wait` with `signal`, `probe` and `stop`; probes with each other; `stop` with the start of a task that has a
-/// pre hook.
+/// Runs tasks in one way (a process, a container, …). Calls for one task do not overlap, with three exceptions.
+/// `wait` may overlap with `signal`, `probe` and `stop`. Probes may overlap with each other. `stop` may overlap
+/// with the start of a task that has a pre hook.
 ///
 /// Order: `prepare`, `start`, `wait` (with `signal` and `stop` during it), `remove`. After a restart of the
 /// daemon: `adopt` first, then continue from the state that it reports.
@@ -83,7 +83,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// A dropped start may still happen: `wait` or `stop` the task afterwards.
     fn start(&self, launch: Arc<Launch>) -> BoxFuture<'static, Result<Started, Failure>>;
 
-    /// Waits for the end of a start that an earlier process of the daemon began ([`AdoptedState::Starting`]).
+    /// Waits for the result of a start that an earlier daemon process began ([`AdoptedState::Starting`]).
     ///
     /// # Errors
     /// The same as for `start`.
@@ -92,7 +92,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// Safe.
     fn started(&self, task: TaskId) -> BoxFuture<'static, Result<Started, Failure>>;
 
-    /// Provides the launch of an adopted task. The task is stopped accordingly if the machine shuts down.
+    /// Provides the launch of an adopted task. If the machine shuts down, the task is stopped with the settings of
+    /// this launch.
     ///
     /// # Errors
     /// When the launch cannot be stored. The task keeps running.
@@ -101,12 +102,12 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         Box::pin(async { Ok(()) })
     }
 
-    /// Gives the configs and secrets of `launch` to the running task, each at its place, and then sends `signal`
-    /// to its program. A program that reads a file finds the old or the new content. Does nothing if the task has
-    /// ended, or has this [`Launch::files_version`] already.
+    /// Replaces the running task's configs and secrets with those of `launch`, and then sends `signal` to its
+    /// program. A program that reads a file finds the old or the new content. Does nothing if the task has ended,
+    /// or has this [`Launch::files_version`] already.
     ///
     /// # Errors
-    /// When a file cannot be replaced. Other files may be new in that case. The call can be repeated.
+    /// When a file cannot be replaced. Other files may already have been replaced. The call can be repeated.
     fn renew(
         &self,
         launch: Arc<Launch>,
@@ -124,8 +125,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// Safe.
     fn wait(&self, task: TaskId) -> BoxFuture<'static, Exit>;
 
-    /// Waits until the task's own program has ended; its post hook may still be running. Otherwise the same as
-    /// `wait`, which also reports the result of the post hook.
+    /// Waits until the task's own program has ended; its post hook may still be running. In all other respects it
+    /// behaves like `wait`, except that only `wait` reports the result of the post hook.
     ///
     /// # Cancel safety
     /// Safe.
@@ -133,8 +134,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         self.wait(task)
     }
 
-    /// Sends `signal` to the task's program (not to its children), or to its running pre hook. A task that has
-    /// ended is no error.
+    /// Sends `signal` to the task's program (not to its children), or to its running pre hook. It is not an error
+    /// if the task has ended.
     ///
     /// # Errors
     /// When the task is unknown or the system refuses.
@@ -152,8 +153,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     ) -> BoxFuture<'static, Answer>;
 
     /// Sends `signal`, waits up to `grace`, then kills everything that the task has started. The post hook has a
-    /// time limit of its own. A program that waits for its pre hook never starts. Returns when the whole task
-    /// has ended; a task that ended before is no error.
+    /// time limit of its own. A program that waits for its pre hook never starts. Returns when the whole task has
+    /// ended; it is not an error if the task had already ended.
     ///
     /// # Errors
     /// When the task is unknown or cannot be killed.
@@ -167,7 +168,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         grace: Duration,
     ) -> BoxFuture<'static, Result<(), Failure>>;
 
-    /// Stops a task that only the runtime still knows, with the signal and the grace period of its launch.
+    /// Stops a task that is now known only to the runtime, with the signal and the grace period of its launch.
     ///
     /// # Errors
     /// The same as for `stop`.
@@ -178,7 +179,7 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         self.stop(task, Signal::TERM, launch::STOP_GRACE)
     }
 
-    /// Removes everything that an ended (or never started) task left, except its logs. An unknown task is no
+    /// Removes everything that an ended (or never started) task left, except its logs. An unknown task is not an
     /// error.
     ///
     /// # Errors
@@ -214,8 +215,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         Box::pin(async move { Err(Failure::Unsupported { what: "forward", runtime }) })
     }
 
-    /// The reason why this node does not translate published ports to the targets on which programs listen; `None`
-    /// if it does.
+    /// The reason why this node cannot translate published ports to the target ports on which programs listen;
+    /// `None` if it can.
     fn port_obstacle(&self) -> BoxFuture<'static, Option<String>> {
         Box::pin(async { None })
     }

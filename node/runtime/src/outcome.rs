@@ -35,7 +35,7 @@ pub struct Exit {
     pub signal: Option<i32>,
     /// Whether the kernel killed one of its processes because memory was exhausted.
     pub oom_killed: bool,
-    /// Whether the whole machine's memory was exhausted, and not the task's limit.
+    /// Whether the kill was caused by the whole machine running out of memory, rather than by the task's limit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub oom_machine: bool,
     /// When it ended (for a lost run: when that was discovered).
@@ -45,7 +45,7 @@ pub struct Exit {
     pub post: Option<HookEnd>,
 }
 
-/// The failure of a hook. Part of the exit record: a disk format.
+/// The failure of a hook. It is stored in the exit record, so it is a disk format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HookEnd {
     /// It exited with this code.
@@ -123,7 +123,7 @@ fn ended_by(signal: i32) -> String {
     let name = usize::try_from(signal - 1).ok().and_then(|index| SIGNALS.get(index));
     match name {
         Some(name) => format!("ended by SIG{name}"),
-        // The C library leaves the realtime signals from 34 on to programs.
+        // The C library leaves the realtime signals numbered 34 and above to programs.
         None if signal > 34 => format!("ended by SIGRTMIN+{}", signal - 34),
         None => format!("ended by signal {signal}"),
     }
@@ -156,8 +156,8 @@ pub enum AdoptedState {
     Outlives(Exit),
     /// It ended while no daemon was running; `remove` it after recording that.
     Exited(Exit),
-    /// It had started, but its supervisor is gone without a record, or the machine's shutdown ended it. Remaining
-    /// processes were killed. After `remove` the task may be prepared and started again.
+    /// It had started, but either its supervisor ended without leaving a record, or the machine's shutdown ended
+    /// the run. Remaining processes were killed. After `remove` the task may be prepared and started again.
     Lost {
         /// Whether the machine has been restarted since, or its shutdown ended the task.
         rebooted: bool,

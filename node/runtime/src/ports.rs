@@ -19,7 +19,7 @@ use crate::bpf::{self, Assembler, Hook, Instruction, Label, Memory, Refused, Reg
 use crate::cgroup::Group;
 
 /// The hooks for all protocols. `bind` comes last, because the other programs have no effect before the first
-/// `bind` to a target. So the translation for a task is either complete or has no effect.
+/// `bind` to a target. This order ensures that the translation for a task is either complete or has no effect.
 const ALL: [(Hook, Change, Address); 6] = [
     (Hook::Name4, Change::Show, Address::Any),
     (Hook::Name6, Change::Show, Address::Any),
@@ -39,7 +39,7 @@ const DATAGRAMS: [(Hook, Change, Address); 4] = [
 /// How a BPF program changes the port of a socket address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Change {
-    /// Replaces the target by the published port, and marks that the task listens there.
+    /// Replaces the target by the published port, and records that the task listens on that port.
     Publish,
     /// Replaces the target by the published port if the task listens there.
     Lead,

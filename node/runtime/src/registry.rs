@@ -12,7 +12,7 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// A registry with exactly these runtimes; if two have the same name, the last one counts.
+    /// A registry with exactly these runtimes; if two have the same name, the last one wins.
     pub fn new(runtimes: impl IntoIterator<Item = Arc<dyn TaskRuntime>>) -> Self {
         Self { by_name: runtimes.into_iter().map(|runtime| (runtime.name(), runtime)).collect() }
     }

@@ -173,7 +173,7 @@ fn supervisor() -> PathBuf {
     // target/debug/deps/<this test> → target/debug/examples/task_supervisor
     let own = std::env::current_exe().unwrap();
     let supervisor = own.ancestors().nth(2).unwrap().join("examples/task_supervisor");
-    // An old binary would not know containers, and run their programs on the host.
+    // An old binary would not support containers, and would run their programs on the host.
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let is_new = changed(&supervisor).is_some_and(|built| Some(built) >= newest(&source));
     assert!(is_new, "build it first: cargo build -p swarm-runtime --example task_supervisor");

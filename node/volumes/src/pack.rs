@@ -52,7 +52,7 @@ type Records = Vec<(Vec<u8>, Vec<u8>)>;
 
 struct Packer<W> {
     out: W,
-    /// Files with several names, by device and number: the name that was packed.
+    /// Files with several hard links, by device and inode number, each with the name under which it was packed.
     links: BTreeMap<(u64, u64), PathBuf>,
     left_out: LeftOut,
     buffer: Vec<u8>,
@@ -132,8 +132,8 @@ impl<W: Write> Packer<W> {
         let about = fstat(&found).map_err(Error::errno("look at", name))?;
         let special = match FileType::from_raw_mode(about.st_mode) {
             kind @ (FileType::RegularFile | FileType::Directory) => {
-                // By now a program may have put a device in the place of this file, and opening some devices
-                // restarts the machine. So the file is opened through its descriptor, not by its name.
+                // By now a program may have replaced this file with a device, and opening some devices restarts
+                // the machine. The file is therefore opened through its descriptor, not by its name.
                 let path = format!("/proc/self/fd/{}", found.as_raw_fd());
                 let flags = OFlags::RDONLY | OFlags::CLOEXEC;
                 let file = openat(CWD, path, flags, Mode::empty()).map_err(failed)?;
@@ -324,7 +324,8 @@ fn attributes(file: impl AsFd, about: &Stat, name: &Path) -> Result<Records, Err
     Ok(attributes.xattrs().iter().map(own).collect())
 }
 
-/// The parts of a file with holes that have data. `None` if the file system cannot tell, or if there are too many.
+/// The parts of a sparse file that contain data. `None` if the file system cannot report them, or if there are too
+/// many.
 fn extents(file: &File, size: u64) -> Option<Extents> {
     use rustix::fs::SeekFrom::{Data, Hole};
     let (mut parts, mut at) = (Vec::new(), 0);

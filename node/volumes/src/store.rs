@@ -1,8 +1,8 @@
 //! The directories of volumes in a node's data directory.
 //!
-//! `volumes/ID/` has `data`, which containers mount, `volume.json` with the name for people, and `filled` after
-//! the image's files were copied. While a directory is being made or removed, it has another name, so that a
-//! crash never leaves half a volume: [`Volumes::clean`] removes such directories.
+//! `volumes/ID/` contains `data` (which containers mount), `volume.json` (the volume's name, for people) and, once
+//! the image's files have been copied, `filled`. A directory has a temporary name while it is being created or
+//! removed, so that a crash never leaves half a volume. [`Volumes::clean`] removes such directories.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
@@ -183,7 +183,7 @@ impl Volumes {
         fs::rename(new, self.own(id)).and_then(|()| sync()).map_err(Error::io("name", new))
     }
 
-    /// Notes that the volume has got the files of its first image.
+    /// Records that the volume has been filled from its first image.
     ///
     /// # Errors
     /// When the disk fails. The volume may then be filled again after somebody empties it.
@@ -192,7 +192,7 @@ impl Volumes {
         File::create(&path).map(drop).map_err(Error::io("write", &path))
     }
 
-    /// Removes a volume with all its files, if it exists. No task may use it.
+    /// Removes a volume with all its files, if it exists. The volume must not be in use by a task.
     ///
     /// # Errors
     /// When the disk fails. The volume may then be gone although some of its files still take up disk space.
@@ -214,7 +214,7 @@ impl Volumes {
         }
     }
 
-    /// Deletes the discarded directories of a volume, also those that earlier calls could not delete.
+    /// Deletes the discarded directories of a volume, including those that earlier calls could not delete.
     fn sweep(&self, id: ObjectId) -> Result<(), Error> {
         let gone = format!("{GONE}{id}-");
         for name in self.names()?.into_iter().filter(|name| name.starts_with(&gone)) {
@@ -248,7 +248,7 @@ impl Volumes {
     ///
     /// # Errors
     /// When the volume has data here, when a task got the volume since `before`, or when the archive cannot be
-    /// unpacked completely. The volume is unchanged then.
+    /// unpacked completely. The volume is unchanged in these cases.
     pub fn import(
         &self,
         before: Unused,
@@ -262,8 +262,8 @@ impl Volumes {
             if given.get(&id).copied().unwrap_or_default() != before.given {
                 return Err(Error::InUse { name: name.to_owned() });
             }
-            // An existing directory is empty: an earlier task has left it. If it exists again below, a new task
-            // has made it.
+            // If the directory exists, it is empty and was left by an earlier task. If it exists again at the
+            // check below, a new task has created it.
             self.discard(id)?;
         }
         self.sweep(id)?;

@@ -9,7 +9,7 @@ use crate::manifest::{Descriptor, Manifest, OCI_CONFIG, OCI_LAYER, OCI_MANIFEST}
 use crate::store::{BlobWriter, Way};
 use crate::{Digest, Error, ImageConfig, Images, Reference};
 
-/// Stores the data that is read.
+/// A reader that stores the data passing through it.
 struct Kept<'a, 'b, R> {
     input: R,
     writer: &'a mut BlobWriter<'b>,
@@ -25,7 +25,7 @@ impl<R: Read> Read for Kept<'_, '_, R> {
     }
 }
 
-/// Computes the digest of the data that is read.
+/// A reader that computes the digest of the data passing through it.
 struct Hashed<R> {
     input: R,
     hasher: Hasher,

@@ -1,7 +1,7 @@
 //! Reads archives of images: OCI layouts, and both formats of `docker save`.
 //!
-//! They are read as a stream, and the list of images may be the last file. So each file is first stored as a blob,
-//! and the list is resolved afterwards.
+//! An archive is read as a stream, and its list of images may be the last file. Each file is therefore stored as a
+//! blob first, and the list is resolved afterwards.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -51,7 +51,8 @@ struct Stored {
 #[derive(Debug, Default)]
 struct Received {
     files: BTreeMap<PathBuf, Stored>,
-    /// Old versions of Docker store a layer of several images once, and link to it elsewhere.
+    /// Old versions of Docker store a layer that several images share only once, and use links for the other
+    /// copies.
     links: BTreeMap<PathBuf, PathBuf>,
     lists: BTreeMap<&'static str, Vec<u8>>,
 }
@@ -167,7 +168,8 @@ impl Images {
         if let Some(digest) = expected {
             lease.add(digest);
             if self.blobs().size(digest) == Some(size) {
-                // The blob is here already. Its digest is the name of this file, so the content is the same.
+                // The blob is already stored. This file is named after the blob's digest, so the content is the
+                // same.
                 received.files.insert(path, Stored { digest, size, is_gzip: false });
                 return Ok(());
             }

@@ -13,12 +13,12 @@ pub(super) const OCI: &str = "org.opencontainers.image.ref.name";
 /// The name of an entry of `index.json`, if it is a valid image name.
 pub(super) fn of_entry(entry: &Descriptor) -> Option<Reference> {
     let named = entry.annotations.get(CONTAINERD);
-    // A single "latest" is the tag of an image without a name.
+    // A bare "latest" is only a tag: the image has no name.
     let named = named.or_else(|| entry.annotations.get(OCI).filter(|name| *name != "latest"));
     named.and_then(|name| name.parse().ok())
 }
 
-/// A path in an archive without `.` and `..`; it cannot lead out of the archive.
+/// Removes `.` and `..` from a path in an archive, so that the path cannot lead out of the archive.
 pub(super) fn clean(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for part in path.components() {

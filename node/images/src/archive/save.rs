@@ -11,8 +11,8 @@ use crate::manifest::{Document, OCI_INDEX, OCI_MANIFEST};
 use crate::{Digest, Error, Images, Reference};
 
 impl Images {
-    /// Writes images to `archive`, in a format that [`Images::load`] and Docker can read. Of an image for
-    /// several platforms, only the platforms that are stored here are written.
+    /// Writes images to `archive`, in a format that [`Images::load`] and Docker can read. For a multi-platform
+    /// image, only the platforms that are stored here are written.
     ///
     /// # Errors
     /// [`Error::Unknown`] or [`Error::Incomplete`] before anything is written, or an error of the writer.

@@ -1,6 +1,7 @@
-//! The build cache. The file `steps/KEY` names the layer of a step, and its modification time is the last use.
+//! The build cache. The file `steps/KEY` names the layer of a step, and its modification time is the time of the
+//! last use.
 //!
-//! The files are not synced. One that is damaged or missing only causes its step to be performed again.
+//! The files are not synced. If a file is damaged or missing, its step simply runs again.
 
 use std::fs::{self, File};
 use std::io;
@@ -22,7 +23,7 @@ impl Images {
         self.dir().join("steps")
     }
 
-    /// The step with this key, which then counts as used.
+    /// Looks up the step with this key, and marks it as used.
     pub(super) fn cached_step(&self, key: Digest, now: SystemTime) -> Option<StepResult> {
         let path = self.steps().join(key.hex());
         let made = read(&path)?;

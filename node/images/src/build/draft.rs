@@ -18,7 +18,7 @@ pub struct Layer {
 }
 
 impl Layer {
-    /// Keeps it from being removed, both compressed and unpacked.
+    /// Protects both the compressed and the unpacked layer from removal.
     pub(super) fn keep(&self, lease: &mut Lease) {
         lease.add(self.diff_id);
         lease.add(self.blob.digest);
@@ -46,13 +46,13 @@ pub struct Draft {
     pub author: Option<String>,
     /// Its layers, the lowest one first.
     pub layers: Vec<Layer>,
-    /// The time of its newest step. A build from the cache therefore gives the same image again.
+    /// The time of its newest step, so that a fully cached build produces the same image again.
     created: Option<String>,
     history: Vec<Value>,
 }
 
 impl Draft {
-    /// The image with this manifest and configuration. The error is for people.
+    /// The image with this manifest and configuration. The error is a message for the user.
     pub(super) fn read(manifest: &Manifest, config: &[u8]) -> Result<Self, String> {
         let unread = |error| format!("it is not for a container image: {error}");
         let file: ConfigFile = serde_json::from_slice(config).map_err(unread)?;
@@ -61,7 +61,7 @@ impl Draft {
             return Err("its layers do not match the manifest".to_owned());
         }
         let layer = |(blob, diff_id): (&Descriptor, Digest)| {
-            // The new manifest has the format of OCI, whose layers have other media types than Docker's.
+            // The new manifest is in OCI format, which uses different media types for layers than Docker's format.
             let packing = ["gzip", "zstd"].into_iter().find(|it| blob.media_type.ends_with(it));
             let kind = packing.map_or(OCI_LAYER.to_owned(), |it| format!("{OCI_LAYER}+{it}"));
             Layer { diff_id, blob: Descriptor::new(&kind, blob.digest, blob.size) }

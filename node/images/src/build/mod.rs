@@ -19,7 +19,7 @@ use crate::manifest::{Descriptor, Manifest, OCI_CONFIG, OCI_MANIFEST};
 use crate::store::{Lease, Way};
 use crate::{Digest, Error, Images, Platform, Reference, Root};
 
-/// The access of one build to the store. It holds a lease on all images and layers that it returns.
+/// One build's handle to the store. It holds a lease on all images and layers that it returns.
 #[derive(Debug)]
 pub struct Workspace {
     images: Images,
@@ -73,7 +73,7 @@ impl Workspace {
     pub fn unpack(&self, layers: &[Layer]) -> Result<(Vec<PathBuf>, Root), Error> {
         let (blobs, diff_ids): (Vec<_>, Vec<_>) =
             layers.iter().map(|it| (it.blob.clone(), it.diff_id)).unzip();
-        // A lease of its own, so that other stages do not wait for this one.
+        // Use a separate lease, so that other stages do not wait for this one.
         let mut lease = self.images.lease();
         let open = |blob: &Descriptor| self.images.blobs().reader("layer", blob.digest);
         let stack = self.images.stack(&blobs, &diff_ids, &mut lease, open)?;

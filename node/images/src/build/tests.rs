@@ -1,4 +1,4 @@
-//! Tests of the cache of steps, and of images that are put together from layers.
+//! Tests of the step cache, and of images that are assembled from layers.
 
 use std::io::Write as _;
 use std::time::Duration;

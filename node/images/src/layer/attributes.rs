@@ -1,5 +1,5 @@
-//! Owner, mode, time and extended attributes of a file. They are set in a fixed order: a change of the owner
-//! clears set-user-ID bits and capabilities, so these come after it.
+//! Owner, mode, time and extended attributes of a file. They are set in a fixed order. The owner comes first,
+//! because changing it clears set-user-ID bits and capabilities.
 
 use std::os::fd::{AsFd, OwnedFd};
 
@@ -11,21 +11,22 @@ use rustix::io::Errno;
 
 use super::tar::Member;
 
-/// Maximum size of the list of names, and of a value, in the kernel.
+/// The kernel's size limit for the list of attribute names, and for one value.
 const XATTR_MAX: usize = 64 << 10;
 
-/// The attribute with the checksum of a file's content. overlayfs hides it from containers, and does not copy
-/// it to their own files.
+/// The attribute with the checksum of a file's content. overlayfs hides it from containers, and does not copy it
+/// to their writable layers.
 const SUM: &[u8] = b"trusted.overlay.swarm";
 
-/// Stores the CRC-32C of the file's content. Some file systems cannot store it: then the file has none.
+/// Stores the CRC-32C of the file's content. On file systems that cannot store it, the file gets no checksum.
 pub(crate) fn set_sum(file: impl AsFd, sum: u32) {
     if let Err(error) = fsetxattr(file, SUM, &sum.to_le_bytes(), XattrFlags::empty()) {
         tracing::trace!(%error, "no checksum for a file");
     }
 }
 
-/// The stored CRC-32C of the file's content. Layers from before version 0.4 get them with their first scrub.
+/// The stored CRC-32C of the file's content. Layers from before version 0.4 get their checksums during their first
+/// scrub.
 pub(crate) fn sum(file: impl AsFd) -> Option<u32> {
     let mut stored = [0; 4];
     let length = fgetxattr(file, SUM, &mut stored[..]).ok()?;
@@ -68,7 +69,7 @@ impl Attributes {
     /// The attributes of a file in an archive.
     ///
     /// # Errors
-    /// When its owner or group is not a valid number; the text is for people.
+    /// When its owner or group is not a valid number; the error is a message for the user.
     pub(crate) fn of_member(member: &mut Member) -> Result<Self, &'static str> {
         let mut xattrs = std::mem::take(&mut member.xattrs);
         xattrs.retain(|(name, _value)| is_taken(name));
@@ -88,7 +89,7 @@ impl Attributes {
         &self.xattrs
     }
 
-    /// The same with the extended attributes of the open file.
+    /// Adds the extended attributes of the open file.
     ///
     /// # Errors
     /// When they cannot be read.
@@ -116,7 +117,8 @@ impl Attributes {
         (Some(Uid::from_raw(self.uid)), Some(Gid::from_raw(self.gid)))
     }
 
-    /// Sets all attributes of an open file or directory. New entries in a directory change its time again.
+    /// Sets all attributes of an open file or directory. Creating an entry in the directory later changes its
+    /// modification time again.
     ///
     /// # Errors
     /// When the system refuses one of them.

@@ -1,7 +1,7 @@
 //! Sparse files: an archive omits their zeros, and lists where the remaining parts belong.
 //!
-//! GNU tar has four formats for this list. This module reads the default one, which is in the header, and version
-//! 1.0 of the PAX records, which other programs write, too.
+//! GNU tar has four formats for this list. This module reads two of them: the default format, which is in the
+//! header, and PAX version 1.0, which other programs also write.
 
 use std::io::{self, Read};
 
@@ -40,7 +40,7 @@ impl Extents {
     }
 }
 
-/// Reads the list from the header of a sparse file, and from the additional headers behind it.
+/// Reads the list from the header of a sparse file, and from the additional headers that follow it.
 pub(super) fn of_header(header: &Header, input: &mut impl Read) -> io::Result<Option<Extents>> {
     let Some(gnu) = header.as_gnu() else { return Ok(None) };
     let mut parts = Vec::new();

@@ -17,7 +17,7 @@ const BZIP2: &[u8] = b"BZh";
 /// Size of the buffer for compressed input.
 const BUFFER: usize = 64 << 10;
 
-/// A reader of the decompressed `input`, whose format is gzip, zstd or not compressed.
+/// Returns a reader that decompresses `input`, which may be gzip, zstd or uncompressed.
 ///
 /// # Errors
 /// When it cannot be read, or is compressed in another way.
@@ -78,7 +78,7 @@ impl<R: Read> Frames<R> {
         Ok(false)
     }
 
-    /// Compares the content of a frame that was read to its end with the checksum, if the frame has one.
+    /// Verifies a fully read frame against its checksum, if it has one.
     fn verify(&self) -> io::Result<()> {
         let told = self.decoder.get_checksum_from_data();
         if told.is_some() && told != self.decoder.get_calculated_checksum() {

@@ -40,11 +40,11 @@ const PARTS: usize = 8;
 
 type Part = Arc<Vec<u8>>;
 
-/// Unpacks the layer whose uncompressed content has the digest `layer` into the empty directory `into`, which is
-/// on top of `below`. At least `reserve` bytes of the disk stay free.
+/// Unpacks a layer into the empty directory `into`, on top of the layers `below`. `layer` is the digest of its
+/// uncompressed content. At least `reserve` bytes of the disk stay free.
 ///
 /// # Errors
-/// The directory then has a part of the layer, and must be removed.
+/// After an error, the directory contains part of the layer and must be removed.
 pub(crate) fn unpack(
     blob: impl Read + Send,
     layer: Digest,
@@ -89,7 +89,7 @@ pub(crate) fn unpack(
 /// least `reserve` bytes of the disk stay free.
 ///
 /// # Errors
-/// The directory then has a part of the files, and must be removed.
+/// After an error, the directory contains some of the files and must be removed.
 pub fn unpack_files(archive: impl Read + Send, into: &Path, reserve: u64) -> Result<(), Error> {
     let damaged = |why| Error::Damaged { what: "the archive".to_owned(), why };
     let tree = Tree::new(Form::Files, into, Below::default(), DiskReserve::new(reserve))?;
@@ -98,8 +98,8 @@ pub fn unpack_files(archive: impl Read + Send, into: &Path, reserve: u64) -> Res
     if contents.members == 0 {
         return Err(damaged(io::Error::other("nothing is in it")));
     }
-    // Read to the end: checksums of the compression come last. The end of an archive has at least one more
-    // block.
+    // Read to the end, because the compression format's checksums come last. In a complete archive, at least one
+    // more block follows.
     match tree::drain(members.into_inner()).map_err(damaged)? {
         0 => Err(damaged(io::Error::other("its end is missing"))),
         _rest => Ok(()),

@@ -1,7 +1,7 @@
 //! Finds the directories for the members of an archive: resolves links, and creates missing directories.
 //!
-//! A layer may omit directories that exist in the layers below it, or refer to files through links there. Then its
-//! unpacked content depends on those layers, and it cannot be shared with other images.
+//! A layer may omit directories that exist in the layers below it, or refer to files through links there. The
+//! unpacked content of such a layer depends on the layers below, so it cannot be shared with other images.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ffi::OsString;
@@ -27,8 +27,8 @@ const LINKS_MAX: usize = 40;
 /// Maximum size of the paths of emptied directories, which are kept in memory until the layer is complete.
 const PATHS_MAX: usize = 64 << 20;
 
-/// An open directory of the layer. New entries change its modification time, which is restored when this is
-/// dropped.
+/// An open directory of the layer. New entries change its modification time, so dropping this value restores the
+/// time.
 #[derive(Debug)]
 pub(super) struct Place {
     pub(super) dir: OwnedFd,
@@ -50,7 +50,7 @@ impl Drop for Place {
     fn drop(&mut self) {
         let time = Timespec { tv_sec: self.mtime, tv_nsec: 0 };
         let times = Timestamps { last_access: time, last_modification: time };
-        // Not every file system supports all times.
+        // Some file systems do not support every timestamp.
         if let Err(error) = futimens(&self.dir, &times) {
             tracing::debug!(path = %self.path.display(), %error, "time of a directory not set");
         }
@@ -63,9 +63,9 @@ pub(super) struct Places {
     pub(super) base: PathBuf,
     root: OwnedFd,
     below: Below,
-    /// Whether whiteouts delete files of the lower layers. Otherwise they are devices like others.
+    /// Whether whiteouts delete files of the lower layers. If not, they are treated as ordinary devices.
     has_whiteouts: bool,
-    /// The last result. Archives usually list one directory after the other, so it is often needed again.
+    /// The last lookup. Archives usually list their members directory by directory, so the result is often reused.
     last: Option<(PathBuf, Rc<Place>)>,
     opaque: BTreeSet<PathBuf>,
     /// Size of the paths in `opaque`.
@@ -107,7 +107,7 @@ impl Places {
         &self.root
     }
 
-    /// Discards the last result. Call it when a path may lead to another directory from now on.
+    /// Discards the cached lookup. Call it after any change that may make a path lead to a different directory.
     pub(super) fn forget(&mut self) {
         self.last = None;
     }
@@ -158,8 +158,8 @@ impl Places {
         self.below.find(path)
     }
 
-    /// The path of a directory without links, as a container would see it. With `make`, missing parts are created
-    /// as they are in the lower layers.
+    /// Resolves the links in a directory's path, as a container would. With `make`, missing directories are
+    /// created to match those in the lower layers.
     pub(super) fn resolve(&mut self, path: &Path, make: bool) -> Result<PathBuf, Nowhere> {
         let mut ahead: VecDeque<OsString> = names(path).collect();
         let (mut real, mut links) = (PathBuf::new(), 0);

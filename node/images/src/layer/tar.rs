@@ -1,7 +1,8 @@
 //! Reads the members of a tar stream in any format: ustar, GNU and PAX.
 //!
-//! The `tar` crate parses the fields of a header. This module reads the extensions between headers, because the
-//! crate splits PAX records at line feeds, which a file capability may contain, and accepts names of any length.
+//! The `tar` crate parses the fields of a header. This module reads the extensions between headers itself, for two
+//! reasons. The crate splits PAX records at line feeds, which a file capability may contain. It also accepts names
+//! of any length.
 
 use std::io::{self, Read};
 
@@ -38,7 +39,7 @@ pub(crate) struct Member {
     pub(crate) device: (u32, u32),
     /// Extended attributes: names and values.
     pub(crate) xattrs: Vec<(Vec<u8>, Vec<u8>)>,
-    /// Whether this is a sparse file, whose content lacks zeros.
+    /// Whether this is a sparse file, whose holes are omitted from the content.
     pub(crate) is_sparse: bool,
     /// The parts of a sparse file. `None` if the format of their list is not supported.
     pub(crate) extents: Option<Extents>,
@@ -55,13 +56,13 @@ struct Extensions {
     mtime: Option<i64>,
     xattrs: Vec<(Vec<u8>, Vec<u8>)>,
     is_sparse: bool,
-    /// The name of a sparse file, whose header has a made-up one.
+    /// The real name of a sparse file; its header contains a placeholder.
     sparse_name: Option<Vec<u8>>,
     /// The size of a file whose content begins with the list of its parts.
     sparse_size: Option<u64>,
 }
 
-/// Reads members one after the other; between two of them it is a reader for the content.
+/// Iterates over the members of an archive. It also acts as a reader for the current member's content.
 #[derive(Debug)]
 pub(crate) struct Members<R> {
     input: R,
@@ -192,7 +193,7 @@ impl<R: Read> Members<R> {
         let device = |number: io::Result<Option<u32>>| number.ok().flatten().unwrap_or_default();
         let path =
             more.sparse_name.or(more.path).unwrap_or_else(|| header.path_bytes().into_owned());
-        // Before 1988 a directory was a file with a slash behind its name.
+        // Before 1988, a directory was stored as a file whose name ends with a slash.
         let is_old = old.linkflag == [0];
         let kind = if is_old && path.ends_with(b"/") { EntryType::Directory } else { kind };
         Ok(Member {

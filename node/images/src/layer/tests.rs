@@ -18,7 +18,7 @@ fn unpacked(layer: &[u8], below: &[PathBuf]) -> Result<(tempfile::TempDir, Conte
     Ok((dir, contents))
 }
 
-/// Unpacks files that are no layer into a new directory.
+/// Unpacks plain files (not a layer) into a new directory.
 fn plain(archive: &[u8]) -> Result<tempfile::TempDir, Error> {
     let dir = tempfile::tempdir().unwrap();
     unpack_files(archive, dir.path(), 0)?;
@@ -130,7 +130,7 @@ fn a_bad_entry_is_refused_and_changes_nothing_outside_the_layer() {
         let error = unpacked(&layer, &[]).unwrap_err().to_string();
         assert!(error.contains(word), "{word}: {error}");
         assert!(error.contains(&Digest::of(&layer).to_string()), "{error}");
-        // Names that delete files exist only in layers.
+        // Whiteout names have a special meaning only in layers.
         if word != "a directory above" {
             let error = plain(&layer).unwrap_err().to_string();
             assert!(error.contains(word) && error.contains("the archive"), "{word}: {error}");
@@ -245,7 +245,7 @@ fn a_sparse_file_in_the_old_form_of_gnu_tar_keeps_its_holes() {
     if !is_root() {
         return;
     }
-    // The list of parts needs no, one and two additional headers. The file begins and ends with a hole.
+    // The lists of parts need zero, one and two additional headers. The file begins and ends with a hole.
     for count in [4_u8, 5, 30] {
         let offsets: Vec<usize> = (1..=usize::from(count)).map(|part| part << 16).collect();
         let mut file = vec![0_u8; 4 << 20];

@@ -120,7 +120,7 @@ impl Tree {
         Error::Refused { what: self.form.to_string(), entry: plain(entry), why: why.into() }
     }
 
-    /// The error for a system error on a member.
+    /// Converts a system error that occurred on a member.
     fn failed(&self, shown: &Path, error: Errno) -> Error {
         match error {
             Errno::NAMETOOLONG => self.refused(shown, "its name is too long for this file system"),
@@ -220,7 +220,8 @@ impl Tree {
         Ok(path)
     }
 
-    /// Creates an entry; replaces an earlier one with the same name. Returns whether that was a whiteout.
+    /// Creates an entry; replaces an earlier one with the same name. Returns whether the replaced entry was a
+    /// whiteout.
     fn make(
         &mut self,
         spot: &Spot<'_>,
@@ -276,8 +277,8 @@ impl Tree {
         let deleted = OsStr::from_bytes(deleted);
         let dir = &spot.place.dir;
         match mknodat(dir, deleted, FileType::CharacterDevice, Mode::empty(), 0) {
-            // The layer has another entry with that name. A directory would be merged with the deleted one, so
-            // hide the lower layers.
+            // The layer has another entry with that name. If it is a directory, overlayfs would merge it with the
+            // deleted one, so hide the lower layers.
             Err(Errno::EXIST) => match self.places.hide(&spot.place.path.join(deleted)) {
                 Err(Errno::NOTDIR | Errno::LOOP) => Ok(()),
                 hidden => hidden.map_err(|error| self.failed(spot.shown, error)),
@@ -327,7 +328,7 @@ impl Tree {
         if is_whole && self.form != Form::Files {
             set_sum(&file, sum);
         }
-        // Nothing is written at the end of a file that ends with a hole.
+        // If the file ends with a hole, the writes have not extended it to its full size.
         let sized = if is_whole { Ok(()) } else { ftruncate(&file, size) };
         sized
             .and_then(|()| attributes.set(&file))
@@ -335,7 +336,7 @@ impl Tree {
         Ok(sum)
     }
 
-    /// Writes a part of a file, and returns `sum` with its content added.
+    /// Writes a part of a file. Returns the checksum `sum`, updated with the part's content.
     fn part<R: Read>(
         &mut self,
         file: &mut File,

@@ -43,13 +43,13 @@ impl Arrivals {
         all.entry(digest).or_insert_with(make).clone()
     }
 
-    /// The same, if a pull needs it.
+    /// Like `of`, but returns `None` if no pull needs the blob.
     pub(crate) fn known(&self, digest: Digest) -> Option<Arc<Arrival>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&digest).cloned()
     }
 }
 
-/// When it is dropped before the blob is complete, tells all readers that the download has ended early.
+/// A guard. If it is dropped before the blob is complete, it tells all readers that the download has ended early.
 #[derive(Debug)]
 pub(super) struct Unfinished(pub(super) Arc<Arrival>);
 

@@ -14,11 +14,11 @@ use super::{Chunks, Job, Progress, joined};
 use crate::manifest::Descriptor;
 use crate::{Digest, Error};
 
-/// Maximum number of parts between the network and the disk.
+/// Maximum number of parts queued between the network and the disk.
 const PARTS: usize = 32;
 /// Maximum number of consecutive attempts without progress.
 const TRIES_MAX: u32 = 4;
-/// Delay before the first retry; it doubles.
+/// Delay before the first retry; it doubles with each retry.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The position of a download.
@@ -51,7 +51,7 @@ impl Job<'_> {
         }
     }
 
-    /// Downloads a blob, or waits for another pull that does.
+    /// Downloads a blob, or waits for another pull that is downloading it.
     pub(super) async fn blob(&self, what: &'static str, wanted: &Descriptor) -> Result<(), Error> {
         let (digest, size) = (wanted.digest, wanted.size);
         let arrival = self.images.arrivals().of(digest);
@@ -72,8 +72,8 @@ impl Job<'_> {
             self.tell(digest, size, size);
             return Ok(());
         }
-        // Data from other nodes, or from before a power cut, may be damaged: then everything comes from the
-        // registry.
+        // Data from other nodes, or from before a power cut, may be damaged. In that case, the second attempt
+        // downloads the whole blob from the registry.
         for may_ask_others in [true, false] {
             match self.download(&arrival, (digest, size), may_ask_others).await? {
                 None => return Ok(()),
@@ -89,7 +89,7 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// One download. Returns the digest of the content if it differs.
+    /// Makes one download attempt. If the content does not match the expected digest, returns its actual digest.
     async fn download(
         &self,
         arrival: &Arc<Arrival>,
@@ -174,7 +174,7 @@ impl Job<'_> {
         }
     }
 
-    /// Passes data that begins at byte `start` to the disk, without the part that is already there.
+    /// Passes data that begins at byte `start` to the disk, skipping the part that is already stored.
     async fn feed(
         &self,
         mut chunks: Chunks,

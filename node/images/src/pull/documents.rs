@@ -10,7 +10,7 @@ use crate::{Digest, Error, ImageConfig, Images, Platform};
 /// A document of an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A manifest, or an index of some.
+    /// A manifest, or an index of manifests.
     Manifest,
     /// The configuration, which has the defaults for containers and the list of layers.
     Configuration,
@@ -81,7 +81,7 @@ impl Job<'_> {
         blocking(move || images.blobs().put(&bytes).map(drop)).await
     }
 
-    /// Downloads a document, or waits for another pull that does.
+    /// Downloads a document, or waits for another pull that is downloading it.
     pub(super) async fn document(&self, kind: Kind, digest: Digest) -> Result<(), Error> {
         let arrival = self.images.arrivals().of(digest);
         let _turn = arrival.turn.lock().await;
@@ -129,7 +129,7 @@ impl Job<'_> {
         Images::defaults_of(config, &self.read_document(Kind::Configuration, config).await?)
     }
 
-    /// Reads a document that is stored here. Otherwise gets it from elsewhere, without storing it.
+    /// Reads a document from the local store. If it is not there, fetches it without storing it.
     pub(super) async fn read_document(&self, kind: Kind, digest: Digest) -> Result<Vec<u8>, Error> {
         let what = match kind {
             Kind::Manifest => "manifest",

@@ -12,7 +12,7 @@ use super::arrival::{Arrival, Step};
 use crate::store::Lease;
 use crate::{Digest, Images};
 
-/// A reader that waits for bytes that have not arrived yet. For threads that may block.
+/// A reader that waits for bytes that have not arrived yet. Use it only on threads that may block.
 #[derive(Debug)]
 pub(crate) struct Follow {
     images: Images,
@@ -26,7 +26,7 @@ pub(crate) struct Follow {
 }
 
 impl Follow {
-    /// Reads `digest` from byte `at` on. Call it inside the runtime.
+    /// Reads the blob `digest`, starting at byte `at`. Call it inside the tokio runtime.
     pub(crate) fn new(images: &Images, digest: Digest, at: u64) -> Self {
         let mut lease = images.lease();
         lease.add(digest);
@@ -53,8 +53,8 @@ impl Follow {
         let path =
             if step == Step::Whole { blobs.path(self.digest) } else { blobs.partial(self.digest) };
         match File::open(path) {
-            // The download has ended since `step` was read, and the file has another name now. The next step
-            // shows the result.
+            // The download has ended since `step` was read, and the file has been renamed. The next step shows the
+            // result.
             Err(error) if error.kind() == io::ErrorKind::NotFound && step != Step::Whole => {
                 Ok(false)
             }

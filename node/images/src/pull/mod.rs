@@ -39,9 +39,9 @@ const AT_ONCE: usize = 3;
 pub struct Pull {
     /// The login for its registry.
     pub login: Login,
-    /// Other places with blobs, which are asked before the registry.
+    /// Other sources of blobs, which are asked before the registry.
     pub sources: Vec<Arc<dyn Source>>,
-    /// This node's name for the other places ([`Source::name`]).
+    /// The name by which the other sources know this node ([`Source::name`]).
     pub own_name: String,
     /// Called with the progress of each blob. It must not block.
     pub progress: Option<Arc<dyn Fn(Progress) + Send + Sync>>,
@@ -67,8 +67,8 @@ pub struct Progress {
 /// The result of resolving a name in its registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resolved {
-    /// The digest to pin. It is that of an index if there is one, so that each node finds the image for its own
-    /// platform.
+    /// The digest to pin. If the image has an index, this is the digest of the index, so that each node finds the
+    /// image for its own platform.
     pub digest: Digest,
     /// The platforms of the image.
     pub platforms: Vec<Platform>,
@@ -77,7 +77,7 @@ pub struct Resolved {
 /// A pulled image.
 #[derive(Debug)]
 pub struct Pulled {
-    /// The digest of its name.
+    /// The digest to which its name resolved.
     pub digest: Digest,
     /// Keeps the image on this node, for example until it is started.
     pub lease: Lease,
@@ -117,8 +117,9 @@ impl Images {
         job.platforms(digest, &bytes).await
     }
 
-    /// The defaults for containers of the image `name`, which must have a digest. They are those for this node's
-    /// platform, or else for the image's first one. Asks the same sources as [`Self::platforms`]. Stores nothing.
+    /// The defaults for containers of the image `name`, which must have a digest. Uses this node's platform if the
+    /// image supports it, and the image's first platform if not. Asks the same sources as [`Self::platforms`].
+    /// Stores nothing.
     ///
     /// # Errors
     /// Why there was no answer.
@@ -174,7 +175,8 @@ impl Images {
         let (images, name) = (self.clone(), name.clone());
         blocking(move || {
             fetched.map_err(|error| images.measured(digest, error))?;
-            // The reader may have missed that another pull continued the download. Then unpack the image now.
+            // Unpacking may have failed because the reader did not notice that another pull continued the
+            // download. In that case, unpack the image now.
             if unpacked.is_err() {
                 images.image(digest)?;
             }
@@ -192,19 +194,19 @@ impl Images {
     }
 }
 
-/// Runs blocking work on a thread for it.
+/// Runs `work` on tokio's blocking thread pool.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
     joined(tokio::task::spawn_blocking(work)).await
 }
 
-/// Waits for such a thread.
+/// Waits for work on the blocking thread pool to finish.
 async fn joined<T>(work: JoinHandle<T>) -> T {
     match work.await {
         Ok(done) => done,
         Err(ended) if ended.is_panic() => std::panic::resume_unwind(ended.into_panic()),
-        // The runtime is shutting down and never started the work. The caller ends with it.
+        // The runtime is shutting down and never started the work. The shutdown also drops the caller.
         Err(_shut_down) => std::future::pending().await,
     }
 }

@@ -21,7 +21,7 @@ pub(super) enum End {
     Whole,
     /// The blob is incomplete; the number of bytes so far.
     Partial(u64),
-    /// The content has another digest, and was removed.
+    /// The content did not match the expected digest, and was removed. Contains the actual digest.
     Other(Digest),
 }
 

@@ -6,10 +6,10 @@ use crate::{Error, Images};
 
 impl Images {
     /// Unpacks a damaged layer again, from its blob here or from any source of `how`. Tasks that run on the
-    /// damaged one keep it until they end.
+    /// damaged layer keep using it until they end.
     ///
     /// # Errors
-    /// Why there is no replacement. The damaged layer stays in use.
+    /// When the layer cannot be replaced. The damaged layer stays in use.
     ///
     /// # Cancel safety
     /// The same as after an error.
@@ -17,12 +17,12 @@ impl Images {
         self.need_writes("replace a damaged layer")?;
         let layer = damage.layer.clone();
         let (Some(name), Some(blob)) = (&damage.image, &damage.blob) else {
-            // No image needs it.
+            // No image needs the layer.
             return self.layers().retire(&layer);
         };
         let mut job = self.job(name, how).await?;
         job.lease.add(blob.digest);
-        // The blob can be damaged as well. The first attempt then removes it.
+        // The blob may be damaged as well. In that case, the first attempt removes it.
         for may_repeat in [true, false] {
             if self.blobs().size(blob.digest).is_none() {
                 let (images, wanted) = (self.clone(), blob.clone());

@@ -27,8 +27,8 @@ impl Images {
         }
     }
 
-    /// Reads a blob from byte `offset` on. Waits for parts that are still arriving; ends with an error if they do
-    /// not arrive.
+    /// Reads a blob starting at byte `offset`. Waits for parts that are still arriving; ends with an error if they
+    /// do not arrive.
     pub fn serve(&self, digest: Digest, offset: u64) -> Chunks {
         if self.held(digest) == Held::Nothing {
             let error =

@@ -1,7 +1,7 @@
 //! Other sources of blobs: nodes of the cluster, which are asked before a registry.
 //!
 //! For each blob, all nodes rank each other in the same order. The first node downloads the blob, and the others
-//! read from that node at the same time. So many nodes need only one download, without any coordination.
+//! read from that node at the same time. As a result, one download serves many nodes, without any coordination.
 
 use std::cmp::Reverse;
 use std::fmt::Debug;
@@ -29,7 +29,7 @@ pub type Chunks = BoxStream<'static, io::Result<Bytes>>;
 pub enum Held {
     /// Nothing.
     Nothing,
-    /// A part of it, and the rest is arriving there.
+    /// A part of it; the source is still receiving the rest.
     Part,
     /// All of it.
     Whole,
@@ -43,10 +43,10 @@ pub trait Source: Debug + Send + Sync {
     /// Whether it is about to pull the same image, as when one service starts on many nodes.
     fn is_pulling(&self) -> bool;
 
-    /// How much of a blob it has; `None` if it does not answer, so that no pull waits for it.
+    /// How much of a blob the source has. `None` if the source does not answer; no pull waits for such a source.
     fn has(&self, digest: Digest) -> BoxFuture<'_, Option<Held>>;
 
-    /// Reads the blob from byte `offset` on; waits for parts that are still arriving there.
+    /// Reads the blob starting at byte `offset`. Waits for parts that the source is still receiving.
     fn read(&self, digest: Digest, offset: u64) -> BoxFuture<'_, io::Result<Chunks>>;
 }
 
@@ -56,7 +56,8 @@ fn rank(digest: Digest, name: &str) -> Reverse<Digest> {
 }
 
 /// The sources for a blob, the best one first. An empty result means that this node, named `own`, should ask the
-/// registry. Waits up to `patience` for another node that is responsible for the download and answers.
+/// registry. If another node is responsible for the download and is responding, waits up to `patience` for that
+/// node.
 pub(super) async fn choose(
     sources: &[Arc<dyn Source>],
     own: &str,

@@ -170,7 +170,7 @@ async fn the_next_pull_continues_after_a_failure_and_a_restart() {
 
 type Fault = Box<dyn Fn(&Request) -> Option<Reply> + Send + Sync>;
 
-/// Errors that a registry can make with its manifests, and the resulting messages.
+/// Ways in which a registry can serve a manifest incorrectly, and the resulting messages.
 fn faults(elsewhere: String) -> Vec<(Fault, &'static str)> {
     let lie = Reply::new(200, "{}").with("docker-content-digest", Digest::of(b"x").to_string());
     let forbidden = Reply::new(403, r#"{"errors":[{"message":"not\nyours"}]}"#);

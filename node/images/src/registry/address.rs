@@ -23,7 +23,8 @@ fn is_loopback(host: &str) -> bool {
 }
 
 impl Address {
-    /// The server of a registry as written in image names. Registries on loopback addresses have no TLS either.
+    /// The server of a registry as written in image names. It uses plain HTTP if `is_plain` is set or its address
+    /// is a loopback address.
     pub(super) fn of_registry(registry: &str, is_plain: bool) -> Option<Self> {
         let server = if registry == DOCKER_HUB.0 { DOCKER_HUB.1 } else { registry };
         let uri: Uri = format!("https://{server}/").parse().ok()?;

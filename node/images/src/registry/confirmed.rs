@@ -1,7 +1,8 @@
 //! The images that a registry is known to have, because it has sent their manifests to this process.
 //!
-//! The table of names cannot tell: a pulled image may have come from another node, and be in no registry.
-//! This is not stored, so a restarted daemon keeps more layers than it has to, and never too few.
+//! The name table cannot provide this information: a pulled image may have come from another node and not exist in
+//! any registry. The set is kept only in memory, so a restarted daemon may keep more layers than necessary, but
+//! never too few.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -18,7 +18,7 @@ const TOKEN_USER: &str = "<token>";
 /// Docker Hub, and its name in `docker login`.
 const DOCKER_HUB: (&str, &str) = ("docker.io", "https://index.docker.io/v1/");
 
-/// The login that a registry gets.
+/// Which login is sent to a registry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Login {
     /// The one that `docker login` has stored, if there is one.
@@ -114,7 +114,7 @@ impl Kept {
     /// is none.
     ///
     /// # Errors
-    /// Why the content cannot be used, for people.
+    /// A message for the user that says why the content cannot be used.
     pub(super) fn find(text: &str, registry: &str) -> Result<Option<Self>, String> {
         // Files from Windows begin with a byte order mark. The parser's own message is not used, because it could
         // contain a login.
@@ -153,7 +153,7 @@ impl Credentials {
     /// The login for `registry` in the content of a `~/.docker/config.json`, unless a credential helper has it.
     ///
     /// # Errors
-    /// Why the content cannot be used, for people.
+    /// A message for the user that says why the content cannot be used.
     pub fn in_docker(text: &str, registry: &str) -> Result<Option<Self>, String> {
         let login = |kept| match kept {
             Kept::Here(login) => Some(login),
@@ -167,7 +167,7 @@ impl Credentials {
     /// `patience`. Returns `None` if there is no login, or no such file.
     ///
     /// # Errors
-    /// Why the file or the helper cannot be used, for people.
+    /// A message for the user that says why the file or the helper cannot be used.
     pub async fn of_docker(
         config: &Path,
         home: &Path,
@@ -196,7 +196,7 @@ impl Credentials {
         }
     }
 
-    /// User and password in the form for a request.
+    /// User and password, encoded for HTTP basic authentication.
     pub(super) fn basic(&self) -> Option<String> {
         match self {
             Self::Password { user, password } => {

@@ -57,7 +57,7 @@ async fn open(stream: Box<dyn Stream>) -> io::Result<(SendRequest<Sending>, Driv
     Ok((sender, Some(connection.map(drop).boxed())))
 }
 
-/// The system's own message, which hyper and rustls have wrapped.
+/// Extracts the underlying system message from the wrappers of hyper and rustls.
 pub(super) fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
     let mut error = error;
     while let Some(inner) = error.source() {

@@ -57,7 +57,8 @@ impl Session {
         }
     }
 
-    /// A blob from byte `offset` on. The answer may begin earlier, so its start position is returned with it.
+    /// Requests a blob starting at byte `offset`. The response may start earlier, so its actual start position is
+    /// returned as well.
     pub(crate) async fn blob(&self, digest: Digest, offset: u64) -> Result<(u64, Body), Error> {
         let range = (offset > 0).then(|| (RANGE, format!("bytes={offset}-")));
         let asked = self.get(&format!("blobs/{digest}"), range.into_iter().collect())?;

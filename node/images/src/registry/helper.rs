@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::Credentials;
 use crate::error::plain;
 
-/// Part of the output of a helper that has no login for a registry.
+/// A helper's output contains this text if the helper has no login for a registry.
 const UNKNOWN: &str = "credentials not found";
 
 /// The output of a helper. It has no `Debug`, because it contains a secret.
@@ -97,7 +97,7 @@ mod tests {
         "#;
         let text = dir.path().join("text");
         fs::write(&text, script).unwrap();
-        // Another process writes the program. A program cannot be executed while a fork of this process still has
+        // Let another process write the program: it could not be executed while a fork of this process still had
         // it open for writing.
         let mut copy = std::process::Command::new("install");
         assert!(copy.args(["-m", "755"]).args([&text, &program]).status().unwrap().success());

@@ -10,7 +10,7 @@ use crate::testing::registry::{Registry, Reply, Request};
 use crate::testing::{Layout, Tar, images, is_root};
 use crate::{Digest, Error, Pull};
 
-/// `me:secret` in the form of a request.
+/// `me:secret`, encoded for HTTP basic authentication.
 const LOGIN: &str = "Basic bWU6c2VjcmV0";
 
 fn login(password: &str) -> Credentials {

@@ -9,8 +9,8 @@ use super::address::Address;
 
 type Find = dyn Fn(&str) -> Vec<String> + Send + Sync;
 
-/// Finds the mirrors of a registry: `docker.io` → `https://mirror.example`. They are asked before it, in their
-/// order. A registry has no TLS if it is its own mirror with `http://`.
+/// Finds the mirrors of a registry: `docker.io` → `https://mirror.example`. The mirrors are tried in order, before
+/// the registry. A registry uses plain HTTP if it is listed as its own mirror with `http://`.
 #[derive(Clone)]
 pub struct Mirrors(Arc<Find>);
 

@@ -72,8 +72,8 @@ impl Proxy {
         Some(Self { address: Address::of(&uri)?, login })
     }
 
-    /// Asks the proxy for a tunnel to the server `to` (`CONNECT`). All further bytes of `stream` then belong to
-    /// the server.
+    /// Asks the proxy for a tunnel to the server `to` (`CONNECT`). Afterwards, `stream` is connected to the
+    /// server.
     pub(super) async fn tunnel(
         &self,
         to: &Address,

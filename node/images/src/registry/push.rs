@@ -14,7 +14,7 @@ use super::session::{Asked, Session, form, whole};
 use crate::pull::Chunks;
 use crate::{Digest, Error};
 
-/// The lowest expected speed of a slow connection in bytes per second: a slower upload fails.
+/// Minimum upload speed in bytes per second. A slower upload fails.
 const SPEED_MIN: u64 = 20 << 10;
 
 impl Session {

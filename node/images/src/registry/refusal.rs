@@ -26,7 +26,7 @@ struct Reason {
     message: String,
 }
 
-/// The error for people.
+/// Converts the response into an error for the user.
 pub(super) async fn of(session: &Session, answer: Response<Body>) -> Error {
     let status = answer.status();
     let said = answer.into_body().whole(SAID_MAX).await.unwrap_or_default();

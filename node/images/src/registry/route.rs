@@ -21,7 +21,7 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
-/// The way to a server.
+/// The route to a server.
 #[derive(Clone, Copy)]
 pub(super) struct Route<'a> {
     pub(super) to: &'a Address,
@@ -30,7 +30,7 @@ pub(super) struct Route<'a> {
 }
 
 impl Route<'_> {
-    /// Connects to the server. The first host on the way has to accept the connection within `patience`.
+    /// Connects to the server. The first hop has to accept the connection within `patience`.
     pub(super) async fn connect(&self, patience: Duration) -> io::Result<Box<dyn Stream>> {
         let stream = match self.proxy {
             None => open(self.to, patience).await?,
@@ -44,7 +44,7 @@ impl Route<'_> {
         if self.to.has_tls { self.secure(self.to, stream).await } else { Ok(stream) }
     }
 
-    /// Connects to the proxy, and for HTTPS through it to the server.
+    /// Connects to the proxy. For HTTPS, also opens a tunnel through the proxy to the server.
     async fn pass(&self, proxy: &Proxy, patience: Duration) -> io::Result<Box<dyn Stream>> {
         let mut stream = open(&proxy.address, patience).await?;
         if proxy.address.has_tls {
@@ -65,7 +65,7 @@ impl Route<'_> {
         Ok(Box::new(self.tls.connect(name, stream).await.map_err(explained)?))
     }
 
-    /// Adapts a request to its first recipient: a proxy for plain HTTP needs the whole URL, and its own login.
+    /// Adapts a request to its first recipient: a proxy for plain HTTP needs the whole URL and the proxy login.
     pub(super) fn address<T>(&self, request: &mut Request<T>) -> io::Result<()> {
         let Some(proxy) = self.proxy.filter(|_proxy| !self.to.has_tls) else { return Ok(()) };
         let path = request.uri().path_and_query().map_or("/", |path| path.as_str());

@@ -174,7 +174,7 @@ impl Session {
         for (name, value) in &asked.headers {
             request = request.header(name, value);
         }
-        // A login is only for the registry, not for the server that has its files.
+        // Send the login only to the registry, not to a separate server that hosts its files.
         let login = self.authorization.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(login) = login.filter(|_login| is_own) {
             request = request.header(AUTHORIZATION, login);

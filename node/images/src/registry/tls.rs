@@ -19,7 +19,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::Digest;
 
-/// The verifier's name for this error: a server uses the certificate of an authority as its own.
+/// The verifier's name for the error in which a server presents a CA certificate as its own.
 const AUTHORITY: &str = "CaUsedAsEndEntity";
 
 /// Reads the authorities. Blocks on the disk.
@@ -57,7 +57,8 @@ pub(super) fn connector(added: &[PathBuf]) -> io::Result<TlsConnector> {
     Ok(TlsConnector::from(Arc::new(config.with_no_client_auth())))
 }
 
-/// The reason why a server was refused, with a way out if its authority is unknown or it has no TLS.
+/// Explains why a server was refused. Suggests a remedy if the server's authority is unknown or the server has no
+/// TLS.
 pub(super) fn explained(error: io::Error) -> io::Error {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match inner {
@@ -73,8 +74,8 @@ pub(super) fn explained(error: io::Error) -> io::Error {
     }
 }
 
-/// Verifies certificates as usual, and also accepts the certificate of a trusted authority from a server.
-/// `openssl req -x509` makes such certificates, which many private registries have.
+/// Verifies certificates as usual, but also lets a server present a trusted CA certificate as its own.
+/// `openssl req -x509` creates such certificates, and many private registries use them.
 #[derive(Debug)]
 struct Verifier {
     verifier: Arc<WebPkiServerVerifier>,
@@ -92,7 +93,7 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         match self.verifier.verify_server_cert(leaf, chain, name, ocsp, now) {
-            // The times of the certificate are checked before this error.
+            // The verifier checks the certificate's validity period before it reports this error.
             Err(Error::InvalidCertificate(CertificateError::Other(why)))
                 if format!("{why:?}").contains(AUTHORITY) =>
             {

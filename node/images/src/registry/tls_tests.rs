@@ -15,8 +15,8 @@ use crate::testing::registry::{Connection, Registry};
 use crate::testing::{Layout, settings};
 use crate::{Images, Login, Mirrors, Proxies, Pull, Reference};
 
-/// The TLS configuration of a server called `name`, and its own certificate as PEM. With `is_authority`, it could
-/// sign others.
+/// The TLS configuration of a server called `name`, and its own certificate as PEM. With `is_authority`, the
+/// certificate is a CA certificate.
 fn certified(name: &str, is_authority: bool) -> (Arc<ServerConfig>, String) {
     let signing = KeyPair::generate().unwrap();
     let mut made = CertificateParams::new(vec![name.to_owned()]).unwrap();
@@ -35,7 +35,8 @@ fn certified(name: &str, is_authority: bool) -> (Arc<ServerConfig>, String) {
     (Arc::new(config), made.pem())
 }
 
-/// Asks a registry whose certificate is for `name`, without and with trust in it. Returns whether it answered.
+/// Asks a registry whose certificate is for `name` twice: first without trusting the certificate, then trusting
+/// it. Returns whether the registry answered.
 async fn asked(name: &str, is_authority: bool) -> [Result<(), String>; 2] {
     let (config, pem) = certified(name, is_authority);
     let mut layout = Layout::default();
@@ -52,7 +53,8 @@ async fn asked(name: &str, is_authority: bool) -> [Result<(), String>; 2] {
     let dir = tempfile::tempdir().unwrap();
     let authority = dir.path().join("authority.pem");
     fs::write(&authority, pem).unwrap();
-    // Registries on loopback addresses do not use TLS, so this one is a mirror of another one that is down.
+    // Registries on loopback addresses do not use TLS, so the test registry acts as a mirror of a registry that is
+    // down.
     let down = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let name: Reference = format!("{down}/app:v0").parse().unwrap();
     let ask = async |is_trusted: bool| {

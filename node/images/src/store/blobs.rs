@@ -14,10 +14,10 @@ use crate::digest::Hasher;
 use crate::manifest::DOCUMENT_MAX;
 use crate::{Digest, Error};
 
-/// The prefix of files that are not continued after a restart.
+/// The prefix of partial files that cannot be resumed after a restart.
 const TEMPORARY: &str = "tmp-";
 
-/// Maximum size of a document in which a flipped bit is corrected. This takes one digest per bit.
+/// Maximum size of a document in which a flipped bit is corrected. The correction computes one digest per bit.
 const CORRECTED_MAX: usize = 8 << 10;
 
 /// The folders of blobs.
@@ -49,7 +49,7 @@ pub(super) fn names_in(dir: &Path) -> Result<Vec<String>, Error> {
 
 impl Blobs {
     /// Opens the directories below `dir`. If they are writable, it also removes partial files that cannot be
-    /// continued.
+    /// resumed.
     pub(crate) fn open(dir: &Path, reserve: u64, is_read_only: bool) -> Result<Self, Error> {
         let (whole, partial) = (dir.join("blobs/sha256"), dir.join("partial"));
         if is_read_only {
@@ -114,7 +114,7 @@ impl Blobs {
         }
         let path = self.path(digest);
         let Some(corrected) = correct(bytes, digest) else {
-            // Without it, the next pull or load brings the document again.
+            // Remove the damaged file, so that the next pull or load stores the document again.
             let removed = fs::remove_file(&path).is_ok();
             tracing::error!(path = %path.display(), removed, "a part of an image is damaged");
             return Err(Error::Incomplete { what, digest });
@@ -202,7 +202,7 @@ impl Blobs {
     }
 }
 
-/// Corrects the flipped bit of a document, if one bit is the only damage.
+/// Repairs a document whose only damage is a single flipped bit.
 fn correct(mut bytes: Vec<u8>, digest: Digest) -> Option<Vec<u8>> {
     if bytes.len() > CORRECTED_MAX {
         return None;
@@ -263,7 +263,7 @@ impl BlobWriter<'_> {
 
 impl Drop for BlobWriter<'_> {
     fn drop(&mut self) {
-        // A finished file has another name.
+        // A finished file has been renamed, so this does not remove it.
         drop(fs::remove_file(&self.path));
     }
 }

@@ -1,4 +1,4 @@
-//! Index of unpacked layers: a table in sled that only repeats data from the folders.
+//! Index of unpacked layers: a table in sled that only duplicates data from the folders.
 //!
 //! sled does not detect all damage, so each value has a checksum. If one is wrong, the store rebuilds the table.
 
@@ -8,7 +8,7 @@ use std::path::Path;
 
 use crate::Error;
 
-/// Cache for pages of the table, which has some hundred short values.
+/// Cache for pages of the table, which has a few hundred short values.
 const CACHE: u64 = 1 << 20;
 
 /// The table. `None` if the disk is not writable.

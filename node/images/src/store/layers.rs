@@ -1,7 +1,8 @@
 //! Unpacked layers: `layers/N/fs` has the files, `layers/N/id` identifies the layer.
 //!
 //! A layer gets its number when it is complete, without waiting for the disk. Until [`Layers::settle`], its record
-//! has the id of the current boot. A layer from another boot is not trusted: it is unpacked again.
+//! has the id of the current boot. A layer whose record has the id of another boot is not trusted, and is unpacked
+//! again.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -70,7 +71,8 @@ impl Layer {
         self.record.diff_id == self.when_retired()
     }
 
-    /// Its digest after it was damaged and replaced. A lease on it keeps the layer in any case.
+    /// The digest that the layer gets if it is damaged and replaced. A lease on this digest keeps the layer
+    /// whether or not that happens.
     pub(crate) fn when_retired(&self) -> Digest {
         retired(self.number)
     }
@@ -82,7 +84,8 @@ pub(crate) struct Layers {
     dir: PathBuf,
     index: Mutex<Index>,
     next: AtomicU64,
-    /// The first number of this process; unfinished folders with lower numbers will not be completed.
+    /// The first layer number that this process uses. Unfinished folders with lower numbers will never be
+    /// completed.
     first: u64,
     boot: Option<String>,
     unpacking: Locks,
@@ -172,7 +175,8 @@ impl Layers {
             match self.read(number) {
                 Some(layer) if self.is_trusted(&layer) => found.push(layer),
                 Some(_of_another_boot) => remove_tree(&self.discard(number)?.0),
-                // Keep it, because a container may use it. The next collection removes it if none does.
+                // Keep the layer, because a container may be using it. If no container is, the next collection
+                // removes the layer.
                 None => tracing::warn!(
                     number,
                     "a layer's record is damaged, the layer is not used again"
@@ -303,7 +307,7 @@ impl Layers {
         synced.map_err(Error::errno("sync", &self.dir))
     }
 
-    /// Makes all layers durable that are complete by now.
+    /// Makes all layers that are complete at this point durable.
     pub(crate) fn settle(&self) -> Result<(), Error> {
         if !self.is_unsettled.swap(false, Ordering::Acquire) {
             return Ok(());
@@ -329,7 +333,7 @@ impl Layers {
         Ok(())
     }
 
-    /// Hides a damaged layer from images. The collection removes it when no task runs on it.
+    /// Hides a damaged layer from images. Garbage collection removes it when no task runs on it.
     pub(crate) fn retire(&self, layer: &Layer) -> Result<(), Error> {
         let record = Record { diff_id: retired(layer.number), on: None, ..layer.record.clone() };
         self.describe(layer.number, record)

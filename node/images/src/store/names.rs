@@ -23,11 +23,11 @@ const PINS: &[u8] = b"p";
 /// The origin of an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// A registry, which has resolved its name.
+    /// Pulled from a registry, which resolved its name.
     Pulled,
-    /// Any source, by its digest. An image that was loaded here still counts as loaded.
+    /// Fetched by digest from any source. An image that was loaded here earlier still counts as loaded.
     Copied,
-    /// A file.
+    /// Loaded from a file.
     Loaded,
 }
 
@@ -66,8 +66,8 @@ fn put<T: Serialize>(key: Vec<u8>, value: &T) -> Write {
 }
 
 impl Names {
-    /// Opens the table below `dir`, and locks it against other processes. Returns whether the table was damaged:
-    /// then the damaged one is kept beside a new one. With `is_read_only`, changes stay in memory.
+    /// Opens the table below `dir`, and locks it against other processes. Returns whether the table was damaged. A
+    /// damaged table is kept beside its replacement. With `is_read_only`, changes stay in memory.
     pub(crate) fn open(dir: &Path, is_read_only: bool) -> Result<(Self, bool), Error> {
         let disk: Arc<dyn Disk> = match is_read_only {
             true => Arc::new(Overlay::locked(dir)?),

@@ -26,7 +26,7 @@ pub(crate) struct Reply {
     pub(crate) body: Vec<u8>,
     /// Number of body bytes that are sent before the connection ends.
     pub(crate) cut_at: Option<usize>,
-    /// Whether the connection then stays open instead.
+    /// Whether the connection stays open at that point instead of closing.
     pub(crate) hangs: bool,
 }
 

@@ -1,9 +1,9 @@
-//! Errors of copying files, for people.
+//! Errors that occur while copying files. The messages are written for users.
 
 use std::io;
 use std::path::Path;
 
-/// An error of a copy. Everything before it was copied, nothing after it.
+/// An error during a copy. Everything before the error was copied, and nothing after it.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// The path leads out of the directory, through `..` or a link.

@@ -19,7 +19,8 @@ pub(super) fn target<R: Read>(entry: &Entry<'_, R>, shown: &Path) -> Result<Path
     Ok(target.into_owned())
 }
 
-/// Refuses a link at `path` whose target is not allowed, regardless of what exists on the way now or later.
+/// Refuses a link at `path` whose target is not allowed, regardless of which files exist along the target path now
+/// or later.
 ///
 /// # Errors
 /// When the link leads out of the directory, or when its target cannot be determined: `b/..` depends on whether

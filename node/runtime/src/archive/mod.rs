@@ -2,7 +2,7 @@
 //! never accessed.
 //!
 //! The kernel resolves every path below the directory (`openat2`), so no link leads out of it, even if links
-//! change at the same time. The first refused entry is named, and nothing after it is read or written.
+//! change at the same time. The error names the first refused entry, and nothing after it is read or written.
 
 mod error;
 mod input;

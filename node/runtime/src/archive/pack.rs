@@ -174,8 +174,8 @@ impl<'a> Packer<'a> {
         Ok(())
     }
 
-    /// Packs an open file, or a directory without its entries. Returns a directory, so that the caller packs its
-    /// entries.
+    /// Packs an open file, or a directory without its entries. A directory is returned, so that the caller can
+    /// pack its entries.
     fn opened(&mut self, file: OwnedFd, name: &Path) -> Result<Option<Level>, ArchiveError> {
         let stat = fstat(&file).map_err(|error| ArchiveError::at("look at", name, error))?;
         match FileType::from_raw_mode(stat.st_mode) {
@@ -218,8 +218,8 @@ impl<'a> Packer<'a> {
         Ok(Level { dir, name: name.to_owned(), names: names.into_iter() })
     }
 
-    /// Packs the entry `inner` of a directory; links are packed as links. Returns a directory, so that the
-    /// caller packs its entries.
+    /// Packs the entry `inner` of a directory; links are packed as links. If the entry is a directory, it is
+    /// returned, so that the caller can pack its entries.
     fn entry(
         &mut self,
         dir: &OwnedFd,
@@ -274,7 +274,7 @@ fn header(stat: &Stat, kind: EntryType, size: u64) -> Header {
     header
 }
 
-/// The word for a special file.
+/// The name of a special file's type, for messages.
 fn word(kind: FileType) -> &'static str {
     match kind {
         FileType::CharacterDevice | FileType::BlockDevice => "it is a device",

@@ -1,5 +1,5 @@
-//! Creates files under a temporary name until they are complete. An existing file of the final name stays until
-//! then, and stays permanently if the copy fails.
+//! Keeps a new file under a temporary name until it is complete. An existing file with the final name is replaced
+//! only then, so it survives a failed copy.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -47,7 +47,7 @@ impl<'a> Part<'a> {
         Ok(NewFile { file: openat(self.dir, &self.name, flags, mode)?.into(), nameless: None })
     }
 
-    /// Gives this name to a file without one.
+    /// Links an unnamed file under this name.
     pub(super) fn take(&self, new: &NewFile) -> Result<(), Errno> {
         match &new.nameless {
             Some(own) => linkat(CWD, own, self.dir, &self.name, AtFlags::SYMLINK_FOLLOW),
@@ -63,7 +63,7 @@ impl<'a> Part<'a> {
 
 impl Drop for Part<'_> {
     fn drop(&mut self) {
-        // This is also needed after a rename: if both names belong to the same file, a rename keeps both.
+        // This is needed even after a rename: if both names are links to the same file, a rename keeps both.
         unlinkat(self.dir, &self.name, AtFlags::empty()).ok();
     }
 }

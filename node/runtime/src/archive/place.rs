@@ -8,7 +8,7 @@ use rustix::io::Errno;
 
 use super::ArchiveError;
 
-/// How often an attempt is repeated if a path was renamed while the kernel resolved it.
+/// Maximum number of attempts if a path is renamed while the kernel resolves it.
 const TRIES: u32 = 100;
 /// Mode of directories that an archive does not contain.
 const DIR_MODE: u32 = 0o755;
@@ -71,7 +71,7 @@ pub(super) fn of_person(path: &str) -> Result<PathBuf, ArchiveError> {
     Ok(inside)
 }
 
-/// Parses a path from an archive: whether it begins with `.`, and its parts.
+/// Parses a path from an archive. Returns whether it begins with `.`, and its components.
 pub(super) fn of_archive(path: &Path) -> Result<(bool, PathBuf), ArchiveError> {
     let (mut here, mut names) = (false, PathBuf::new());
     for part in path.components() {

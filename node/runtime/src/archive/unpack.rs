@@ -30,7 +30,7 @@ pub enum Naming {
 }
 
 /// Writes the tar stream `input` to `path`, which is relative to `root`. Existing files are replaced atomically.
-/// Owners are not restored; of the mode only the permission bits are, reduced by the umask.
+/// Owners are not restored. Only the permission bits of the mode are restored, reduced by the umask.
 ///
 /// Symbolic links that could lead out of the directory are never created: later programs would follow them
 /// (CVE-2019-11251). With [`Naming::Copied`] those in a directory are skipped and returned. With
@@ -192,7 +192,8 @@ impl Unpacker {
         part.replace(&name).map_err(failed)
     }
 
-    /// Creates a hard link to a file. A symbolic link would have another meaning in another directory.
+    /// Creates a hard link to a file. The target must not be a symbolic link, which would resolve differently in
+    /// another directory.
     fn hard_link(&self, path: &Path, target: &Path, shown: &Path) -> Result<(), ArchiveError> {
         let failed = |error| ArchiveError::at("link", shown, error);
         let missing = |error| ArchiveError::at("link to", target, error);

@@ -51,7 +51,7 @@ pub(super) const OF_MEMORY: u8 = 2;
 pub(crate) enum Register {
     /// Contains the result when the program ends.
     Answer = 0,
-    /// Points to the context: the operation that the program decides about.
+    /// Points to the context: the operation that the program checks.
     Context = 1,
     /// This register and the following ones are free for any use.
     A = 2,
@@ -134,7 +134,7 @@ impl Assembler {
         self.push_jump(code::JUMP_IF, register, 0, value, to);
     }
 
-    /// Jumps to a label if the register has another value.
+    /// Jumps to a label if the register has a different value.
     pub(crate) fn jump_unless(&mut self, register: Register, value: u32, to: Label) {
         self.push_jump(code::JUMP_UNLESS, register, 0, value, to);
     }

@@ -22,10 +22,10 @@ const ALLOW_MULTI: u32 = 2;
 
 /// Maximum size of the verifier's log that is read.
 const LOG_MAX: usize = 64 << 10;
-/// Number of its last lines that an error contains.
+/// Number of lines from the end of that log that an error includes.
 const LOG_LINES_SHOWN: usize = 3;
 
-/// The operations before which the kernel runs a program: `enum bpf_attach_type`.
+/// The operations that trigger a program: `enum bpf_attach_type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hook {
     /// Use of a device.
@@ -204,7 +204,7 @@ pub(crate) fn attach(group: impl AsFd, hook: Hook, program: &OwnedFd) -> io::Res
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Runs `work`. If it is refused, removes the limit of locked memory and tries again: before Linux 5.11, BPF
+/// Runs `work`. If the kernel refuses, lifts the locked-memory limit and tries again. Before Linux 5.11, BPF
 /// programs count towards this limit, and its usual value is enough for only a few tasks.
 fn with_room<T>(work: impl Fn() -> io::Result<T>) -> io::Result<T> {
     static LIMIT: Mutex<()> = Mutex::new(());

@@ -35,13 +35,14 @@ impl Group {
     /// Kills every process of the task; `false` if there is no group for that.
     pub(crate) fn kill(&self) -> bool {
         if let Some(unified) = &self.unified {
-            // This file does not exist before Linux 5.14; then the lists of the group and its subgroups are used.
+            // This file does not exist before Linux 5.14. Older kernels need the process lists of the group and
+            // its subgroups instead.
             return v2::kill(unified).is_ok() || kill_listed(unified);
         }
         match (&self.freezer, self.joined.first()) {
             (Some(freezer), _) => {
                 v1::freeze(freezer, true).ok();
-                // A process freezes only at its next step. If it forks a child before that, the child is listed
+                // Freezing is not immediate. If a process forks before it freezes, the child appears in the list
                 // later.
                 let killed = kill_listed(freezer);
                 v1::freeze(freezer, false).ok();
@@ -52,9 +53,8 @@ impl Group {
         }
     }
 
-    /// Kills every process that is now in the task, so that the group can be used again. Killing a v2 group as a
-    /// whole would prevent that: on some kernels (seen on 6.18) every process that is created in it later is
-    /// killed, too.
+    /// Kills every process that is now in the task, in a way that leaves the group usable. Killing a v2 group as a
+    /// whole does not: some kernels (seen on 6.18) also kill every process that is created in the group later.
     pub(crate) fn clear(&self) -> bool {
         let Some(unified) = &self.unified else { return self.kill() };
         if listed(unified).is_ok_and(|listed| listed.is_empty()) {
@@ -113,7 +113,7 @@ impl Group {
 
     /// Removes the groups, which must be empty. Missing ones are no error.
     pub(crate) fn remove(&self) -> io::Result<()> {
-        // A keeper or prober that was killed leaves its subgroup.
+        // A keeper or prober that was killed leaves its subgroup behind.
         for part in self.unified.iter().chain(&self.freezer).flat_map(|group| parts(group)) {
             fs::remove_dir(part).ok();
         }
@@ -143,7 +143,7 @@ impl Part {
         self.own.kill()
     }
 
-    /// The same, but the group can be used again.
+    /// Like `kill`, but the group can be used again.
     pub(crate) fn clear(&self) -> bool {
         self.own.clear()
     }

@@ -1,7 +1,8 @@
 //! Control groups: finds, limits and kills all processes of a task together.
 //!
-//! Tasks use v2 if it is available (even without controllers, as on hybrid machines), v1 for limits that v2
-//! lacks there, and no groups if no hierarchy is writable. Other modules start programs in the groups.
+//! Tasks use v2 if it is available, even without controllers, as on hybrid machines. They use v1 for limits that
+//! the machine's v2 cannot enforce. If no hierarchy is writable, they use no groups. Other modules start programs
+//! in the groups.
 
 mod detect;
 mod files;
@@ -65,8 +66,8 @@ impl Cgroups {
                 text.split_whitespace().map(str::to_owned).collect()
             });
         let usable = |at: &Option<Hierarchy>| at.as_ref().and_then(|at| parent(at, name));
-        // Only the hierarchies that a service manager uses for killing, and only if this process is in a group
-        // there.
+        // Supervisors need a group of their own only in the hierarchies that a service manager uses to kill
+        // processes, and only if this process is below the root group there.
         let refuge = [&found.unified, &found.systemd].into_iter().flatten();
         let refuge = refuge
             .filter(|at| at.own != Path::new(""))
@@ -233,7 +234,8 @@ fn parent(at: &Hierarchy, name: &str) -> Option<PathBuf> {
 }
 
 /// The possible places for the parent group: the hierarchy's root, then this process's own group. If a daemon
-/// moved itself into a subgroup to allow tasks with limits, the group above it comes first.
+/// moved itself into a subgroup to allow tasks with limits, the parent of that subgroup is tried before the
+/// subgroup.
 fn places(at: &Hierarchy) -> impl Iterator<Item = PathBuf> {
     let own = at.mount.join(&at.own);
     let whole = own.parent().filter(|_| at.own.ends_with(v2::DAEMON)).map(Path::to_owned);
@@ -306,7 +308,7 @@ mod tests {
             }
             assert!(group.kill(), "{group:?}");
             assert!(!whole.wait().unwrap().success() && !parts[1].wait().unwrap().success());
-            // The other subgroup is removed with it.
+            // The other subgroup is removed together with the task's group.
             while group.remove().is_err() {
                 std::thread::yield_now();
             }

@@ -57,7 +57,7 @@ pub(super) fn reached_limit(group: &Path) -> bool {
     most.zip(limit).is_some_and(|(most, limit)| most.saturating_add(CHARGED_AT_ONCE) >= limit)
 }
 
-/// Number of out-of-memory kills, because of the group's limit or of the machine's memory.
+/// Number of out-of-memory kills, whether the group reached its limit or the machine ran out of memory.
 pub(super) fn oom_kills(group: &Path) -> u64 {
     super::counter(&group.join("memory.oom_control"), "oom_kill")
 }

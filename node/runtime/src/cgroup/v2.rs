@@ -14,8 +14,8 @@ pub(super) const DAEMON: &str = "daemon";
 /// Number of passes for moving the processes of a group: programs may fork in the meantime.
 const MOVE_ROUNDS: usize = 100;
 
-/// Whether `group` may pass its controllers on to its subgroups. The group of a systemd service must not:
-/// otherwise systemd could not start the service's daemon in it again while tasks exist below it.
+/// Whether `group` may pass its controllers on to its subgroups. The group of a systemd service must not do so,
+/// because systemd could then not restart the daemon in that group while tasks exist below it.
 pub(super) fn can_share(group: &Path) -> bool {
     // Only the innermost unit counts. This process may be in a subgroup of its service, and the user's service
     // manager further up is a service, too.
@@ -52,8 +52,8 @@ fn hand_down(parent: &Path, controller: &str) -> io::Result<()> {
 /// for its subgroups. This applies if the daemon and its parent process are in a group that was delegated to their
 /// user, or in a container.
 ///
-/// The processes are moved even if the kernel accepts the controllers: it would accept `cpu` and `pids`, and
-/// then refuse all processes in the subgroups.
+/// The processes are moved even if the kernel would enable the controllers without the move. It does that for
+/// `cpu` and `pids`, but then lets no process join the subgroups.
 fn vacate(group: &Path) -> io::Result<()> {
     // The root group has no such file. It may have both processes and controllers.
     if !group.join("cgroup.type").exists() {
@@ -117,7 +117,7 @@ pub(super) fn reached_limit(group: &Path) -> bool {
     super::counter(&group.join("memory.events"), "oom") > 0
 }
 
-/// Number of out-of-memory kills, because of the group's limit or of the machine's memory.
+/// Number of out-of-memory kills, whether the group reached its limit or the machine ran out of memory.
 pub(super) fn oom_kills(group: &Path) -> u64 {
     super::counter(&group.join("memory.events"), "oom_kill")
 }

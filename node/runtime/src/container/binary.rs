@@ -1,5 +1,5 @@
-//! A read-only mount of the binary that starts containers. Otherwise a program in a container could open the
-//! binary (`/proc/PID/exe`) and replace it. The replacement would run as root on the host at the next start.
+//! A read-only mount of the binary that starts containers. Without this mount, a program in a container could open
+//! the binary (`/proc/PID/exe`) and replace it. The replacement would run as root on the host at the next start.
 
 use std::fs::File;
 use std::io;
@@ -18,8 +18,8 @@ pub(crate) struct Binary {
 }
 
 impl Binary {
-    /// A read-only mount of `file`, without a copy. If this process may not mount, it cannot start containers
-    /// either, and uses `file` itself.
+    /// A read-only mount of `file`, without a copy. If this process may not mount, it uses `file` directly. That
+    /// is safe because such a process cannot start containers.
     pub(crate) fn seal(file: &Path) -> Self {
         match mount(file) {
             Ok(mount) => {

@@ -73,7 +73,7 @@ fn value(path: &str) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&value).into_owned())
 }
 
-/// The text with the value of each variable in place of `$(NAME)`. Values are not searched again.
+/// Replaces each `$(NAME)` in the text with the variable's value. Inserted values are not expanded again.
 fn replaced(text: &str, variables: &[(String, String)]) -> String {
     let mut parts = text.split("$(");
     let mut out = parts.next().unwrap_or_default().to_owned();

@@ -1,4 +1,4 @@
-//! Contents of files that are never written to a disk: how they reach the process that starts a container.
+//! Passes the contents of files that must never be written to disk to the process that starts a container.
 
 use std::fs::File;
 use std::io::{self, Read, Seek as _, Write as _};

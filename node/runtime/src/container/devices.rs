@@ -58,8 +58,8 @@ const COMMON: [Rule; 10] = [
     character(136, None),
 ];
 
-/// Restricts the processes of `group` to the container's devices. Returns whether the kernel enforces it: it
-/// cannot without cgroup v2 or BPF.
+/// Restricts the processes of `group` to the container's devices. Returns whether the kernel enforces the
+/// restriction, which requires cgroup v2 and BPF.
 pub(crate) fn rule(spec: &Container, group: Option<&Path>) -> bool {
     if spec.privileged {
         return true;
@@ -85,7 +85,8 @@ fn common_program() -> Option<&'static OwnedFd> {
     LOADED.get()
 }
 
-/// Whether the container has a device without full read and write access, which only device rules can enforce.
+/// Whether the container has a device with less than full read and write access. Only device rules can enforce
+/// such a restriction.
 pub(crate) fn need_rules(spec: &Container) -> bool {
     let is_whole = |device: &Device| ['r', 'w'].iter().all(|it| device.permissions.contains(*it));
     !spec.devices.iter().all(is_whole)
@@ -125,7 +126,7 @@ pub(super) fn nodes(device: &Device) -> io::Result<Vec<Node>> {
     Ok(found)
 }
 
-/// Every device of the host, except those that each container has for itself.
+/// Every device of the host, except those that are created separately for each container.
 pub(super) fn all() -> io::Result<Vec<Node>> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/dev")? {

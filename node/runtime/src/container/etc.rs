@@ -39,7 +39,8 @@ pub(super) fn files(
     ]
 }
 
-/// The files of a program of the host in the networks of the cluster: the `old` ones with the necessary changes.
+/// The files for a host program that runs in the cluster's networks: the `old` contents with the necessary
+/// changes.
 pub(crate) fn of_program(interface: &Interface, name: &str, path: &str, old: &str) -> String {
     match path {
         "/etc/hosts" => hosts(&Container::default(), Some(interface), old, name),
@@ -100,10 +101,10 @@ fn hosts(spec: &Container, interface: Option<&Interface>, of_host: &str, name: &
     text
 }
 
-/// The settings of a container in the networks of the cluster. Their DNS server forwards other names to the
-/// servers of the service, or to those of the host. A name is first looked up as it is. Only the service can add
-/// search domains: each one costs two more DNS queries, and one with a wildcard record would answer for
-/// services that do not run.
+/// The DNS settings of a container in the cluster's networks. The cluster's DNS server forwards all other names to
+/// the service's DNS servers, or to the host's. A name is first looked up unchanged. Only the service can add
+/// search domains: each domain costs two more DNS queries, and a domain with a wildcard record would answer for
+/// services that are not running.
 fn in_network(dns: &Dns) -> Dns {
     let mut dns = Dns { servers: vec![DNS_SERVER.into()], ..dns.clone() };
     if !dns.options.iter().any(|option| option.starts_with("ndots:")) {

@@ -20,9 +20,10 @@ use swarm_file::DiskReserve;
 
 use super::remove;
 
-/// The directory for files until all are copied. If a volume has it, filling was interrupted.
+/// The staging directory that holds the files until all are copied. If it exists in a volume, filling was
+/// interrupted.
 const UNFINISHED: &CStr = c".swarm-unfinished";
-/// A directory that a new file system contains.
+/// A directory that even a newly created file system contains.
 const OWN: &CStr = c"lost+found";
 /// Maximum depth, more than images have. Each level uses two descriptors.
 const DEPTH: usize = 400;
@@ -32,11 +33,11 @@ const DIRECTORY: OFlags =
     OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
 /// Copies all of `from` to `volume`, including its own mode and owner, if the volume is empty. If two processes
-/// try, one waits.
+/// try at the same time, one of them waits.
 ///
 /// # Errors
-/// [`Errno::NOSPC`] if `room` is used up. The volume has none of the files then, and is filled by the next
-/// attempt.
+/// [`Errno::NOSPC`] if `room` is used up. In that case, the volume gets none of the files, and the next attempt
+/// fills it.
 pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) -> io::Result<()> {
     let from = openat(from, ".", DIRECTORY, Mode::empty())?;
     let volume = openat(volume, ".", DIRECTORY, Mode::empty())?;
@@ -70,7 +71,7 @@ pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) ->
     }
     let copied = names(&new)?;
     if !copied.is_empty() {
-        // Otherwise, a power cut could leave a file that has its name but not its content.
+        // Without this sync, a power cut could leave a file that has its name but not its content.
         syncfs(&new)?;
     }
     for name in copied {
@@ -138,7 +139,7 @@ fn copy_all(from: &OwnedFd, to: &OwnedFd, room: &mut DiskReserve) -> io::Result<
     Ok(())
 }
 
-/// Copies an entry. A directory is created, and returned to be copied.
+/// Copies an entry. A directory is created empty and returned, so that the caller can copy its entries.
 fn copy(level: &Level, name: &CStr, room: &mut DiskReserve) -> io::Result<Option<Level>> {
     let Level { from, to, .. } = level;
     let about = statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
@@ -244,7 +245,7 @@ mod tests {
         fill();
         assert_eq!(text(&volume.join("data/deep/file")), "two");
         assert_eq!(fs::read_dir(&volume).unwrap().count(), 2);
-        // This is the state after a power cut in the middle.
+        // This is the state after a power cut during filling.
         fs::create_dir(volume.join(".swarm-unfinished")).unwrap();
         fill();
         assert_eq!(text(&volume.join("data/deep/file")), "two", "what is there stays");

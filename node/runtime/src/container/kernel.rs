@@ -63,7 +63,7 @@ pub(super) fn load_filter(filter: &[Instruction]) -> io::Result<()> {
     let len = u16::try_from(filter.len()).map_err(|_long| io::ErrorKind::ArgumentListTooLong)?;
     let filter = filter.as_ptr().cast::<libc::sock_filter>().cast_mut();
     let program = libc::sock_fprog { len, filter };
-    // SAFETY: `Instruction` has the layout of `sock_filter`; the kernel reads `len` of them during the call.
+    // SAFETY: `Instruction` has the layout of `sock_filter`; the kernel reads `len` instructions during the call.
     done(unsafe { libc::syscall(libc::SYS_seccomp, SET_MODE_FILTER, 0, &raw const program) })
 }
 

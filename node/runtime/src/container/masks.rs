@@ -33,7 +33,7 @@ const THROTTLE: &str = "thermal_throttle";
 /// The mount point of cgroups on the host.
 const CGROUPS: &str = "/sys/fs/cgroup";
 
-/// Mounts `/proc` for the pid namespace of this process, on top of the stage that is attached there.
+/// Mounts `/proc` for the pid namespace of this process, on top of the stage that is attached at `/proc`.
 pub(super) fn mount_proc(root: impl AsFd, is_privileged: bool) -> rustix::io::Result<()> {
     let at = place::own(&root, "proc")?;
     let proc = fresh("proc", &[], PLAIN)?;

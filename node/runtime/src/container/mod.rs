@@ -130,7 +130,8 @@ pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedF
     root::enter(&root).of(Part::Root)
 }
 
-/// Mounts a small file of the container's own. Its programs may change it unless everything is read-only.
+/// Mounts a small file that belongs to this container alone. Its programs may change the file unless the container
+/// is read-only.
 fn mount_text(
     root: &OwnedFd,
     stage: &Stage,
@@ -153,8 +154,8 @@ pub(crate) fn mount_proc(spec: &Container) -> Result {
     masks::mount_proc(root, spec.privileged).of(Part::Proc)
 }
 
-/// Enters a directory of the container in which this process is. Links in `/proc` could lead to files of the host
-/// that this process has open, so they are not followed.
+/// Changes to a directory of the container that this process has entered. Links in `/proc` could lead to files of
+/// the host that this process has open, so they are not followed.
 pub(crate) fn enter(workdir: &Path) -> Result {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let how = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;

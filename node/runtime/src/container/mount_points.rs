@@ -1,6 +1,7 @@
-//! The lowest layer of all containers: the directories and files on which a container's own ones are mounted.
+//! The lowest layer of all containers: the mount points for each container's own directories and files.
 //!
-//! Without it, each container whose image lacks some of them would create them in its writable layer.
+//! Without this layer, each container would have to create the mount points that its image lacks in its writable
+//! layer.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -8,11 +9,11 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 const DIRECTORIES: [&str; 4] = ["dev", "etc", "proc", "sys"];
-/// The last one shows that the layer is complete.
+/// The existence of the last file shows that the layer is complete.
 const FILES: [&str; 3] = ["etc/hostname", "etc/hosts", "etc/resolv.conf"];
 
-/// Creates the layer in `dir`, unless it is there. If the disk refuses that, each container creates what is
-/// missing by itself.
+/// Creates the layer in `dir`, unless it exists. If that fails, each container creates its missing mount points
+/// itself.
 pub(crate) fn make(dir: &Path) -> Option<PathBuf> {
     let is_there = dir.join(FILES[FILES.len() - 1]).exists() || fill(dir).is_ok();
     is_there.then(|| dir.to_owned())

@@ -1,8 +1,8 @@
 //! Configs and secrets that are mounted in another mount namespace: finds them, shares them with another
 //! container of the task, and replaces them while programs read them.
 //!
-//! Programs of the container may rename directories and create links at any time. So a mount is found in the
-//! kernel's list, and a path is only used if it leads to that mount without any link.
+//! Programs of the container may rename directories and create links at any time. A mount is therefore looked up
+//! in the kernel's mount table, and a path is used only if it leads to that mount without following a link.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -141,13 +141,13 @@ impl Home {
         Ok(None)
     }
 
-    /// Replaces the mount `old` by `new`. Programs find one of them at any time.
+    /// Replaces the mount `old` with `new`. At every moment, programs see one of the two.
     fn swap(&self, old: &OwnedFd, new: &OwnedFd) -> io::Result<()> {
         let both =
             MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
         match move_mount(new, "", old, "", both | MoveMountFlags::MOVE_MOUNT_BENEATH) {
             Ok(()) => {
-                // A path could lead to another mount, so the old one is named by its descriptor.
+                // A path could lead to another mount, so the old one is identified by its descriptor.
                 fchdir(&self.proc)?;
                 Ok(unmount(format!("fd/{}", old.as_raw_fd()), UnmountFlags::DETACH)?)
             }
@@ -227,7 +227,7 @@ impl Replacement {
             for (spot, new) in &news {
                 // A program may have unmounted it.
                 let Some(old) = self.home.find(spot)? else { continue };
-                // The namespace may be a copy of one that has the new files.
+                // The namespace may be a copy of one that already has the new files.
                 if !self.stage.has(&old)? {
                     self.home.swap(&old, new)?;
                 }

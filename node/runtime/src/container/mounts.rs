@@ -54,7 +54,8 @@ pub(super) fn is_directory(of: impl AsFd) -> Result<bool> {
     Ok(FileType::from_raw_mode(fstat(of)?.st_mode) == FileType::Directory)
 }
 
-/// A small file system in memory, from which files and covers are mounted.
+/// A small in-memory file system. It provides the files that are mounted into a container, and the empty entries
+/// that cover hidden paths.
 #[derive(Debug)]
 pub(super) struct Stage {
     mount: OwnedFd,
@@ -86,8 +87,8 @@ impl Stage {
         Self { mount: on }
     }
 
-    /// Whether a place is on the stage. The stage is attached where `/proc` will be, so only a link in an image
-    /// can lead there.
+    /// Whether `place` is on the stage. The stage is attached where `/proc` will be, so only a link in an image
+    /// can lead to it.
     pub(super) fn has(&self, place: impl AsFd) -> Result<bool> {
         Ok(fstat(place)?.st_dev == fstat(&self.mount)?.st_dev)
     }

@@ -1,8 +1,8 @@
 //! Finds places in a container's file system, starting from its root by descriptor.
 //!
-//! An image may contain any links. The container's own directories (`/proc`, `/dev`, …) are never reached
-//! through a link. Paths from a user are resolved like by a program in the container. Neither kind of path can
-//! lead outside.
+//! An image may contain any links. The container's own directories (`/proc`, `/dev`, …) are never reached through
+//! a link. Paths from a user are resolved as a program in the container would resolve them. Neither kind of path
+//! can lead outside.
 
 use std::ffi::OsStr;
 use std::os::fd::{AsFd, OwnedFd};
@@ -14,8 +14,8 @@ use rustix::io::{Errno, Result};
 
 /// Maximum number of directories and links in one path: a path has at most 4096 bytes.
 const STEPS: u32 = 4096;
-/// Maximum number of attempts to resolve one path, which take about 0.1 s in total. While files are constantly
-/// renamed, nine of ten attempts fail for a long path.
+/// Maximum number of attempts to resolve one path; together they take about 0.1 s. While files are constantly
+/// being renamed, nine out of ten attempts fail for a long path.
 const TRIES: u32 = 10_000;
 const DIRECTORY: Mode = Mode::from_raw_mode(0o755);
 const FILE: Mode = Mode::from_raw_mode(0o644);
@@ -53,7 +53,7 @@ pub(super) fn open(
     Err(Errno::AGAIN)
 }
 
-/// Opens a directory of the container's own, such as `proc`. It is created if missing; a link is an error.
+/// Opens one of the container's own directories, such as `proc`. It is created if missing; a link is an error.
 pub(super) fn own(root: impl AsFd, path: &str) -> Result<OwnedFd> {
     let path = Path::new(path);
     match find(&root, path, STRAIGHT) {

@@ -1,5 +1,5 @@
-//! The isolation of a program in a container: its capabilities, user and system call filter. They also apply to
-//! `exec` and probes.
+//! The isolation of a program in a container: its capabilities, user and system call filter. The same isolation
+//! applies to `exec` and probes.
 
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use rustix::thread::{
@@ -38,7 +38,8 @@ impl PendingFilter {
         self.0.map_or(Ok(()), |filter| kernel::load_filter(&filter).of(Part::Walls))
     }
 
-    /// Loads the filter now if this process can still fork afterwards. A user's profile may forbid that.
+    /// Loads the filter now, unless that would prevent this process from forking. A user's profile may forbid
+    /// forks.
     pub(crate) fn load_before_fork(self, spec: &Container) -> Result<Self> {
         if spec.seccomp == Seccomp::Default {
             self.load()?;
@@ -74,7 +75,7 @@ pub(crate) fn drop_privileges(
     clear_ambient_capability_set().of(Part::Walls)?;
     let mut last = PendingFilter(filter);
     if !spec.no_new_privileges {
-        // This needs privileges that are dropped next.
+        // Loading the filter needs privileges that are dropped next.
         last.load()?;
         last = PendingFilter(None);
     }

@@ -19,8 +19,8 @@ const BELOW: ResolveFlags =
 const OPEN: OFlags =
     OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
-/// Number of names that are remembered per level: a large directory is then read a few times, not once for each
-/// directory in it.
+/// Number of subdirectory names that are remembered per level. This way, a large directory is read a few times
+/// instead of once for each subdirectory.
 const AT_ONCE: usize = 100;
 
 /// Removes a directory with everything in it; a missing one is no error.
@@ -66,7 +66,7 @@ fn empty(mut here: OwnedFd) -> io::Result<()> {
         let Some((expected, found)) = above.pop() else { return Ok(()) };
         left = found;
         here = openat(&here, "..", OPEN, Mode::empty())?;
-        // If the directory was moved, this could be any directory of the machine.
+        // If the directory was moved, its parent could now be any directory on the machine.
         if number(&here)? != expected {
             return Err(io::Error::other("a directory was moved while it was removed"));
         }
@@ -84,13 +84,13 @@ fn number(dir: &OwnedFd) -> Result<(u64, u64)> {
 
 /// What is left in a directory.
 struct Left {
-    /// Subdirectories that are not empty. The last one follows next.
+    /// Subdirectories that are not empty. The last one is processed next.
     full: Vec<CString>,
     /// Whether there are entries that were not read yet.
     has_more: bool,
 }
 
-/// Removes entries until [`AT_ONCE`] directories that are not empty were found.
+/// Removes entries until it has found [`AT_ONCE`] non-empty directories.
 fn clear(here: &OwnedFd) -> Result<Left> {
     let mut full = Vec::new();
     for entry in Dir::read_from(here)? {
@@ -99,7 +99,7 @@ fn clear(here: &OwnedFd) -> Result<Left> {
         if name == c"." || name == c".." {
             continue;
         }
-        // Some file systems do not tell the type.
+        // Some file systems do not report the type.
         let taken = match entry.file_type() {
             FileType::Directory => Err(Errno::ISDIR),
             _ => take(here, name, AtFlags::empty()),

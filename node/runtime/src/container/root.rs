@@ -17,8 +17,8 @@ use super::mounts::{attach, fresh};
 use super::remove::remove;
 use super::spec::{Access, Container};
 
-/// The writable layer, and the directory for the kernel's own use beside it. Both are in the task's run directory,
-/// to which only root has access: programs in the layer may be set-user-ID.
+/// The writable layer, and the overlayfs work directory beside it. Both are in the task's run directory, to which
+/// only root has access: programs in the layer may be set-user-ID.
 pub(crate) const UPPER: &str = "upper";
 const WORK: &str = "work";
 
@@ -34,7 +34,7 @@ pub(crate) fn prepare_kept(dir: &Path, container: &Container) -> io::Result<()> 
         // A `volatile` mount leaves a marker here, and the kernel refuses to mount a layer with that marker.
         return remove(&work.join("work/incompat"));
     }
-    // `work` is created last, so an interrupted attempt has left nothing but an empty layer.
+    // `work` is created last, so an interrupted attempt can have left only an empty layer.
     remove(&dir.join(UPPER))?;
     make_writable(dir, container)
 }
@@ -76,7 +76,7 @@ pub(crate) fn prepare_anew(dir: &Path, container: &Container) -> io::Result<()> 
     prepare(dir, container)
 }
 
-/// Mounts the root on the task's run directory, until this process enters it.
+/// Mounts the root on the task's run directory, where it stays until this process enters it.
 pub(super) fn mount_root(
     site: &Site<'_>,
     spec: &Container,
@@ -98,15 +98,15 @@ pub(super) fn mount_root(
     }
     let above = writable(dir, spec);
     let (upper, work) = (open_dir(&above.join(UPPER))?, open_dir(&above.join(WORK))?);
-    // Layers are given by descriptor: these names are short enough for the kernel, and real names may contain
-    // colons.
+    // Layers are passed by descriptor. The resulting paths are short enough for the kernel, and the real paths may
+    // contain colons.
     let name = |of: &OwnedFd| format!("/proc/self/fd/{}", of.as_raw_fd());
     let lower: Vec<String> = lower.iter().map(name).collect();
     let (upper, work) = (name(&upper), name(&work));
     let mut options: Vec<(&str, &str)> = lower.iter().map(|it| ("lowerdir+", &**it)).collect();
     options.extend([("upperdir", upper.as_str()), ("workdir", work.as_str())]);
     options.extend(PLAIN_LAYERS);
-    // A layer that ends with its task needs no syncs.
+    // A layer that is removed with its task needs no syncs.
     let is_volatile = spec.kept.as_ref().is_none_or(|kept| kept.is_volatile);
     options.extend(is_volatile.then_some(("volatile", "")));
     match fresh("overlay", &options, attributes) {

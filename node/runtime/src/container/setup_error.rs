@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::spec::{Container, Mount, Source};
 
-/// A part of a container. Part of exit records: a disk format.
+/// A part of a container. It is stored in exit records, so it is a disk format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Part {
     /// The namespaces.

@@ -31,12 +31,12 @@ pub struct Container {
     pub mounts: Vec<Mount>,
     /// Whether the root file system is read-only.
     pub read_only: bool,
-    /// Whether a small init process reaps orphans, instead of the program.
+    /// Whether a small init process, rather than the program, reaps orphans.
     pub init: bool,
     /// Whether the program has a terminal.
     pub tty: bool,
-    /// Only namespaces isolate it: it has all capabilities and devices, nothing in `/proc` is masked, and there is
-    /// no system call filter.
+    /// Whether only namespaces isolate the container. If so, it has all capabilities and devices, nothing in
+    /// `/proc` is masked, and there is no system call filter.
     pub privileged: bool,
     /// Changes to the default capabilities.
     pub capabilities: Capabilities,
@@ -52,7 +52,7 @@ pub struct Container {
     pub devices: Vec<Device>,
     /// Additional lines of `/etc/hosts`: names and their addresses.
     pub hosts: Vec<(String, IpAddr)>,
-    /// `/etc/resolv.conf`; the host's if it names no server.
+    /// The settings for `/etc/resolv.conf`. If they name no server, the host's servers are used.
     pub dns: Dns,
     /// Size of `/dev/shm`; 64 MiB when `None`.
     pub shm_size: Option<Bytes>,
@@ -121,7 +121,7 @@ pub enum Source {
         subpath: Option<PathBuf>,
         /// Whether it is read-only.
         read_only: bool,
-        /// Whether later mounts below it are visible on the other side.
+        /// Whether later mounts below it propagate between the host and the container.
         propagation: Propagation,
     },
     /// A directory of this node that belongs to a volume. If it is empty, it is first filled with the image's

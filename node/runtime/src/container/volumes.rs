@@ -22,15 +22,15 @@ use super::place::{self, Kind};
 use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Container, Content, Mount, Propagation, Source};
 
-/// Volumes with less data than this are filled even on a nearly full disk, so that services can be started
-/// again.
+/// Volumes with less data than this are filled even on a nearly full disk, so that services can still be
+/// restarted.
 const SMALL: u64 = 16 << 20;
 /// The mode of a directory to which all users may write.
 const OPEN: u32 = 0o777;
 
-/// Opens the sources on the host, each at the position of its mount in `mounts`. New directories for the task are
-/// created in `dir`. Call this while the process still shares mounts with the host: mounts cannot propagate to it
-/// later.
+/// Opens the mount sources on the host. The result has the same order as `mounts`. New directories for the task
+/// are created in `dir`. Call this while the process still shares mounts with the host: propagation from the host
+/// cannot be set up later.
 pub(super) fn open(dir: &Path, mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>> {
     let open = |(index, mount): (usize, &Mount)| match &mount.source {
         _ if is_for_companion(mount) => Ok(None),
@@ -62,13 +62,14 @@ fn directory(path: &Path, mode: u32, subpath: Option<&Path>) -> rustix::io::Resu
     bind(path, subpath)
 }
 
-/// Creates the missing directories of `part` below `root`, as long as all users may write to the parent.
+/// Creates the missing directories of `part` below `root`. A directory is created only if its parent is writable
+/// by all users.
 fn make_subpath(root: &OwnedFd, part: &Path, how: ResolveFlags) -> rustix::io::Result<()> {
     let mut above = PathBuf::from(".");
     for name in part {
         let dir = place::open(root, &above, OFlags::PATH, how)?;
         if fstat(&dir)?.st_mode & 0o1777 == OPEN {
-            // A failure shows when the directory is opened.
+            // If this fails, opening the directory reports the error.
             mkdirat(&dir, name, Mode::from_raw_mode(OPEN)).ok();
         }
         above.push(name);
@@ -164,8 +165,8 @@ pub(super) fn file_change(mode: u32) -> MountChange {
     if is_program { change.without(MountAttrFlags::MOUNT_ATTR_NOEXEC) } else { change }
 }
 
-/// The room for the image's files in a new volume. `in_memory`: whether the task's own directories are in memory,
-/// where they have a limit of their own.
+/// The space allowed for the image's files in a new volume. `in_memory`: whether the task's own directories are in
+/// memory, where they have a limit of their own.
 fn room(source: &Source, in_memory: bool) -> DiskReserve {
     match source {
         Source::Own {} if in_memory => DiskReserve::new(0),

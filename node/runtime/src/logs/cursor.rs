@@ -1,4 +1,4 @@
-//! Reads one ring from a position on, across rotations, while it is being written.
+//! Reads one ring from a given position, across rotations, while it is being written.
 //!
 //! Synchronous; the query repeats the calls.
 
@@ -88,7 +88,7 @@ pub(super) struct Cursor {
     /// The segment being read, or the last one read.
     sequence: u64,
     source: Option<Source>,
-    /// Whether `source` is complete, so that its next end is final.
+    /// Whether `source` is complete, so that the next end of file is final.
     sealed: bool,
     /// The start of a record whose end was not read yet.
     rest: Vec<u8>,
@@ -115,8 +115,8 @@ impl Cursor {
         }
     }
 
-    /// Starts before the last `count` lines that match `filter`. It counts them first, so that its memory does not
-    /// depend on `count`.
+    /// Starts before the last `count` lines that match `filter`. The lines are counted first, so that memory use
+    /// does not depend on `count`.
     pub(super) fn at_tail(
         dir: PathBuf,
         filter: Filter,
@@ -136,7 +136,7 @@ impl Cursor {
         Ok(Self { skip, sequence, ..Self::at_start(dir, filter, end) })
     }
 
-    /// Appends the next lines to `lines`, at most about as many as one chunk has.
+    /// Appends the next lines to `lines`, up to about one chunk of data.
     pub(super) fn read(&mut self, lines: &mut VecDeque<LogLine>) -> io::Result<Ahead> {
         let left = self.left();
         if left == 0 {

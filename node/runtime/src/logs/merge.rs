@@ -15,7 +15,7 @@ struct Lane<T> {
     /// `None` once it has ended.
     stream: Option<BoxStream<'static, T>>,
     head: Option<T>,
-    /// The stream did not deliver in time. The others no longer wait for it, until it delivers again.
+    /// The stream did not deliver an item in time. The other streams do not wait for it until it delivers again.
     late: bool,
 }
 

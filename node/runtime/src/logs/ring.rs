@@ -24,7 +24,7 @@ impl Segment {
         dir.join(format!("{:08}.{suffix}", self.sequence))
     }
 
-    /// The position of a reader before this segment; a foreign file may have number 0.
+    /// The position of a reader before this segment; a file that the writer did not create may have number 0.
     pub(super) fn before(self) -> u64 {
         self.sequence.saturating_sub(1)
     }
@@ -40,8 +40,9 @@ impl Segment {
     }
 }
 
-/// The ring's segments, oldest first. While one is being compressed, both forms exist; the compressed one then
-/// counts, since it only appears when it is complete. A missing directory has no segments.
+/// The ring's segments, oldest first. While a segment is being compressed, it briefly exists in both forms. The
+/// compressed file takes precedence, since it appears only when it is complete. A missing directory has no
+/// segments.
 pub(super) fn segments(dir: &Path) -> io::Result<Vec<Segment>> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,

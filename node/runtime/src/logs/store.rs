@@ -115,7 +115,7 @@ impl LogStore {
         ring::mark_end(&self.ring(task)).ok();
     }
 
-    /// Removes a task's ring; a missing one is no error.
+    /// Removes a task's ring; a missing one is not an error.
     ///
     /// # Errors
     /// [`Error::Remove`]. The call may be repeated.
@@ -159,7 +159,7 @@ fn usage(dir: &Path) -> io::Result<BTreeMap<TaskId, units::Bytes>> {
     Ok(found)
 }
 
-/// Runs blocking work on the runtime's threads for it.
+/// Runs `work` on tokio's blocking thread pool.
 pub(super) async fn blocking<T, F>(work: F) -> Result<T, Error>
 where
     T: Send + 'static,

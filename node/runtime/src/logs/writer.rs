@@ -77,8 +77,8 @@ impl LogWriter {
         Ok(writer)
     }
 
-    /// Adds output in chunks as read. It is written at the next [`Self::flush`], except for the start of an
-    /// incomplete line.
+    /// Adds a chunk of output as it was read. The next [`Self::flush`] writes it, except for an incomplete last
+    /// line.
     pub fn push(&mut self, stream: LogStream, mut bytes: &[u8]) {
         self.restamp();
         let unfinished = stream as usize;
@@ -181,8 +181,8 @@ impl LogWriter {
         }
     }
 
-    /// Starts the next file and compresses the current one. If the new file cannot be created, the current one
-    /// continues; if compressing fails, the uncompressed file stays.
+    /// Starts the next file and compresses the current one. If the new file cannot be created, writing continues
+    /// in the current one; if compressing fails, the uncompressed file stays.
     fn rotate(&mut self) {
         let old = Segment { sequence: self.sequence, packed: false };
         if self.max_files > 1 {

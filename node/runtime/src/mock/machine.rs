@@ -94,7 +94,7 @@ impl Task {
         self.refusal.clone().unwrap_or(Failure::StoppedEarly { task })
     }
 
-    /// When its next change happens by itself.
+    /// When its state next changes without outside action.
     fn due(&self) -> Option<Instant> {
         match self.state {
             State::Starting { ends } => ends.map(|(instant, _)| instant),
@@ -181,7 +181,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Records that the program is not started although the pre hook was.
+    /// Records that the pre hook was started but the program will not be.
     pub(super) fn refuse(&mut self, id: TaskId, failure: Failure) {
         if let Some(task) = self.tasks.get_mut(&id) {
             task.refusal = Some(failure);

@@ -29,8 +29,8 @@ use super::{
     Adopted, AdoptedState, CpuTimes, Exit, Failure, FileDirs, HookEnd, Launch, Started, TaskRuntime,
 };
 
-/// The behaviour of a program, which is the first word of a command. An unknown program that is used as a hook
-/// succeeds at once.
+/// The behaviour of a program. A program is identified by the first word of its command. An unknown program that
+/// is used as a hook succeeds at once.
 #[derive(Debug, Clone)]
 pub enum Behaviour {
     /// Runs until a signal ends it. The default for unknown programs.
@@ -266,7 +266,7 @@ impl MockRuntime {
         answer
     }
 
-    /// Records that a running task gets new files, and its program the signal.
+    /// Records that a running task has received new files, and that its program has received the signal.
     fn renew_now(&self, launch: &Launch, signal: Signal) -> Result<(), Failure> {
         let at = self.clock.now();
         let mut machine = self.machine();

@@ -43,8 +43,8 @@ impl Identity {
 }
 
 /// Looks up `user` (`user`, `uid`, `user:group`, `uid:gid`) and the supplementary `groups`. A uid without an entry
-/// is allowed; its gid is then the same number. If a group is given with the user, the user is in no other group,
-/// as in Docker.
+/// is allowed; its gid is then the same number. As in Docker, a user that is given with a group does not get its
+/// other group memberships.
 pub(super) fn look_up(
     user: &str,
     groups: &[String],
@@ -78,7 +78,7 @@ pub(super) fn look_up(
     all.push(gid);
     all.sort_unstable();
     all.dedup();
-    // An environment consists of text: a name or home directory in another encoding is ignored.
+    // Environment variables are UTF-8 text here, so a name or home directory in another encoding is ignored.
     let text = |field: &[u8]| String::from_utf8(field.to_vec()).ok();
     let identity = entry.map_or_else(Identity::default, |entry| Identity {
         name: text(entry.name),

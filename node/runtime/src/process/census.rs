@@ -1,4 +1,4 @@
-//! All processes of the machine at one moment, and which of them belong to a task if there is no cgroup.
+//! A snapshot of all processes on the machine. It finds the processes of a task that has no cgroup.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -35,7 +35,7 @@ impl Census {
         let all = self.all.get_or_init(|| running().into_iter().map(resident).collect());
         all.iter()
             .filter(|it| it.stat.pid != own)
-            // Other programs of the task may have started before its own, but not before the supervisor.
+            // Other programs of the task may have started before the main program, but not before the supervisor.
             .filter(|it| it.stat.start_ticks >= start.supervisor.start_ticks)
             .filter(|it| it.stat.session == start.program.pid || it.marks().contains(&task))
             .map(|it| it.stat.pid)

@@ -1,8 +1,8 @@
 //! The events for which a supervisor waits: the end of a child, and the signal to end.
 //!
 //! The program dies with its supervisor, so no signal except SIGKILL may end a supervisor: all others are blocked.
-//! Orphans of the task become its children, so it waits for all children. It has unsafe code, because neither std
-//! nor rustix can wait for a signal with a time limit.
+//! Orphans of the task become its children, so it waits for all children. This module has unsafe code, because
+//! neither std nor rustix can wait for a signal with a time limit.
 
 use std::mem::zeroed;
 use std::ptr::{null, null_mut};
@@ -44,9 +44,10 @@ pub(super) enum Reach {
 pub(super) struct Children(());
 
 impl Children {
-    /// Blocks all signals: from now on they stay pending until they are requested.
+    /// Blocks all signals. From now on, they stay pending until this process waits for them.
     pub(super) fn watch() -> Self {
-        // If the daemon was started with this signal ignored, the kernel would reap the children.
+        // Without this reset, the kernel would reap the children itself if the daemon was started with this signal
+        // ignored.
         set_default(libc::SIGCHLD);
         set_mask(&all_signals());
         Self(())
@@ -91,12 +92,11 @@ impl Children {
     }
 }
 
-/// Determines which processes got a SIGTERM from `sender`. When a machine or a session ends, all its processes
-/// then get SIGCONT, since a stopped process would not end. busybox's init does not send SIGCONT, but is
-/// recognised as process 1.
+/// Determines which processes got a SIGTERM from `sender`. When a machine or a session ends, all its processes get
+/// SIGCONT after SIGTERM, since a stopped process would not end otherwise. busybox's init does not send SIGCONT,
+/// but is recognised as process 1.
 fn reach(sender: libc::pid_t) -> Reach {
-    // Sender 0 is a process outside of this pid namespace, for example when the machine around a container shuts
-    // down.
+    // Sender 0 is a process outside of this pid namespace, for example when a container's host shuts down.
     let is_init = matches!(sender, 0 | 1);
     if is_init || receive(&[libc::SIGCONT], Some(CONTINUED_WITHIN)).is_some() {
         Reach::Everyone
@@ -105,14 +105,14 @@ fn reach(sender: libc::pid_t) -> Reach {
     }
 }
 
-/// Makes the kernel keep ended children until they are reaped, even if the parent of this process ignored their
-/// signal. Otherwise their process ids could belong to others by then.
+/// Makes the kernel keep ended children until they are reaped, even if the parent of this process ignored SIGCHLD.
+/// Without this, their process ids could be reused too early.
 pub(super) fn keep_ended() {
     set_default(libc::SIGCHLD);
 }
 
-/// Resets signals in a child before it becomes a program, regardless of the signals that the supervisor blocks and
-/// the daemon's parent ignored.
+/// Resets signals in a child before it executes a program. The program must not inherit the signals that the
+/// supervisor blocks or that the daemon's parent ignored.
 pub(super) fn reset_signals() {
     // std resets SIGPIPE on execution, and a fork that copies files needs it ignored.
     (1..=SIGNAL_MAX).filter(|signal| *signal != libc::SIGPIPE).for_each(set_default);
@@ -161,7 +161,7 @@ fn set_default(signal: libc::c_int) {
     unsafe { libc::signal(signal, libc::SIG_DFL) };
 }
 
-/// Waits for one of these blocked signals, at most for `most`; a pending one is returned at once.
+/// Waits up to `most` for one of these blocked signals. A pending signal is returned at once.
 #[expect(unsafe_code, reason = "rustix waits for no signals")]
 fn receive(signals: &[libc::c_int], most: Option<Duration>) -> Option<Received> {
     let set = set_of(signals);
@@ -170,8 +170,9 @@ fn receive(signals: &[libc::c_int], most: Option<Duration>) -> Option<Received> 
         tv_nsec: most.subsec_nanos().cast_signed().into(),
     });
     let most = most.as_ref().map_or(null(), std::ptr::from_ref);
-    // SAFETY: set, information and time live through the call; without a time it is `sigwaitinfo`. The kernel
-    // provides the sender for a signal from a process; otherwise the field is 0 or a child's id.
+    // SAFETY: the set, the info structure and the timeout live through the call. Without a timeout, the call acts
+    // as `sigwaitinfo`. The kernel provides the sender for a signal from a process; otherwise the field is 0 or a
+    // child's id.
     unsafe {
         let mut about: libc::siginfo_t = zeroed();
         let signal = libc::sigtimedwait(&raw const set, &raw mut about, most);

@@ -37,8 +37,9 @@ pub struct ProcessConfig {
 }
 
 impl ProcessConfig {
-    /// Defaults for a data directory: `tasks` in it, this binary as the supervisor (even after it was replaced by
-    /// an upgrade), configs below `/run/swarm` for root and in `tasks` for other users.
+    /// Defaults for a data directory. Run directories are in its subdirectory `tasks`. The supervisor is this
+    /// binary, even after an upgrade has replaced the file. Configs are below `/run/swarm` for root, and in
+    /// `tasks` for other users.
     pub fn new(data_dir: &std::path::Path, logs: LogStore, clock: Arc<dyn Clock>) -> Self {
         let root = data_dir.join(TASKS);
         let files = if rustix::process::geteuid().is_root() {
@@ -68,7 +69,7 @@ fn memory() -> PathBuf {
         _any if user.is_root() => PathBuf::from("/run/swarm"),
         true => own.join("swarm"),
         // Without a login session, the user has no such directory. All users can create files in `/dev/shm`, so
-        // the tasks' directories there have random names: another user could create a known name first.
+        // the tasks' directories there have random names. Another user could create a predictable name first.
         false => PathBuf::from("/dev/shm"),
     }
 }

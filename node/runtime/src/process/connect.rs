@@ -67,7 +67,7 @@ pub(super) fn ways(
     opened.map_err(|error| Failure::io(format!("join the network of task {task}"), error))
 }
 
-/// Connects through the first possibility that succeeds.
+/// Tries the possible connections, and returns the first that succeeds.
 pub(super) async fn any(ways: Vec<Way>) -> io::Result<TcpStream> {
     let mut last = io::ErrorKind::ConnectionRefused.into();
     for Way { socket, at } in ways {
@@ -80,8 +80,8 @@ pub(super) async fn any(ways: Vec<Way>) -> io::Result<TcpStream> {
     Err(last)
 }
 
-/// Refuses a connection to itself. It happens if nothing listens on a local port any more and the kernel chooses
-/// the same port for this end.
+/// Refuses a socket that is connected to itself. That happens if nothing listens on a local port any more and the
+/// kernel chooses the same port as the source port.
 fn to_another(stream: TcpStream) -> io::Result<TcpStream> {
     if stream.local_addr()? == stream.peer_addr()? {
         return Err(io::ErrorKind::ConnectionRefused.into());
@@ -105,7 +105,7 @@ fn open(ways: Vec<SocketAddr>) -> io::Result<Vec<Way>> {
     opened.into_iter().collect()
 }
 
-/// The network namespace of a process, if it differs from this one's.
+/// The network namespace of a process, if it differs from that of the current process.
 fn network(pid: i32) -> io::Result<Option<File>> {
     let (own, other) = ("/proc/self/ns/net", format!("/proc/{pid}/ns/net"));
     if fs::read_link(own)? == fs::read_link(&other)? {

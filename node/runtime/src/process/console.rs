@@ -80,7 +80,7 @@ impl Console {
             pending: Bytes::new(),
         };
         for waiting in fs::read_dir(dir.path(WAITING))?.flatten() {
-            // The daemon that waited there may be gone.
+            // The daemon that was waiting on this socket may be gone.
             UnixStream::connect(waiting.path()).into_iter().for_each(|it| console.add(it));
             fs::remove_file(waiting.path()).ok();
         }
@@ -94,7 +94,7 @@ impl Console {
         }
     }
 
-    /// Whether a client has not taken the earlier output yet.
+    /// Whether a client has not read the earlier output yet.
     pub(super) fn is_behind(&self) -> bool {
         self.clients.iter().any(|client| !client.outgoing.is_empty())
     }
@@ -179,7 +179,8 @@ impl Console {
         }
     }
 
-    /// Ends all sessions. The kernel keeps the last output, so that the end of the task does not wait for clients.
+    /// Ends all sessions. The kernel buffers the last output, so that the task can end without waiting for
+    /// clients.
     pub(super) fn close(mut self) {
         self.serve();
         for mut client in self.clients {

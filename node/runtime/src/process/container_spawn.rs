@@ -1,7 +1,7 @@
 //! Starts a program in a container: like `spawn` for programs of the host, but with its own root and isolation.
 //!
-//! A process that joins a running container must not be visible to its programs before it is fully isolated. So it
-//! enters the container, drops its privileges, and only then forks into the pid namespace.
+//! A process that joins a running container must not be visible to its programs before it is fully isolated. It
+//! therefore enters the container, drops its privileges, and only then forks into the pid namespace.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -36,7 +36,8 @@ use crate::{Failure, Network};
 /// How much shorter the supervisor's time limit is than the daemon's, so that the supervisor can report the
 /// reason.
 const AHEAD: Duration = Duration::from_secs(2);
-/// The byte before the process id of a program that is a sibling of the supervisor's first fork, not its child.
+/// The marker byte that precedes a program's process id in the report. It is sent if the program is a sibling of
+/// the supervisor's first fork rather than its child.
 const SIBLING: u8 = u8::MAX;
 
 /// Starts the program; returns when it is executed. The calling process must have one thread.
@@ -200,7 +201,7 @@ fn begin(
     if terminal {
         ioctl_tiocsctty(rustix::stdio::stdin()).map_err(at(Step::Terminal))?;
     }
-    // A change of user and a fork clear this setting, so it is made again.
+    // Changing the user and forking both clear this setting, so apply it again.
     tie(line)?;
     if copy.is_some() || launch.kept().is_some_and(|kept| kept.is_idle) {
         last.load()?;
@@ -226,8 +227,8 @@ fn tie(report: &OwnedFd) -> Result<(), StartError> {
     let failed = |error: Errno| Step::Bond.failed(&error.into());
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(failed)?;
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-    // If the supervisor has ended, its end of the pipe is closed. From another pid namespace, the supervisor
-    // itself is not visible.
+    // If the supervisor has ended, its end of the pipe is closed. The pipe is checked because the supervisor's
+    // process is not visible from another pid namespace.
     match poll(&mut [PollFd::new(report, PollFlags::empty())], Some(&at_once)) {
         Ok(0) => Ok(()),
         _ => Err(failed(Errno::PIPE)),
@@ -330,12 +331,12 @@ fn enter(program: &OwnedFd, first: bool) -> Result<(), Errno> {
     if first { isolate::unshare(UnshareFlags::NEWNS) } else { Ok(()) }
 }
 
-/// The user of the program, according to the image's own lists.
+/// The user of the program, according to the image's own `/etc/passwd` and `/etc/group`.
 fn whom(inside: &Inside) -> Result<Found, StartError> {
     let read = |path| without_numbers(&container::read(path));
     let (passwd, group) = (read("/etc/passwd"), read("/etc/group"));
     let user = inside.user.as_deref().filter(|user| !user.is_empty()).unwrap_or("0");
-    // As in Docker, a number that the image does not know belongs to the group of root.
+    // As in Docker, a uid that the image does not list gets the root group.
     let is_unknown = user.parse().is_ok_and(|uid| account::name_of(uid, &passwd) == user);
     let user = if is_unknown { format!("{user}:0") } else { user.to_owned() };
     let found = account::look_up(&user, &inside.groups, &passwd, &group);
@@ -356,8 +357,8 @@ fn whom(inside: &Inside) -> Result<Found, StartError> {
     })
 }
 
-/// The lines of a list of users or groups, without names that are numbers: otherwise an image could define that
-/// 1000 is root.
+/// Drops the entries with numeric names from a list of users or groups. Such an entry would let an image define
+/// the user "1000" as root.
 fn without_numbers(list: &[u8]) -> Vec<u8> {
     let is_number = |line: &&[u8]| {
         let name = line.split(|byte| *byte == b':').next().unwrap_or_default();

@@ -20,7 +20,7 @@ use crate::{Adopted, AdoptedState, Container, Failure, Launch};
 
 /// Time limit for the end of a killed task.
 const KILL_DEADLINE: Duration = Duration::from_secs(10);
-/// Maximum number of checks of an adopted supervisor that is between two states.
+/// Maximum number of checks of an adopted supervisor that is starting or ending.
 const SETTLE_ROUNDS: u32 = 400;
 const SETTLE_PAUSE: rustix::fs::Timespec = rustix::fs::Timespec { tv_sec: 0, tv_nsec: 5_000_000 };
 /// Maximum number of attempts to remove a group whose processes are still ending.
@@ -57,8 +57,8 @@ pub(super) async fn stop(
     let sending = Arc::clone(&inner);
     blocking(move || {
         let dir = sending.run_dir(task);
-        // Set this mark before looking for the process: the supervisor records its process first, and then
-        // checks the mark.
+        // Set this mark before looking for the process. The supervisor records its process first and then checks
+        // the mark, so one side always notices the other.
         dir.unwant().map_err(|source| Failure::at("stop a task in", dir.path(), source))?;
         signal(&sending, task, polite)
     })
@@ -148,7 +148,7 @@ fn note_shutdown(inner: &Inner) -> Result<Vec<TaskId>, Failure> {
         let dir = inner.run_dir(task);
         let State::Running { start, .. } = settled(&dir)? else { continue };
         if start.known_end().is_none() {
-            // If the disk is full, the task counts as ended by itself.
+            // If the disk is full, the task is treated as if it had ended by itself.
             dir.note_shutdown().ok();
         }
         found.push(task);
@@ -187,8 +187,8 @@ fn tasks_in(root: &Path) -> io::Result<Vec<TaskId>> {
     Ok(found)
 }
 
-/// The containers of all tasks that have a run directory in this data directory, including those of hooks and
-/// sidecars, and regardless of the state of their programs. Blocks on the disk.
+/// The containers of all tasks that have a run directory in this data directory, whatever the state of their
+/// programs. Includes the containers of hooks and sidecars. Blocks on the disk.
 ///
 /// # Errors
 /// When the record of a task cannot be read. The error contains its path.
@@ -262,7 +262,7 @@ pub(super) fn look(dir: &RunDir) -> Result<State, Failure> {
     watch::look(dir).map_err(|source| Failure::at("look at run directory", dir.path(), source))
 }
 
-/// Reads the state until a supervisor that is starting or ending has finished.
+/// Rereads the state until the supervisor is no longer starting or ending.
 pub(super) fn settled(dir: &RunDir) -> Result<State, Failure> {
     for _round in 0..SETTLE_ROUNDS {
         match look(dir)? {

@@ -8,8 +8,8 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
 
-/// If the kernel cannot close a range, all descriptors below this number are closed. Supervisors and keepers
-/// have fewer.
+/// If the kernel cannot close a range, all descriptors below this number are closed. Supervisors and keepers use
+/// fewer descriptors than this.
 const MANY: libc::c_uint = 1024;
 
 /// The first descriptor after standard input, output and error.
@@ -79,7 +79,7 @@ pub(super) fn keep_stdio(
     Ok(())
 }
 
-/// Makes these three standard input, output and error, and also keeps `line`, with a higher number.
+/// Makes these three descriptors standard input, output and error. Also keeps `line`, under a higher number.
 ///
 /// # Errors
 /// When the kernel has no free descriptors; nothing is closed in that case.
@@ -107,8 +107,8 @@ fn close_from(first: libc::c_uint) {
 
 #[expect(unsafe_code, reason = "descriptors of others are closed by their numbers")]
 fn close_range(first: libc::c_uint, last: libc::c_uint) {
-    // SAFETY: none of them has an owner: the process has just started, or is a fork that never returns to code
-    // that owns one.
+    // SAFETY: none of these descriptors has an owner: the process has just started, or is a fork that never
+    // returns to code that owns one.
     let closed = unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) };
     if closed != 0 {
         // For kernels before Linux 5.9, and sandboxes that do not allow the call.

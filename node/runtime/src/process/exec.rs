@@ -26,7 +26,7 @@ use crate::{Errand, ExecRequest, ExecSession, Failure};
 pub(super) struct ExecRecord {
     /// The launch record of the task's own program, with the requested changes.
     pub(super) launch: LaunchRecord,
-    /// The task's program: the keeper ends with it.
+    /// The task's program. The keeper exits when this program ends.
     pub(super) task: ProcessRef,
     /// The size of its terminal, if it has one.
     pub(super) terminal: Option<Size>,

@@ -1,7 +1,7 @@
-//! Directories with the files of a task: its configs, and the secrets of a program of the host.
+//! Directories with the files of a task: its configs, and the secrets of a host program.
 //!
-//! Other programs may already run as the task's user. So a new directory is only accessible to this process until
-//! everything in it is complete, and all names are looked up relative to a descriptor, without following links.
+//! Other programs may already run as the task's user. A new directory is therefore accessible only to this process
+//! until everything in it is complete. All names are looked up relative to a descriptor, without following links.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -60,12 +60,12 @@ pub(super) fn replace(
         let exchanged = renameat_with(CWD, &new, CWD, dir, RenameFlags::EXCHANGE);
         exchanged.map_err(|error| failed(error.into()))
     });
-    // After the exchange, this is the old directory. Otherwise, it is the new one that could not be used.
+    // If the exchange succeeded, this is the old directory. If it failed, this is the unused new one.
     remove(&new).map_err(failed)?;
     replaced
 }
 
-/// The path of a directory's successor until it is complete.
+/// The temporary path of a directory's replacement while it is being written.
 fn successor(dir: &Path) -> PathBuf {
     let mut path = dir.as_os_str().to_owned();
     path.push(".new");
@@ -98,8 +98,8 @@ pub(super) fn open(dir: &Path) -> io::Result<OwnedFd> {
     Ok(openat(CWD, dir, DIRECTORY, Mode::empty())?)
 }
 
-/// Writes one file below a directory that other users cannot enter yet. New subdirectories belong to `owner`,
-/// and so does the file unless it names an owner.
+/// Writes one file below a directory that other users cannot enter yet. New subdirectories belong to `owner`, and
+/// so does the file unless it has an owner of its own.
 pub(super) fn put(
     dir: &OwnedFd,
     relative: &Path,
@@ -144,8 +144,8 @@ pub(super) fn relative(path: &str) -> Result<PathBuf, Failure> {
     Ok(PathBuf::from(trimmed))
 }
 
-/// Removes the directory; a missing one is no error. The task's user may have created any tree in it, so this must
-/// not be recursive: the stack of a thread is small.
+/// Removes the directory; a missing one is not an error. The task's user may have created any tree in it, so this
+/// must not be recursive: the stack of a thread is small.
 pub(super) fn remove(dir: &Path) -> io::Result<()> {
     container::remove(dir)
 }

@@ -32,7 +32,7 @@ pub(super) struct SpawnOptions {
     pub(super) terminal: bool,
     /// Copies files instead of becoming a program.
     pub(super) copy: Option<Transfer>,
-    /// The program whose namespaces it joins; `None` creates the requested ones.
+    /// The program whose namespaces the process joins. With `None`, the requested namespaces are created instead.
     pub(super) beside: Option<OwnedFd>,
     /// In a container: whether it is the first process of its own pid namespace, regardless of the other
     /// namespaces that it joins.

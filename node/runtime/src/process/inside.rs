@@ -220,7 +220,7 @@ fn environment(
     env
 }
 
-/// The record for a program that a keeper starts in a container. `env` is complete except for values from the
+/// The record for a program that a keeper starts in a container. `env` is complete, except for values from the
 /// image.
 pub(super) fn for_exec(
     own: LaunchRecord,
@@ -294,7 +294,7 @@ impl Inside {
         Failure::Container { why }
     }
 
-    /// Drops contents that must not stay in memory. The contents for companions stay, because each start of a
+    /// Drops contents that must not stay in memory. Those for companions are kept, because each start of a
     /// companion needs them.
     pub(super) fn forget(&mut self) {
         for mount in self.spec.mounts.iter_mut().filter(|it| !it.target.starts_with(COMPANIONS)) {
@@ -305,7 +305,8 @@ impl Inside {
     }
 }
 
-/// The message for a group that the image lacks. It is that of `USER:GROUP`, or one of the `added` ones.
+/// The message for a group that the image lacks. The group is either the one in `USER:GROUP` or one of the `added`
+/// groups.
 fn missing_group(user: &str, added: &[String]) -> String {
     let own = user.split_once(':').map(|(_, group)| group);
     let all = own.into_iter().chain(added.iter().map(String::as_str));

@@ -1,8 +1,8 @@
 //! Private namespaces of a task.
 //!
-//! A private pid namespace ends with its first process, so no process in it can survive. That first process is not
-//! the user's program, which would ignore signals without a handler and would have to reap orphans. It is a fork
-//! of the supervisor that sleeps until the supervisor is gone.
+//! A private pid namespace ends with its first process, so no process in it can survive. The first process is a
+//! fork of the supervisor that sleeps until the supervisor is gone. The user's program is unsuitable for that
+//! role: it would ignore signals for which it has no handler, and it would have to reap orphans.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -25,8 +25,8 @@ use super::fork::{fork, leave};
 /// The name of the first process of a pid namespace.
 const NAME: &std::ffi::CStr = c"task-init";
 
-/// The first process of a task's pid namespace. When this value is dropped, it ends with all other processes in
-/// the namespace.
+/// The first process of a task's pid namespace. Dropping this value ends that process and all others in the
+/// namespace.
 #[derive(Debug)]
 pub(super) struct Init {
     pid: Pid,
@@ -152,7 +152,8 @@ pub(super) fn share(namespaces: &BTreeSet<Namespace>, program: &OwnedFd) -> Resu
     move_into_thread_name_spaces(program.as_fd(), kinds)
 }
 
-/// Without root: creates a user namespace in which this user owns the other new namespaces, and keeps its id.
+/// Used without root privileges: creates a user namespace in which this user keeps its id and owns the other new
+/// namespaces.
 fn become_owner() -> io::Result<()> {
     let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
     unshare(UnshareFlags::NEWUSER)?;
@@ -168,7 +169,7 @@ pub(super) fn unshare(what: UnshareFlags) -> rustix::io::Result<()> {
     unsafe { thread::unshare_unsafe(what) }
 }
 
-/// Ended children leave no zombies; this includes adopted ones.
+/// Makes the kernel reap ended children, including adopted ones, so that they leave no zombies.
 #[expect(unsafe_code, reason = "rustix has no signal dispositions")]
 fn reap_by_itself() {
     // SAFETY: no handler is installed, and this process has one thread.

@@ -1,8 +1,8 @@
 //! The keeper: a small process that starts one additional program in a running task and forwards its input and
-//! output. It ends the program with the task, with its daemon, or when the user disconnects.
+//! output. It ends the program when the task or the daemon ends, or when the user disconnects.
 //!
-//! It is similar to a task's supervisor, but does not outlive the daemon: when the daemon is gone, its standard
-//! input closes. It first reads what to start; `relay` forwards the data.
+//! It is similar to a task's supervisor, but does not outlive the daemon: when the daemon is gone, the keeper's
+//! standard input closes. It first reads what to start; `relay` forwards the data.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -30,7 +30,7 @@ const NAME: &std::ffi::CStr = c"task-exec";
 /// Bytes per read of the request.
 const PART: usize = 16 << 10;
 
-/// Keeps one program. Standard input and output carry chunks.
+/// Runs as the keeper of one program. Standard input and output carry chunks.
 pub(super) fn run() -> ExitCode {
     let Ok((record, incoming)) = asked() else { return ExitCode::from(2) };
     supervised_task::detach(NAME);

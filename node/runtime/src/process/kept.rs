@@ -71,7 +71,7 @@ impl KeptFiles {
     /// Deletes the files of a container.
     ///
     /// # Errors
-    /// When a task still uses them, or the disk refuses. The call can be repeated.
+    /// When a task still uses them, or the disk fails. The call can be repeated.
     pub fn remove(&self, service: ServiceId) -> io::Result<()> {
         let path = self.0.join(service.to_string());
         let dir = File::open(&path)?;
@@ -79,19 +79,19 @@ impl KeptFiles {
         container::remove(&path)
     }
 
-    /// Attaches to the program of a container. If none runs, attaches to the next one, from its first byte of
-    /// output.
+    /// Attaches to the program of a container. If no program is running, attaches to the next one that starts, so
+    /// that none of its output is missed.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// When the disk fails.
     pub fn attach(&self, service: ServiceId) -> io::Result<Attachment> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let dir = KeptDir::open(&self.0.join(service.to_string()))?;
         let name = format!("{WAITING}/{}", NEXT.fetch_add(1, Relaxed));
         // An earlier daemon may have left a socket with this name.
         fs::remove_file(dir.path(&name)).ok();
-        // A supervisor listens before it looks for waiting clients. With the same order here, one of the two
-        // always notices the other.
+        // A supervisor listens before it looks for waiting clients. This side also listens before it connects, so
+        // one of the two always notices the other.
         let waiting = net::UnixListener::bind(dir.path(&name))?;
         Ok(Attachment { dir, name, waiting })
     }

@@ -68,7 +68,7 @@ pub(super) struct LaunchRecord {
     /// The container's settings. The program is then looked up in the image, by the first argument.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) inside: Option<Inside>,
-    /// The secrets of a program of the host, without their contents.
+    /// The secrets of a host program, without their contents.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) secrets: Option<Secrets>,
     /// Its interface in the networks of the cluster.
@@ -113,7 +113,7 @@ impl LaunchRecord {
         self.inside.iter().cloned().chain(beside).map(|inside| inside.spec)
     }
 
-    /// The port of the node behind a TCP port on which the program listens.
+    /// The node port that a program really gets when it listens on this TCP port.
     pub(super) fn real_port(&self, port: u16) -> u16 {
         let mut tcp = self.ports.iter().filter(|it| it.protocol == Protocol::Tcp);
         tcp.find(|it| it.target == port).map_or(port, |it| it.published)
@@ -143,8 +143,8 @@ impl LaunchRecord {
         sidecars + Duration::from_millis(post)
     }
 
-    /// A copy of this record for another program, in the container `apart` if it has its own, and with additional
-    /// `variables`.
+    /// A copy of this record for another program, with additional `variables`. `apart` is that program's
+    /// container, if it has its own.
     pub(super) fn with(
         &self,
         program: &Path,
@@ -238,7 +238,7 @@ pub(super) struct Inside {
     /// The user as given: names are those of the image.
     pub(super) user: Option<String>,
     pub(super) groups: Vec<String>,
-    /// The task's run directory, or a directory in it for a container beside the task's.
+    /// The task's run directory. For a container that runs beside the task's container, a subdirectory of it.
     #[serde(with = "path_text")]
     pub(super) dir: PathBuf,
     /// The layer with the mount points that every container needs, if this node has one.

@@ -1,7 +1,7 @@
 //! Finds where a task listens: compares the sockets of its processes with the kernel's list of listening sockets.
 //!
-//! So a port is reached through a task only if the task itself listens on it, regardless of other programs on the
-//! machine.
+//! As a result, a port is reached through a task only if the task itself listens on it, regardless of other
+//! programs on the machine.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -21,13 +21,13 @@ use crate::cgroup::Group;
 /// The state of a socket that listens.
 const LISTENS: &str = "0A";
 
-/// How to treat a process whose sockets this node may not see, for example a program with its own capabilities if
-/// the daemon does not run as root.
+/// How to treat a process whose sockets the daemon is not allowed to see. For example, a daemon without root
+/// privileges cannot inspect a program that has file capabilities.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Hidden {
-    /// It has no listening sockets.
+    /// Assume that it has no listening sockets.
     HoldsNone,
-    /// Every listening socket may belong to it.
+    /// Assume that every listening socket may belong to it.
     MayHoldAll,
 }
 
@@ -111,15 +111,15 @@ fn held(
             Err(error) if hidden == Hidden::MayHoldAll && hides(pid, &error) => {
                 return among.clone();
             }
-            // The process has ended, or may not be examined.
+            // The process has ended, or access to it is denied.
             Err(_unseen) => {}
         }
     }
     found
 }
 
-/// Whether a running process must not be examined. A process that is ending causes the same error after its
-/// memory has been freed.
+/// Whether access to a running process was denied. A process that is ending causes the same error after its memory
+/// has been freed.
 fn hides(pid: i32, error: &io::Error) -> bool {
     let lives = || Stat::read(pid).is_some_and(|stat| stat.resident_pages > 0);
     error.kind() == io::ErrorKind::PermissionDenied && lives()
@@ -175,8 +175,8 @@ fn address(text: &str) -> Option<IpAddr> {
     }
 }
 
-/// The addresses at which a connection to `port` reaches, or may reach, one of the sockets `own`: if several share
-/// an address (`SO_REUSEPORT`), the kernel chooses one.
+/// The addresses at which a connection to `port` can reach one of the sockets `own`. This is not guaranteed if
+/// several sockets share an address (`SO_REUSEPORT`), because the kernel then chooses one of them.
 fn ways(all: &[Listener], own: &BTreeSet<u64>, port: u16) -> Vec<SocketAddr> {
     let there = || all.iter().filter(|it| it.at.port() == port);
     let mine = there().filter(|it| own.contains(&it.inode));

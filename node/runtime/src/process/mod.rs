@@ -1,4 +1,4 @@
-//! Tasks as programs of the host: each in its own session and cgroup, under a supervisor that outlives the daemon.
+//! Runs tasks as host programs: each in its own session and cgroup, under a supervisor that outlives the daemon.
 //!
 //! Everything that the daemon keeps in memory is also in the run directories, so a restarted daemon continues as
 //! if it had started the tasks itself. See docs/design/runtime.md.

@@ -1,5 +1,5 @@
-//! The interface of a task in the networks of the cluster. A program of the host also gets a network namespace of
-//! its own, and files by which it finds the DNS server there.
+//! The interface of a task in the networks of the cluster. A host program also gets its own network namespace, and
+//! files that point it to the DNS server in that namespace.
 
 use std::fs;
 use std::io;
@@ -20,10 +20,10 @@ use crate::{Interface, container};
 /// The host's files that programs use to look up names.
 const FILES: [&str; 4] =
     ["/etc/hosts", "/etc/resolv.conf", "/etc/nsswitch.conf", "/var/run/nscd/socket"];
-/// The number of the first files, which must exist.
+/// This many entries at the start of `FILES` must exist.
 const NEEDED: usize = 2;
 
-/// A directory that is covered for a moment, by a file system for the files.
+/// The directory on which a file system with the replacement files is briefly mounted.
 const STAGE: &str = "/proc";
 
 /// Connects the network namespace of this process, if the task is in a network.
@@ -35,7 +35,8 @@ pub(super) fn connect(launch: &LaunchRecord) -> io::Result<()> {
     Ok(Client::new(data_plane).attach(launch.task, addresses.clone())?)
 }
 
-/// Runs in the child that becomes a program of the host: enters a network of its own, if the task is in one.
+/// Runs in the child that becomes a host program: enters a new network namespace, if the task is in a cluster
+/// network.
 ///
 /// # Errors
 /// When the kernel or the data plane refuses it.
@@ -48,7 +49,8 @@ pub(super) fn enter(launch: &LaunchRecord) -> io::Result<()> {
     connect(launch)?;
     let name = launch.hostname.as_deref().unwrap_or_default();
     let file = |path: &'static str| {
-        // A socket has no text. Without it, programs do not ask the host's cache for names.
+        // The nscd socket is replaced by an empty file. Without the socket, programs do not use the host's name
+        // cache.
         let old = fs::read_to_string(path).unwrap_or_default();
         (path, container::file_of_program(interface, name, path, &old))
     };

@@ -53,7 +53,7 @@ pub(super) fn open(tasks: &Path) -> io::Result<()> {
     let Some(data_dir) = tasks.parent() else { return Ok(()) };
     let found = fs::metadata(data_dir)?;
     let mode = found.mode() & 0o7777;
-    // If the socket had another group than the directory, members of that group would get access.
+    // If the socket's group differed from the directory's, the members of the socket's group would gain access.
     let is_safe = found.gid() == getegid().as_raw() || mode & SET_GROUP != 0;
     if mode & SEARCH != 0 || !is_safe {
         return Ok(());

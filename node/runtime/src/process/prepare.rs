@@ -91,8 +91,8 @@ struct Finder<'a> {
 }
 
 impl Finder<'_> {
-    /// The path of the program of `command`. After a pre hook, a program that is given by its path may be missing:
-    /// the hook may create it.
+    /// The path of the program of `command`. If a pre hook runs first, a program that is given by its path need
+    /// not exist yet, because the hook may create it.
     fn find(&self, command: &[String], behind_hook: bool) -> Result<PathBuf, Failure> {
         let name = command.first().ok_or(Failure::EmptyCommand)?;
         without_nul(command, self.env)?;
@@ -152,7 +152,7 @@ fn write(
     dir.write_launch(record).map_err(failed)
 }
 
-/// The kernel ends arguments and variables at a NUL: a value with one would be cut off.
+/// Refuses arguments and variables that contain a NUL, because the kernel would truncate them there.
 pub(super) fn without_nul(command: &[String], env: &[(String, String)]) -> Result<(), Failure> {
     let mut texts = command.iter().chain(env.iter().flat_map(|(name, value)| [name, value]));
     if !texts.any(|text| text.contains('\0')) {

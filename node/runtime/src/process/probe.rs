@@ -1,7 +1,7 @@
-//! Probes a process task. Over the network it only reaches the task's own sockets.
+//! Probes a process task. Network probes reach only the task's own sockets.
 //!
-//! A small separate process ([`prober`]) runs a command, and this module only waits for it. So a daemon that is
-//! killed in the meantime leaves nothing behind.
+//! A small separate process ([`prober`]) runs a command, and this module only waits for it. As a result, nothing
+//! is left behind if the daemon is killed during the probe.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,5 +1,5 @@
 //! The prober: a small process that runs one probe's command as a part of a task, with a time limit, and then
-//! kills everything that the command left.
+//! kills everything that the command left running.
 //!
 //! It is a child of the daemon and does not outlive it: its standard input is a pipe from the daemon. One thread,
 //! no async runtime. The daemon interprets the answer.
@@ -27,7 +27,8 @@ use crate::Exit;
 use crate::container::Part;
 use crate::probe::{Answer, OUTPUT_MAX, late};
 
-/// The first argument with which this binary becomes a prober; then come run directory, milliseconds and command.
+/// The first argument with which this binary becomes a prober. It is followed by the run directory, the time limit
+/// in milliseconds, and the command.
 pub(super) const ARGUMENT: &str = "task-probe";
 /// The name of its process, so that `killall swarm` does not affect it.
 const NAME: &std::ffi::CStr = c"task-probe";

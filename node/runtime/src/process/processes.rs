@@ -45,7 +45,7 @@ impl ProcessRef {
     /// A handle for it, if it still exists.
     pub(super) fn open(self) -> Option<OwnedFd> {
         let fd = pidfd_open(Pid::from_raw(self.pid)?, PidfdFlags::empty()).ok()?;
-        // Check after opening the handle: from then on it refers to this process only.
+        // Check after opening the handle, because an open handle always refers to the same process.
         let stat = Stat::read(self.pid)?;
         (stat.start_ticks == self.start_ticks).then_some(fd)
     }
@@ -100,7 +100,7 @@ pub(super) fn running() -> Vec<Stat> {
     pids.filter_map(Stat::read).filter(|stat| !stat.zombie).collect()
 }
 
-/// The descendants of `root`, without itself.
+/// The descendants of `root`, excluding `root` itself.
 pub(super) fn descendants(root: i32) -> BTreeSet<i32> {
     let running = running();
     let mut found = BTreeSet::from([root]);
@@ -120,8 +120,8 @@ pub(super) fn descendants(root: i32) -> BTreeSet<i32> {
     }
 }
 
-/// Kills all processes that `find` returns. It stops them first until no new ones appear, so that none escapes by
-/// forking.
+/// Kills all processes that `find` returns. It first stops them, repeating until no new ones appear, so that none
+/// escapes by forking.
 pub(super) fn kill_all(find: impl Fn() -> BTreeSet<i32>) {
     let send = |pid: i32, signal| Pid::from_raw(pid).map(|pid| kill_process(pid, signal));
     let mut stopped = BTreeSet::new();
@@ -140,8 +140,8 @@ pub(super) fn kill_all(find: impl Fn() -> BTreeSet<i32>) {
     }
 }
 
-/// Kills and reaps all descendants of this process; `at_once` may kill most of them first. Processes that hang in
-/// the kernel are given up.
+/// Kills and reaps all descendants of this process; `at_once` may kill most of them first. Gives up on processes
+/// that hang in the kernel.
 pub(super) fn end_tree(at_once: impl Fn() -> bool) {
     for round in 0..REAP_ROUNDS {
         loop {
@@ -162,7 +162,7 @@ pub(super) fn end_tree(at_once: impl Fn() -> bool) {
     }
 }
 
-/// The same for all except `spared`, which are children of this process and continue to run.
+/// Like `end_tree`, but the children of this process that are in `spared` continue to run.
 pub(super) fn end_others(spared: &[Pid], at_once: impl Fn() -> bool) {
     let others = || {
         let mut found = descendants(getpid().as_raw_pid());
@@ -215,7 +215,7 @@ pub(super) fn send(pid: Pid, signal: i32) {
 /// Sends a signal to the process of this handle.
 ///
 /// # Errors
-/// The kernel's error, also if the process is gone.
+/// The kernel's error, including the one for a process that is gone.
 #[expect(unsafe_code, reason = "rustix sends no realtime signals")]
 pub(super) fn send_to(process: &OwnedFd, signal: i32) -> Result<(), Errno> {
     let nothing = std::ptr::null::<libc::siginfo_t>();
@@ -241,7 +241,8 @@ pub(super) fn now() -> Instant {
     Instant::now()
 }
 
-/// The id of the current boot; empty if it cannot be read. It is read once, and forks of this process know it.
+/// The id of the current boot; empty if it cannot be read. It is read once, and forks of this process inherit the
+/// value.
 pub(super) fn boot_id() -> &'static str {
     static READ: OnceLock<String> = OnceLock::new();
     if let Some(read) = READ.get() {

@@ -55,7 +55,7 @@ pub(super) enum Stage {
     /// Its program is running.
     #[default]
     Program,
-    /// Its program has ended, and its post hook or sidecars still run. Has the program's result, in case the
+    /// Its program has ended, and its post hook or sidecars still run. Contains the program's result, in case the
     /// supervisor cannot record the end of the task.
     Post(Exit),
 }

@@ -1,7 +1,7 @@
-//! Forwards chunks between a keeper's daemon and the program, until one of them or the task has ended.
+//! Forwards chunks between the daemon and a keeper's program, until the daemon, the program or the task ends.
 //!
 //! One thread, one poll. Nothing is read while earlier data waits to be written, so memory is limited and each
-//! side can slow down the other. The end of a side is noticed even while data waits.
+//! side can slow down the other. A side that ends is noticed even while data is waiting.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
@@ -131,7 +131,7 @@ impl Relay {
             if ready.hung_up {
                 return Stop::Abandoned;
             }
-            // Killing the task also kills this program: the task's end is then the reason.
+            // Killing the task also kills this program. In that case, report the task's end as the reason.
             let killed = self.status.is_some_and(|it| it.terminating_signal() == Some(9));
             if ready.task && (killed || self.status.is_none()) {
                 return Stop::TaskEnded;
@@ -152,7 +152,7 @@ impl Relay {
         let mut held = [&self.lines.output, &self.lines.errors].map(capacity);
         let until = now() + DRAIN;
         while self.lines.output.is_some() || self.lines.errors.is_some() {
-            // After the time limit, available output is still taken, but not waited for.
+            // After the time limit, read the output that is available, but do not wait for more.
             let left = until.saturating_duration_since(now());
             let left = Timespec::try_from(left).map_err(|_far| Errno::INVAL)?;
             let waits = if self.outgoing.is_empty() { Some(&left) } else { None };
@@ -270,7 +270,7 @@ impl Relay {
         }
     }
 
-    /// Handles the daemon's chunks, up to input that has to wait.
+    /// Handles the daemon's chunks, and stops at input that the program cannot accept yet.
     fn understand(&mut self) -> Result<(), Errno> {
         while self.pending.is_empty() {
             match Chunk::take(&mut self.incoming) {

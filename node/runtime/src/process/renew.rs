@@ -1,8 +1,8 @@
 //! Replaces the configs and secrets of a running task.
 //!
-//! Configs of a program of the host are in a directory of the machine, which the daemon replaces. Everything else
-//! is mounted where only the task sees it. For that, the daemon starts a renewer: a small process with one thread
-//! that enters the mount namespaces of the task.
+//! The configs of a host program are in an ordinary directory, which the daemon replaces itself. All other files
+//! are on mounts that only the task sees. To replace those, the daemon starts a renewer: a small single-threaded
+//! process that enters the mount namespaces of the task.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -116,8 +116,8 @@ fn replace(dir: &RunDir) -> io::Result<()> {
     files::replace(&secrets.dir, &files, launch.account.as_ref()).map_err(io::Error::other)
 }
 
-/// Replaces the files in all mount namespaces of the task except the `host`'s: programs with private namespaces,
-/// and hooks and sidecars with their own images, have copies.
+/// Replaces the files in all mount namespaces of the task except `host`. Programs with private namespaces have
+/// their own copies of the mounts, and so do hooks and sidecars with their own images.
 fn replace_everywhere(
     new: &Replacement,
     supervisor: i32,

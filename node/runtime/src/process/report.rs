@@ -26,7 +26,7 @@ pub(super) enum Report {
     Failed(NotStarted),
 }
 
-/// Why a program was not started. Part of the exit record: a disk format.
+/// Why a program was not started. It is stored in the exit record, so it is a disk format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum NotStarted {
     /// It could not be started.
@@ -61,7 +61,7 @@ impl From<SetupError> for StartError {
     }
 }
 
-/// The steps of a start, in their order except for the last ones.
+/// The steps of a start. All but the last few are listed in the order in which they run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Step {
     /// Reading the launch record.
@@ -135,7 +135,8 @@ impl Step {
 }
 
 impl NotStarted {
-    /// Turns a failure of the pre hook into one of the init container at index `place` of [`LaunchRecord::inits`].
+    /// Converts a pre hook failure into a failure of the init container at index `place` of
+    /// [`LaunchRecord::inits`].
     pub(super) fn of_init(self, place: usize) -> Self {
         match self {
             Self::PreHook(error) => Self::Init(place, error),
@@ -185,7 +186,7 @@ fn in_short(words: &[String]) -> String {
 }
 
 impl StartError {
-    /// The form for the pipe from a child that has not executed its program yet.
+    /// Encodes the error for the pipe on which a child reports before it executes its program.
     pub(super) fn to_bytes(self) -> Vec<u8> {
         let step = u8::try_from(self.step as usize).expect("there are few steps");
         let mut bytes = vec![step];

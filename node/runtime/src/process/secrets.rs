@@ -1,8 +1,8 @@
-//! Secrets of a program of the host: files in memory that only its task can read.
+//! Secrets of a host program: files in memory that only its task can read.
 //!
 //! The daemon passes their contents to the supervisor in memory. If the supervisor runs as root, it creates a
-//! mount namespace with a tmpfs that ends with the task. Otherwise the files are in a directory in memory that
-//! only the user may enter, and are removed when the task has ended.
+//! mount namespace with a tmpfs that ends with the task. Without root, the files are in an in-memory directory
+//! that only the user may enter, and are removed when the task has ended.
 
 use std::ffi::CString;
 use std::fs;
@@ -156,7 +156,7 @@ fn mount_own(dir: &Path, size: u64) -> io::Result<()> {
         let options = CString::new(format!("mode=755,size={size}{more}"))?;
         Ok::<_, io::Error>(mount("secrets", dir, "tmpfs", PLAIN, Some(options.as_c_str()))?)
     };
-    // Before Linux 6.4 it may be swapped out.
+    // Before Linux 6.4, a tmpfs may be swapped out.
     mount(",noswap").or_else(|_old| mount(""))
 }
 
@@ -169,7 +169,7 @@ pub(super) fn share(launch: &LaunchRecord, program: &OwnedFd) -> Result<(), Errn
         return Ok(());
     }
     match move_into_thread_name_spaces(program.as_fd(), ThreadNameSpaceType::MOUNT) {
-        // If this process may not join mount namespaces, none could be created either.
+        // If this process may not join mount namespaces, the supervisor could not have created one either.
         Err(Errno::PERM) => Ok(()),
         joined => joined,
     }

@@ -1,4 +1,4 @@
-//! How a supervisor stops its task when it gets the signal to end itself: like `swarm service rm`, but without a
+//! Stops a task when its supervisor receives SIGTERM. The task is stopped as by `swarm service rm`, but without a
 //! daemon.
 //!
 //! Machines, containers and sessions shut down in this way: every process gets SIGTERM, and SIGKILL some time
@@ -14,7 +14,8 @@ use super::launch_record::StopRecord;
 use super::processes::{now, send};
 use super::record::RunDir;
 
-/// If a program ends within this time before its supervisor gets the signal, the same shutdown ended it.
+/// If a program ends at most this long before its supervisor gets the signal, the same shutdown is assumed to have
+/// ended it.
 const TOGETHER: Duration = Duration::from_secs(1);
 
 /// The state of one task's shutdown.
@@ -42,8 +43,8 @@ impl Shutdown {
         Self { stop, state: State::Runs }
     }
 
-    /// The supervisor got the signal to end: sends the stop signal to `program`, if one is running, and records
-    /// the reason.
+    /// Handles the supervisor's SIGTERM: sends the stop signal to `program`, if one is running, and records the
+    /// reason.
     pub(super) fn begin(&mut self, dir: &RunDir, program: Option<Pid>, reach: Reach) {
         match self.state {
             State::Runs => {
@@ -53,7 +54,7 @@ impl Shutdown {
                 self.state = State::Stops { kill_at: now() + self.stop.grace() };
                 // A program that waits for its pre hook must not start any more.
                 dir.unwant().ok();
-                // If the disk is full, the task counts as ended by itself.
+                // If the disk is full, the task is treated as if it had ended by itself.
                 dir.note_shutdown().ok();
             }
             State::Ended { at } if now().saturating_duration_since(at) < TOGETHER => {
@@ -84,7 +85,7 @@ impl Shutdown {
         self.state = State::Ended { at: now() };
     }
 
-    /// Call it before the task's end is recorded: the supervisor may get the signal after its program.
+    /// Call it before the task's end is recorded: the program may get the signal before the supervisor does.
     pub(super) fn finish(&mut self, dir: &RunDir, children: &Children) {
         if children.is_terminated() {
             self.begin(dir, None, Reach::Everyone);

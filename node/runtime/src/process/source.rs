@@ -1,4 +1,4 @@
-//! The sources of a task's log: which program's output a pipe has, and how it is written.
+//! The sources of a task's log: which program writes to a pipe, and how its output is logged.
 
 use crate::logs::{LogStream, LogWriter, MAX_LINE};
 
@@ -9,8 +9,8 @@ pub(super) struct Source {
     beside: Option<Beside>,
 }
 
-/// Output of a program other than the task's own. Its lines are marked, and are written completely, since other
-/// programs write to the same log at the same time.
+/// Output of a program other than the task's own. Its lines are marked, and are written only as whole lines, since
+/// other programs write to the same log at the same time.
 #[derive(Debug)]
 struct Beside {
     mark: Vec<u8>,

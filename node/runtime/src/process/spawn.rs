@@ -1,5 +1,5 @@
-//! Forks and executes the program of a task: created in its cgroup, in its own session, as its user, and killed
-//! with its supervisor.
+//! Forks and executes the program of a task. The program starts in the task's cgroup, in its own session, as the
+//! task's user. It is killed when its supervisor ends.
 
 use std::ffi::OsStr;
 use std::fs::File;

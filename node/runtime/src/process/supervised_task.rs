@@ -23,7 +23,7 @@ use crate::{Exit, container};
 /// Time limit for the last output: a process outside of the task may still have the pipe open.
 pub(super) const DRAIN: Duration = Duration::from_secs(2);
 
-/// The terminal size of a program without a user in front of it.
+/// The terminal size of a program to which no user is attached.
 pub(super) const TERMINAL_SIZE: Size = Size { rows: 24, columns: 80 };
 
 /// How a supervisor was started.
@@ -115,10 +115,10 @@ pub(super) fn wall_clock() -> Timestamp {
     WallClock.now()
 }
 
-/// Leaves everything that could end this process together with the daemon, and sets its name to `name`. Forks have
-/// to call it again.
+/// Detaches this process from everything that could end it together with the daemon, and sets the process name to
+/// `name`. Forks have to call it again.
 pub(super) fn detach(name: &std::ffi::CStr) {
-    // The process is not a session leader yet. If one of these calls fails, it still works, but with less
+    // The process is not a session leader yet. If one of these calls fails, the process still works, but with less
     // protection.
     rustix::process::setsid().ok();
     rustix::thread::set_name(name).ok();
@@ -168,8 +168,8 @@ pub(super) fn tell(report: &Report) {
 pub(super) fn exit(launch: &LaunchRecord, status: Option<WaitStatus>, at: Timestamp) -> Exit {
     let code = status.and_then(WaitStatus::exit_status);
     let signal = status.and_then(WaitStatus::terminating_signal);
-    // The killed process may have been a child, or another process beside the program. A shell exits with such a
-    // code if its last child was killed.
+    // The out-of-memory killer may have hit a child, or another process beside the program, so also check how the
+    // program ended. A shell exits with 128 + SIGKILL if its last child was killed.
     let kill = Signal::KILL.as_raw();
     let was_killed = signal == Some(kill) || code == Some(128 + kill);
     let oom_killed = was_killed && launch.group.had_oom_kill();

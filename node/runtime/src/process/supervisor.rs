@@ -115,7 +115,7 @@ fn start(dir: &RunDir, task: SupervisedTask) -> Result<Running, StartError> {
     match recorded {
         Ok(output) => Ok(Running { program, at: now, launch, init, exit_file, output }),
         Err(error) => {
-            // Without a record no daemon could adopt it, so end it.
+            // Without a record, no daemon could adopt the program, so end it.
             drop(init);
             end_tree(|| launch.group.kill());
             Err(Step::Record.failed(&error))

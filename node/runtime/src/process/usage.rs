@@ -1,7 +1,7 @@
-//! Resource usage of tasks' processes: those in each task's cgroup or, without one, in its session or with its
-//! mark.
+//! Resource usage of the processes of tasks. A task's processes are those in its cgroup. Without a cgroup, they
+//! are those in its session or with its id in their environment.
 //!
-//! `sample` has one entry per process, for people; `cpu_times` has one number per task, for autoscaling.
+//! `sample` has one entry per process, for display; `cpu_times` has one number per task, for autoscaling.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -21,7 +21,8 @@ use crate::{CpuTimes, Failure, ProcessSample, Samples};
 /// Maximum length of a displayed command line in bytes.
 const COMMAND_MAX: u64 = 512;
 
-/// All processes of running tasks, each task's by pid; tasks whose processes are unknown are left out. Blocking.
+/// All processes of running tasks, sorted by pid within each task. Tasks whose processes are unknown are left out.
+/// Blocking.
 pub(super) fn sample(inner: &Inner, tasks: &[TaskId]) -> Samples {
     let machine = Machine::look();
     let of_task = |task: &TaskId| match pids(inner, *task, &machine.census) {
@@ -59,7 +60,7 @@ pub(super) fn pids(inner: &Inner, task: TaskId, census: &Census) -> Result<BTree
 /// The records of a running task.
 pub(super) fn running(inner: &Inner, task: TaskId) -> Result<(StartRecord, LaunchRecord), Failure> {
     let dir = inner.run_dir(task);
-    // A task also runs while its hooks run.
+    // A task also counts as running while its hooks run.
     let start = match control::look(&dir)? {
         State::Running { start, .. } => start,
         state => exec::running(task, state)?,

@@ -17,13 +17,13 @@ use super::report::NotStarted;
 use super::{Inner, blocking, files};
 use crate::{Exit, Failure, HookEnd, Started};
 
-/// Interval at which a supervisor between two states is checked.
+/// Interval at which a supervisor that is starting or ending is checked.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 /// Interval for retries after a system error.
 const RETRY: Duration = Duration::from_millis(200);
-/// How long the end of a task is not reported while its machine is shutting down. The daemon ends earlier, so the
-/// cluster does not see a crash. If only the supervisor got the signal to end, the task is replaced after this
-/// time.
+/// How long to delay reporting a task's end while its machine is shutting down. The daemon exits during the delay,
+/// so the cluster does not see a crash. If only the supervisor got the signal to end, the task is replaced after
+/// the delay.
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(10);
 
 /// The state of a task.
@@ -45,7 +45,7 @@ pub(super) enum State {
     Lost { start: Option<StartRecord> },
 }
 
-/// Reads the state. The lock is checked first: if it is free, nothing is written here any more.
+/// Reads the state. The lock is checked first: if it is free, nothing writes to the run directory any more.
 pub(super) fn look(dir: &RunDir) -> io::Result<State> {
     if !dir.path().exists() {
         return Ok(State::Unknown);
@@ -241,15 +241,15 @@ async fn end_of(process: OwnedFd) {
     }
 }
 
-/// After the end with this `state`: reaps the supervisor, and kills the remaining processes of a lost one.
-/// Blocking.
+/// Cleans up after a task has ended in this `state`: reaps the supervisor, and kills the remaining processes if
+/// the task is lost. Blocking.
 pub(super) fn settle(inner: &Inner, task: TaskId, state: &State) {
     inner.reap(task);
     if let State::Lost { start } = state {
         if let Ok(launch) = inner.run_dir(task).launch() {
             kill_leftovers(&launch, start.as_ref());
         }
-        // If the supervisor could not mount the secrets for the task alone, they still exist here.
+        // If the supervisor could not put the secrets on a private mount, they still exist in this directory.
         files::remove(&inner.secrets_dir(task)).ok();
         inner.config.logs.mark_end(task);
     }

@@ -111,7 +111,7 @@ impl Bench for Contained {
         self.processes.task(number)
     }
     fn launch(&self, number: u128, command: Vec<String>) -> Launch {
-        // Without it the program is the first process, which ignores signals without a handler.
+        // Without `init`, the program would be process 1, which ignores signals for which it has no handler.
         let container = Some(Container { init: true, ..self.image.spec() });
         Launch { container, ..Launch::new(self.task(number), command) }
     }

@@ -17,13 +17,13 @@ use super::execs::{told, well};
 use super::probes::{ends, started};
 use super::{ProcessBench, conformance, draw, groups};
 
-/// Two workers that listen on one port of an address. They say which port they see.
+/// Two workers that listen on one port of an address. They print the port that they see.
 const SERVER: &str = r#"use IO::Socket::IP; $| = 1; my ($host, $port) = @ARGV;
     my @all = map { IO::Socket::IP->new(LocalHost => $host, LocalPort => $port, Listen => 9,
         ReusePort => 1, V6Only => 0) or die "$host $port: $@" } 1, 2;
     print join(" ", map { $_->sockport } @all), "\n"; sleep 1000"#;
 
-/// A server and a client that exchange datagrams. Says the port of the server as both see it.
+/// A server and a client that exchange datagrams. Prints the server's port as each of them sees it.
 const DATAGRAMS: &str = r#"use Socket; $| = 1; my $port = shift;
     socket(my $server, PF_INET, SOCK_DGRAM, 0); socket(my $client, PF_INET, SOCK_DGRAM, 0);
     bind($server, sockaddr_in($port, INADDR_ANY)) or die $!;

@@ -17,7 +17,7 @@ use super::containers::{Image, can_run};
 use super::execs::{told, well};
 use super::{GRACE, ProcessBench, conformance, is_root, isolation, shell};
 
-/// Repeats what it reads whenever it gets SIGHUP. Ends if a file is ever missing, empty or cut short.
+/// Prints the files whenever it gets SIGHUP. Ends if a file is ever missing, empty or cut short.
 const SERVER: &str = "trap 'cat $CONF $KEY' HUP; echo up; while :; do \
     for file in $CONF $KEY; do case \"$(cat $file)\" in *.) ;; *) echo damaged; exit 9 ;; esac; done; done";
 
@@ -167,7 +167,8 @@ const RESTARTED: &str = "[ -e /shared/go ] || { until [ -e /shared/go ]; do slee
 
 #[tokio::test]
 async fn a_sidecar_that_starts_while_files_are_replaced_has_the_new_ones() {
-    // Mounts before that of the secret: they delay the sidecar between finding and mounting the secret.
+    // Number of mounts that precede the secret's mount. They delay the sidecar between finding the secret and
+    // mounting it.
     const MOUNTS: usize = 1_500;
     if !can_run() {
         return;

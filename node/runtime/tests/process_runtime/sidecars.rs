@@ -83,7 +83,7 @@ async fn a_sidecar_shares_private_namespaces_also_when_it_is_started_again() {
     let bench = ProcessBench::new();
     let say = format!("({}; cat /proc/sys/kernel/hostname) | md5sum", isolation::KINDS);
     for namespaces in [&Namespace::ALL[..], &[Namespace::Net], &[]] {
-        // The sidecar ends twice at once, then keeps running.
+        // The sidecar exits immediately on its first run, and keeps running on its second.
         let twice = format!("{say}; [ -e again ] && exec sleep 1000; touch again");
         let mut launch = beside(&format!("{say}; exec sleep 1000"), &[("s", &twice)]);
         launch.namespaces = namespaces.iter().copied().collect();

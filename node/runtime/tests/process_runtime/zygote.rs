@@ -57,7 +57,7 @@ async fn a_forked_supervisor_is_like_an_executed_one() {
         assert_eq!(stat(&supervisor, 3), supervisor, "the session");
         let open = open_files(&supervisor);
         assert_eq!(open[0].1, dir.join("lock"));
-        // Nothing belongs to the zygote or to the other task.
+        // No open file belongs to the zygote or to the other task.
         let is_own = |file: &PathBuf| {
             let text = file.display().to_string();
             let is_pipe = text.starts_with("pipe:") || text == "/dev/null";
@@ -93,7 +93,7 @@ async fn a_killed_zygote_ends_no_task_and_prevents_no_start() {
     let killed = zygote(&bench).unwrap();
     kill(&killed, Signal::KILL);
     wait_until("the zygote has ended", || !is_alive(&killed)).await;
-    // An executed supervisor, then one of the next zygote.
+    // The first supervisor is executed; the second is forked by the next zygote.
     for _start in 0..2 {
         assert_eq!(bench.script(shell("echo up")).await, ["up"]);
     }

@@ -28,14 +28,14 @@ const NUMBER: u32 = 0;
 const ARCH: u32 = 4;
 const ARGUMENTS: u32 = 16;
 
-/// From here on the numbers belong to x32, another ABI of x86_64.
+/// System call numbers from this one up belong to x32, another ABI of x86_64.
 const X32: u32 = 0x4000_0000;
-/// From here on, the numbers belong to calls that only arm has (`__ARM_NR_BASE`): they flush caches and set the
+/// Numbers from this one up belong to calls that only arm has (`__ARM_NR_BASE`): they flush caches and set the
 /// thread pointer. Every program needs them, although profiles do not list them.
 const ARM_OWN: u32 = 0x000F_0000;
 
-/// Number of ranges that are skipped together. The kernel runs a new filter for each system call once, to remember
-/// those that are always allowed, which takes longer than loading it.
+/// Number of ranges that one jump skips. The kernel runs a new filter once for each system call number, to cache
+/// the calls that are always allowed. That takes longer than loading the filter.
 const GROUP: usize = 6;
 
 fn instruction(code: u16, value: u32, yes: u8, no: u8) -> Instruction {
@@ -89,7 +89,7 @@ pub(super) fn compile(rules: &Rules, arch: Arch) -> Vec<Instruction> {
     program
 }
 
-/// The code for ranges that follow each other. It is skipped at once for numbers beyond them.
+/// The code for consecutive ranges. For a number above all of them, a single jump skips this code.
 fn grouped(ranges: &[(u32, u32, Verdict)]) -> Vec<Instruction> {
     let body = ranges.iter().flat_map(|(from, to, then)| {
         [instruction(IF_AT_LEAST, *from, 0, 2), instruction(IF_GREATER, *to, 1, 0), verdict(*then)]
@@ -123,7 +123,7 @@ fn ranges(rules: &Rules) -> Vec<(u32, u32, Verdict)> {
     ranges
 }
 
-/// The code for one conditional rule. After it, the number is loaded again.
+/// The code for one conditional rule. It ends by reloading the system call number.
 fn conditional(number: u32, rule: &Rule) -> Vec<Instruction> {
     let mut body = vec![verdict(rule.then)];
     // Built from the last condition to the first, so that the distance to the end is known.

@@ -78,8 +78,8 @@ pub(super) fn read(text: &str, arch: Arch, held: CapabilitySet) -> Result<Rules,
     Ok(Rules { by_number, otherwise })
 }
 
-/// Alternative sets of conditions: all conditions of one set must hold. An entry is one set, unless two of its
-/// conditions refer to the same argument: then each condition is a set of its own, as in runc.
+/// Alternative sets of conditions: all conditions of one set must hold. An entry normally forms one set. If two of
+/// its conditions refer to the same argument, each condition forms its own set, as in runc.
 fn alternatives(when: Vec<Condition>) -> Vec<Vec<Condition>> {
     let arguments: BTreeSet<u8> = when.iter().map(|condition| condition.argument).collect();
     if arguments.len() == when.len() {

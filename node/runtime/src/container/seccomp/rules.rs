@@ -71,8 +71,8 @@ pub(super) struct Rule {
 pub(super) struct Rules {
     /// By number; the first matching rule applies.
     pub(super) by_number: BTreeMap<u32, Vec<Rule>>,
-    /// The verdict for all other calls. If they are refused, calls that are newer than all known ones report "not
-    /// implemented": programs then continue without them.
+    /// The verdict for all other calls. If it is a refusal, calls that are newer than all known ones report "not
+    /// implemented" instead, so that programs continue without them.
     pub(super) otherwise: Verdict,
 }
 

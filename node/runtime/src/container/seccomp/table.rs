@@ -77,9 +77,9 @@ mod tests {
 
     use super::*;
 
-    /// Calls from here on have one number on all architectures.
+    /// Calls from this number up have the same number on all architectures.
     const COMMON: u32 = 424;
-    /// Only 32-bit architectures have these, which take 64-bit times.
+    /// Only 32-bit architectures have these calls, which take 64-bit time values.
     const WIDE_TIMES: std::ops::Range<u32> = 403..COMMON;
 
     fn table(arch: Arch) -> BTreeMap<&'static str, u32> {

@@ -1,7 +1,7 @@
 //! A task with several programs: a pre hook, its own program, sidecars, a post hook.
 //!
-//! All of them are children of this supervisor, in the same cgroup and namespaces. It always has one thread, since
-//! it may fork at any time.
+//! All of them are children of this supervisor, in the same cgroup and namespaces. The supervisor stays
+//! single-threaded, since it may fork at any time.
 
 mod output;
 mod shared_namespaces;
@@ -43,11 +43,12 @@ struct Staged<'a> {
     /// The process that gets the stop signal: the pre hook or the program; `None` after their end.
     foremost: Option<Pid>,
     shutdown: Shutdown,
-    /// Whether the daemon got a report that something is running: the end must then be in the run directory.
+    /// Whether the daemon was told that something is running. If so, the task's end must be recorded in the run
+    /// directory.
     is_told: bool,
 }
 
-/// Runs the whole task. If nothing was started, it returns an error; everything else is recorded.
+/// Runs the whole task. Returns an error if nothing was started. All other outcomes are recorded.
 pub(super) fn run(
     dir: &RunDir,
     children: Children,
@@ -99,8 +100,8 @@ impl Staged<'_> {
         let child = self.spawn(&launch, self.output.own()).map_err(NotStarted::PreHook)?;
         self.record(child, Stage::Pre)?;
         self.tell(&Report::Starting);
-        // The daemon may be stopping the task at this moment. Either it has seen the hook's record, or this
-        // check sees its mark.
+        // The daemon may be stopping the task at this moment. Either the daemon has seen the hook's record, or
+        // this check sees the daemon's stop mark.
         self.check_wanted()?;
         let ended = self.finish(child, hook);
         self.foremost = None;
@@ -110,7 +111,8 @@ impl Staged<'_> {
         if self.has_program()? { Ok(()) } else { Err(NotStarted::Missing) }
     }
 
-    /// Whether the program exists for the task, which may have its own mounts: a fork joins them and checks.
+    /// Whether the program exists as seen by the task. The task may have its own mounts, so a fork joins its
+    /// namespaces and checks there.
     fn has_program(&self) -> Result<bool, NotStarted> {
         let launch = &self.launch;
         if launch.inside.is_some() {
@@ -204,7 +206,7 @@ impl Staged<'_> {
         }
     }
 
-    /// The next end of a child before `until`. A writer of the log that has ended is replaced at once.
+    /// Waits until a child ends, or until `until`. If the log writer ends, it is replaced at once.
     fn next(&mut self, until: Option<Instant>) -> Option<(Pid, WaitStatus)> {
         let next = loop {
             let wake = [until, self.shutdown.due()].into_iter().flatten().min();
@@ -226,8 +228,8 @@ impl Staged<'_> {
         }
         let is_alone = self.launch.namespaces.contains(&Namespace::Pid);
         if is_alone {
-            // The process that writes the log must not end with the task's pid namespace. If leaving it fails,
-            // that process is started inside.
+            // The log writer must not end with the task's pid namespace. If leaving the namespace fails, the
+            // writer starts inside it anyway.
             Init::let_go().ok();
         }
         self.output.go_on(|| open_log(&self.launch));
@@ -261,7 +263,7 @@ impl Staged<'_> {
         self.clear();
     }
 
-    /// Writes the result of the program to the disk, in case the rest is not recorded.
+    /// Writes the result of the program to the disk, in case the end of the task is never recorded.
     fn note_end(&self, exit: Exit) {
         let post = self.launch.post.as_ref().map(|_unseen| HookEnd::Lost);
         if let Ok(start) = self.dir.start() {
@@ -324,7 +326,7 @@ impl Staged<'_> {
                     .map_err(|error| Step::Isolate.failed(&error))?;
             }
         }
-        // Sidecars have pipes in any case.
+        // Sidecars always have pipes, never a terminal.
         let terminal = isatty(&stdout);
         let stdin = if terminal { Some(&stdout) } else { ends.stdin.as_ref() };
         let stdin = stdin.map(|stdin| stdin.try_clone()).transpose().map_err(failed)?;
@@ -332,8 +334,8 @@ impl Staged<'_> {
         spawn::spawn(launch, options)
     }
 
-    /// Writes the running process to the disk. A process without a record must not run, because no daemon could
-    /// adopt it.
+    /// Records the running process on disk. A process without a record must not run, because no daemon could adopt
+    /// it.
     fn record(&mut self, child: Pid, stage: Stage) -> Result<Timestamp, NotStarted> {
         self.foremost = Some(child);
         let at = wall_clock();

@@ -1,8 +1,9 @@
-//! Brings the output of a staged task into its log: pipes to which its programs write, and a fork of the
-//! supervisor that reads them.
+//! Copies the output of a staged task to its log. The task's programs write to pipes, and a fork of the supervisor
+//! reads them.
 //!
-//! Other supervisors use a thread, but this one may fork at any time. It also keeps the reading ends open: if the
-//! fork is killed, the programs wait for the next one instead of ending with a broken pipe.
+//! Other supervisors use a thread for this, but a staged supervisor cannot, because it may fork at any time. The
+//! supervisor also keeps the read ends open. If the fork is killed, the programs wait for its replacement instead
+//! of failing with a broken pipe.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -30,8 +31,8 @@ use crate::process::terminal::{self, Terminal};
 
 /// The name of its process, so that `killall swarm` does not affect it.
 const NAME: &std::ffi::CStr = c"task-output";
-/// If the process ended sooner than this after its start, the next one starts only after this delay: there is a
-/// problem, and constant forking would make it worse.
+/// If the writer ends within this time of its start, its replacement is delayed by the same time. Such an early
+/// end indicates a problem that constant forking would make worse.
 const SOON: Duration = Duration::from_secs(1);
 const PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
 /// The line in the log when the process was killed.
@@ -149,7 +150,7 @@ impl Output {
         let Self { to, notes, from, writer } = self;
         drop((to, notes, from));
         if children.end_of(writer.pid, Some(now() + DRAIN)).is_none() {
-            // Use its handle: if it was reaped before, its number may belong to another process.
+            // Use the writer's handle: if the writer was already reaped, its pid may belong to another process.
             pidfd_send_signal(&writer.process, Signal::KILL).ok();
         }
     }

@@ -1,5 +1,5 @@
-//! The private namespaces and the host name that the programs of a staged task share. A process that does nothing
-//! else keeps them, and each program joins them.
+//! The private namespaces and the host name that the programs of a staged task share. A dedicated process keeps
+//! them alive, and each program joins them.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};

@@ -1,6 +1,6 @@
-//! The sidecars of a task: when each one is restarted, and what it leaves.
+//! The sidecars of a task: when each one is restarted, and the processes that it leaves behind.
 //!
-//! The supervisor, which has all children, starts them and waits for them.
+//! The supervisor is the parent of all sidecars: it starts them and waits for them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -24,7 +24,7 @@ pub(super) struct Sidecar {
     /// The groups of its processes.
     pub(super) part: Part,
     state: State,
-    /// Number of consecutive ends soon after the start.
+    /// Number of consecutive runs that ended soon after their start.
     streak: u32,
 }
 

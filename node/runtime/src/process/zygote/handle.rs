@@ -23,14 +23,15 @@ use crate::process::supervisor;
 
 /// Time limit for a fork. A zygote that needs longer was stopped by a user, or the machine is overloaded.
 const FORK_DEADLINE: Timespec = Timespec { tv_sec: 2, tv_nsec: 0 };
-/// Time limit for a supervisor that was forked before its zygote was killed.
+/// Time limit for the report of a supervisor that was forked before its zygote was killed.
 const LAST_DEADLINE: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 
 /// The zygote of a runtime. It is started for the first task.
 #[derive(Debug, Default)]
 pub(in crate::process) struct Zygote {
     process: Mutex<Option<Arc<Process>>>,
-    /// Whether a zygote was too late. On such a machine each further one would delay a start again.
+    /// Whether a zygote has missed its deadline. If so, no further zygote is started, because on such a machine
+    /// each one would delay a start again.
     is_late: AtomicBool,
 }
 
@@ -55,11 +56,10 @@ pub(in crate::process) struct Home<'a> {
 impl Zygote {
     /// Forks a supervisor for the run directory `dir`. Returns its process id and the pipe for its report.
     ///
-    /// `None` means that no supervisor was started. The next call then starts another zygote if this one has
-    /// ended.
+    /// `None` means that no supervisor was started. If the zygote has ended, the next call starts a new one.
     ///
     /// # Errors
-    /// When it is unknown whether a supervisor was started, so that the task must not be started again.
+    /// When it is unknown whether a supervisor was started. In that case, the task must not be started again.
     pub(in crate::process) fn fork(
         &self,
         home: &Home<'_>,
@@ -83,8 +83,8 @@ impl Zygote {
                 return Err(io::ErrorKind::TimedOut.into());
             }
         }
-        // A supervisor first writes its process id. The pipe ends without one when no process can start the task
-        // any more.
+        // A supervisor first writes its process id. If the pipe closes without an id, no process can start the
+        // task any more.
         let (mut report, mut pid) = (File::from(report), [0; size_of::<i32>()]);
         if report.read_exact(&mut pid).is_err() {
             self.forget(&process);
@@ -99,7 +99,7 @@ impl Zygote {
         }
         let mut process = self.process.lock().unwrap_or_else(PoisonError::into_inner);
         if process.is_none() {
-            // A machine without memory may refuse it.
+            // Starting the zygote may fail if the machine is out of memory.
             *process = Process::start(home).ok().map(Arc::new);
         }
         process.clone()
@@ -114,7 +114,7 @@ impl Zygote {
     }
 }
 
-/// Whether the pipe has data or has ended, at the latest after this time.
+/// Waits up to `within` for the pipe to have data or to close. Returns whether it did.
 fn is_readable(pipe: &OwnedFd, within: &Timespec) -> bool {
     retry_on_intr(|| poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(within))) == Ok(1)
 }
@@ -123,7 +123,7 @@ impl Process {
     fn start(home: &Home<'_>) -> io::Result<Self> {
         let kind = SocketType::SEQPACKET;
         let (line, theirs) = socketpair(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
-        // Supervisors replace these arguments by their own, which are longer.
+        // Supervisors overwrite these arguments with their own longer ones, so reserve the space.
         let space = " ".repeat(supervisor::ARGUMENT.len() - ARGUMENT.len() + ID_LEN);
         let child = Command::new(home.binary)
             .arg0("swarm")
@@ -147,7 +147,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Its supervisors are not its children and go on.
+        // The zygote's supervisors are not its children, and keep running.
         kill_process(self.pid, Signal::KILL).ok();
         reap(self.pid);
     }

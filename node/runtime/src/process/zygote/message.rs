@@ -1,4 +1,4 @@
-//! The order to start a supervisor: the task's run directory and the supervisor's standard descriptors, as one
+//! The request to start a supervisor: the task's run directory and the supervisor's standard descriptors, as one
 //! message on a socket.
 //!
 //! Both ends are the same build, because the zygote is executed from the daemon's own binary and ends with the
@@ -21,7 +21,7 @@ use rustix::net::{
 /// The kernel's limit for paths.
 const PATH_MAX: usize = 4096;
 
-/// A received order.
+/// A received request.
 #[derive(Debug)]
 pub(super) struct Order {
     pub(super) dir: PathBuf,
@@ -29,7 +29,7 @@ pub(super) struct Order {
     pub(super) stdio: [OwnedFd; 3],
 }
 
-/// Sends an order. It never waits: a zygote that does not take orders is of no use.
+/// Sends a request without waiting: a zygote that does not accept requests is of no use.
 pub(super) fn send(line: impl AsFd, dir: &Path, stdio: [BorrowedFd<'_>; 3]) -> Result<()> {
     let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(3))];
     let mut rights = SendAncillaryBuffer::new(&mut space);
@@ -41,7 +41,7 @@ pub(super) fn send(line: impl AsFd, dir: &Path, stdio: [BorrowedFd<'_>; 3]) -> R
     retry_on_intr(|| sendmsg(&line, &dir, &mut rights, flags)).map(drop)
 }
 
-/// Waits for the next order; `None` after the end of the daemon.
+/// Waits for the next request; `None` once the daemon has ended.
 pub(super) fn receive(line: impl AsFd) -> Result<Option<Order>> {
     let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(3))];
     let mut rights = RecvAncillaryBuffer::new(&mut space);

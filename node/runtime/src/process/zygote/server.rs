@@ -20,21 +20,21 @@ pub(in crate::process) const ARGUMENT: &str = "task-zygote";
 /// The name of its process, so that `killall swarm` does not affect it.
 const NAME: &std::ffi::CStr = c"task-zygote";
 
-/// Forks a supervisor for each order on standard input, until the daemon closes the other end. In a supervisor, it
-/// returns after the end of the task.
+/// Forks a supervisor for each request on standard input, until the daemon closes the other end. In a supervisor,
+/// it returns after the end of the task.
 pub(in crate::process) fn run() -> ExitCode {
     descriptors::close_inherited();
-    // No signal may end a supervisor before it has blocked them itself.
+    // Block signals now, so that none can end a supervisor before the supervisor blocks them itself.
     let _blocked = Children::watch();
     detach(NAME);
     protect();
-    // Supervisors need these, and then do not have to find them out.
+    // Compute these once here, so that the supervisors inherit them.
     container::compile_usual_filter();
     boot_id();
     let title = Title::find();
     while let Ok(Some(order)) = receive(stdin()) {
         // A sibling is a child of the daemon, like an executed supervisor. If the fork fails, the daemon notices
-        // that nobody has the order's descriptors any more.
+        // that no process holds the request's descriptors any more.
         if let Ok(None) = container::fork_sibling() {
             return supervise(order, title);
         }
@@ -45,7 +45,7 @@ pub(in crate::process) fn run() -> ExitCode {
 /// Runs in the fork.
 fn supervise(order: Order, title: Option<Title>) -> ExitCode {
     let Order { dir, stdio: [lock, report, files] } = order;
-    // This closes the line to the daemon, too.
+    // This also closes the socket to the daemon.
     if descriptors::keep_stdio(Some(lock), report, files).is_err() {
         return ExitCode::FAILURE;
     }

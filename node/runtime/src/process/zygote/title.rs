@@ -1,5 +1,5 @@
-//! The command line that `ps` shows for this process. It has unsafe code, because the kernel reads it from the
-//! memory of the process.
+//! The command line that `ps` shows for this process. This module has unsafe code, because the kernel reads the
+//! command line from the memory of the process.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -17,7 +17,7 @@ pub(super) struct Title {
 }
 
 impl Title {
-    /// Finds the memory. `None` if the kernel does not tell its address.
+    /// Finds the memory. `None` if the kernel does not report its address.
     pub(super) fn find() -> Option<Self> {
         let stat = fs::read("/proc/self/stat").ok()?;
         let (_name, fields) = str::from_utf8(&stat).ok()?.rsplit_once(')')?;
@@ -27,7 +27,7 @@ impl Title {
         (start > 0).then_some(Self { start, length })
     }
 
-    /// Replaces the arguments. Those that are longer than the first ones of this process are cut off.
+    /// Replaces the arguments. They are truncated if they are longer than the original arguments of this process.
     #[expect(unsafe_code, reason = "the kernel reads the arguments from this memory")]
     pub(super) fn set(self, arguments: &[&OsStr]) {
         let mut text = Vec::with_capacity(self.length);
@@ -37,13 +37,13 @@ impl Title {
         }
         text.resize(self.length, 0);
         if let Some(last) = text.last_mut() {
-            // The kernel takes another last byte for an unlimited text.
+            // If the last byte is not NUL, the kernel assumes that the text continues beyond this memory.
             *last = 0;
         }
         let to = with_exposed_provenance_mut(self.start);
         // SAFETY: the kernel has put the arguments there, in memory that stays writable until the end of the
-        // process. This process has one thread. std may read them again, and finds texts that end with a NUL,
-        // because the last byte is one.
+        // process. This process has one thread. If std reads the arguments again, it finds terminated strings,
+        // because the last byte is a NUL.
         unsafe { std::ptr::copy_nonoverlapping(text.as_ptr(), to, text.len()) };
     }
 }

@@ -1,5 +1,5 @@
-//! Attacks by malicious images and programs that other container runtimes had to fix. They only use files of the
-//! test itself.
+//! Attacks by malicious images and programs to which other container runtimes were vulnerable. The attacks touch
+//! only the test's own files.
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd as _;
@@ -134,7 +134,7 @@ async fn nobody_can_write_to_the_binary_that_starts_containers() {
     let supervisor = pid_of(&bench, task, "supervisor");
     let held = File::open(format!("/proc/{supervisor}/exe")).unwrap();
     within(bench.runtime.stop(task, Signal::KILL, GRACE)).await.unwrap();
-    // The runtime keeps a process of it for further tasks.
+    // The runtime keeps a process of this binary running for further tasks.
     bench.restart();
     wait_until("no process runs the binary", || !is_alive(&supervisor)).await;
     let again = format!("/proc/self/fd/{}", held.as_raw_fd());
@@ -268,7 +268,7 @@ async fn a_start_that_is_killed_at_any_moment_leaves_no_process() {
                     break pid;
                 }
             };
-            // Kills it at its first moment, then a little later each time.
+            // Kill the supervisor right at its start, then a little later in each round.
             for _spin in 0..moment * 20_000 {
                 std::hint::spin_loop();
             }
