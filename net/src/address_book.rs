@@ -26,7 +26,7 @@ impl AddressBook {
         self.0.read().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }
 
-    /// The node announces this address; true if another one was dialed before.
+    /// Records the address that the node announces. Returns true if this changes the address to dial first.
     pub(crate) fn announced(&self, node: NodeId, addr: SocketAddr) -> bool {
         if self.of(node).is_some_and(|known| known.first == addr) {
             return false;
@@ -35,7 +35,7 @@ impl AddressBook {
         true
     }
 
-    /// Packets of the node came from this address; true if it was not dialed before.
+    /// Records that packets of the node came from this address. Returns true if the address is new.
     pub(crate) fn met(&self, node: NodeId, addr: SocketAddr) -> bool {
         let known = match self.of(node) {
             None => NodeAddresses { first: addr, other: None },

@@ -29,8 +29,8 @@ pub enum CallError {
         /// The node.
         node: NodeId,
     },
-    /// Another machine answered in the name of the node: its certificate has another key than the one that the
-    /// cluster has recorded. Nothing was sent.
+    /// Another machine answered as the node: the key in its certificate differs from the key that the cluster has
+    /// recorded. Nothing was sent.
     #[error("a machine that answers as node {node} has another key than the cluster has recorded")]
     Impostor {
         /// The node.
@@ -43,7 +43,7 @@ pub enum CallError {
     /// [`RefusalCode::TimedOut`] or `Internal`.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// Over a size limit. Nothing was sent; sending it again fails again.
+    /// Over a size limit. Nothing was sent; a retry would fail too.
     #[error("{size} bytes are over the limit of {limit} bytes")]
     TooLarge {
         /// The size of the message.

@@ -68,7 +68,7 @@ impl List {
         self.0.lock().expect("unpoisoned").epoch = Some(epoch);
     }
 
-    /// Waits until a node of another epoch was met; returns the newest meeting.
+    /// Waits until a node of another epoch is encountered; returns the latest encounter.
     async fn foreign(&self) -> Foreign {
         let look = async {
             loop {
@@ -101,8 +101,8 @@ impl Members for List {
     }
 }
 
-/// Answers `role` with the caller's role, `refuse` with a refusal, `hang` never, and any other request with its
-/// own body.
+/// Answers `role` with the caller's role and `refuse` with a refusal, never answers `hang`, and echoes any other
+/// request.
 pub(crate) struct Echo(pub(crate) mpsc::Sender<(Peer, Bytes)>);
 
 impl Handler for Echo {
@@ -382,7 +382,7 @@ pub(crate) async fn unknown_nodes(pair: Pair) {
     assert_eq!(pair.caller.datagram(node, Bytes::new()), Err(expected));
 }
 
-/// Makes a test of each requirement for the transport whose pairs `$make` returns.
+/// Generates one test per requirement, for the transport whose pairs `$make` returns.
 macro_rules! conformance {
     ($paused:tt, $make:expr) => {
         $crate::conformance::conformance! { $paused, $make,

@@ -33,7 +33,7 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// A certificate, key or signing request is invalid. Trying again fails again.
+    /// A certificate, key or signing request is invalid. A retry would fail too.
     #[error("the {what} is not usable: {reason}")]
     Certificate {
         /// The kind of object.
@@ -58,7 +58,7 @@ pub enum Error {
         /// The problem with the text.
         reason: &'static str,
     },
-    /// The node at the address belongs to another cluster than the token. Nothing secret was sent.
+    /// The node at the address does not belong to the token's cluster. Nothing secret was sent.
     #[error(
         "{addr} does not belong to the cluster of this token: check the address, \
          or get a new token from that cluster with `swarm join-token`"
@@ -82,7 +82,8 @@ pub enum Error {
         /// The address.
         addr: SocketAddr,
     },
-    /// The machine at the address shows a certificate for a node that is not a member, or that has another key.
+    /// The machine at the address presents a certificate for a node that is not a member, or whose recorded key is
+    /// different.
     #[error(
         "the machine at {addr} is not a manager of this cluster, although the CA has signed its certificate"
     )]
@@ -90,13 +91,13 @@ pub enum Error {
         /// The address.
         addr: SocketAddr,
     },
-    /// Another member answers than the one that was called: the addresses have changed.
+    /// A different member answered instead of the called one: the addresses have changed.
     #[error("another node answers at {addr}")]
     OtherNode {
         /// The address.
         addr: SocketAddr,
     },
-    /// The peer's certificate is not valid at this machine's time: one of the clocks is far off.
+    /// The peer's certificate is not valid according to the local clock: one of the clocks is far off.
     #[error(
         "the certificate of {addr} is not valid at this machine's time ({reason}): \
          set the clocks of both machines"
@@ -110,7 +111,7 @@ pub enum Error {
     /// None of the addresses answered.
     #[error("no node answers: {tried}: check the addresses, and that UDP passes the firewall")]
     Unreachable {
-        /// Each address with the reason of its failure.
+        /// Each address with the reason for its failure.
         tried: String,
     },
     /// The deadline passed after the request was sent: the cluster may know this node now.

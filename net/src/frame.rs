@@ -1,10 +1,11 @@
 //! The codec for all messages between nodes: a version byte, then the model's encoding, under a size limit.
 //!
-//! A message has the oldest version that can express it, so nodes of older versions can read every message without
-//! new fields.
+//! A message is encoded in the oldest version that can express it, so older nodes can read every message that uses
+//! no new fields.
 //!
 //! Types on the wire are append-only enums and plain structs. They are not recursive and have no zero-sized
-//! elements in sequences: with either, a few bytes could cost much memory. Storage formats are defined elsewhere.
+//! elements in sequences: either would let a few bytes of input consume a lot of memory. Storage formats are
+//! defined elsewhere.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -18,7 +19,7 @@ const FIRST: u8 = 1;
 /// The newest version of messages that this build knows. It also reads and writes all earlier ones.
 pub const FORMAT: u8 = Format::NEWEST.version(FIRST);
 
-/// Why bytes are not a valid message. Nothing was changed; sending the same bytes again fails again.
+/// Why bytes are not a valid message. Nothing was changed; resending the same bytes would fail too.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The message is empty: even the version is missing.
@@ -66,7 +67,7 @@ pub fn format(bytes: &[u8]) -> Option<Format> {
 /// Decodes the output of [`encode`].
 ///
 /// # Errors
-/// When `bytes` is too long, has another version, is malformed, or is longer than its value.
+/// When `bytes` is too long, has another version, is malformed, or has trailing bytes.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FrameError> {
     if bytes.len() > MAX_FRAME {
         return Err(FrameError::TooLarge { size: bytes.len() });

@@ -1,5 +1,5 @@
-//! A handler that is set after the transport has started. Until then, every call is refused with the request to
-//! try again.
+//! A handler that is set after the transport has started. Until then, every call is refused, and the caller is
+//! told to retry.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};

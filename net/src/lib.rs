@@ -2,7 +2,7 @@
 //! `transport`), and gossip.
 //!
 //! This crate knows a method by its name, callers and shape only; the handlers of the node decide what a message
-//! means. No type of quinn, rustls or foca leaves it.
+//! means. The crate exposes no types of quinn, rustls or foca.
 
 mod address_book;
 pub mod ca;

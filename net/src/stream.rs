@@ -15,7 +15,7 @@ use crate::frame::{FrameError, MAX_FRAME};
 use crate::quic::{FrameReader, FrameWriter};
 use crate::transport::CallError;
 
-/// Interval at which an in-process stream is checked for its end.
+/// Interval at which the sender checks whether an in-process stream has closed.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 /// An item in the channels of an in-process stream: a message, or the error that broke the stream.
@@ -28,7 +28,7 @@ pub struct MessageStream {
     receiver: MessageReceiver,
 }
 
-/// The sending direction. Dropping it finishes it.
+/// The sending direction. Dropping it finishes the stream in this direction.
 pub struct MessageSender(Sending);
 
 /// The receiving direction. Dropping it tells the peer to stop sending.

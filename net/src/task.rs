@@ -69,7 +69,7 @@ impl TaskGroup {
         self.inner.cancel.clone()
     }
 
-    /// The names of the running tasks, with their numbers.
+    /// The names of the running tasks, with a count for each name.
     pub fn running(&self) -> BTreeMap<&'static str, usize> {
         self.inner.running.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

@@ -40,7 +40,7 @@ pub struct Peer {
     pub node_id: NodeId,
     /// From the member list, or from the certificate if the list does not know the node.
     pub role: Role,
-    /// The role in its certificate, which may be older or newer than the list.
+    /// The role in its certificate, which may be older or newer than the role in the member list.
     pub certified: Role,
     /// The source address of its packets.
     pub addr: SocketAddr,
@@ -55,14 +55,14 @@ pub enum Membership {
     Member(Role),
     /// It belonged to the cluster and can never return.
     Removed,
-    /// The local replica lists other members, but not this node: it may have joined a moment ago, or never. It can
-    /// take part in the consensus, so that a replica that was away catches up, and has no other rights.
+    /// The local replica lists other members, but not the peer, which may have joined a moment ago or never. The
+    /// peer's only right is to take part in consensus, so that a replica that was offline can catch up.
     Unlisted,
-    /// The same as `Unlisted`, but this node was off, and no manager that it lists has accepted its certificate
-    /// yet. The cluster's CA may have been replaced meanwhile, so the caller may have a stolen key. It has no
-    /// rights.
+    /// The same as `Unlisted`, but the local node was offline, and no manager in its member list has accepted its
+    /// certificate yet. The cluster's CA may have been replaced meanwhile, so the caller may be using a stolen
+    /// key. The caller has no rights.
     Unconfirmed,
-    /// The local replica is still empty: the role in the node's certificate counts.
+    /// The local replica is still empty, so the role in the peer's certificate applies.
     Unknown,
 }
 
@@ -71,18 +71,18 @@ pub(crate) fn other_epoch(ours: Epoch, theirs: Epoch) -> String {
     format!("it belongs to epoch {theirs} of the cluster, this node to epoch {ours}")
 }
 
-/// The member list. It is asked at each call and must answer at once.
+/// The member list. It is consulted on each call and must answer at once.
 pub trait Members: Send + Sync + 'static {
     /// The known data about `node`.
     fn membership(&self, node: NodeId) -> Membership;
 
-    /// The recorded public key of `node`. A node that shows another one is refused.
+    /// The recorded public key of `node`. A node that presents a different key is refused.
     fn key(&self, node: NodeId) -> Option<PublicKey> {
         let _none_recorded = node;
         None
     }
 
-    /// Reports that somebody showed a certificate for `node` with another key than the recorded one.
+    /// Reports that somebody presented a certificate for `node` whose key differs from the recorded key.
     fn impostor(&self, node: NodeId) {
         tracing::warn!(peer = %node, "a certificate in this node's name has another key");
     }
@@ -99,13 +99,14 @@ pub trait Members: Send + Sync + 'static {
         tracing::debug!(peer = %other.node, epoch = %other.epoch, "met another epoch");
     }
 
-    /// Reports that `node` was turned away because its certificate ended at `expired_at`. The node was off for
-    /// long, or this machine's clock is ahead.
+    /// Reports that `node` was refused because its certificate expired at `expired_at`. Either the node was
+    /// offline for a long time, or the local clock is ahead.
     fn expired(&self, node: NodeId, expired_at: Timestamp) {
         tracing::debug!(peer = %node, %expired_at, "an expired certificate was refused");
     }
 
-    /// Reports that `by` turned this node away because its certificate has expired, by the clock of `by`.
+    /// Reports that `by` refused this node because this node's certificate has expired according to the clock of
+    /// `by`.
     fn outdated(&self, by: NodeId) {
         tracing::debug!(peer = %by, "this node's certificate was refused as expired");
     }
@@ -156,7 +157,7 @@ pub trait Handler: Send + Sync + 'static {
         stream: MessageStream,
     ) -> BoxFuture<'static, ()>;
 
-    /// Takes one datagram of the gossip lane. It must return at once.
+    /// Handles one datagram from the gossip lane. It must return at once.
     fn datagram(&self, from: Peer, payload: Bytes);
 }
 
@@ -220,11 +221,11 @@ pub trait Transport: Send + Sync + Debug + 'static {
     fn disconnect(&self, node: NodeId);
 
     /// Replaces every connection, in both directions, after this process was suspended. To both ends, the
-    /// suspension looks like a long round trip, so they would wait just as long for lost packets. A transport that
-    /// does not measure round trips has nothing to do.
+    /// suspension looks like a long round trip, so they would wait just as long before retransmitting lost
+    /// packets. A transport that does not measure round trips has nothing to do.
     fn reconnect(&self) {}
 
-    /// Calls `node` once at `addr` to tell it this node's epoch. For a node that was excluded and gets no other
+    /// Calls `node` once at `addr` to tell it this node's epoch. Meant for an excluded node, which gets no other
     /// calls. Does not wait.
     fn tell_epoch(&self, node: NodeId, addr: SocketAddr);
 

@@ -12,14 +12,14 @@ const ROOM_RETRY: Duration = Duration::from_millis(500);
 /// The way in which blocking work is run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Blocking {
-    /// On the runtime's threads for blocking work.
+    /// On tokio's blocking thread pool.
     Threads,
     /// At once, in the calling task: for simulations.
     Inline,
 }
 
 impl Blocking {
-    /// Does `work` and waits for it.
+    /// Runs `work` and waits for the result.
     pub(crate) async fn run<T: Send + 'static>(
         self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -39,8 +39,8 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 }
 
 /// Waits a moment if the disk is full, so that the caller can retry. openraft treats every failed write as fatal.
-/// A waiting node is only slow (a leader that cannot write sends no heartbeats and is replaced), and continues
-/// when there is space.
+/// A node that waits instead is merely slow, and continues when there is space. A leader that cannot write sends
+/// no heartbeats and is replaced.
 pub(crate) async fn wait_for_room(error: &io::Error) {
     tracing::error!(%error, "consensus waits for disk space on this node");
     tokio::time::sleep(ROOM_RETRY).await;

@@ -1,7 +1,7 @@
-//! Checks that vote, log and snapshot of a data directory belong together. One of them may be an old copy that is
-//! intact in itself.
+//! Checks that vote, log and snapshot of a data directory belong together. One of them may be an old but
+//! internally consistent copy.
 //!
-//! The tables do the checks that need no knowledge of their contents.
+//! The tables themselves make the checks that do not depend on their contents.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ use crate::types::{SnapshotMeta, Vote};
 pub(crate) struct Held {
     votes: PathBuf,
     snapshots: PathBuf,
-    /// The newest record, also one that was purged.
+    /// The newest record, even if it was purged.
     newest: Option<Position>,
     /// The newest record that was purged.
     purged: Option<u64>,
@@ -31,9 +31,9 @@ impl Held {
         }
     }
 
-    /// Compares the tables with the order of writes: a node votes in a term before it accepts records of that
-    /// term, takes a snapshot before it purges the records in it, and truncates the log before it accepts a
-    /// snapshot that contradicts it.
+    /// Checks that the tables are consistent with the order of writes. A node votes in a term before it accepts
+    /// records of that term. It takes a snapshot before it purges the records that the snapshot covers. It
+    /// truncates its log before it accepts a snapshot that contradicts the log.
     ///
     /// # Errors
     /// [`Error::RolledBack`] names the file that is too old.

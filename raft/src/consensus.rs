@@ -45,7 +45,7 @@ use crate::tail::{Archive, Tail, TailServer};
 use crate::timing::Timing;
 use crate::types::Id;
 
-/// Consensus on this node. Clones are handles to the same one.
+/// Consensus on this node. Clones are handles to the same instance.
 #[derive(Clone)]
 pub struct Consensus {
     pub(crate) inner: Arc<Inner>,
@@ -224,19 +224,19 @@ impl Consensus {
         self.inner.published.news()
     }
 
-    /// The events after a revision, oldest first; all stored events for `None`. They reach back to the snapshot
-    /// that this node started from or received, unless there were too many since then. The events of a view are
-    /// available when the view is published.
+    /// The events after a revision, oldest first; all stored events for `None`. The stored events go back to the
+    /// snapshot that this node started from or received, unless too many events have occurred since. The events of
+    /// a view are available when the view is published.
     ///
     /// # Errors
-    /// When the stored events do not reach back to that revision.
+    /// When the stored events do not go back to that revision.
     pub fn events(&self, after: Option<Revision>) -> Result<Vec<Arc<Event>>, Gone> {
         self.inner.published.events(after)
     }
 
     /// The state of the group according to this node. It is published when this node's part, the leader, the term
-    /// or the members change. Its positions and times are from that moment; [`Consensus::status_now`] has the
-    /// current ones.
+    /// or the members change. The positions and times in it date from the moment of publication;
+    /// [`Consensus::status_now`] has the current ones.
     pub fn status(&self) -> watch::Receiver<Status> {
         self.inner.status.clone()
     }
@@ -305,8 +305,8 @@ impl Consensus {
         self.inner.records.made(first)
     }
 
-    /// Makes the next start begin with the present view or a newer one, also after a power cut. Otherwise it may
-    /// begin with one that is some seconds older, or empty. Blocks on the disk.
+    /// Ensures that the next start begins with the current view or a newer one, even after a power cut. Without
+    /// this call, the node may start with an empty view, or one that is a few seconds older. Blocks on the disk.
     ///
     /// # Errors
     /// [`Error::Stopped`], also when the disk cannot be written.

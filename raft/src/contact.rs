@@ -12,7 +12,7 @@ pub(crate) struct Contact(Arc<Mutex<Times>>);
 
 #[derive(Debug, Clone, Copy)]
 struct Times {
-    /// The latest time at which the leader is known to have led.
+    /// The latest time at which the leader is known to have been active.
     last: Instant,
     /// When the leader last contacted this node directly.
     direct: Instant,
@@ -30,7 +30,7 @@ impl Contact {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Times { last: now, direct: now };
     }
 
-    /// Records that another replica heard from the leader `ago`.
+    /// Records that another replica heard from the leader; `ago` is the time since then.
     pub(crate) fn relayed(&self, ago: Duration) {
         let Some(then) = Instant::now().checked_sub(ago) else { return };
         let mut times = self.0.lock().unwrap_or_else(PoisonError::into_inner);

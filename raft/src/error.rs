@@ -39,9 +39,9 @@ pub enum Error {
     /// The command is over the limit of one log record. Nothing changed: split it.
     #[error("a command of {size} bytes is over the limit of {limit} bytes")]
     TooLarge {
-        /// Its bytes.
+        /// Its size in bytes.
         size: usize,
-        /// The most bytes allowed.
+        /// The maximum size in bytes.
         limit: usize,
     },
     /// A member runs a program that cannot read the command. Nothing changed: upgrade that node first.
@@ -65,10 +65,10 @@ pub enum Error {
     /// The leader cannot replicate to more learners. Nothing changed.
     #[error("the leader already sends records to the maximum of {limit} learners")]
     TooManyLearners {
-        /// The most learners.
+        /// The maximum number of learners.
         limit: usize,
     },
-    /// The node holds the state of a cluster already. Nothing changed.
+    /// The node already holds the state of a cluster. Nothing changed.
     #[error("this node already belongs to a cluster")]
     AlreadyBootstrapped,
     /// The store does not open or is inconsistent: its message says what to do.

@@ -1,5 +1,5 @@
-//! Controls how far this node's replica takes part in the group. A node whose replica may have lost records must
-//! neither answer others nor campaign until it is readmitted.
+//! Controls to what extent this node's replica takes part in the group. A node whose replica may have lost records
+//! must neither answer other nodes nor campaign until it is readmitted.
 //!
 //! The gate decides nothing itself. The node sets it according to how far the replica can be trusted.
 
@@ -41,7 +41,7 @@ impl Gate {
         self.0.send_replace(Passage::Open);
     }
 
-    /// Accepts records of the leader, but does not vote.
+    /// Lets the replica accept the leader's records, but not vote.
     pub fn feed(&self) {
         self.0.send_replace(Passage::Fed);
     }
@@ -56,22 +56,22 @@ impl Gate {
         *self.0.borrow() == Passage::Open
     }
 
-    /// Whether records of the leader are accepted.
+    /// Whether the leader's records are accepted.
     pub fn lets_records_in(&self) -> bool {
         *self.0.borrow() != Passage::Shut
     }
 
-    /// Waits until records of the leader are accepted.
+    /// Waits until the leader's records are accepted.
     pub async fn records_let_in(&self) {
         let mut passage = self.0.subscribe();
-        // This fails only without a sender, and `self` holds it.
+        // This fails only if the sender is dropped, and `self` holds the sender.
         let _ = passage.wait_for(|passage| *passage != Passage::Shut).await;
     }
 
     /// Waits until the replica takes part.
     pub async fn opened(&self) {
         let mut passage = self.0.subscribe();
-        // This fails only without a sender, and `self` holds it.
+        // This fails only if the sender is dropped, and `self` holds the sender.
         let _ = passage.wait_for(|passage| *passage == Passage::Open).await;
     }
 }

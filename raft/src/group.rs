@@ -48,13 +48,14 @@ impl Consensus {
         Ok(())
     }
 
-    /// The most learners that this node replicates to as the leader. The other nodes get the records from other
-    /// replicas.
+    /// Maximum number of learners that this node replicates to as the leader. The other nodes get the records from
+    /// other replicas.
     pub fn max_learners(&self) -> usize {
         self.inner.max_learners
     }
 
-    /// Adds a learner, which receives records from now on. Only on the leader. Adding it again is not an error.
+    /// Adds a learner, which receives records from now on. Call this only on the leader. Adding an existing
+    /// learner is not an error.
     ///
     /// # Errors
     /// [`Error::TooManyLearners`], [`Error::NotLeader`], [`Error::ChangeInProgress`]: nothing changed.
@@ -114,8 +115,8 @@ impl Consensus {
 
     /// On the leader: this node, and the members that have answered it recently and in this term.
     ///
-    /// Only these can be relied on. The recorded reachability of a node is seconds behind, and cannot change while
-    /// the group waits for that node.
+    /// Only these nodes can be relied on. The recorded reachability of a node is seconds behind, and cannot change
+    /// while the group waits for that node.
     pub fn answering(&self) -> BTreeSet<NodeId> {
         let lately = 2 * self.inner.timing.election_max;
         let metrics = self.inner.raft.metrics();
@@ -125,8 +126,8 @@ impl Consensus {
         recent.map(|(id, _)| id.0).chain([self.node_id()]).collect()
     }
 
-    /// Transfers the leadership to the voter with the newest log that is `fit` and [answers](Self::answering), and
-    /// waits until this node no longer leads.
+    /// Transfers the leadership to another voter, and waits until this node no longer leads. Among the voters that
+    /// are `fit` and [answer](Self::answering), it chooses the one with the newest log.
     ///
     /// # Errors
     /// [`Error::NotLeader`]; [`Error::NoSuccessor`]: this node continues to lead. [`Error::Deadline`] if no node
@@ -148,7 +149,7 @@ impl Consensus {
     }
 
     /// Reports that the leader seems to be gone: this node campaigns as soon as Raft allows it. A wrong hint costs
-    /// nothing, since a majority that still hears the leader refuses.
+    /// nothing, since a majority that still hears from the leader refuses to vote.
     pub fn campaign_hint(&self) {
         self.inner.hint.notify_one();
     }
@@ -180,7 +181,7 @@ impl Consensus {
         }
     }
 
-    /// Makes one change of the members, after any change that is under way, and returns the record that committed
+    /// Waits for any membership change that is under way, then makes `change`. Returns the record that committed
     /// it.
     pub(crate) async fn change(&self, change: ChangeMembers<Id, ()>) -> Result<LogId, Error> {
         let deadline = Instant::now() + CHANGE_DEADLINE;

@@ -1,6 +1,6 @@
 //! Consensus between the nodes: openraft on the tables of swarm-state and the mesh of swarm-net.
 //!
-//! [`Consensus`] is the whole interface; no type of openraft leaves this crate. The state machine defines what a
+//! [`Consensus`] is the whole interface; this crate exposes no openraft types. The state machine defines what a
 //! command does, and [`membership`] computes who should vote. See docs/design/raft.md.
 
 pub mod fuzz;

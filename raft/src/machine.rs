@@ -151,7 +151,7 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 }
 
-/// Makes a snapshot of the state at the time when the builder was made. The state machine continues meanwhile.
+/// Makes a snapshot of the state as it was when the builder was created. The state machine continues meanwhile.
 #[derive(Debug)]
 pub(crate) struct Builder {
     machine: Machine,

@@ -9,12 +9,12 @@ use std::time::Duration;
 use swarm_model::id::NodeId;
 use swarm_model::node::Role;
 
-/// The most voters a cluster may have.
+/// Maximum number of voters in a cluster.
 pub const MAX_VOTERS: usize = 7;
 /// Default number of voters.
 pub const DEFAULT_VOTERS: usize = 5;
-/// How long a voter must be unreachable before another manager replaces it. A manager also takes over the seat of
-/// a reachable voter of another zone only after it has been reachable for this time.
+/// How long a voter must be unreachable before another manager replaces it. This is also how long a manager must
+/// be reachable before it can take over the seat of a reachable voter in another zone.
 pub const REPLACE_AFTER: Duration = Duration::from_secs(30);
 
 /// The data about one manager or worker as a possible voter.
@@ -47,10 +47,9 @@ impl Candidate {
 ///
 /// A manager that is the leader keeps its seat. Voters keep their seats until they have been unreachable for
 /// [`REPLACE_AFTER`] and a reachable manager can take over. An unreachable manager never becomes a voter. Free
-/// seats go to the zone with the fewest voters. When all voters are reachable, one seat at a time moves for a
-/// better spread ([`exchange`]). Unreachable voters do not reduce the number of voters: a smaller set would
-/// survive fewer failures. The result is empty only if no manager can vote. The caller then keeps the current
-/// voters.
+/// seats go to the zone with the fewest voters. When all voters are reachable, one seat at a time moves to balance
+/// the zones ([`exchange`]). Unreachable voters do not reduce the number of voters: a smaller set would survive
+/// fewer failures. The result is empty only if no manager can vote. The caller then keeps the current voters.
 pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
     let managers = candidates.iter().filter(|candidate| match candidate.role {
         Role::Manager => true,
@@ -58,7 +57,7 @@ pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
     });
     let (voters, others): (Vec<_>, Vec<_>) = managers.partition(|manager| manager.is_voter);
     let (gone, steady): (Vec<_>, Vec<_>) = voters.into_iter().partition(|voter| voter.is_gone());
-    // Reachable voters come first among the steady ones: this matters when the set must shrink.
+    // Among the voters that are not gone, the reachable ones come first. This matters when the set must shrink.
     let (answering, silent): (Vec<_>, Vec<_>) =
         steady.into_iter().partition(|voter| voter.reachable);
     let fresh: Vec<_> = others.into_iter().filter(|manager| manager.reachable).collect();
@@ -76,13 +75,13 @@ pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
     voters
 }
 
-/// Finds a voter that gives its seat to a manager of another zone with at least two voters fewer, so that the loss
-/// of one zone costs fewer votes. This needs the right number of voters, all of them reachable, and considers only
-/// nodes with a zone label.
+/// Finds a voter that should give its seat to a manager in a zone with at least two fewer voters, so that the loss
+/// of one zone costs fewer votes. An exchange requires the right number of voters, all of them reachable. Only
+/// nodes with a zone label are considered.
 ///
-/// This terminates: each exchange lowers the sum of the squares of the voters per zone. Only a changed label, a
-/// new or removed member, or a voter that is gone for [`REPLACE_AFTER`] raises it. A manager that comes back must
-/// be reachable for that time before an exchange considers it.
+/// The exchanges terminate, because each one lowers the sum of the squared voter counts per zone. Only a changed
+/// label, a new or removed member, or a voter that is gone for [`REPLACE_AFTER`] raises that sum. A manager that
+/// comes back must be reachable for that time before an exchange considers it.
 fn exchange(candidates: &[Candidate], voters: &BTreeSet<NodeId>) -> Option<(NodeId, NodeId)> {
     let is_settled = |one: &Candidate| {
         one.is_voter == voters.contains(&one.node) && (one.reachable || !one.is_voter)
@@ -98,7 +97,7 @@ fn exchange(candidates: &[Candidate], voters: &BTreeSet<NodeId>) -> Option<(Node
     let others = zoned().filter(|(_, one)| !one.is_voter && one.role == Role::Manager);
     let steady = others.filter(|(_, one)| one.reachable && one.steady_for >= REPLACE_AFTER);
     let (empty, to) = steady.min_by_key(|(zone, one)| (seats[zone], one.node))?;
-    // A zone with two voters has one that does not lead.
+    // A zone with two voters has at least one that is not the leader.
     let seated = zoned().filter(|(_, one)| one.is_voter && !one.is_leader);
     let (full, from) = seated.max_by_key(|(zone, one)| (seats[zone], one.node))?;
     (seats[full] >= seats[empty] + 2).then_some((from.node, to.node))
@@ -255,7 +254,7 @@ mod tests {
         all.iter().map(seat).collect()
     }
 
-    /// The sum of the squares of the zones' voters.
+    /// The sum of the squared voter counts per zone.
     fn unevenness(all: &[Candidate]) -> usize {
         let mut zones = BTreeMap::<_, usize>::new();
         for one in all.iter().filter(|one| one.is_voter && one.zone.is_some()) {
@@ -324,7 +323,7 @@ mod tests {
                 if next == chosen {
                     break;
                 }
-                // The number falls with each step, so there is a last step.
+                // The unevenness decreases with each step, so the steps terminate.
                 let after = seated(&now, &next);
                 prop_assert!(unevenness(&after) < unevenness(&now));
                 prop_assert_eq!((next.len(), next.difference(&chosen).count()), (chosen.len(), 1));

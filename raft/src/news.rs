@@ -1,8 +1,8 @@
 //! Publishes the results of applying records to the rest of the node: the newest view and the events, once per
 //! batch.
 //!
-//! The newest events are kept here and not by a listener. So events of records that are applied again at the
-//! start, before anyone listens, are available, and slow listeners lose none.
+//! The newest events are kept here rather than by a listener. This preserves the events of records that are
+//! replayed at startup, before anyone listens. It also means that slow listeners lose no events.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,7 +12,7 @@ use swarm_model::view::View;
 use swarm_state::feed::{Feed, Gone};
 use tokio::sync::{broadcast, watch};
 
-/// Batches of events that a listener may lag before it must start again from a view.
+/// The number of batches by which a listener may lag before it must start again from a view.
 pub const NEWS_KEPT: usize = 1024;
 
 /// The result of one batch of applied records.
@@ -76,8 +76,8 @@ pub(crate) fn channel() -> (Publisher, Published) {
 }
 
 impl Publisher {
-    /// The events are stored first, then the view is published, then listeners are notified: a listener finds
-    /// the change in the view, and a reader of the view finds its events.
+    /// The events are stored first, then the view is published, then listeners are notified. This order ensures
+    /// that a listener finds the change in the view, and that a reader of the view finds the view's events.
     pub(crate) fn publish(&self, view: Arc<View>, news: News) {
         self.kept.add(&news);
         self.views.send_replace(view);

@@ -16,12 +16,12 @@ use crate::timing::{Timing, millis};
 pub const DEFAULT_SNAPSHOT_INTERVAL: u64 = 10_000;
 /// Default number of learners; the leader sends records to each of them.
 pub const DEFAULT_MAX_LEARNERS: usize = 32;
-/// Requests that may wait for the core before proposers have to wait themselves.
+/// Maximum number of requests that wait for the core. Beyond that, the proposers themselves have to wait.
 const REQUESTS_WAITING: u64 = 4096;
-/// Records in one message to a follower; its bytes are limited by the log store.
+/// Maximum number of records in one message to a follower. The log store limits the message's size in bytes.
 pub(crate) const RECORDS_PER_MESSAGE: u64 = 1024;
-/// After a snapshot, the log still keeps older records: the snapshot interval divided by this number. A follower
-/// that lags less needs no snapshot.
+/// After a snapshot, the log keeps some older records. Their count is the snapshot interval divided by this
+/// number. A follower that lags by fewer records needs no snapshot.
 const TAIL_PART: u64 = 4;
 
 /// The options of consensus on a node.
@@ -45,7 +45,7 @@ pub struct Options {
     pub seed: u64,
     /// Whether the replica takes part in the group.
     pub gate: Gate,
-    /// The most learners while this node leads. The other nodes get the records from other replicas.
+    /// Maximum number of learners while this node leads. The other nodes get the records from other replicas.
     pub max_learners: usize,
     /// The nodes that this node may ask for records that the leader does not send.
     pub sources: Sources,

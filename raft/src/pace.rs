@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::Notify;
 
-/// After this many intervals a snapshot is due in any case, because a restart applies the log again.
+/// After this many intervals a snapshot is due in any case, because a restart has to replay the log.
 const INTERVALS_MAX: u64 = 20;
 
 /// Counts what was applied since the last snapshot. Clones share it.

@@ -21,7 +21,7 @@ use crate::machine::Raft;
 use crate::timing::Timing;
 use crate::types::Id;
 
-/// The leases of two nodes differ by the time that messages and wake-ups take.
+/// Slack for the difference between two nodes' leases, which is caused by message and wake-up latency.
 const LEASE_SLACK: Duration = Duration::from_millis(10);
 /// After this many failed campaigns in a row, the wait between them no longer grows.
 const MAX_DOUBLINGS: u32 = 6;
@@ -108,8 +108,8 @@ impl Pacemaker {
         }
     }
 
-    /// When this node may campaign, by its own last contact with a leader. Contacts of other nodes do not count:
-    /// otherwise a leader that reaches only a few nodes would prevent an election.
+    /// When this node may campaign, based on its own last contact with a leader. Other nodes' contacts do not
+    /// count, because a leader that reaches only a few nodes would then prevent an election.
     fn lease_end(&mut self, rank: u32) -> Instant {
         let jitter = self.random.up_to(self.timing.stagger / 4);
         let lease = self.timing.election_max + LEASE_SLACK;
@@ -178,7 +178,7 @@ fn duty(server: &openraft::metrics::RaftServerMetrics<crate::types::Types>) -> D
     }
 }
 
-/// A small generator for jitter, seeded so that a simulation replays (SplitMix64, Steele et al. 2014).
+/// A small generator for jitter, seeded so that a simulation is reproducible (SplitMix64, Steele et al. 2014).
 #[derive(Debug)]
 pub(crate) struct Random(u64);
 

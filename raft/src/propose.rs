@@ -21,9 +21,10 @@ use crate::types::{Encoded, Types};
 
 /// Time limit of a proposal: a client learns of a lost majority within ten seconds.
 pub const PROPOSE_DEADLINE: Duration = Duration::from_secs(8);
-/// The first wait of a new leader that has not heard from its majority yet; it doubles.
+/// The initial retry delay of a new leader that has not heard from a majority yet. The delay doubles with each
+/// retry.
 const FIRST_RETRY: Duration = Duration::from_millis(2);
-/// The longest such wait.
+/// The maximum retry delay.
 const MAX_RETRY: Duration = Duration::from_millis(64);
 
 /// The result of a proposal.
@@ -97,9 +98,11 @@ impl Consensus {
         }
     }
 
-    /// The revision that a read must see to be linearizable. It is applied here when this function returns.
+    /// The revision that a read must see to be linearizable. When this function returns, that revision has been
+    /// applied locally.
     ///
-    /// Only on the leader. Costs one round of heartbeats, which concurrent reads share. It trusts no clock.
+    /// Call this only on the leader. It costs one round of heartbeats, which concurrent reads share, and does not
+    /// rely on clocks.
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::NoQuorum`], [`Error::Deadline`], [`Error::Stopped`].
@@ -124,8 +127,9 @@ impl Consensus {
         Ok(revision)
     }
 
-    /// Waits until the view contains all records of this node's log. On a new leader these are the inherited
-    /// records, later also proposals with an unknown outcome. Decisions on an older view would miss them.
+    /// Waits until the view contains all records of this node's log. On a new leader, it waits for the records
+    /// inherited from earlier leaders. Later, it also waits for proposals with an unknown outcome. Decisions based
+    /// on an older view would miss these records.
     ///
     /// It waits while there is no majority, and never returns if another node has become the leader.
     ///

@@ -20,7 +20,7 @@ use crate::wire::Ballot;
 
 /// How long the other voters may take to prove that they are a majority without the lost member.
 const MAJORITY: Duration = Duration::from_secs(2);
-/// Interval at which a member checks whether it has enough records, if nothing notifies it.
+/// Interval at which a member checks whether it has enough records, even without a notification.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// The condition under which a removed member may return: it must have a record that a majority committed without
@@ -34,24 +34,24 @@ pub struct Readmission {
 }
 
 impl Consensus {
-    /// Removes `node` from the group. Returns a record that is durable on a majority of the voters without `node`,
-    /// and its term.
+    /// Removes `node` from the group. Returns a record and its term. The record is durable on a majority of the
+    /// voters, not counting `node`.
     ///
     /// A member that lost its replica may return when it has recorded a vote of that term
-    /// ([`Consensus::adopt_vote`]) and has received that record: it then has every record that the lost replica
-    /// acknowledged. Until then, `node` must take no part in the group (see [`crate::Gate`]). Only on the leader.
-    /// Repeating the call is not an error.
+    /// ([`Consensus::adopt_vote`]) and has received that record. At that point, it has every record that the lost
+    /// replica acknowledged. Until then, `node` must take no part in the group (see [`crate::Gate`]). Call this
+    /// only on the leader. Repeating the call is not an error.
     ///
     /// # Errors
-    /// [`Error::NoQuorum`] when the others are not a majority without it: nothing changed.
-    /// [`Error::NotLeader`], [`Error::ChangeInProgress`], [`Error::Unknown`]: ask again.
+    /// [`Error::NoQuorum`] when the other voters do not form a majority: nothing changed. [`Error::NotLeader`],
+    /// [`Error::ChangeInProgress`], [`Error::Unknown`]: ask again.
     pub async fn expel(&self, node: NodeId) -> Result<Readmission, Error> {
         // Check for a majority first: a change that can never be committed would block all others.
         self.read_index(MAJORITY).await?;
         let term = self.leading()?;
         self.remove(node).await?;
-        // An earlier removal may have been committed with acknowledgements of the lost replica. So one more record
-        // is committed after it, with the same members.
+        // An earlier removal may have been committed with the help of the lost replica's acknowledgements. To be
+        // safe, commit one more record that leaves the members unchanged.
         let record = self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await?;
         let status = self.status_now();
         let still_in = status.voters.contains(&node) || status.learners.contains(&node);
@@ -69,11 +69,12 @@ impl Consensus {
         Err(Error::NotLeader { leader: status.leader })
     }
 
-    /// Durably records a vote for `leader` in `term`: this node votes for no other node in that term, and in no
-    /// earlier term. Call it on the empty replica of an expelled member before it takes part again.
+    /// Durably records a vote for `leader` in `term`. Afterwards, this node votes for no other node in that term,
+    /// and does not vote in earlier terms. Call it on the empty replica of an expelled member before it takes part
+    /// again.
     ///
     /// # Errors
-    /// [`Error::Unknown`] when this node has promised more already; [`Error::Stopped`].
+    /// [`Error::Unknown`] when this node has already cast a higher vote; [`Error::Stopped`].
     pub async fn adopt_vote(&self, leader: NodeId, term: Term) -> Result<(), Error> {
         let vote = Ballot { term: term.0, node: leader, committed: true }.into();
         if self.would_accept(vote, None).await? {
@@ -82,9 +83,9 @@ impl Consensus {
         Err(Error::Unknown { reason: "this node has promised its vote already".into() })
     }
 
-    /// Lets this node receive records, and take part fully once the record of `grounds` is durable here. Until
-    /// then it does not vote: without the records that the lost replica had acknowledged, it could help to elect a
-    /// leader that lacks them, too.
+    /// Lets this node receive records, and waits until the record of `grounds` is durable here. Only then may the
+    /// node take part fully. It must not vote earlier: without the records that the lost replica had acknowledged,
+    /// it could help to elect a leader that also lacks them.
     ///
     /// # Errors
     /// [`Error::Stopped`].
@@ -108,8 +109,9 @@ impl Consensus {
         }
     }
 
-    /// Whether this node would accept a heartbeat of the leader of `vote` whose newest record is `last`: it
-    /// follows that leader and has that record. If so, both are durable here.
+    /// Whether this node would accept a heartbeat from the leader in `vote`, with `last` as the newest record. It
+    /// would if it follows that leader and has that record. In that case, the vote and the record are durable
+    /// here.
     async fn would_accept(&self, vote: Vote, last: Option<LogId>) -> Result<bool, Error> {
         let heartbeat =
             AppendRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: None };

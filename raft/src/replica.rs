@@ -25,8 +25,8 @@ use crate::types::{self, Id, Membership, Payload, SnapshotMeta, StoredMembership
 use crate::wire::{Ballot, LogAt, SnapshotHead};
 
 /// A new group begins this many terms and log indexes after the highest ones that its founder knows. The lost
-/// members may have committed records that the founder never received. The distance ensures that no new record
-/// gets the number of such a record.
+/// members may have committed records that the founder never received. The gap ensures that no new record gets the
+/// same term or index as one of those records.
 pub const LEAP: u64 = 1 << 20;
 /// Bytes of log records read at once.
 const CHUNK: usize = 4 << 20;
@@ -184,12 +184,12 @@ pub fn beyond(last: Position) -> Position {
 /// Makes `founder` the only voter of a new group, whose state at position `at` is `machine`. Discards the old
 /// group. Blocks on the disk.
 ///
-/// Writing the new snapshot is the decisive step. Before it, the replica belongs to the old group (apart from a
-/// vote for itself in a term that no other node reaches); after it, to the new group. So the call may be repeated
-/// after a crash, and the next start removes the rest of the old log.
+/// Writing the new snapshot is the decisive step. Before that step, the replica belongs to the old group, apart
+/// from a vote for itself in a term that no other node reaches. After that step, it belongs to the new group. The
+/// call can therefore be repeated after a crash, and the next start removes the rest of the old log.
 ///
 /// # Errors
-/// Errors of the disk. The replica then belongs to the old group or to the new one, and is complete in both cases.
+/// Disk errors. The replica then belongs to the old group or to the new one, and is complete in both cases.
 pub fn found(
     tables: &mut Tables,
     machine: &Machine,

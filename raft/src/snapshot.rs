@@ -42,7 +42,7 @@ impl Snapshots {
             let (table, stored) = (self.table.clone(), self.stored.clone());
             let (meta, bytes) = (meta.clone(), bytes.clone());
             let work = move || {
-                // The lock is held while writing, so that the newer of two snapshots stays.
+                // The lock is held while writing, so that an older snapshot never overwrites a newer one.
                 let mut stored = stored.lock().unwrap_or_else(PoisonError::into_inner);
                 if stored.as_ref().is_some_and(|stored| stored.last_log_id >= meta.last_log_id) {
                     return Ok(());

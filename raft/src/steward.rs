@@ -15,8 +15,8 @@ use crate::pace::Pace;
 use crate::status::Status;
 use crate::types::Types;
 
-/// How long a change of the voters may be unfinished before this node completes it. The change's own leader needs
-/// one round trip.
+/// How long a change of the voters may be unfinished before this node completes it. The leader that started the
+/// change needs only one round trip.
 const SETTLE_AFTER: Duration = Duration::from_secs(1);
 
 /// Publishes the status until cancelled, or until openraft has stopped.
@@ -40,8 +40,8 @@ pub(crate) async fn run(raft: Raft, status: watch::Sender<Status>, cancel: Cance
     status.send_replace(Status::read(&raft.metrics().borrow_watched()));
 }
 
-/// The status, once openraft's short report `server` and its full report `all` agree. The short one comes first.
-/// After the full one, no further report comes until the short one changes again.
+/// The status, once openraft's short report `server` and its full report `all` agree. The short report is updated
+/// first. Once the full report has caught up, there is no further update until the short report changes again.
 fn whole(server: &RaftServerMetrics<Types>, all: &RaftMetrics<Types>) -> Option<Status> {
     let same = all.state == server.state
         && all.vote == server.vote
@@ -91,8 +91,8 @@ mod tests {
         };
         assert_eq!(whole(&server, &all).and_then(|status| status.leader), None);
         assert!(whole(&server, &all).is_some());
-        // The short report already names the new leader, the full one does not yet. Reading the full one now would
-        // publish the old leader until something else changes.
+        // The short report already names the new leader, but the full report does not yet. Reading the full report
+        // now would publish the old leader until something else changes.
         server.current_leader = Some(Id(NodeId::from_raw(2)));
         assert!(whole(&server, &all).is_none());
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The timeouts of one cluster; every voter should have the same.
+/// The timeouts of one cluster; every voter should use the same values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
     /// Interval of the leader's heartbeats.
@@ -18,9 +18,9 @@ pub struct Timing {
 impl Timing {
     /// For nodes that reach each other in a few milliseconds.
     ///
-    /// A lost leader is replaced after 0.5 to 0.8 s. A leader loses its lead only if it stalls for half a second,
-    /// which does not happen on a busy two-core machine. Heartbeats are the largest cost of an idle node, so they
-    /// are no more frequent than these timeouts need.
+    /// A lost leader is replaced after 0.5 to 0.8 s. A leader loses the leadership only if it stalls for half a
+    /// second, which does not happen even on a busy two-core machine. Heartbeats are the largest cost of an idle
+    /// node, so they are no more frequent than these timeouts need.
     pub const LAN: Self = Self {
         heartbeat: Duration::from_millis(300),
         election_min: Duration::from_millis(400),

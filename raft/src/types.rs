@@ -1,4 +1,4 @@
-//! Short names for openraft's types with this crate's parameters. None of them leaves this crate.
+//! Short names for openraft's types with this crate's parameters. None of them is exposed outside this crate.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -39,7 +39,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_millis(total))
 }
 
-/// `number` (digits with at most one point) times `unit`, rounded down, without floating point.
+/// Multiplies `number` (digits with at most one point) by `unit` without floating point, and rounds down.
 pub fn scaled(number: &str, unit: u64) -> Option<u64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if whole.is_empty() && fraction.is_empty() || fraction.len() > 9 {

@@ -62,7 +62,7 @@ impl Host for Single<'_> {
     }
 }
 
-/// Translates a Compose file. Its merged form must have the same meaning.
+/// Translates a Compose file. The merged form of the file must translate to the same result.
 fn compose(bytes: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(bytes) else { return false };
     let stack = "a".parse().expect("is a name");

@@ -36,8 +36,8 @@ impl Lines {
             let (line, name) = (self.of(&name.span()), name.into_inner().into_owned());
             add(&mut fields, Field { name, line, node: self.node(value, depth + 1)? })?;
         }
-        // The parser sorts tables by name. The order of the file is restored, so that the first error in the file
-        // is reported.
+        // The parser sorts tables by name. Restore the file's order, so that the first error in the file is
+        // reported.
         fields.sort_by_key(|field| field.line);
         Ok(Value::Fields(fields))
     }

@@ -6,7 +6,7 @@ pub const DEPTH_MAX: usize = 64;
 /// A value and its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// The line in which it begins, from 1.
+    /// The line on which the value begins, starting at 1.
     pub line: usize,
     /// The value.
     pub value: Value,
@@ -17,16 +17,16 @@ pub struct Node {
 pub enum Value {
     /// `null`, or a field without a value.
     Nothing,
-    /// A scalar without quotes. The type of the field decides whether it is a number, a bool or a text, so the
-    /// version 1.10 keeps its zero in a text field.
+    /// A scalar without quotes. The type of the field decides whether it is a number, a bool or a string, so the
+    /// version 1.10 keeps its zero in a string field.
     Word(String),
-    /// A text in quotes.
+    /// A quoted string.
     Text(String),
     /// A list.
     List(Vec<Node>),
     /// An object. Each name occurs once.
     Fields(Vec<Field>),
-    /// A value with a tag of Compose files; see [`yaml::documents`](crate::yaml::documents).
+    /// A value with a Compose tag; see [`yaml::documents`](crate::yaml::documents).
     Marked(Mark, Box<Node>),
 }
 
@@ -53,7 +53,7 @@ pub struct Field {
 /// Why a file cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
-    /// The line of the mistake, from 1.
+    /// The line of the mistake, starting at 1.
     pub line: usize,
     /// What is wrong, and how to write it.
     pub reason: String,
@@ -72,7 +72,7 @@ impl Fault {
 }
 
 impl Node {
-    /// The field `name`, regardless of upper and lower case.
+    /// The field `name`, ignoring case.
     pub fn field(&self, name: &str) -> Option<&Field> {
         match &self.value {
             Value::Fields(fields) => {

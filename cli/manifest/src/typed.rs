@@ -1,7 +1,7 @@
 //! Converts the values of a file to the types of the API.
 //!
-//! The conversion accepts more than JSON: field names and enum variants in upper or lower case, texts without
-//! quotes, and octal numbers like 0444. It refuses unknown fields and suggests the one that was probably meant.
+//! The conversion accepts more than JSON: field names and enum variants in upper or lower case, unquoted strings,
+//! and octal numbers like 0444. It refuses unknown fields and suggests the one that was probably meant.
 
 use std::fmt::{self, Display};
 
@@ -15,9 +15,9 @@ use swarm_model::similar;
 
 use crate::tree::{Fault, Field, Node, Value};
 
-/// Fields with this prefix are ignored. They are for notes and for anchors of YAML.
+/// Fields with this prefix are ignored. They are for notes and for YAML anchors.
 const FOR_PEOPLE: &str = "x-";
-/// Types of objects that a file may write as a name alone.
+/// Object types that a file may abbreviate to just a name.
 const BY_NAME: [&str; 4] = ["ConfigReference", "SecretReference", "NetworkReference", "VolumeSpec"];
 /// Maximum number of known names that a message lists.
 const NAMES_MAX: usize = 16;
@@ -255,12 +255,12 @@ impl<'de> Deserializer<'de> for Reader<'_> {
     }
 }
 
-/// The known name that equals `name`, regardless of upper and lower case.
+/// The known name that equals `name`, ignoring case.
 fn find(known: &'static [&'static str], name: &str) -> Option<&'static str> {
     known.iter().copied().find(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// The error for an unknown name. It suggests the name that was probably meant, or lists all.
+/// The error for an unknown name. It suggests the name that was probably meant, or lists all known names.
 fn unknown(what: &str, name: &str, known: &[&str]) -> Error {
     let hint = match similar::meant(name, known) {
         Some(meant) => format!("; did you mean {meant}?"),
@@ -293,7 +293,7 @@ impl<'de> SeqAccess<'de> for Items<'_> {
     }
 }
 
-/// The fields of an object: of a struct with the fields `known`, or the entries of a map.
+/// The fields of an object: either the fields of a struct, whose names are `known`, or the entries of a map.
 struct Fields<'a> {
     fields: &'a [Field],
     known: Option<&'static [&'static str]>,

@@ -11,17 +11,17 @@ use crate::tree::{DEPTH_MAX, Fault, Field, Mark, Node, Value, add};
 const NODES_MAX: usize = 200_000;
 /// The field whose content is merged into the object that contains it.
 const MERGE: &str = "<<";
-/// The start of the parser's error about a line within brackets that is indented too little.
+/// The prefix of the parser's error for an under-indented line within brackets.
 const INDENTATION: &str = "invalid indentation";
-/// The most lines of a file that are indented for the parser.
+/// Maximum number of lines in a file that are re-indented for the parser.
 const INDENTED_MAX: usize = 1000;
-/// The number of spaces that indent such a line. Keys are indented less.
+/// The number of spaces added to such a line: more than the indentation of a key.
 const COLUMNS: usize = 256;
 
 /// Parses a file with a single document.
 ///
 /// # Errors
-/// The first line that is not YAML, and a second document.
+/// The first line that is not YAML, or a second document.
 pub fn parse(text: &str) -> Result<Node, Fault> {
     let mut documents = read(text, false)?.into_iter();
     let first = documents.next().unwrap_or(Node { line: 1, value: Value::Nothing });
@@ -42,9 +42,9 @@ pub fn documents(text: &str) -> Result<Vec<Node>, Fault> {
     read(text, true)
 }
 
-/// Parses a file. Many files close a list like `[` at the indentation of its key. The specification forbids that,
-/// and so does the parser, but other programs accept it. Within brackets, indentation has no meaning, so such
-/// lines are indented here.
+/// Parses a file. Many files put the closing `]` of a list at the indentation of the list's key. The specification
+/// forbids that, and so does the parser, but other programs accept it. Within brackets, indentation has no
+/// meaning, so this function indents such lines.
 fn read(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
     let (mut text, mut last) = (Cow::Borrowed(text), 0);
     for _ in 0..INDENTED_MAX {
@@ -59,7 +59,8 @@ fn read(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
     read_strictly(&text, allows_marks)
 }
 
-/// The error, or its cause if that cannot be seen in an editor. The parser may only notice it in the next line.
+/// Blames a no-break space, which is invisible in an editor, if the error's line or the previous line has one. The
+/// parser may notice such a space only on the next line.
 fn explained(text: &str, fault: Fault) -> Fault {
     let lines = text.lines().enumerate().take(fault.line).skip(fault.line.saturating_sub(2));
     match lines.into_iter().find(|(_, line)| line.contains('\u{a0}')) {
@@ -93,7 +94,7 @@ struct Reader<'a> {
     events: Parser<'a, StrInput<'a>>,
     /// The values with anchors, for their aliases.
     anchors: BTreeMap<usize, Node>,
-    /// Number of further values that are allowed.
+    /// The number of values that may still be read.
     left: usize,
     /// Whether values may have the tags of Compose files.
     allows_marks: bool,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use swarm_model::resources::{DEVICE_PREFIX, Resources};
 use swarm_node::agent::offers::Offers;
 
-/// Parses `KIND=N` of a task's needs. N is at least 1.
+/// Parses `KIND=N` for a resource that a task needs. N is at least 1.
 ///
 /// # Errors
 /// The message says what is invalid and how to write it.
@@ -26,7 +26,7 @@ pub fn device(text: &str) -> Result<(String, u64), String> {
     need(&format!("{DEVICE_PREFIX}{text}{count}"))
 }
 
-/// Parses `KIND=N` of a node's offers; 0 removes the kind.
+/// Parses `KIND=N` for a resource that a node offers; 0 removes the kind.
 ///
 /// # Errors
 /// The message says what is invalid and how to write it.

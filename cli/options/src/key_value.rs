@@ -6,7 +6,7 @@ use swarm_model::labels::validate_labels;
 
 use swarm_file::encoding::MARK;
 
-/// Parses `KEY=VALUE` or `KEY`, whose value is empty.
+/// Parses `KEY=VALUE` or `KEY`. A bare `KEY` has an empty value.
 ///
 /// # Errors
 /// When there is no key.
@@ -45,8 +45,7 @@ pub fn filter(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Parses `KEY=VALUE` or `KEY`. The value for a single `KEY` comes from `own`; `None` if `own` has no such
-/// variable.
+/// Parses `KEY=VALUE` or `KEY`. The value for a bare `KEY` comes from `own`; `None` if `own` has no such variable.
 ///
 /// # Errors
 /// When there is no key.

@@ -1,7 +1,7 @@
-//! Parsers for the values of command line options. Each takes a text and returns a value, or the reason why the
-//! text is invalid.
+//! Parsers for the values of command line options. Each takes a string and returns a value, or the reason why the
+//! string is invalid.
 //!
-//! Durations, sizes and lists of words are parsed by `swarm-manifest`, since files have them, too.
+//! Durations, sizes and lists of words are parsed by `swarm-manifest`, since they also occur in files.
 
 pub mod address;
 pub mod command;

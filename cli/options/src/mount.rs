@@ -1,7 +1,7 @@
 //! Parses `--mount type=bind,source=/srv,target=/data,readonly` in Docker's syntax.
 //!
-//! Features of Docker that do not exist here are refused with the reason. Only options without any effect on Linux
-//! are accepted and ignored.
+//! Unsupported Docker features are refused with an explanation. Only options without any effect on Linux are
+//! accepted and ignored.
 
 use std::collections::BTreeMap;
 

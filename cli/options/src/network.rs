@@ -1,22 +1,22 @@
-//! The networks of a service: `host`, `none`, or networks of the cluster with other names for the service.
+//! The networks of a service: `host`, `none`, or networks of the cluster with aliases for the service.
 
 use swarm_model::container::Network;
 use swarm_model::id::ObjectId;
 use swarm_model::runtime::NetworkReference;
 
-/// A network in which tasks can be.
+/// A network that tasks can join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Joined {
-    /// The network of the node, or none.
+    /// The node's network, or no network.
     Own(Network),
-    /// A network of the cluster, which adds the id.
+    /// A network of the cluster. The cluster fills in the id.
     Cluster(NetworkReference),
 }
 
 /// Reads `host`, `none`, `NAME`, or `name=NAME,alias=NAME`.
 ///
 /// # Errors
-/// For other fields, and names that are invalid.
+/// When a field is unknown or a name is invalid.
 pub fn parse(text: &str) -> Result<Joined, String> {
     match text {
         "host" => Ok(Joined::Own(Network::Host)),

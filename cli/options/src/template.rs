@@ -8,7 +8,8 @@ use std::str::FromStr;
 use serde_json::Value;
 use swarm_model::template::{Piece, pieces};
 
-/// Fields whose objects have arbitrary keys. An unknown key in them is empty and not an error.
+/// Fields whose objects have arbitrary keys. Looking up an unknown key in them yields an empty value, not an
+/// error.
 const FREE_KEYS: [&str; 4] = ["Labels", "Env", "Attributes", "EngineLabels"];
 
 /// Whether the object in `field` has arbitrary keys.
@@ -16,7 +17,7 @@ pub fn has_free_keys(field: &str) -> bool {
     FREE_KEYS.contains(&field)
 }
 
-/// Why a template is invalid, in itself or for an object.
+/// Why a template is invalid, or cannot be applied to an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TemplateError(String);
 

@@ -17,14 +17,14 @@ const REPLACED: &str = "REPLACED CERTIFICATE";
 /// The CAs of a cluster whose first CA was replaced, as certificates (DER).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Authorities {
-    /// The present CA, then the earlier ones that are still trusted, because some members have certificates of
-    /// them.
+    /// The current CA, then the earlier ones that are still trusted, because some members have certificates that
+    /// they signed.
     pub trusted: Vec<Vec<u8>>,
-    /// Each CA since the first one, signed by its predecessor, the newest first. With them, a node that only knows
-    /// an earlier CA can check certificates of the present one.
+    /// Each CA since the first one, signed by its predecessor, the newest first. They let a node that only knows
+    /// an earlier CA verify certificates from the current one.
     pub bridges: Vec<Vec<u8>>,
-    /// The CA before the present one. With it, a new node that has a join token from that time can tell that it
-    /// reached the right cluster, and that the token is outdated.
+    /// The previous CA. It lets a new node with a join token for that CA tell that it reached the right cluster,
+    /// and that the token is outdated.
     pub replaced: Option<Vec<u8>>,
 }
 

@@ -1,4 +1,4 @@
-//! Reads a node's certificate: node id, role, cluster, validity. TLS has verified it before.
+//! Reads a node's certificate: node id, role, cluster, validity. TLS has already verified the certificate.
 
 use std::time::Duration;
 
@@ -13,8 +13,7 @@ use x509_parser::x509::AttributeTypeAndValue;
 
 use crate::Error;
 
-/// The largest allowed difference between the clocks of two nodes: certificates begin this much before their
-/// issue.
+/// The largest allowed clock skew between two nodes. Certificates are backdated by this much.
 pub const CLOCK_SKEW: Duration = Duration::from_secs(3600);
 
 const WHAT: &str = "node certificate";

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::Error;
 
-/// Writes `text` to `path` atomically, readable for the owner only.
+/// Writes `text` to `path` atomically, readable only by the owner.
 pub(super) fn replace(path: &Path, text: &str) -> Result<(), Error> {
     let fault = |source| Error::File { path: path.to_owned(), action: "written", source };
     swarm_file::write(path, text.as_bytes()).map_err(fault)

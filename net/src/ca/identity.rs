@@ -81,8 +81,8 @@ impl Identity {
     }
 
     /// The CAs (DER) whose certificates this node accepts: those of the cluster, as far as this node knows them.
-    /// If the node's own certificate is from a newer CA, the node was away when the CA was replaced, and accepts
-    /// only the newer one.
+    /// If the node's own certificate is from a newer CA, the node was offline when the CA was replaced. In that
+    /// case, it accepts only the newer CA.
     pub(crate) fn roots(&self) -> Vec<Vec<u8>> {
         let Some(present) = self.authorities.trusted.first() else { return vec![self.ca.clone()] };
         if is_older(present, &self.ca) {
@@ -92,8 +92,8 @@ impl Identity {
         }
     }
 
-    /// The certificates (DER) that this node shows: its own; that of its CA, for joining nodes that only know the
-    /// CA's digest; and those that lead from earlier CAs to the present one.
+    /// The certificate chain (DER) that this node presents: its own certificate; its CA's certificate, for joining
+    /// nodes that only know the CA's digest; and the certificates that link earlier CAs to the current one.
     pub(crate) fn chain(&self) -> Vec<Vec<u8>> {
         let Authorities { bridges, replaced, .. } = &self.authorities;
         let own = [&self.certificate, &self.ca].into_iter();
@@ -308,7 +308,7 @@ mod tests {
         assert!(refused.contains("a CA that was replaced"), "{refused}");
         assert!(node.renewed(issue(&root(6))).is_err(), "another cluster");
 
-        // Its replica is behind at first, then it knows both CAs.
+        // The node's replica is behind at first; later it knows both CAs.
         let [old, new] = [&first, &second].map(|root| root.cert_der().to_vec());
         let known = |trusted: &[&Vec<u8>]| Authorities {
             trusted: trusted.iter().copied().cloned().collect(),
@@ -316,7 +316,7 @@ mod tests {
         };
         assert_eq!(renewed.clone().among(known(&[&old])).roots(), std::slice::from_ref(&new));
         assert_eq!(renewed.among(known(&[&new, &old])).roots(), [new.clone(), old.clone()]);
-        // It was away when the old CA was retired.
+        // The node was offline when the old CA was retired.
         assert_eq!(node.among(known(&[&new])).roots(), [new]);
     }
 

@@ -13,8 +13,8 @@ use crate::Error;
 
 /// An Ed25519 key pair, stored as PKCS #8. Its debug form does not show the key.
 ///
-/// Ed25519 keys and signatures have a fixed length. So messages with certificates have the same length in each
-/// run, and a simulation replays exactly although keys are random.
+/// Ed25519 keys and signatures have a fixed length. Messages with certificates therefore have the same length in
+/// each run, and a simulation replays exactly even though keys are random.
 #[derive(Clone)]
 pub struct NodeKey {
     pkcs8: Zeroizing<Vec<u8>>,

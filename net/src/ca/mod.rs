@@ -1,7 +1,7 @@
 //! Identities: the cluster's certificate authority, node identities, join tokens.
 //!
-//! Keys stay in memory and in files of mode 0600. The member list decides whether a node still belongs to the
-//! cluster, not its certificate.
+//! Keys stay in memory and in files of mode 0600. The member list, not the certificate, decides whether a node
+//! still belongs to the cluster.
 
 mod authorities;
 mod base36;

@@ -64,7 +64,7 @@ impl Root {
         Self::from_parts(certificate.der().to_vec(), key)
     }
 
-    /// Creates the CA that replaces this one. Its certificate always has a later date than the present one.
+    /// Creates the CA that replaces this one. The new certificate always has a later date than the current one.
     ///
     /// # Errors
     /// The same as for [`Root::create`].
@@ -147,7 +147,7 @@ impl Root {
         &self.certificate
     }
 
-    /// A secret that only those who have the CA's key can derive.
+    /// A secret that only holders of the CA's key can derive.
     pub fn token_secret(&self) -> ClusterSecret {
         ClusterSecret::from_bytes(self.key.derive("join tokens"))
     }
@@ -198,8 +198,9 @@ impl Root {
         Ok(signed.der().to_vec())
     }
 
-    /// Authenticates a node without a valid certificate. Returns the node that `certificate` (DER) names, expired
-    /// or not, if this CA has signed it and `request` (DER) is signed with the certificate's key.
+    /// Authenticates a node without a valid certificate. Returns the node that `certificate` (DER) names, provided
+    /// that this CA signed the certificate and `request` (DER) is signed with the certificate's key. The
+    /// certificate may have expired.
     ///
     /// # Errors
     /// When either is malformed, another CA signed the certificate, or the keys differ.
@@ -269,8 +270,8 @@ fn authority(cluster_id: ClusterId, created_at: Timestamp) -> Result<Certificate
     Ok(params)
 }
 
-/// The node that `certificate` (DER) names, and its key, if `request` (DER) is signed with that key. Does not
-/// check who has signed the certificate: the caller has to know the key, or use [`Root::holder`].
+/// Returns the node and the key in `certificate` (DER), provided that `request` (DER) is signed with that key.
+/// Does not check who has signed the certificate: the caller has to know the key, or use [`Root::holder`].
 ///
 /// # Errors
 /// When either is malformed, or the keys differ.
@@ -282,7 +283,8 @@ pub fn holder(certificate: &[u8], request: &[u8]) -> Result<(NodeId, PublicKey),
     Ok((contents.node_id, contents.public_key))
 }
 
-/// A random serial number. Its first byte makes it positive and gives all of them the same length.
+/// A random serial number. The first byte is chosen so that all serial numbers are positive and have the same
+/// length.
 fn serial() -> Result<SerialNumber, Error> {
     let mut bytes = [0; 16];
     SystemRandom::new().fill(&mut bytes).map_err(|_unspecified| {

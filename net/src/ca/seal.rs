@@ -1,8 +1,8 @@
 //! Encryption of small values that are stored where other nodes can read them.
 //!
 //! A sealed value is `format u8, salt 16, ciphertext and tag of ChaCha20-Poly1305`. Each value has its own
-//! encryption key, derived from the sealing key and the salt. The salt is an HMAC of context and data. So the
-//! result does not depend on random numbers or counters, and only equal data in the same context gives equal
+//! encryption key, derived from the sealing key and the salt. The salt is an HMAC of context and data. The result
+//! therefore does not depend on random numbers or counters, and only equal data in the same context gives equal
 //! values.
 
 use std::fmt;
@@ -26,10 +26,10 @@ const WHAT: &str = "sealed value";
 pub struct SealKey(Zeroizing<[u8; 32]>);
 
 impl SealKey {
-    /// Draws a new key from the system's randomness.
+    /// Generates a new key from the system's randomness.
     ///
     /// # Errors
-    /// When the system gives no randomness.
+    /// When the system provides no randomness.
     pub fn generate() -> Result<Self, Error> {
         let mut bytes = Zeroizing::new([0; 32]);
         SystemRandom::new()
@@ -167,7 +167,7 @@ mod tests {
         assert_eq!(format!("{key:?}"), "SealKey(redacted)");
     }
 
-    // Made with another implementation of the same algorithms.
+    // Generated with another implementation of the same algorithms.
     const GOLDEN: &str =
         "01d16aa02d565ba287052af00cce2315c7fe77297e3252542bf40b6a7b07babd61557fc71b80afc198f8";
 }

@@ -1,4 +1,4 @@
-//! The secret that managers share. The secrets of join tokens are derived from it and stored nowhere.
+//! The secret that managers share. The secrets of join tokens are derived from it and never stored.
 
 use std::fmt;
 
@@ -38,13 +38,13 @@ impl ClusterSecret {
         &self.0
     }
 
-    /// The secret part of the token for `role`; each `rotation` has its own. The cluster secret is enough to
-    /// derive all of them: see [`ClusterSecret::drawn_secret`].
+    /// The secret part of the token for `role`; it differs for each `rotation`. The cluster secret alone is enough
+    /// to derive it for any rotation, unlike [`ClusterSecret::drawn_secret`].
     pub fn token_secret(&self, role: Role, rotation: u64) -> [u8; 16] {
         self.derive(&[b"join token 1\0", role_word(role).as_bytes(), &rotation.to_be_bytes()])
     }
 
-    /// The secret part of a token for `role` that can only be derived with the token's random `id`.
+    /// The secret part of a token for `role`. Deriving it also requires the token's random `id`.
     pub fn drawn_secret(&self, role: Role, rotation: u64, id: TokenId) -> [u8; 16] {
         let (rotation, id) = (rotation.to_be_bytes(), id.raw().to_be_bytes());
         self.derive(&[b"join token 2\0", role_word(role).as_bytes(), &rotation, &id])

@@ -1,7 +1,6 @@
 //! Join tokens: `SWMTKN-1-<base36 SHA-256 of the CA>-<base36 secret>`, the format of Docker Swarm.
 //!
-//! With the first part a new node authenticates the cluster, with the second part the cluster authenticates the
-//! new node.
+//! The digest lets a new node authenticate the cluster, and the secret lets the cluster authenticate the new node.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,9 +9,9 @@ use super::base36;
 use crate::Error;
 
 const PREFIX: &str = "SWMTKN-1-";
-/// Digits of 256 bits.
+/// The number of base36 digits for 256 bits.
 const DIGEST_DIGITS: usize = 50;
-/// Digits of 128 bits.
+/// The number of base36 digits for 128 bits.
 const SECRET_DIGITS: usize = 25;
 
 /// The token for `swarm join`. Its debug form does not show the secret.

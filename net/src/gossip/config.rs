@@ -9,7 +9,8 @@ use std::time::Duration;
 pub struct GossipConfig {
     /// Interval between probes; each goes to one random peer.
     pub probe_interval: Duration,
-    /// If an answer takes longer, other nodes probe too. At least three round trips.
+    /// If an answer takes longer than this, other nodes are asked to probe, too. The timeout is at least three
+    /// round trips.
     pub probe_timeout: Duration,
     /// A suspected node has this much time to refute before it is declared down.
     pub suspicion: Duration,

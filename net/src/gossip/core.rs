@@ -20,19 +20,19 @@ use super::packet::{Exchange, News, PIECE, Packet};
 use super::status::{Applied, Delta, Head, StatusError, StatusKey, StatusMap, StatusView};
 use crate::frame::{self, FrameError};
 
-/// Up to this number of peers, a status is sent to each of them directly.
+/// With at most this many peers, a status is sent to each of them directly.
 const DIRECT: usize = 8;
 /// In larger clusters, a status is sent to this many peers, and each of them forwards it to the same number of
 /// peers.
 const FANOUT: usize = 5;
-/// The most status bytes in one direction of a push/pull; the rest follows in the next round.
+/// Maximum number of status bytes in one direction of a push/pull; the rest follows in the next round.
 const SYNC_BYTES: usize = 512 * 1024;
 /// Minimum time between two push/pulls with the same peer.
 const SYNC_PAUSE: Duration = Duration::from_millis(250);
-/// If this process was suspended for this time, its connections are replaced. Otherwise they could wait for up to
-/// four times the suspension before they send lost packets again.
+/// If this process was suspended for at least this long, its connections are replaced. The old connections could
+/// wait up to four times the length of the suspension before they retransmit lost packets.
 const SUSPENSION: Duration = Duration::from_secs(3);
-/// The most members and heads that are accepted from one message.
+/// Maximum number of members and heads that are accepted from one message.
 const MAX_RECORDS: usize = 8192;
 
 /// Work for the driver.
@@ -55,7 +55,7 @@ pub(crate) struct Core {
     status: StatusMap,
     rng: StdRng,
     outputs: Vec<Output>,
-    /// The version of this node's own map that was sent to peers.
+    /// The version of this node's own map that was last sent to peers.
     flushed: u64,
     flush_at: Option<Instant>,
     sync_at: Option<Instant>,

@@ -1,4 +1,4 @@
-//! Runs gossip: the handle for the node, the task that keeps the time, and the task for push/pulls.
+//! Runs gossip: the handle for the node, the timer task, and the task for push/pulls.
 //!
 //! [`super::core`] makes all decisions, under one short lock. Its outputs are sent after the lock is released.
 
@@ -22,16 +22,17 @@ use crate::rpc::{Method, Refusal, RefusalCode};
 use crate::task::TaskGroup;
 use crate::transport::{Peer, Transport};
 
-/// Peers that wait for a push/pull. More are dropped, and the next packet requests them again.
+/// Maximum number of peers queued for a push/pull. Further requests are dropped, and the next packet triggers them
+/// again.
 const SYNC_QUEUE: usize = 16;
 /// Time limit for the answer to a push/pull message.
 const SYNC_DEADLINE: Duration = Duration::from_secs(3);
-/// Messages in one push/pull; the rest waits for the next one.
+/// Maximum number of messages in one push/pull; the remaining data waits for the next push/pull.
 const SYNC_ROUNDS: usize = 32;
 /// Sleep time when nothing is due. It is long because every event wakes the task.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// Gossip on this node. Clones are handles to the same one.
+/// Gossip on this node. Clones are handles to the same instance.
 #[derive(Clone)]
 pub struct Gossip {
     shared: Arc<Shared>,
@@ -47,7 +48,7 @@ struct Shared {
     syncs: mpsc::Sender<NodeId>,
 }
 
-/// A reader of the status maps: returns the changes since its last call.
+/// A reader of the status maps: each call returns the changes since the previous call.
 #[derive(Debug)]
 pub struct Statuses {
     gossip: Gossip,
@@ -94,7 +95,7 @@ impl Gossip {
     }
 
     /// Sets the other nodes of the cluster from the member list; call it again when the list changes. This node
-    /// announces itself to the nodes that are down, until they are alive.
+    /// keeps announcing itself to nodes that are down until they are alive again.
     pub fn seed_peers(&self, peers: Vec<(NodeId, SocketAddr)>) {
         for (node, addr) in &peers {
             if self.shared.transport.address(*node).is_none() {
@@ -114,7 +115,7 @@ impl Gossip {
         self.shared.with(|core, now| core.forget(now, node));
     }
 
-    /// Takes a datagram of the gossip lane.
+    /// Handles a datagram from the gossip lane.
     pub fn handle_datagram(&self, from: Peer, payload: &[u8]) {
         self.shared.with(|core, now| core.handle_datagram(now, from.node_id, payload));
     }
@@ -269,7 +270,7 @@ async fn keep_time(shared: Arc<Shared>) {
     }
 }
 
-/// Runs one push/pull after the other.
+/// Runs push/pulls one at a time.
 async fn run_syncs(shared: Arc<Shared>, mut wanted: mpsc::Receiver<NodeId>) {
     while let Some(peer) = wanted.recv().await {
         shared.sync(peer).await;

@@ -24,7 +24,7 @@ pub(crate) const PACKET: Target = Target::new("net.gossip-packet", message::<Pac
 pub(crate) const EXCHANGE: Target = Target::new("net.gossip-exchange", message::<Exchange>, || {
     talk().into_iter().filter(|(way, _)| *way != 0).map(|(_, bytes)| bytes).collect()
 });
-/// A node that receives datagrams, push/pulls and answers: `way, length (u16), bytes` of each.
+/// A node that receives datagrams, push/pulls and answers. Each is encoded as `way, length (u16), bytes`.
 pub(crate) const CORE: Target = Target::new("net.gossip-node", hear, || {
     let talk = talk();
     let framed = |(way, bytes): &(u8, Vec<u8>)| {
@@ -49,7 +49,7 @@ fn core(raw: u128) -> Core {
     Core::new(GossipConfig::default(), life, 7, Box::new(|_| None))
 }
 
-/// The messages of node 2 to node 1 while the two get to know each other.
+/// The messages from node 2 to node 1 while the two discover each other.
 fn talk() -> Vec<(u8, Vec<u8>)> {
     let (mut one, mut two) = (core(1), core(2));
     let mut now = Instant::now();

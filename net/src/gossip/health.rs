@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-/// The paper's S: at the highest score, all times are nine times as long.
+/// The paper's S: at the highest score, all timeouts are nine times as long.
 const MAX_SCORE: u32 = 8;
 
 /// An observation about this node's own health.
@@ -32,15 +32,15 @@ impl LocalHealth {
     pub(crate) fn note(&mut self, sign: Sign) {
         let score = match sign {
             Sign::ProbeAnswered => self.score.saturating_sub(1),
-            // Helpers that received the request show that the fault is not on this node. Without helpers there is
-            // no evidence.
+            // A helper's confirmation shows that the fault is not on this node, so only silent helpers raise the
+            // score. Without helpers there is no evidence.
             Sign::ProbeFailed { silent } => self.score + silent,
             Sign::Suspected | Sign::Stalled => self.score + 1,
         };
         self.score = score.min(MAX_SCORE);
     }
 
-    /// `time`, lengthened for a node of this health.
+    /// Scales `time` by this node's health score.
     pub(crate) fn stretch(self, time: Duration) -> Duration {
         time * (1 + self.score)
     }

@@ -6,21 +6,20 @@ use std::net::SocketAddr;
 
 use swarm_model::id::{Incarnation, NodeId};
 
-/// One process of one node. For the same node, the higher bump is the later process.
+/// One process of one node. Of two identities of one node, the one with the higher bump is the later process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) node: NodeId,
-    /// A random number of the process. It distinguishes two processes that do not know each other yet.
+    /// A random number that the process chooses. It distinguishes two processes that do not know each other yet.
     pub(crate) incarnation: Incarnation,
-    /// Rises when the node returns after it was declared down, or when it learns of an earlier process.
+    /// Increases when the node returns after it was declared down, or when it learns of an earlier process.
     pub(crate) bump: u32,
     /// The address that the node announces.
     pub(crate) addr: SocketAddr,
 }
 
 impl Identity {
-    /// A placeholder for a node whose address is known but not its incarnation; every real identity wins against
-    /// it.
+    /// A placeholder for a node with a known address and an unknown incarnation. Every real identity replaces it.
     pub(crate) fn unknown(node: NodeId, addr: SocketAddr) -> Self {
         Self { node, incarnation: Incarnation::default(), bump: 0, addr }
     }

@@ -61,7 +61,7 @@ impl Members {
         true
     }
 
-    /// Records an expected node as down, because it has sent nothing in time.
+    /// Marks an expected node as down, because it sent nothing before the deadline.
     pub(crate) fn give_up(&mut self, node: NodeId, now: Instant) {
         if let Some(info) = self.view.get_mut(&node)
             && info.liveness == Liveness::Suspect

@@ -1,9 +1,9 @@
 //! Failure detection: SWIM by foca, with Lifeguard's local health. Sans-IO: packets (`inbox`) and time in, packets
 //! and deadlines (`settle`) out.
 //!
-//! This module adds the following to foca. Time-outs grow with this node's own problems ([`super::health`]) and
-//! pause while the process does not run ([`super::timers`]). Suspected nodes are notified directly. A restarted
-//! node learns at once which incarnation it must exceed. A node that lost all peers forgets their states.
+//! This module adds the following to foca. Timeouts grow when this node is unhealthy ([`super::health`]) and pause
+//! while the process is suspended ([`super::timers`]). Suspected nodes are notified directly. A restarted node
+//! learns at once which incarnation it must exceed. A node that lost all peers forgets their states.
 
 mod announce;
 mod exchange;
@@ -32,7 +32,7 @@ use super::timers::Timers;
 use announce::Announcer;
 pub(crate) use exchange::Record;
 
-/// The largest packet of foca. The frame around it adds less than a hundred bytes.
+/// Maximum size of a foca packet. The frame around it adds less than a hundred bytes.
 const MAX_PACKET: usize = 1024;
 /// The number of helpers for a failed probe, and of receivers in each round of updates.
 const FANOUT: usize = 3;
@@ -47,11 +47,11 @@ pub(crate) type RoundTrips = Box<dyn Fn(NodeId) -> Option<Duration> + Send>;
 /// A message to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Mail {
-    /// A packet of foca.
+    /// A foca packet.
     Swim(Bytes),
-    /// The receiver's node had an earlier process with this bump: the new one must exceed it.
+    /// The receiver's node had an earlier process with this bump. The receiver must choose a higher bump.
     Superseded { bump: u32 },
-    /// The request to help with this probe arrived.
+    /// Confirms that the request to help with this probe arrived.
     Heard { probe: u8 },
     /// The receiver is suspected, and should refute with a higher number than this one.
     Suspected { refutations: u16 },
@@ -81,7 +81,7 @@ pub(crate) struct Swim {
     probe: Option<Probe>,
     /// How long the newest probe waits before it asks helpers.
     patience: Duration,
-    /// How often this node has refuted a suspicion in this identity.
+    /// How many times this node has refuted a suspicion under its current identity.
     refutations: u16,
     suspicions: BTreeMap<NodeId, Suspicion>,
     heard: BTreeMap<NodeId, Instant>,
@@ -111,7 +111,7 @@ fn foca_config(config: &GossipConfig) -> foca::Config {
     }
 }
 
-/// How often each update is sent on: a few times the logarithm of the cluster's size.
+/// How many times each update is retransmitted: a few times the logarithm of the cluster's size.
 fn transmissions(members: usize) -> NonZeroU8 {
     let log = u8::try_from(members.max(1).ilog2()).unwrap_or(u8::MAX);
     NonZeroU8::new(5 + 2 * log.min(30)).expect("at least five")

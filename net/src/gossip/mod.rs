@@ -1,7 +1,7 @@
 //! Gossip between nodes: which of them are alive, their addresses, and what each publishes about itself.
 //!
-//! Gossip is a hint; the replicated state is the truth. With gossip the leader notices a dead node in a second or
-//! two, and task states reach all nodes without the leader. Only nodes that the transport admits take part.
+//! Gossip is a hint; the replicated state is authoritative. With gossip the leader notices a dead node in a second
+//! or two, and task states reach all nodes without the leader. Only nodes that the transport admits take part.
 //! docs/design/gossip.md explains the design.
 
 mod codec;

@@ -1,6 +1,6 @@
 //! The wire format of gossip: datagrams, and the two messages of a push/pull.
 //!
-//! Append-only: the position of a variant is its wire form. Other modules handle the messages.
+//! Append-only: a variant's position is its wire encoding. Other modules handle the messages.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::membership::Record;
 use super::status::{Delta, Head, Life};
 
-/// The most status bytes in one datagram, so that the frame stays below the size of QUIC's first datagrams.
+/// Maximum number of status bytes in one datagram, so that the frame stays below the size of QUIC's first
+/// datagrams.
 pub(crate) const PIECE: usize = 1000;
 
 /// One datagram.
@@ -16,15 +17,15 @@ pub(crate) const PIECE: usize = 1000;
 pub(crate) enum Packet {
     /// A packet of the membership protocol, and the version of the sender's own status map.
     Swim { news: News, body: Bytes },
-    /// The receiver's node had an earlier process, and must exceed its bump.
+    /// The receiver's node had an earlier process with this bump. The receiver must choose a higher bump.
     Superseded { bump: u32 },
-    /// The request to help with a probe arrived.
+    /// Confirms that the request to help with a probe arrived.
     Heard { probe: u8 },
     /// The sender suspects the receiver.
     Suspected { refutations: u16 },
     /// Pieces of status maps.
     Status { deltas: Vec<Delta> },
-    /// The sender's status map has changed by more than fits here: ask for it.
+    /// The changes to the sender's status map do not fit in a datagram, so the receiver must ask for them.
     Changed { news: News },
 }
 

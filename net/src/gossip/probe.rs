@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::health::{LocalHealth, Sign};
 use super::identity::Identity;
 
-/// A suspected node that other nodes still hear gets this many times the usual time to refute.
+/// If other nodes still hear from a suspect, its time to refute is multiplied by this factor.
 const DOUBT: u32 = 3;
 
 /// One round: a ping, and requests to helpers if there is no answer.
@@ -44,7 +44,7 @@ impl Probe {
         self.answered = true;
     }
 
-    /// The sign for this node's health that follows from the finished round.
+    /// What the finished round says about this node's own health.
     pub(crate) fn sign(&self) -> Sign {
         if self.answered {
             Sign::ProbeAnswered
@@ -54,7 +54,7 @@ impl Probe {
     }
 }
 
-/// A node that did not answer, and the time since when it may refute.
+/// A node that did not answer, and when its time to refute began.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Suspicion {
     pub(crate) of: Identity,

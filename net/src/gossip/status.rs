@@ -1,7 +1,7 @@
 //! Status maps: each node publishes one small versioned map about itself, which is copied to all nodes.
 //!
-//! Each node writes only its own map. The other nodes hold copies and compare them by [`Head`]s. The newer copy
-//! wins: that of the writer's later process, then that with the higher version. Pure: this module decides what to
+//! Each node writes only its own map. The other nodes hold copies and compare them by [`Head`]s. The copy from the
+//! writer's later process wins; within one process, the higher version wins. Pure: this module decides what to
 //! send, but not when or to whom, and has no clock. Scheme: Scuttlebutt reconciliation (van Renesse et al., 2008)
 //! with bounded tombstones.
 
@@ -20,17 +20,17 @@ pub(crate) use ledger::{Applied, Delta, Ledger};
 
 /// Size limit for all values of one node, including keys and overhead.
 pub const MAX_NODE_BYTES: usize = 64 * 1024;
-/// The number of copies held here: one per node.
+/// Maximum number of copies on this node, one per node.
 pub(crate) const MAX_NODES: usize = 4096;
-/// Size limit for all copies, including keys and overhead. It is needed because nothing proves that the nodes in
-/// them exist.
+/// Size limit for all copies, including keys and overhead. It is needed because nothing proves that the nodes they
+/// describe exist.
 pub(crate) const MAX_ALL_BYTES: usize = 32 << 20;
 /// The number of removed nodes that are remembered, so that a late copy does not bring them back.
 const MAX_FORGOTTEN: usize = 4096;
 /// An epoch rises by one per restart, so one above this limit cannot be genuine.
 const MAX_EPOCH: u64 = 1 << 40;
 
-/// The subject of a published value. Append-only: the position is the wire form.
+/// The subject of a published value. Append-only: a variant's position is its wire encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum StatusKey {
     /// The node's free and total resources.
@@ -41,7 +41,7 @@ pub enum StatusKey {
     Quarantine,
     /// The node's disk is full; the text is the message for clients.
     DiskFull,
-    /// Published ports that other programs of the node have, as text.
+    /// Published ports that other programs on the node are using, as text.
     TakenPorts,
 }
 
@@ -135,10 +135,10 @@ impl StatusMap {
         self.ledgers.keys().filter_map(|node| self.head(*node)).collect()
     }
 
-    /// Compares with a peer's head; true if the peer knows more about that node than this one.
+    /// Compares with a peer's head; true if the peer has a newer copy of that node's map.
     ///
-    /// A head of this node that it did not write belongs to an earlier process: this node's own head is raised
-    /// above it.
+    /// If the head is for this node's own map but this process did not write it, it comes from an earlier process.
+    /// In that case, this node raises its own head above it.
     pub(crate) fn observe(&mut self, head: Head) -> bool {
         if head.life.epoch > MAX_EPOCH || self.forgotten.contains(&head.node) {
             return false;
@@ -157,7 +157,8 @@ impl StatusMap {
         }
     }
 
-    /// The data that a peer with `digest` lacks: whole nodes until `budget` bytes are used, but at least one node.
+    /// The data that a peer with `digest` lacks: one whole delta per node until `budget` bytes are used, and at
+    /// least one delta.
     pub(crate) fn deltas_for(&self, digest: &[Head], budget: usize) -> Vec<Delta> {
         let theirs: BTreeMap<NodeId, &Head> = digest.iter().map(|head| (head.node, head)).collect();
         let mut used = 0;
@@ -189,7 +190,8 @@ impl StatusMap {
         self.ledgers.get(&node)?.pieces(node, base, piece)
     }
 
-    /// Applies a peer's data. The copies never go back, even if data arrives repeatedly or in another order.
+    /// Applies a peer's data. A copy never reverts to an older version, even if data arrives twice or out of
+    /// order.
     pub(crate) fn apply(&mut self, delta: &Delta) -> Applied {
         let node = delta.node;
         if self.forgotten.contains(&node) {

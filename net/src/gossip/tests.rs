@@ -1,4 +1,4 @@
-//! Gossip finds dead nodes quickly, accuses no live node, and brings all data to all nodes.
+//! Gossip finds dead nodes quickly, accuses no live node, and delivers all data to all nodes.
 
 mod live;
 mod mesh;

@@ -1,13 +1,14 @@
 //! Timers of gossip. If the process itself was not running, all of them are postponed.
 //!
-//! It does not sleep: the driver asks for the next deadline.
+//! This module does not sleep: the driver asks for the next deadline.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A timer that is later than this shows a stall: other nodes' answers may be unread in the socket.
+/// A timer that is overdue by more than this indicates a stall: answers from other nodes may still be unread in
+/// the socket.
 const STALL: Duration = Duration::from_millis(250);
 /// Time after a stall for reading what arrived in the meantime.
 const CATCH_UP: Duration = Duration::from_millis(200);
@@ -48,8 +49,8 @@ impl<T> Timers<T> {
         self.queue.retain(|_, timer| keep(timer));
     }
 
-    /// If the first timer is so late that this process cannot have run, postpones all timers and returns by how
-    /// much: silence during that time proves nothing about peers.
+    /// If the first timer is so overdue that this process must have been stalled, postpones all timers and returns
+    /// the delay. Silence during a stall proves nothing about peers.
     pub(crate) fn skip_stall(&mut self, now: Instant) -> Option<Duration> {
         let late = now.checked_duration_since(self.next()?)?;
         if late < STALL {

@@ -1,6 +1,6 @@
-//! Checks the lane and the certificate of an accepted connection before it may send calls.
+//! Checks the lane and the certificate of an accepted connection before the peer may send calls.
 //!
-//! `rpc::admission` checks each call again, since roles change while connections live.
+//! `rpc::admission` checks each call again, since roles can change while a connection is open.
 
 use quinn::Connection;
 use quinn::VarInt;
@@ -27,7 +27,7 @@ pub(crate) enum Guest {
         id: NodeId,
         /// Its role at the time of issue.
         role: Role,
-        /// The end of the certificate's validity.
+        /// The certificate's expiry.
         expires_at: Timestamp,
         /// Its public key.
         key: PublicKey,
@@ -39,7 +39,7 @@ pub(crate) enum Guest {
 pub(crate) struct Rejection {
     pub(crate) code: VarInt,
     pub(crate) reason: String,
-    /// The last message to a removed node, instead of the reason.
+    /// The closing message for a removed node, sent instead of the reason.
     pub(crate) closing_message: Option<Vec<u8>>,
 }
 

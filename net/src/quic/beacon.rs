@@ -1,4 +1,4 @@
-//! Beacons: a node that hears no leader broadcasts its address in its network segment, since all addresses may
+//! Beacons: a node that hears no leader broadcasts its address on its network segment, since all addresses may
 //! have changed at once. Beacons go to the mesh's own port.
 //!
 //! The content of a beacon is not trusted: `beacon_reply` dials the sender, whose certificate proves its identity.
@@ -17,8 +17,8 @@ use tokio::sync::mpsc;
 
 use super::limits;
 
-/// The first bytes of each beacon. The two highest bits of the first byte are zero, which they never are in a QUIC
-/// packet (RFC 9443).
+/// The first bytes of each beacon. The two highest bits of the first byte are zero, which is never the case in a
+/// QUIC packet (RFC 9443).
 const MAGIC: [u8; 8] = *b"\x0fswarm\0\x01";
 
 /// The searching node and its listening port.

@@ -15,7 +15,7 @@ use crate::transport::Membership;
 pub(crate) async fn run(shared: Arc<Shared>, mut beacons: mpsc::Receiver<(IpAddr, Beacon)>) {
     let answering = async {
         while let Some((ip, Beacon { cluster, node, port })) = beacons.recv().await {
-            // Only for nodes that this one knows: otherwise anybody could make up any number of senders.
+            // Dial only known nodes, because anybody could make up any number of senders.
             let is_ours = cluster == shared.cluster_id && node != shared.me;
             let is_known = shared.addresses.of(node).is_some()
                 && shared.members.membership(node) != Membership::Removed;

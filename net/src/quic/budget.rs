@@ -1,7 +1,7 @@
-//! Limits the memory for requests and messages of one member. Further ones wait.
+//! Limits the memory for requests and messages of one member. Those that exceed the limit wait.
 //!
-//! Flow control limits the unread bytes. This limits the bytes that were read and are still being processed. Small
-//! messages are not counted, so that a heartbeat never waits behind a burst.
+//! Flow control limits the unread bytes. This module limits the bytes that were read and are still being
+//! processed. Small messages are not counted, so that a heartbeat never waits behind a burst.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub(crate) struct Budget(Arc<Semaphore>);
 pub(crate) type Share = OwnedSemaphorePermit;
 
 impl Budget {
-    /// A budget of `bytes`; for members at least the size of the longest frame.
+    /// A budget of `bytes`. A member's budget must be at least the maximum frame size.
     pub(crate) fn new(bytes: usize) -> Self {
         Self(Arc::new(Semaphore::new(kib(bytes))))
     }

@@ -80,7 +80,7 @@ impl Call {
             };
             match result {
                 Err(Fault::NotSent) if again => {}
-                // A restarted peer does not know this connection: it has not answered, and will not.
+                // The peer has restarted and does not know this connection, so it will never answer on it.
                 Err(Fault::Call(CallError::Closed)) if again && was_reset(&connection) => {}
                 Err(Fault::NotSent) => return Err(CallError::Closed),
                 Err(Fault::Call(error)) => return Err(error),
@@ -108,7 +108,7 @@ impl Call {
 
 /// How one attempt failed.
 pub(crate) enum Fault {
-    /// The connection was lost before the request was on it.
+    /// The connection was lost before the request was sent.
     NotSent,
     /// The failure came later.
     Call(CallError),

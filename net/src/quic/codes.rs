@@ -10,7 +10,7 @@ use crate::transport::CallError;
 
 /// No error: the connection is no longer needed.
 pub(crate) const DONE: VarInt = VarInt::from_u32(0);
-/// The reason, for the peers' logs, when connections are closed after this process was suspended.
+/// The close reason, for the peers' logs, after this process was suspended.
 pub(crate) const SUSPENDED: &[u8] = b"the node was suspended";
 /// The node is shutting down.
 pub(crate) const SHUTDOWN: VarInt = VarInt::from_u32(1);
@@ -23,19 +23,20 @@ pub(crate) const TOO_MANY: VarInt = VarInt::from_u32(4);
 /// A stream was abandoned in the middle of a frame.
 pub(crate) const CANCELLED: VarInt = VarInt::from_u32(5);
 
-/// The peer's certificate has another key than the recorded one.
+/// The key in the peer's certificate differs from the recorded key.
 pub(crate) const OTHER_KEY: VarInt = VarInt::from_u32(8);
 /// The peer's certificate has expired.
 pub(crate) const EXPIRED: VarInt = VarInt::from_u32(7);
 /// The peer belongs to another epoch of the cluster.
 pub(crate) const OTHER_EPOCH: VarInt = VarInt::from_u32(6);
 
-/// TLS's alert `certificate_expired` (RFC 8446, 6.2).
+/// The TLS alert `certificate_expired` (RFC 8446, 6.2).
 const TLS_EXPIRED: u8 = 45;
-/// TLS's alert `access_denied`, with which a certificate with another key is refused.
+/// The TLS alert `access_denied`, which refuses a certificate whose key differs from the recorded key.
 const TLS_ACCESS_DENIED: u8 = 49;
 
-/// Whether the peer ended the connection because this node's certificate has expired, by the peer's clock.
+/// Whether the peer ended the connection because this node's certificate has expired according to the peer's
+/// clock.
 pub(crate) fn says_expired(error: &ConnectionError) -> bool {
     match error {
         ConnectionError::ApplicationClosed(close) => close.error_code == EXPIRED,
@@ -51,13 +52,13 @@ pub(crate) fn says_expired(error: &ConnectionError) -> bool {
     }
 }
 
-/// Whether this node refused the peer because its certificate has another key than the recorded one.
+/// Whether this node refused the peer because the key in the peer's certificate differs from the recorded key.
 pub(crate) fn found_other_key(error: &ConnectionError) -> bool {
     let code = TransportErrorCode::crypto(TLS_ACCESS_DENIED);
     matches!(error, ConnectionError::TransportError(error) if error.code == code)
 }
 
-/// Whether the peer refused this node because it has recorded another key for it.
+/// Whether the peer refused this node because the peer has recorded a different key for this node.
 pub(crate) fn says_other_key(error: &ConnectionError) -> bool {
     match error {
         ConnectionError::ApplicationClosed(close) => close.error_code == OTHER_KEY,

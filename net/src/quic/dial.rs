@@ -146,8 +146,9 @@ impl Link {
         }
     }
 
-    /// Dials the node's announced address, and a little later also those from which its packets come. They differ
-    /// if the node has moved or is behind a router, or if an earlier process of it has announced the address.
+    /// Dials the node's announced address, and a little later also the source addresses of its packets. The
+    /// addresses differ if the node has moved or is behind a router, or if the announcement came from an earlier
+    /// process of the node.
     async fn dial(&self, shared: &Shared) -> Result<Connection, CallError> {
         let unknown = CallError::UnknownAddress { node: self.node };
         let NodeAddresses { first, other } = shared.addresses.of(self.node).ok_or(unknown)?;

@@ -1,7 +1,8 @@
-//! The UDP socket, and the secrets on it that must survive a restart.
+//! The UDP socket, and the endpoint's secrets that must survive a restart.
 //!
-//! Connection ids and reset tokens are derived from the node's key. So a restarted node recognizes packets of
-//! connections from before the restart, and resets those connections at once instead of leaving them to time out.
+//! Connection ids and reset tokens are derived from the node's key. A restarted node therefore recognizes packets
+//! of connections from before the restart, and resets those connections at once instead of leaving them to time
+//! out.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
@@ -21,7 +22,7 @@ use crate::ca::NodeKey;
 /// Interval at which the port is checked until it is free.
 const LOOK: Duration = Duration::from_millis(1);
 
-/// The socket of the port: dropped with its last user.
+/// The port's socket, which is dropped when its last user is.
 pub(crate) type Port = Weak<dyn AsyncUdpSocket>;
 
 /// The beacons that arrive at the port.
@@ -57,8 +58,8 @@ pub(crate) fn bind(
 }
 
 /// Frees the port of a closed endpoint at once. Its connections may still exist: usually for a few round trips,
-/// but for the maximum idle time if only one packet was exchanged (quinn-proto 0.11.19). They end on another
-/// socket that leads nowhere.
+/// but for the maximum idle time if only one packet was exchanged (quinn-proto 0.11.19). They are moved to a dummy
+/// socket and end there.
 ///
 /// # Errors
 /// When the system provides no such socket.

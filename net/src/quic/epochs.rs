@@ -79,8 +79,8 @@ pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) 
         let dialed = shared.endpoint.connect_with(config, addr, &server_name(node));
         let connection = dialed.map_err(|error| error.to_string())?.await;
         let connection = connection.map_err(|error| error.to_string())?;
-        // If the other node counts this one as excluded, too, it refuses the connection: it is a rival, or has a
-        // newer epoch.
+        // If the other node also counts this node as excluded, it refuses the connection. Such a node is a rival
+        // or has a newer epoch.
         let turned_away = |error: &ConnectionError| {
             heed(shared, node, &connection, error);
             error.to_string()

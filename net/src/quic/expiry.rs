@@ -1,7 +1,7 @@
-//! Ends connections whose certificates have become invalid since the handshake: they have expired, their CA was
-//! replaced, or another key has been recorded for their node.
+//! Ends connections whose certificates have become invalid since the handshake: the certificate has expired, its
+//! CA was replaced, or a different key has been recorded for its node.
 //!
-//! Each call is checked when it is served; this module ends streams that continue.
+//! Each call is checked when it is served; this module ends long-running streams.
 
 use std::sync::Arc;
 

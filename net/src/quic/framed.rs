@@ -1,7 +1,7 @@
 //! Whole frames on a QUIC stream: small ones are sent in one write, large ones without a copy.
 //!
-//! It knows lengths, not meanings. A frame's length is checked before its bytes are read, and memory grows with
-//! the received bytes, not with the announced length.
+//! This module does not interpret the frames. A frame's length is checked before its bytes are read, and memory
+//! grows with the received bytes, not with the announced length.
 
 use std::collections::VecDeque;
 
@@ -25,7 +25,7 @@ const CHUNKS: usize = 16;
 /// The writing half.
 pub(crate) struct FrameWriter {
     stream: SendStream,
-    /// Set in the middle of a frame: a cancelled write makes the stream unusable.
+    /// Set while a frame is partly written: a cancelled write makes the stream unusable.
     torn: bool,
 }
 
@@ -36,9 +36,9 @@ pub(crate) struct FrameReader {
     buffered: usize,
     /// Limits the received data that is being processed; `None` for answers, which this node asked for.
     budget: Option<Budget>,
-    /// The share of the frame being read, or of the last frame that was returned.
+    /// The budget share of the frame being read, or of the last frame that was returned.
     share: Option<Share>,
-    /// The deadline for the message that is being read; its share is already taken.
+    /// The deadline for the message that is being read; its budget share is already reserved.
     due: Option<Instant>,
 }
 

@@ -1,4 +1,4 @@
-//! Incoming connections by node. The list is used to disconnect nodes, and limits their connections and messages.
+//! Incoming connections by node. The list is used to disconnect nodes and to limit their connections and messages.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;

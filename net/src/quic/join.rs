@@ -1,7 +1,7 @@
-//! The one call that a node without a valid certificate may make: to a manager of the cluster whose CA it knows,
-//! from its token or from its old certificate.
+//! The only call that a node without a valid certificate may make. It goes to a manager of the cluster whose CA
+//! the node knows from its token or its old certificate.
 //!
-//! Nothing is sent before the peer has presented a certificate of that CA for a manager.
+//! Nothing is sent before the peer has presented a manager certificate signed by that CA.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -48,8 +48,9 @@ pub async fn join_call(
     ask_each(addrs, &Trusted::Token(ca_digest), Method::Join, body, deadline, clock).await
 }
 
-/// Sends `body` like [`join_call`] to managers of a cluster that had one of the CAs `known` (DER), whatever CA it
-/// has now. Somebody else may have the key of a CA that was replaced, so `body` must not contain a secret.
+/// Like [`join_call`], but sends `body` to managers of any cluster that once had one of the CAs in `known` (DER),
+/// regardless of its current CA. Somebody else may have the key of a replaced CA, so `body` must not contain a
+/// secret.
 ///
 /// # Errors
 /// The same as for [`join_call`].
@@ -107,7 +108,7 @@ async fn ask_each(
     let mut tried = Vec::new();
     let mut refused = None;
     for (index, &addr) in addrs.iter().enumerate() {
-        // Each address gets an equal share of the remaining time, the last one all of it.
+        // Each address gets an equal share of the remaining time; the last address gets whatever is left.
         let left = u32::try_from(addrs.len() - index).unwrap_or(u32::MAX);
         let now = Instant::now();
         let until = now + deadline.saturating_duration_since(now) / left;
@@ -115,7 +116,7 @@ async fn ask_each(
             Ok(answer) => return Ok(answer),
             Err(Attempt::Final(error)) => return Err(error),
             Err(Attempt::Next(reason)) => tried.push(format!("{addr}: {reason}")),
-            // If a manager names the leader, the leader is asked next, so this manager need not be asked again.
+            // A manager that names the leader need not be asked again, because the leader is asked next.
             Err(Attempt::Refused(refusal)) if !refusal.detail.is_empty() => {
                 return Err(Error::Refused(refusal));
             }

@@ -21,13 +21,13 @@ const MEMBER_STREAMS: u32 = 32;
 const RPC_STREAMS: u32 = 1024;
 /// Bytes of requests and messages of one member on one lane that are being read or processed.
 pub(crate) const MEMBER_BYTES: usize = 8 << 20;
-/// The same for one connection without a certificate.
+/// The same limit for one connection without a certificate.
 pub(crate) const STRANGER_BYTES: usize = 256 << 10;
 /// Requests and messages up to this size are not counted: the number of streams limits them.
 pub(crate) const FREE_BYTES: usize = 8 << 10;
 /// Bytes of unread datagrams on one connection; the oldest are dropped.
 const DATAGRAM_BUFFER: usize = 128 << 10;
-/// The same for connections on which nobody reads datagrams.
+/// The same limit for connections on which nobody reads datagrams.
 const UNASKED_DATAGRAMS: usize = 2 << 10;
 /// Datagrams that wait for a connection being dialed; the oldest are dropped.
 pub(crate) const WAITING_DATAGRAMS: usize = 16;
@@ -36,9 +36,9 @@ pub(crate) const HELLO_SIZE: usize = 256;
 
 /// Concurrent handshakes; more are refused.
 pub(crate) const HANDSHAKES: usize = 256;
-/// From this number on, an unknown sender must first prove its address (retry token).
+/// Once this many handshakes are pending, an unknown sender must first validate its address with a retry token.
 pub(crate) const HANDSHAKES_UNPROVEN: usize = 16;
-/// First packets that wait to be checked.
+/// Initial packets that wait to be checked.
 pub(crate) const WAITING_INITIALS: usize = 256;
 /// Bytes that are stored for one handshake while it waits.
 pub(crate) const INITIAL_BYTES: u64 = 16 << 10;
@@ -51,18 +51,19 @@ pub(crate) const CONNECTIONS_PER_MEMBER: usize = 16;
 
 /// Time limit for dialing; the next call dials again.
 pub(crate) const DIAL_DEADLINE: Duration = Duration::from_secs(3);
-/// Delay of the dials to other addresses than the announced one.
+/// Delay before addresses other than the announced one are dialed.
 pub(crate) const HEAD_START: Duration = Duration::from_millis(100);
 /// If a peer calls this node while the node's dial to the peer is older than this, the dial starts over.
 pub(crate) const STALE_DIAL: Duration = Duration::from_millis(250);
-/// First and longest wait between dials that failed; it doubles.
+/// The initial and the maximum wait after a failed dial. The wait doubles with each failure.
 pub(crate) const BACK_OFF: (Duration, Duration) =
     (Duration::from_millis(50), Duration::from_secs(1));
 /// Time limit for an accepted handshake.
 pub(crate) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
 /// Time limit for receiving a request, from the start of its stream.
 pub(crate) const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
-/// Time limit for receiving a message of a stream, from its first byte; [`SLOWEST`] adds time for long ones.
+/// Time limit for receiving a stream message, measured from its first byte. [`SLOWEST`] adds time for long
+/// messages.
 pub(crate) const MESSAGE_DEADLINE: Duration = Duration::from_secs(20);
 /// The lowest rate for a long message in bytes per second: half the rate of a bad link.
 pub(crate) const SLOWEST: u32 = 32 << 10;
@@ -81,8 +82,9 @@ pub(crate) const STRANGER_LIFETIME: Duration = Duration::from_secs(30);
 /// How long a close waits for the peers' acknowledgement.
 pub(crate) const CLOSE_DEADLINE: Duration = Duration::from_millis(500);
 
-/// The first estimate of a round trip. It determines the time between the first retransmissions of a handshake,
-/// and so the delay of a dial to a node that is just starting. On a slower link it costs only some duplicates.
+/// The initial round-trip estimate. It determines the time between the first retransmissions of a handshake, and
+/// therefore how long it takes to dial a node that is just starting. On a slower link, it only causes a few
+/// duplicate packets.
 const FIRST_ROUND_TRIP: Duration = Duration::from_millis(100);
 
 /// The idle time after which a connection is dead, and the keep-alive interval of the dialing side.
@@ -124,7 +126,7 @@ fn common(silence: Duration) -> TransportConfig {
 
 /// The configuration for connections that other nodes open. Limits are low until the peer is admitted.
 pub(crate) fn accepting() -> Arc<TransportConfig> {
-    // The smaller idle time-out of both sides applies, so the dialing side determines it by lane.
+    // The smaller of the two sides' idle timeouts applies, so the dialing side sets the timeout for each lane.
     let mut config = common(silence(Lane::Gossip).0);
     config
         .receive_window(VarInt::from_u32(STREAM_WINDOW))
@@ -134,8 +136,8 @@ pub(crate) fn accepting() -> Arc<TransportConfig> {
     Arc::new(config)
 }
 
-/// The configuration for connections that this node opens on `lane`. The peer may send a hello, and nothing else
-/// without a request.
+/// The configuration for connections that this node opens on `lane`. The only unrequested message that the peer
+/// may send is a hello.
 pub(crate) fn dialing(lane: Lane) -> Arc<TransportConfig> {
     let (silence, keep_alive) = silence(lane);
     let mut config = common(silence);

@@ -118,7 +118,8 @@ impl Link {
         });
     }
 
-    /// The peer is alive: ends a back-off, and restarts a dial that is older than `patience`.
+    /// Called when the peer is known to be alive. Ends a back-off, and restarts a dial that is older than
+    /// `patience`.
     pub(crate) fn seen(&self, patience: Duration) {
         self.hurry(patience);
     }
@@ -130,8 +131,8 @@ impl Link {
         self.hurry(Duration::ZERO);
     }
 
-    /// After a renewal of this node's certificate: the live connection keeps its streams, and the next call dials
-    /// a new one.
+    /// Called after this node's certificate was renewed. The live connection keeps its streams, and the next call
+    /// dials a new one.
     pub(crate) fn renew(&self) {
         if let Some(connection) = self.live() {
             self.lost(&connection);

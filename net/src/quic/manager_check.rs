@@ -29,8 +29,8 @@ pub(super) enum Trusted {
     Token([u8; 32]),
     /// The managers of a cluster that had one of these CAs, whatever CA it has now.
     Successors(Arc<RootCertStore>),
-    /// Only the manager `node`. A certificate of a CA is not enough, since somebody else may have the CA's key.
-    /// So the manager must also be in the member list `members`.
+    /// Only the manager `node`. It must also be in the member list `members`: a certificate signed by a CA is not
+    /// enough, since somebody else may have the CA's key.
     Member { node: NodeId, roots: Arc<RootCertStore>, members: Arc<dyn Members> },
 }
 
@@ -98,8 +98,8 @@ impl ManagerCheck {
                 added.map_err(|error| Error::certificate(PEER, error))?;
                 if self.verify(leaf, &[], &roots, now).is_err() {
                     self.verify(leaf, chain, &roots, now)?;
-                    // The token's CA was replaced, perhaps because its key was stolen. The owner of that key could
-                    // also show such a chain, so the peer must not get the token.
+                    // The token's CA was replaced, perhaps because its key was stolen. Anybody who has that key
+                    // could present such a chain, so the peer must not get the token.
                     return Err(Error::CaReplaced { addr });
                 }
             }
@@ -110,7 +110,7 @@ impl ManagerCheck {
         let NodeCertificate { node_id, role, public_key, .. } = NodeCertificate::read(leaf)?;
         let standing = match &self.trusted {
             Trusted::Token(_) | Trusted::Successors(_) => Some(Standing::Member(role)),
-            // Without this check, one manager could answer in the name of several.
+            // Without this check, one manager could impersonate several others.
             Trusted::Member { node, .. } if *node != node_id => {
                 return Err(Error::OtherNode { addr });
             }

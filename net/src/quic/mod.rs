@@ -72,14 +72,14 @@ pub struct MeshConfig {
     pub clock: Arc<dyn Clock>,
 }
 
-/// This node's end of the mesh. Clones are handles to the same one.
+/// This node's end of the mesh. Clones are handles to the same instance.
 #[derive(Clone)]
 pub struct Mesh {
     shared: Arc<Shared>,
 }
 
 impl Mesh {
-    /// Opens the socket and starts to accept. Must be called inside a tokio runtime.
+    /// Opens the socket and starts accepting connections. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// When the port is not available, or the identity is invalid.

@@ -39,7 +39,7 @@ impl Pool {
         self.of(node).for_each(|link| link.seen(patience));
     }
 
-    /// The node has another address: the old one no longer answers.
+    /// The node's address has changed, and the old address no longer answers.
     pub(crate) fn moved(&self, node: NodeId) {
         self.of(node).for_each(|link| link.reconnect(b"moved"));
     }

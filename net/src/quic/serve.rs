@@ -20,8 +20,8 @@ use crate::transport::{CallError, Caller, Peer};
 /// The other end of a connection and its rights, according to the current member list; no peer means an
 /// unauthenticated caller.
 ///
-/// A removed node is cut off at once, and so is a node whose certificate has expired or has another key than the
-/// recorded one.
+/// A removed node is cut off at once, and so is a node whose certificate has expired or does not contain the
+/// recorded key.
 pub(crate) fn current_peer(
     shared: &Shared,
     connection: &Connection,

@@ -37,15 +37,15 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Accepts a first packet, asks its sender to prove its address, or refuses it.
+/// Accepts an Initial packet, refuses it, or asks its sender to validate its address.
 fn screen(incoming: Incoming, handshakes: usize) -> Option<Incoming> {
     if handshakes >= limits::HANDSHAKES {
         incoming.refuse();
         return None;
     }
     if handshakes >= limits::HANDSHAKES_UNPROVEN && !incoming.remote_address_validated() {
-        // A retry is possible, since the address is not validated yet. On an error, the packet would be dropped
-        // anyway.
+        // A retry is possible, since the address is not validated yet. If the retry fails, the packet would be
+        // dropped anyway.
         drop(incoming.retry());
         return None;
     }

@@ -60,7 +60,7 @@ impl Shared {
         }
     }
 
-    /// Packets of a member came from `addr`: it is alive, even if dials to it fail.
+    /// Records that a member's packets came from `addr`. The member is alive, even if dialing it fails.
     pub(crate) fn seen(&self, node: NodeId, addr: SocketAddr) {
         let is_new = self.addresses.met(node, addr);
         self.pool.seen(node, if is_new { Duration::ZERO } else { limits::STALE_DIAL });

@@ -30,7 +30,7 @@ const WHAT: &str = "cluster CA";
 const OTHER_KEY: TlsError =
     TlsError::InvalidCertificate(CertificateError::ApplicationVerificationFailure);
 
-/// The time at which `leaf` is checked: `now`, or the time of its issue if this clock is behind that.
+/// The time at which `leaf` is checked: `now`, or the certificate's issue time if that is later.
 pub(super) fn judged_at(leaf: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
     NodeCertificate::read(leaf).map_or(now, |read| now.max(unix(read.issued_at)))
 }
@@ -68,7 +68,8 @@ impl<V: ?Sized> Trust<V> {
             || self.members.membership(shown.node_id) == Membership::Removed
     }
 
-    /// Verifies `leaf`. If it is valid except for its age or its key, reports that to the member list.
+    /// Verifies `leaf`. If its only fault is that it has expired or has the wrong key, reports that to the member
+    /// list.
     fn check<T>(
         &self,
         leaf: &CertificateDer<'_>,
@@ -78,13 +79,14 @@ impl<V: ?Sized> Trust<V> {
         let Ok(read) = NodeCertificate::read(leaf) else { return verify(&self.verifier, now) };
         let result = verify(&self.verifier, now.max(unix(read.issued_at)));
         let end = unix(read.expires_at);
-        // Anybody can create a certificate with an old date, so this only applies if the CA signed it.
+        // Anybody can create a certificate with an old date, so report the expiry only if the CA signed the
+        // certificate.
         if result.is_err() && now > end && verify(&self.verifier, end).is_ok() {
             self.members.expired(read.node_id, read.expires_at);
         }
-        // The certificate may belong to a member that was away while the CA was replaced. The error for an expired
-        // certificate makes the member renew it, and learn whether it was removed. Anybody can show the public key
-        // of a member here, but only the member can renew the certificate.
+        // The certificate may belong to a member that was offline while the CA was replaced. Reporting the
+        // certificate as expired makes the member try to renew it, and so find out whether it is still a member.
+        // Anybody can present a member's public key here, but only the member can renew the certificate.
         if is_of_another_ca(&result) && self.was_member(&read) {
             return Err(TlsError::InvalidCertificate(CertificateError::Expired));
         }
@@ -130,7 +132,7 @@ pub(super) fn of_clients(
     Ok(Arc::new(Trust::<dyn ClientCertVerifier> { members, verifier }))
 }
 
-/// Both traits of rustls check signatures in the same way: the inner verifier does it.
+/// Both rustls traits delegate signature checks to the inner verifier.
 macro_rules! signatures_by_verifier {
     () => {
         fn verify_tls12_signature(

@@ -1,4 +1,5 @@
-//! Checks whether a caller may make a call. Denied by default; every transport checks before a handler runs.
+//! Checks whether a caller may make a call. Calls are denied by default, and every transport makes this check
+//! before a handler runs.
 //!
 //! Only roles are checked. The handler checks the request itself.
 
@@ -14,7 +15,7 @@ use crate::transport::{Members, Membership};
 pub(crate) enum Standing {
     /// It has no certificate.
     Anonymous,
-    /// It has a certificate of a CA that may have been replaced.
+    /// It has a certificate from a CA that may have been replaced.
     Unconfirmed,
     /// It has a certificate, but the member list does not contain it.
     Unlisted,
@@ -60,7 +61,7 @@ pub(crate) fn admit(
     Ok(standing)
 }
 
-/// Whether `key` cannot be that of `node`. Reports it to the member list.
+/// Whether `key` differs from the recorded key of `node`. A mismatch is reported to the member list.
 pub(crate) fn is_impostor(members: &dyn Members, node: NodeId, key: Option<PublicKey>) -> bool {
     let differs = key.is_some_and(|key| members.key(node).is_some_and(|known| known != key));
     if differs {
@@ -69,7 +70,7 @@ pub(crate) fn is_impostor(members: &dyn Members, node: NodeId, key: Option<Publi
     differs
 }
 
-/// The reason for refusing a certificate in the name of `node`.
+/// The reason for refusing a certificate that impersonates `node`.
 pub(crate) fn other_key(node: NodeId) -> String {
     format!("the cluster has recorded another key for node {node} than its certificate has")
 }
@@ -95,7 +96,7 @@ pub(crate) fn authorise(
         Callers::Anonymous => true,
         Callers::Certified => !matches!(caller, Standing::Anonymous | Standing::Unconfirmed),
         Callers::Member => matches!(caller, Standing::Member(_) | Standing::Certified(_)),
-        // A removed or demoted manager still has a certificate with the role.
+        // A removed or demoted manager still has a certificate with the manager role.
         Callers::Manager => caller == Standing::Member(Role::Manager),
     };
     if allowed {

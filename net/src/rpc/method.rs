@@ -53,8 +53,8 @@ pub enum Kind {
 pub enum Callers {
     /// Anyone, without a certificate.
     Anonymous,
-    /// Any node with a certificate that was not removed, even if the callee does not list it as a member: the
-    /// callee may have been away for so long that it knows none of the present members.
+    /// Any node that has a certificate and was not removed, even if the callee does not list it as a member. The
+    /// callee may have been offline for so long that it knows none of the current members.
     Certified,
     /// Any member.
     Member,
@@ -149,10 +149,10 @@ methods! {
     Leave = 26, Rpc Unary Member;
     /// The callee's own status.
     NodeStatus = 27, Rpc Unary Member;
-    /// For a caller that lost its replica: removes it from the consensus group, so that it can start again as
-    /// a learner.
+    /// Removes a caller that lost its replica from the consensus group, so that it can start again as a learner.
     Readmit = 28, Rpc Unary Member;
-    /// The caller tells its incarnation, and asks for the newest other one that the callee knows of this node.
+    /// The caller sends its incarnation, and asks for the newest other incarnation of the caller that the callee
+    /// knows.
     Incarnation = 29, Rpc Unary Certified;
     /// The time on the callee.
     Clock = 30, Rpc Unary Member;
@@ -189,13 +189,12 @@ methods! {
 }
 
 impl Method {
-    /// The longest body of a request, or hello of a stream, in bytes. Longer ones are refused before they are
-    /// read.
+    /// Maximum size in bytes of a request body or a stream's hello. Longer ones are refused before they are read.
     pub const fn longest_request(self) -> usize {
         match self {
             // A command of 2 MiB, and the identity of its author.
             Self::Propose => (2 << 20) + LITTLE,
-            // The status maps of all nodes, in parts of 512 KiB, with the heads of some thousand nodes.
+            // The status maps of all nodes, in parts of 512 KiB, with the heads of a few thousand nodes.
             Self::GossipSync => 2 << 20,
             // A program with all of its arguments and variables.
             Self::Exec => 512 << 10,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use swarm_model::epoch::Epoch;
 
-/// The reason of a refusal, for programs.
+/// The reason for a refusal, for programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RefusalCode {
     /// The caller's role may not make this call.
@@ -21,7 +21,7 @@ pub enum RefusalCode {
     TooLarge,
     /// The callee is overloaded: try again later.
     Busy,
-    /// Another node leads; the detail may name it.
+    /// Another node is the leader; the detail may name it.
     NotLeader,
     /// The callee is starting or stopping, or has no quorum: try again later.
     Unavailable,
@@ -75,7 +75,7 @@ impl Refusal {
         Self::new(RefusalCode::Removed, message).with_detail(detail.unwrap_or_default())
     }
 
-    /// The epoch from which the caller was removed, if that is why it was refused. A node that was
+    /// If the caller was refused because it was removed: the epoch from which it was removed. A node that was
     /// excluded from another epoch has not been removed from its own.
     pub fn removed_in(&self) -> Option<Epoch> {
         let detail = || <[u8; 16]>::try_from(&*self.detail).ok();

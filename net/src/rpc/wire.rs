@@ -65,7 +65,7 @@ impl RequestHead {
     }
 
     /// # Errors
-    /// When the version differs or the announced length is too great.
+    /// When the version differs or the announced length is too large.
     pub(crate) fn decode(head: [u8; REQUEST_HEAD]) -> Result<Self, FrameError> {
         let [version, method, d0, d1, d2, d3, l0, l1, l2, l3] = head;
         if version != VERSION {
@@ -89,7 +89,7 @@ pub(crate) fn encode_answer(status: Status, length: usize) -> Result<[u8; 5], Fr
 }
 
 /// # Errors
-/// When the status is unknown or the announced length is too great.
+/// When the status is unknown or the announced length is too large.
 pub(crate) fn decode_answer(head: [u8; ANSWER_HEAD]) -> Result<(Status, usize), FrameError> {
     let [status, l0, l1, l2, l3] = head;
     let status = match status {
@@ -109,7 +109,7 @@ pub(crate) fn encode_message(length: usize) -> Result<[u8; MESSAGE_HEAD], FrameE
 }
 
 /// # Errors
-/// When the announced length is too great.
+/// When the announced length is too large.
 pub(crate) fn decode_message(head: [u8; MESSAGE_HEAD]) -> Result<usize, FrameError> {
     length(head)
 }

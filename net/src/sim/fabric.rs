@@ -12,7 +12,7 @@ use crate::task::TaskGroup;
 #[derive(Debug, Clone)]
 pub(super) struct Fabric {
     state: Arc<Mutex<State>>,
-    /// Rises with every cut, heal, stop and start, so that waiting messages check again.
+    /// Incremented by every cut, heal, stop and start, so that waiting messages check again.
     topology: watch::Sender<u64>,
     tasks: TaskGroup,
 }

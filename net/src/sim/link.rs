@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 
 /// Wait before a lost packet is sent again; doubles each time, like QUIC's probe time-out.
 const RETRANSMIT: Duration = Duration::from_millis(30);
-/// A packet that is lost this often in a row is delivered late instead.
+/// A packet that is lost this many times in a row is delivered late instead.
 const MAX_RETRANSMITS: u32 = 8;
 
 /// Delay and loss of one direction.
@@ -15,7 +15,8 @@ const MAX_RETRANSMITS: u32 = 8;
 pub struct Link {
     /// The minimum transit time of a packet.
     pub delay: Duration,
-    /// The largest additional delay, drawn evenly for each packet; it lets datagrams overtake each other.
+    /// The largest additional delay, chosen uniformly at random for each packet; it lets datagrams overtake each
+    /// other.
     pub jitter: Duration,
     /// The fraction of packets that are lost, 0.0 to 1.0. Datagrams vanish; calls and streams are late.
     pub loss: f64,

@@ -32,8 +32,8 @@ impl Network {
         Self(Fabric::new(seed))
     }
 
-    /// Starts node `id`, certified as `role`. A known id restarts: its earlier process ends, its address stays,
-    /// and its peers' old connections are reset.
+    /// Starts node `id`, certified as `role`. If the id is already known, the node restarts: its earlier process
+    /// ends, its address stays, and its peers' old connections are reset.
     pub fn node(
         &self,
         id: NodeId,
@@ -92,7 +92,7 @@ impl Network {
         })
     }
 
-    /// Gives node `id` a certificate, and the clock by which it checks those of others. Nodes without a
+    /// Gives node `id` a certificate, and the clock by which it checks other nodes' certificates. Nodes without a
     /// certificate neither present nor check one.
     pub fn certify(&self, id: NodeId, certificate: Certificate, clock: Arc<dyn Clock>) {
         let mut state = self.0.state();

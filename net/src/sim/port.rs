@@ -112,8 +112,8 @@ impl Inner {
         Ok((slot.clone(), peer, standing))
     }
 
-    /// The end with an expired certificate according to the other end's clock, and the time of the expiry. The
-    /// refusing end reports this to its member list, and so does a refused caller.
+    /// Returns the node whose certificate has expired according to its peer's clock, and the expiry time. The
+    /// refusing node reports the expiry to its member list, and so does a refused caller.
     fn expired(
         &self,
         state: &State,

@@ -12,8 +12,8 @@ use crate::transport::{CallError, Carried};
 /// The most messages in transit in one direction.
 pub(super) const WINDOW: usize = 64;
 
-/// Moves messages from `source` to `sink` until either ends, the connection closes or a node dies. `lives` belong
-/// to the two nodes; a dead node's end falls silent and does not close.
+/// Moves messages from `source` to `sink` until either ends, the connection closes or a node dies. `lives` are the
+/// cancellation tokens of the two nodes. A dead node's end falls silent without closing.
 pub(super) async fn pump(
     path: Path,
     source: mpsc::Receiver<Carried>,

@@ -44,7 +44,7 @@ pub(crate) struct Slot {
 pub struct Certificate {
     /// Its bytes (DER).
     pub der: Vec<u8>,
-    /// The end of its validity.
+    /// Its expiry.
     pub expires_at: Timestamp,
     /// Its role.
     pub role: Role,
@@ -52,8 +52,8 @@ pub struct Certificate {
     pub key: PublicKey,
     /// The CA that has signed it.
     pub ca: Vec<u8>,
-    /// The certificates that lead from earlier CAs to that one. Nodes that know only an earlier CA accept the
-    /// certificate, too.
+    /// The certificates that link earlier CAs to `ca`. Nodes that know only an earlier CA accept the certificate,
+    /// too.
     pub bridges: Vec<Vec<u8>>,
     /// The CAs whose certificates the node accepts.
     pub accepts: Vec<Vec<u8>>,
@@ -89,7 +89,7 @@ pub(crate) type Route = (NodeId, NodeId, Lane);
 pub(crate) struct State {
     pub(crate) rng: StdRng,
     pub(crate) slots: BTreeMap<NodeId, Slot>,
-    /// The certificate of each node, and the clock by which it checks those of others.
+    /// The certificate of each node, and the clock by which it checks other nodes' certificates.
     pub(crate) certificates: BTreeMap<NodeId, (Certificate, Arc<dyn Clock>)>,
     /// The methods that a node's program does not know.
     pub(crate) unknown: BTreeSet<(NodeId, Method)>,
@@ -122,8 +122,8 @@ impl State {
         SocketAddr::from(([10, b, c, d], PORT))
     }
 
-    /// The end of the certificate of `shown`, if `judge` refuses it: the certificate has expired by the clock of
-    /// `judge`, or `judge` does not trust its CA.
+    /// The expiry time of the certificate of `shown`, if `judge` refuses that certificate. `judge` refuses it if
+    /// it has expired according to `judge`'s clock, or comes from a CA that `judge` does not trust.
     pub(crate) fn expired(&self, shown: NodeId, judge: NodeId) -> Option<Timestamp> {
         let (shown, _) = self.certificates.get(&shown)?;
         let (judge, clock) = self.certificates.get(&judge)?;

@@ -1,4 +1,4 @@
-//! The simulated network behaves as configured, and repeats itself for the same seed.
+//! The simulated network behaves as configured, and is deterministic for a given seed.
 
 use std::sync::{Arc, Mutex};
 
@@ -302,7 +302,7 @@ async fn node_that_moved_is_found_at_the_address_of_its_calls() {
     assert_eq!(call(&a, B).await, Ok(body()));
 }
 
-/// Those of 100 datagrams that arrive, in their order.
+/// Sends 100 datagrams and returns those that arrive, in order of arrival.
 async fn arrivals(seed: u64) -> Vec<u8> {
     let Two { network, a, echo, .. } = two(seed);
     let link = Link { loss: 0.2, jitter: Duration::from_millis(5), ..Link::LAN };

@@ -1,4 +1,4 @@
-//! Prints several histograms below each other, as text.
+//! Prints several histograms one below the other, as text.
 
 use std::fmt;
 

@@ -30,7 +30,7 @@ pub struct Histogram<T = ()> {
 pub struct PercentileStats {
     /// Values counted.
     pub samples: u64,
-    /// The value that 0.1 % do not exceed.
+    /// The value that 0.1 % of the samples do not exceed.
     pub p0_1: u64,
     /// 1 %.
     pub p1: u64,
@@ -101,8 +101,8 @@ impl<T> Histogram<T> {
         self.total
     }
 
-    /// The value that `permille` thousandths do not exceed, rounded down to its bucket's smallest value; 0 if
-    /// empty.
+    /// The value that `permille` thousandths of the samples do not exceed, rounded down to its bucket's smallest
+    /// value; 0 if empty.
     fn at_permille(&self, permille: u64) -> u64 {
         let rank = (u128::from(self.total) * u128::from(permille)).div_ceil(1000).max(1);
         let mut seen = 0u128;

@@ -23,7 +23,7 @@ use swarm_state::store::{
 
 use writer::Writer;
 
-/// The most bytes of records in one message to a follower.
+/// Maximum total size of the records in one message to a follower.
 const MESSAGE_BYTES: usize = 1 << 20;
 
 /// The log and the vote of this node.
@@ -120,7 +120,7 @@ impl Reader {
         self.log.digests(ends)
     }
 
-    /// Makes the position of the newest committed record durable, and with it all records.
+    /// Makes all records durable, together with the position of the newest committed record.
     pub(crate) fn save_position(&self) -> io::Result<()> {
         Ok(self.sync.save_high_water()?)
     }
@@ -236,7 +236,7 @@ impl RaftLogStorage<Types> for LogStore {
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let Some(bytes) = self.meta.committed()? else { return Ok(None) };
         let committed = decode::<LogAt>(&bytes)?;
-        // Only a damaged log is shorter, and damage is detected when the log is opened.
+        // The log ends before this position only if it is damaged, and damage is detected when the log is opened.
         self.agreed = committed.index.saturating_add(1);
         Ok(Some(committed.into()))
     }

@@ -1,8 +1,8 @@
 //! The sync thread: takes all waiting jobs, syncs once, and notifies their callers.
 //!
 //! Votes and records pass through one queue, so that a vote is never on disk before the records that were appended
-//! before it. In simulations a task on paused time replaces the thread, so that a crash can also come between a
-//! write and its sync.
+//! before it. In simulations a task on the paused clock replaces the thread, so that a crash can also occur
+//! between a write and its sync.
 
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
@@ -19,15 +19,15 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::blocking::{Blocking, User};
 use crate::types::Types;
 
-/// Requests that may wait for the disk before the core has to wait itself.
+/// Maximum number of requests that wait for the disk. Beyond that, the core itself has to wait.
 const QUEUE: usize = 1024;
 /// Interval at which the core checks whether a full queue has room again.
 const FULL_RETRY: Duration = Duration::from_millis(1);
 /// Idle time after which the high-water mark is saved, which needs an additional sync.
 const QUIET: Duration = Duration::from_secs(1);
 /// Idle time after which the commit position is written, without a sync. By then, the other nodes have
-/// acknowledged the newest records. So a node that is killed soon after it answered a client still knows that the
-/// client's command was committed.
+/// acknowledged the newest records. A node that is killed soon after it answered a client therefore still knows
+/// that the client's command was committed.
 const ANSWERED: Duration = Duration::from_millis(20);
 /// Batches after which the commit position is written even without idle time.
 const BATCHES: u32 = 64;
@@ -35,8 +35,8 @@ const BATCHES: u32 = 64;
 /// power cut, the node still knows what was committed before.
 const BUSY: Duration = Duration::from_secs(5);
 
-/// Duration of a simulated sync. It is longer than a round trip, so that a power cut exposes a majority that only
-/// pretends to have synced.
+/// Duration of a simulated sync. It is longer than a round trip, so that a power cut exposes a majority that
+/// acknowledged records before syncing them.
 const SIMULATED_SYNC: Duration = Duration::from_millis(8);
 
 pub(super) enum Job {
@@ -46,9 +46,9 @@ pub(super) enum Job {
 
 /// Makes the log and the vote durable.
 pub(super) enum Writer {
-    /// By a thread, which ends when this is dropped.
+    /// A thread, which ends when this value is dropped.
     Thread(SyncSender<Job>),
-    /// By a task, which ends when this is dropped. The group is its owner.
+    /// A task, which ends when this value is dropped. The group owns the task.
     Task(mpsc::Sender<Job>, #[expect(dead_code, reason = "owns the task")] TaskGroup),
 }
 
@@ -83,7 +83,7 @@ impl Postponed {
 struct Progress {
     postponed: Postponed,
     batches: u32,
-    /// When the high-water mark was saved, or the disk was idle.
+    /// When the high-water mark was last saved, or the disk was last idle.
     marked: Instant,
 }
 
@@ -139,7 +139,7 @@ impl Writer {
     }
 }
 
-/// Queues a job. A full queue blocks the core, and so all proposals.
+/// Queues a job. A full queue blocks the core, and therefore all proposals.
 async fn send(jobs: &SyncSender<Job>, mut job: Job) -> io::Result<()> {
     loop {
         job = match jobs.try_send(job) {

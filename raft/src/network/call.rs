@@ -11,7 +11,7 @@ use crate::types::RpcError;
 /// Time limit for opening a stream: a dead peer must not delay replication.
 pub(crate) const OPEN_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Adds a deadline to sending or receiving on a stream, which has none itself.
+/// Adds a deadline to a send or receive on a stream. Streams have no deadlines of their own.
 pub(crate) async fn within<T>(
     deadline: Duration,
     work: impl Future<Output = Result<T, CallError>>,

@@ -1,7 +1,7 @@
 //! openraft's connections to the other members over the mesh. Heartbeats, votes and leadership transfers are
 //! separate calls, records go through one pipelined stream, snapshots are sent in chunks.
 //!
-//! It does not retry: openraft does, after the back-off that is defined here.
+//! This module does not retry: openraft does, after the back-off that is defined here.
 
 mod call;
 mod pipeline;
@@ -35,8 +35,8 @@ use call::unreachable;
 pub(crate) use call::{OPEN_DEADLINE, within};
 pub(crate) use snapshot::{INSTALL_DEADLINE, pour};
 
-/// The waits before another try with a peer that did not answer. They are short, so that a returning peer catches
-/// up at once.
+/// The delays before retrying a peer that did not answer. They are short, so that a returning peer catches up at
+/// once.
 const BACKOFF: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(200)];
 
 /// Makes clients for members.
@@ -72,7 +72,7 @@ impl RaftNetworkFactory<Types> for Peers {
 pub(crate) struct Client {
     transport: Arc<dyn Transport>,
     to: NodeId,
-    /// Heartbeats are calls of their own: they never wait behind records, syncs or snapshots.
+    /// Heartbeats are separate calls: they never wait behind records, syncs or snapshots.
     heartbeats: bool,
 }
 

@@ -16,7 +16,7 @@ use crate::wire::{Append, AppendAnswer};
 /// Time limit for an answer: the follower syncs its disk before it answers.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Sends `first` and all of `requests`; returns the answers, which end after the first failure.
+/// Sends `first` and all of `requests`; returns a stream of answers that ends after the first failure.
 pub(super) fn run<S>(
     stream: MessageStream,
     first: AppendRequest,

@@ -17,7 +17,7 @@ use crate::wire::{SnapshotAnswer, SnapshotHello};
 pub(crate) const CHUNK: usize = 256 * 1024;
 /// How long one chunk may wait for a slow link.
 const CHUNK_DEADLINE: Duration = Duration::from_secs(10);
-/// How long the follower may take to store and install it.
+/// How long the follower may take to store and install the snapshot.
 pub(crate) const INSTALL_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Why a snapshot did not arrive.

@@ -42,7 +42,7 @@ pub(crate) struct Ask {
 pub struct OutlineAnswer {
     /// The outline of its log.
     pub outline: Outline,
-    /// Whether it leads a majority without the asking node.
+    /// Whether it is the leader, and has a majority even without the asking node.
     pub leads: bool,
 }
 
@@ -115,7 +115,7 @@ impl Records {
         Ok(frame::encode(&OutlineAnswer { outline, leads: self.leads_without(from) }))
     }
 
-    /// Whether this node leads, and a majority of the voters without `node` has answered it recently.
+    /// Whether this node leads, and a majority of the voters has answered recently, not counting `node`.
     fn leads_without(&self, node: NodeId) -> bool {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let status = Status::read(&metrics);

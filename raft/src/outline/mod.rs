@@ -1,9 +1,9 @@
 //! Outlines of logs: two replicas compare them to find out whether their records belong to different histories,
 //! even if the terms and indexes are equal.
 //!
-//! Two clones of a cluster each commit records of their own. Raft treats records of the same term and index as
-//! equal, so only the content shows that a disk of one clone was mixed with those of the other. The node decides
-//! what follows from that.
+//! Two clones of a cluster commit records independently. Raft treats records of the same term and index as equal,
+//! so only the content shows that a disk of one clone was mixed with the other clone's disks. The node decides how
+//! to react.
 
 mod exchange;
 
@@ -28,7 +28,8 @@ pub struct Outline {
     pub agreed: u64,
     /// The replica's term.
     term: u64,
-    /// Whether the replica was elected in that term. If so, it has everything that was committed before.
+    /// Whether the replica was elected in that term. If so, it has every record that was committed before its
+    /// election.
     elected: bool,
     /// For some indexes: the term of the record before the index, and the digest of the log up to there.
     places: BTreeMap<u64, (u64, u64)>,
@@ -37,7 +38,7 @@ pub struct Outline {
     marks: Option<Marks>,
 }
 
-/// The marks in a state. They tell histories apart where the logs have no position in common.
+/// The lineage marks in a state. They distinguish histories when the logs have no position in common.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Marks {
     revision: Revision,
@@ -71,7 +72,7 @@ pub enum Relation {
 /// The position at which two histories diverge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Divergence {
-    /// Records below this index are the same, as far as both still have them.
+    /// Records below this index are the same, as far as both logs still have them.
     pub same: u64,
     /// The first record that differs is between `same` and this index.
     pub differ: u64,
@@ -106,10 +107,10 @@ impl Outline {
         first.into_iter().chain(last).copied().chain([self.agreed]).collect()
     }
 
-    /// Whether no log can have a record of `term` before `end`.
+    /// Whether a record of `term` before index `end` is impossible in any log of this history.
     ///
-    /// The records before `agreed` were committed in this replica's term at the latest. Every leader of a later
-    /// term had them and replaced none of them.
+    /// The records before `agreed` were committed no later than this replica's term. Every leader of a later term
+    /// had them and replaced none of them.
     fn excludes(&self, end: u64, term: u64) -> bool {
         end <= self.agreed && term > self.term
     }
@@ -123,10 +124,11 @@ impl Outline {
         self.places.iter().any(differs)
     }
 
-    /// Where the other log has a record of another term in place of one that this replica knows to be committed.
+    /// The position at which the other log has a record of a different term in place of a record that this replica
+    /// knows to be committed.
     ///
-    /// Every committed record is on a majority of the voters. So if a majority has other records in its place,
-    /// this log belongs to another history.
+    /// Every committed record is on a majority of the voters. If a majority has a different record at that
+    /// position, this log belongs to another history.
     pub fn overruled_by(&self, other: &Self) -> Option<Divergence> {
         let committed = self.places.range(..=self.agreed);
         let common =
@@ -169,7 +171,7 @@ impl Outline {
                 break;
             }
         }
-        // This also holds where one of the logs was purged.
+        // This check also works where one of the logs was purged.
         let excluded = [(self, other), (other, self)].into_iter().find_map(|(one, two)| {
             two.places.iter().find(|(end, (term, _))| one.excludes(**end, *term))
         });
@@ -240,10 +242,10 @@ mod tests {
         // A replica that holds only a prefix.
         check((log, 0, 4), ("1a 1b", 0, 2), Relation::Same(2));
         check((log, 0, 4), ("", 0, 0), Relation::Same(0));
-        // The same numbers with other content, committed or not.
+        // The same terms and indexes with different content, committed or not.
         check((log, 0, 4), ("1a 1b 2x 2d", 0, 4), diverged(2, 3));
         check((log, 0, 0), ("1a 1b 2x 2d", 0, 0), diverged(2, 3));
-        // Other numbers: one log will lose its tail, unless both tails are committed.
+        // Different terms: one log will lose its tail, unless both tails are committed.
         check((log, 0, 4), ("1a 1b 1x 1y", 0, 2), Relation::Same(2));
         assert!(outline(log, 0, 4).conflicts(&outline("1a 1b 1x 1y", 0, 2)));
         assert!(!outline(log, 0, 4).conflicts(&outline("1a 1b 2c", 0, 2)));
@@ -284,7 +286,7 @@ mod tests {
         check(("1a 1x 1c 1x", 2), ("1a 1b 1c 1d 1e", 0), diverged(3, 4));
         check(("1a 1b 2c 2d", 3), ("1a 1b 1c 1d 1e", 1), diverged(2, 3));
         check(("1a 1b", 0), ("1a 1b 1c 1d 1e", 4), Relation::Unknown);
-        // No record of a later term can be where the other log is committed.
+        // A record of a later term cannot be at a position that the other log has committed.
         check(("1a 2b", 0), ("1a 1b 1c 1d 1e", 4), diverged(1, 2));
     }
 

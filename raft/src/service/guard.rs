@@ -1,5 +1,5 @@
-//! Rejects data that contradicts the records that are committed here. A leader that lacks one of them was elected
-//! by replicas that were restored from old copies, or belongs to another history.
+//! Rejects data that contradicts the records that are committed here. A leader that lacks such a record either was
+//! elected by replicas that were restored from old copies, or belongs to another history.
 //!
 //! openraft does not check this: it accepts any record that has the index of a committed record. The node decides
 //! what to do about such a leader.
@@ -42,8 +42,8 @@ impl Guard {
         if applied == 0 { 0 } else { applied + 1 }
     }
 
-    /// Whether the records of `request` agree with the records that are committed here. Records of a leader that
-    /// was replaced meanwhile may pass: openraft ignores them, and its answer tells that leader the new term.
+    /// Whether the records of `request` agree with the records that are committed here. Records from a deposed
+    /// leader may pass: openraft ignores them, and its answer tells that leader the new term.
     pub(crate) fn allows(&self, from: NodeId, request: &AppendRequest) -> bool {
         if request.vote.leader_id.term < self.records.term() {
             return true;
@@ -77,7 +77,7 @@ impl Guard {
         matches!(mine.relate(&theirs.outline), Relation::Diverged(_))
     }
 
-    /// Always false, except for a planted mistake.
+    /// Reports a contradiction. Returns false, unless a test has planted a mistake.
     fn refuse(&self, from: NodeId, other: LogId) -> bool {
         if planted(Mistake::CutAgreed) {
             return true;
@@ -95,7 +95,7 @@ impl Guard {
     }
 }
 
-/// The first of the records `sent` that has the index of a committed record and another term.
+/// The first record in `sent` that has the same index as a committed record but a different term.
 fn contradiction(
     sent: impl IntoIterator<Item = LogId>,
     agreed: u64,

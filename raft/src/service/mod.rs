@@ -1,6 +1,7 @@
 //! Handles the calls of other members: decodes them, checks the caller's identity, and passes them to openraft.
 //!
-//! A message speaks only for its sender: the node in a vote must be the node at the other end of the connection.
+//! A node may only send messages on its own behalf: the node in a vote must be the node at the other end of the
+//! connection.
 
 mod guard;
 mod snapshot;
@@ -43,7 +44,7 @@ pub(crate) struct Service {
     tail_server: TailServer,
     records: Records,
     guard: Guard,
-    /// Each call holds this lock for reading while openraft works on the call.
+    /// Each call holds a read lock on this while openraft works on the call.
     calls: Arc<RwLock<()>>,
 }
 
@@ -238,8 +239,8 @@ impl Service {
     }
 }
 
-/// A promoted node may lead before this replica knows of its promotion: then its new certificate proves it. A
-/// demoted leader is a voter until its successor leads. Pure.
+/// A promoted node may lead before this replica knows of the promotion. In that case, its new certificate proves
+/// that it is a manager. A demoted leader remains a voter until its successor leads. This function is pure.
 fn may_lead(from: Peer, votes: impl FnOnce() -> bool) -> bool {
     from.role == Role::Manager || from.certified == Role::Manager || votes()
 }

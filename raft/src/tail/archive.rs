@@ -59,7 +59,7 @@ impl Archive {
     }
 
     /// The records after `at`. Only records in the range `agreed` are returned: they are applied here and still in
-    /// the log, so none of them changes.
+    /// the log, so they cannot change.
     pub(super) fn after(
         &self,
         at: Option<LogAt>,

@@ -1,8 +1,8 @@
 //! Tailing: a replica to which the leader sends no records gets them from another replica.
 //!
-//! It passes them to openraft as the leader would: the records are committed, and come with the vote of a leader
-//! whose log has them. It sends no answers, so it never counts for a majority. docs/design/raft.md explains why
-//! this is safe.
+//! The tailing replica passes the records to openraft as the leader would: the records are committed, and come
+//! with the vote of a leader whose log has them. The replica sends no acknowledgements, so it never counts towards
+//! a majority. docs/design/raft.md explains why this is safe.
 
 mod archive;
 mod serve;
@@ -40,14 +40,14 @@ use crate::wire::{Append, Ballot, SnapshotAnswer, SnapshotHello, TailAsk, TailNe
 
 /// After this many leases of silence, a node assumes that the leader sends it no records.
 const UNFED: u32 = 2;
-/// The same for a node whose own records list it as a member of the group: the leader may be slow, or there may
-/// be an election.
+/// The same limit for a node whose own records list it as a member of the group: the leader may be slow, or there
+/// may be an election.
 const UNFED_MEMBER: u32 = 10;
 /// A source that has had no leader for this many leases is dropped when it has no more records.
 const STALE: u32 = 10;
-/// A stream ends after this many leases of silence: there is one beat per lease.
+/// A stream ends after this many leases of silence: the source sends one heartbeat per lease.
 const SILENCE: u32 = 6;
-/// The first and the longest wait before another node is asked; it doubles.
+/// The initial and the maximum wait before another node is asked. The wait doubles each time.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 
 /// Keeps one node's replica up to date while the leader sends it no records.
@@ -125,8 +125,8 @@ impl Tail {
                     Err(Error::Stopped) => return,
                     Err(error) => tracing::debug!(peer = %source, %error, "tailing ended"),
                 }
-                // Latency changes the reported time of the last contact a little. Only an active leader moves that
-                // time by more than a lease.
+                // Latency causes small shifts in the reported time of the last contact. Only an active leader
+                // advances that time by more than a lease.
                 if self.contact.last() > heard + self.timing.election_max {
                     failures = 0;
                     tried.clear();
@@ -222,8 +222,8 @@ impl Tail {
         let request = AppendRequest::try_from(append).map_err(Error::Strange)?;
         let known = self.raft.with_raft_state(|state| Ballot::from(state.vote_ref())).await;
         if request.entries.is_empty() && known.map_err(|_fatal| Error::Stopped)? == vote {
-            // A heartbeat from another replica is no contact with the leader. If openraft got it, it would renew
-            // the lease of a leader that may be gone.
+            // A heartbeat from another replica does not count as contact with the leader. Passing it to openraft
+            // would renew the lease of a leader that may be gone.
             return Ok(at);
         }
         if !request.entries.is_empty() && request.prev_log_id != at {
@@ -243,7 +243,8 @@ impl Tail {
         }
     }
 
-    /// Checks that the vote names an elected leader other than this node. If this node led, it would know.
+    /// Checks that the vote names an elected leader other than this node. This node would not need another replica
+    /// to tell it that it leads.
     fn check(&self, vote: Ballot) -> Result<(), Error> {
         if vote.committed && vote.node != self.node_id {
             return Ok(());

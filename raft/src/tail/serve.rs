@@ -1,6 +1,6 @@
 //! Serves replicas that tail this one: sends them each record when it is applied here, and the current leader.
 //!
-//! Every replica can serve this, because committed records never change. The node decides which callers are
+//! Every replica can be tailed, because committed records never change. The node decides which callers are
 //! allowed.
 
 use std::io;
@@ -26,9 +26,10 @@ use crate::wire::{Append, Ballot, LogAt, SnapshotHello, TailAsk, TailNews};
 
 /// Maximum number of replicas that tail this one; others ask another replica.
 const SEATS: usize = 64;
-/// Snapshots that are sent at the same time: each of them is in memory meanwhile.
+/// Maximum number of snapshots that are sent at the same time. Each one is held in memory while it is sent.
 const SNAPSHOTS: usize = 2;
-/// A replica that lags by more records reports this, so that the others tail a better one.
+/// A replica that lags by more than this many records says so, and the replicas that tail it switch to a better
+/// source.
 const BEHIND: u64 = 4096;
 /// How long one message may wait for a slow link.
 const SEND_DEADLINE: Duration = Duration::from_secs(20);
@@ -109,7 +110,8 @@ impl TailServer {
                 send(stream, frame::encode(&TailNews::Heard(self.heard()))).await?;
                 beat = Instant::now() + self.beat;
             }
-            // Read the applied position first, then the leader: that leader's log has all of it.
+            // Read the applied position first, then the leader: that leader's log is sure to contain all the
+            // applied records.
             let applied = views.borrow_and_update().revision.0;
             let Known { vote, kept } = self.known().await?;
             if vote.is_committed() {
@@ -166,7 +168,7 @@ impl TailServer {
         let _turn = self.snapshots.try_acquire().map_err(|_full| Ended::Busy)?;
         let snapshot = self.raft.get_snapshot().await.map_err(|_fatal| Ended::Closed)?;
         let snapshot = snapshot.ok_or(Ended::Closed)?;
-        // Read the vote after the snapshot: that leader's log has everything that is in it.
+        // Read the vote after the snapshot: that leader's log is sure to contain everything in the snapshot.
         let vote = self.known().await?.vote;
         if !vote.is_committed() {
             return Err(Ended::Closed);
@@ -174,7 +176,7 @@ impl TailServer {
         let hello = SnapshotHello::of(Ballot::from(&vote), &snapshot);
         send(stream, frame::encode(&TailNews::Snapshot(hello))).await?;
         pour(stream, snapshot.snapshot).await?;
-        // The stream ends when it is dropped; wait until all of it was read.
+        // The stream ends when it is dropped; wait until the peer has read everything.
         drop(within(INSTALL_DEADLINE, stream.recv()).await);
         Ok(())
     }
@@ -221,7 +223,7 @@ mod tests {
         }
     }
 
-    /// A replica on `disk`, the server for tailing it, and the way to publish what is applied there.
+    /// A replica on `disk`, the server for tailing it, and the sender that publishes its applied state.
     async fn replica(disk: &MemDisk) -> (Raft, TailServer, watch::Sender<Arc<View>>) {
         let disk = Arc::new(disk.clone());
         let store = Store::open_on(disk, Path::new("/data"), LogOptions::default());

@@ -1,5 +1,5 @@
-//! Messages with log records. The payloads of a batch are sent as one run of bytes. So a batch needs one copy when
-//! it is sent and one allocation when it is received, regardless of its number of records.
+//! Messages with log records. The payloads of a batch are sent as one contiguous buffer. A batch therefore needs
+//! one copy when it is sent and one allocation when it is received, regardless of its number of records.
 
 use bytes::{Bytes, BytesMut};
 use openraft::entry::RaftEntry;
@@ -17,7 +17,7 @@ struct Head {
     length: u32,
 }
 
-/// The leader's records after `prev`; none of them in a heartbeat.
+/// The leader's records after `prev`. A heartbeat has no records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Append {
     pub(crate) vote: Ballot,

@@ -1,5 +1,6 @@
 //! The types that Raft nodes exchange and store. They are the project's own, so that an upgrade of openraft
-//! changes neither format. This module only translates; sending and storing happen elsewhere.
+//! changes neither the wire format nor the disk format. This module only translates; sending and storing happen
+//! elsewhere.
 
 mod append;
 mod snapshot;
@@ -19,7 +20,7 @@ pub(crate) use tail::{TailAsk, TailNews};
 
 use crate::types::{self, Id, LogId, Membership, Types, Vote};
 
-/// A place in the log.
+/// A position in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct LogAt {
     pub(crate) term: u64,
@@ -38,12 +39,12 @@ impl From<LogAt> for LogId {
     }
 }
 
-/// The place of an optional log id.
+/// The position of an optional log id.
 pub(crate) fn log_at(id: Option<&LogId>) -> Option<LogAt> {
     id.map(LogAt::from)
 }
 
-/// A vote: the candidate, the term, and whether a majority gave it.
+/// A vote: the candidate, the term, and whether a majority granted it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ballot {
     pub(crate) term: u64,
@@ -100,7 +101,7 @@ impl TryFrom<Members> for Membership {
 pub(crate) struct VoteAsk {
     pub(crate) vote: Ballot,
     pub(crate) last: Option<LogAt>,
-    /// The leader asked for this election, so its lease does not prevent it.
+    /// The leader asked for this election, so the leader's lease does not block the election.
     pub(crate) transfer: bool,
 }
 
@@ -177,7 +178,7 @@ pub(crate) enum TransferAnswer {
     Taken,
     /// The callee has seen another vote since.
     VoteChanged { expected: Ballot, actual: Ballot },
-    /// The callee's log is behind on disk.
+    /// The callee has not flushed enough of its log to disk.
     NotFlushed { expected: Option<LogAt>, actual: Option<LogAt> },
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{Ballot, LogAt, Members, log_at};
 use crate::types::{LogId, Membership, Snapshot, SnapshotMeta, StoredMembership};
 
-/// The position of a snapshot in the log, and the members there.
+/// The position of a snapshot in the log, and the members at that position.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct SnapshotHead {
     last: Option<LogAt>,
@@ -48,7 +48,7 @@ pub(crate) struct SnapshotHello {
     pub(crate) head: SnapshotHead,
     /// Bytes in all chunks together.
     pub(crate) length: u64,
-    /// CRC-32C of them.
+    /// The CRC-32C of those bytes.
     pub(crate) crc: u32,
 }
 

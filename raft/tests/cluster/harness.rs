@@ -323,7 +323,7 @@ impl Cluster {
     }
 }
 
-/// Looks every few simulated milliseconds, at most for [`PATIENCE`].
+/// Polls every few simulated milliseconds, at most for [`PATIENCE`].
 pub(crate) async fn wait_until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let deadline = tokio::time::Instant::now() + PATIENCE;
     loop {

@@ -1,5 +1,5 @@
-//! Replicas that committed different records. One voter gets an old copy of its disk, another one was late.
-//! Together they are a majority that lacks records which the third replica has committed.
+//! Replicas that committed different records. One voter is restored from an old copy of its disk, and another one
+//! has fallen behind. Together they are a majority that lacks records which the third replica has committed.
 
 use std::time::Duration;
 

@@ -17,7 +17,7 @@ use crate::harness::{Cluster, Everybody, id};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The wire form of a vote: term, node, whether a majority gave it.
+/// The wire form of a vote: term, node, whether a majority granted it.
 fn vote(term: u64, node: u128, committed: bool) -> (u64, u128, bool) {
     (term, node, committed)
 }

@@ -1,4 +1,4 @@
-//! A member whose replica is lost leaves the group, and returns without a risk for committed records.
+//! A member whose replica is lost leaves the group, and returns without endangering committed records.
 
 use std::time::Duration;
 
@@ -100,7 +100,7 @@ async fn readmitted_member_elects_no_leader_before_it_has_its_records_again() {
     let node = cluster.start_behind(lost, gate.clone()).await;
     let grounds = cluster.node(keeper).expel(id(lost)).await.expect("1 or 3, and 4");
     node.adopt_vote(id(keeper), grounds.term).await.expect("nothing was promised before");
-    // The node can no longer reach the new group, only nodes that were cut off from it as well.
+    // The node can no longer reach the new group. It reaches only nodes that are also cut off from that group.
     cut(&cluster, lost, &[keeper, 4], true);
     cut(&cluster, 2, &[lost], false);
     let feeding = {

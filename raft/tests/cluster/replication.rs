@@ -116,7 +116,7 @@ async fn events_since_the_snapshot_are_there_again_after_a_restart() {
         for number in 1..=writes {
             cluster.write(&[1], number).await;
         }
-        // Committed records are on the disk when nothing more is written.
+        // Once the log is idle, the committed records are on disk.
         sleep(Duration::from_secs(5)).await;
         let whole = cluster.node(1).status_now().snapshot.is_none();
         assert_eq!(whole, interval == 10_000);

@@ -81,7 +81,7 @@ async fn node_that_was_away_for_long_gets_a_snapshot_from_a_tailing_node() {
         cluster.write(&[1, 2, 3], number).await;
     }
     cluster.all_have(599).await;
-    // Only node 6 is left to ask, and it tails another node itself.
+    // Only node 6 is left to ask, and node 6 is itself tailing another node.
     for other in 1..=4 {
         cut_off(&cluster, 5, other);
     }

@@ -17,17 +17,17 @@ use super::section::Section;
 /// The build of a service's image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Build {
-    /// The service whose image it is.
+    /// The service that uses the image.
     pub service: Name,
-    /// Whether it is built even without `--build`: the service names no image, or has `pull_policy: build`.
+    /// Whether the image is built even without `--build`: the service names no image, or has `pull_policy: build`.
     pub is_needed: bool,
     /// The build context: a directory or a URL.
     pub context: PathBuf,
     /// The Dockerfile; the default one in the context when `None`.
     pub file: Option<PathBuf>,
-    /// The content of the Dockerfile, if the Compose file has it.
+    /// The content of the Dockerfile, if it is inline in the Compose file.
     pub text: Option<String>,
-    /// Further names of the image.
+    /// Additional names of the image.
     pub tags: Vec<String>,
     /// The stage that becomes the image.
     pub target: Option<String>,
@@ -37,15 +37,15 @@ pub struct Build {
     pub labels: BTreeMap<String, String>,
     /// The platform of the image.
     pub platform: Option<String>,
-    /// Whether the cache is not used.
+    /// Whether the build cache is disabled.
     pub no_cache: bool,
     /// Whether registries are asked for newer base images.
     pub pull: bool,
-    /// Whether `RUN` has no network.
+    /// Whether `RUN` steps run without a network.
     pub no_network: bool,
     /// Additional lines of `/etc/hosts`.
     pub hosts: Vec<(String, IpAddr)>,
-    /// The content of each secret by its id, or why it cannot be read. The error counts only if the image is
+    /// The content of each secret by its id, or why it cannot be read. The error is reported only if the image is
     /// built.
     pub secrets: BTreeMap<String, Result<Data, String>>,
 }

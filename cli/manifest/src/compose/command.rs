@@ -1,4 +1,4 @@
-//! Commands of Compose files: a list of words, or a text that is split into words. No shell is started.
+//! Commands of Compose files: a list of words, or a string that is split into words. No shell is started.
 
 use swarm_model::template::literal;
 
@@ -6,13 +6,13 @@ use super::item::{Item, Value};
 use super::place::{Fault, Notes};
 use crate::words;
 
-/// The characters at which Docker Compose ends a command that is a text.
+/// The shell operators at which Docker Compose cuts off a command in string form.
 const OPERATORS: [char; 5] = [';', '&', '|', '<', '>'];
 
 /// The words of a command.
 ///
 /// # Errors
-/// For a list with other values than texts, and for a quote that is not closed.
+/// When a list item is not a string, or a quote is not closed.
 pub(super) fn words(item: &Item, notes: &mut Notes) -> Result<Vec<String>, Fault> {
     let words = match &item.value {
         Value::List(_) => item.texts()?,
@@ -32,7 +32,7 @@ pub(super) fn words(item: &Item, notes: &mut Notes) -> Result<Vec<String>, Fault
     Ok(words.iter().map(|word| literal(word)).collect())
 }
 
-/// The position of the first operator of a shell outside of quotes.
+/// The position of the first shell operator outside quotes.
 fn operator(text: &str) -> Option<usize> {
     let (mut quote, mut is_escaped) = (None, false);
     text.char_indices().find_map(|(at, c)| {

@@ -1,4 +1,4 @@
-//! The container of a service: program, identity, rights and limits.
+//! The container of a service: program, identity, privileges and limits.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Which services wait for others, and which names they use for them.
+//! Dependencies and links: which services wait for other services, and which aliases they use for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,9 @@ use super::place::{Fault, Notes, Place};
 pub(super) struct Dependencies<'a> {
     /// The services that each one waits for.
     pub(super) needs: BTreeMap<&'a str, BTreeSet<&'a str>>,
-    /// The services that have to end successfully before others start.
+    /// The services that must complete successfully before others start.
     pub(super) awaited: BTreeSet<&'a str>,
-    /// The names that other services use for each one.
+    /// The aliases by which other services refer to each service.
     pub(super) links: BTreeMap<&'a str, Vec<Name>>,
 }
 
@@ -27,8 +27,7 @@ struct Need<'a> {
 }
 
 impl<'a> Dependencies<'a> {
-    /// Reads the dependencies of all `services`. The services that `inactive` names are in profiles that are not
-    /// active.
+    /// Reads the dependencies of all `services`. `inactive` lists the services whose profiles are not active.
     pub(super) fn new(
         services: &[&'a Field],
         inactive: &BTreeSet<&str>,
@@ -77,12 +76,11 @@ impl<'a> Dependencies<'a> {
         all
     }
 
-    /// Services that wait for each other, with the first one again at the end.
+    /// A dependency cycle, with its first service repeated at the end.
     fn cycle(&self) -> Option<Vec<&'a str>> {
         let mut done = BTreeSet::new();
         for start in self.needs.keys() {
-            // The path of the depth-first search: each service with those of its needs that are still to be
-            // visited.
+            // The path of the depth-first search: each service with its unvisited dependencies.
             let next = |name: &str| self.needs.get(name).into_iter().flatten().copied().collect();
             let mut path: Vec<(&'a str, Vec<&'a str>)> = vec![(start, next(start))];
             while let Some((name, open)) = path.last_mut() {
@@ -138,7 +136,7 @@ fn needs<'a>(item: &'a Item, notes: &mut Notes) -> Result<Vec<Need<'a>>, Fault> 
     Ok(all)
 }
 
-/// A service that another one links to, and the name that it uses instead.
+/// A linked service, and the alias that the linking service uses for it.
 type Link<'a> = (&'a str, Option<Name>, &'a Place);
 
 /// Reads `links`: `SERVICE` or `SERVICE:NAME`.

@@ -15,7 +15,7 @@ use super::place::{Fault, Notes};
 use super::section::Section;
 use crate::quantity;
 
-/// The processors of nodes by Docker's names for their platforms.
+/// The CPU architectures of nodes, by Docker's platform names.
 const PROCESSORS: [(&str, &str); 6] = [
     ("amd64", "x86_64"),
     ("x86_64", "x86_64"),
@@ -25,7 +25,7 @@ const PROCESSORS: [(&str, &str); 6] = [
     ("arm/v6", "armv6l"),
 ];
 
-/// The number of tasks. `is_awaited` tells whether other services wait until it has ended.
+/// The number of tasks. `is_awaited` tells whether other services wait for this one to complete.
 pub(super) fn mode(
     service: &Section<'_>,
     deploy: &Section<'_>,
@@ -83,7 +83,7 @@ pub(super) fn resources(
     ResourceRequirements { reservations, limits }
 }
 
-/// Resources by their kinds.
+/// Generic resources, by kind.
 fn generic(item: &Item) -> Result<BTreeMap<String, u64>, Fault> {
     let each = |item: &Item| {
         let spec = item.field("discrete_resource_spec").unwrap_or(item);
@@ -124,7 +124,7 @@ pub(super) fn placement(
     }
 }
 
-/// The constraint for nodes with the processor of a platform like `linux/amd64`.
+/// The constraint that selects nodes with the CPU architecture of a platform like `linux/amd64`.
 fn processor(platform: &str) -> Result<Option<Constraint>, String> {
     let name = platform.strip_prefix("linux/").unwrap_or(platform);
     let name = name.strip_suffix("/v8").unwrap_or(name);
@@ -136,7 +136,7 @@ fn processor(platform: &str) -> Result<Option<Constraint>, String> {
     format!("node.platform.arch=={processor}").parse().map(Some).map_err(|error| format!("{error}"))
 }
 
-/// Whether and when tasks are restarted after their end. `deploy.restart_policy` takes precedence over `restart`.
+/// Whether and when tasks are restarted after they exit. `deploy.restart_policy` takes precedence over `restart`.
 pub(super) fn restart(
     service: &Section<'_>,
     deploy: &Section<'_>,
@@ -155,7 +155,7 @@ pub(super) fn restart(
     }
 }
 
-/// Reads a condition of `deploy.restart_policy`. Many files have the words of `restart` there.
+/// Reads a condition of `deploy.restart_policy`. Many files use the values of `restart` there.
 fn condition(text: &str) -> Result<RestartCondition, String> {
     match text {
         "always" | "unless-stopped" => Ok(RestartCondition::Any),
@@ -167,7 +167,7 @@ fn condition(text: &str) -> Result<RestartCondition, String> {
 fn simple_restart(text: &str) -> Result<RestartPolicy, String> {
     let (word, number) = text.split_once(':').unwrap_or((text, ""));
     let condition = match (word, number) {
-        // Without quotes, `no` may be read as a bool and written again.
+        // An unquoted `no` may have been parsed as a bool and written back as `false`.
         ("no" | "false" | "none", "") => RestartCondition::None,
         ("" | "always" | "unless-stopped", "") => RestartCondition::Any,
         ("on-failure", _) => RestartCondition::OnFailure,
@@ -198,7 +198,7 @@ pub(super) fn update(deploy: &Section<'_>, key: &str, notes: &mut Notes) -> Upda
     }
 }
 
-/// A share like `0.1` in thousandths.
+/// Parses a ratio like `0.1` into thousandths.
 fn permille(text: &str) -> Result<u16, String> {
     let share = quantity::cpus(text).map(|share| share.0);
     let share =

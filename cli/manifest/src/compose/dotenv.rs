@@ -3,10 +3,10 @@
 
 use super::variables::replace;
 
-/// A function with the values of variables.
+/// A function that looks up the value of a variable.
 pub(super) type Values<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// The variables of a file in their order. A name without `=` takes its value from `values`. Values may use the
+/// The variables of a file in file order. A name without `=` takes its value from `values`. Values may use the
 /// variables above them.
 ///
 /// # Errors
@@ -20,7 +20,7 @@ pub(super) fn parse(
     Ok(reader.found)
 }
 
-/// The variables of a file in which each line is taken as it is written.
+/// The variables of a file whose lines are taken literally.
 ///
 /// # Errors
 /// The number of the line without a name, and the reason.
@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
         Ok(true)
     }
 
-    /// Reads the value at the start of `text`, and continues behind it.
+    /// Reads the value at the start of `text`, and continues after it.
     fn value(&mut self, text: &'a str) -> Result<String, String> {
         let Some(quote) = text.chars().next().filter(|c| matches!(c, '"' | '\'')) else {
             let end = text.find('\n').unwrap_or(text.len());
@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The text up to the closing quote, and the rest behind it. A backslash before a quote is left out.
+/// The text up to the closing quote, and the rest after that quote. The backslash of an escaped quote is dropped.
 fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
     let mut inside = String::new();
     let mut chars = text.char_indices();
@@ -141,7 +141,7 @@ fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
     None
 }
 
-/// Replaces the escapes that a shell knows, like `\n`. Others stay as they are.
+/// Replaces shell escapes like `\n`. Others stay as they are.
 fn unescaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut chars = text.chars();

@@ -1,4 +1,4 @@
-//! The environment of a service: its own variables, and those of files.
+//! The environment of a service: its own variables, and those from `env_file`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,7 +11,7 @@ use super::section::Section;
 use crate::docker::templates::expanded;
 
 impl Scope<'_> {
-    /// The variables of a service. Its own take precedence over those of its files.
+    /// The variables of a service. `environment` takes precedence over `env_file`.
     pub(super) fn environment(
         &self,
         service: &Section<'_>,

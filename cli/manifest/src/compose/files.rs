@@ -1,4 +1,4 @@
-//! The configs and secrets of a service, which it finds as files.
+//! The configs and secrets of a service, which appear as files in its containers.
 
 use std::collections::BTreeMap;
 
@@ -66,7 +66,7 @@ pub(super) fn secrets(
     files.into_iter().map(secret).collect()
 }
 
-/// The files of a list. Of several with one target, the last counts.
+/// The files of a list. If several have the same target, the last one wins.
 fn files<S>(
     list: &str,
     service: &Section<'_>,

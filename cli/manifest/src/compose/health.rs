@@ -12,9 +12,9 @@ use crate::docker::health::Timing;
 /// The health check of a service.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Health {
-    /// That of the image, if it has one.
+    /// The image's health check, if it has one.
     Image,
-    /// None, also if the image has one.
+    /// No health check, even if the image has one.
     Disabled,
     Own(Probe),
 }

@@ -19,6 +19,6 @@ pub trait Host {
     /// Whether a file exists.
     fn has(&self, file: &Path) -> bool;
 
-    /// A variable of the environment.
+    /// The value of an environment variable.
     fn variable(&self, name: &str) -> Option<String>;
 }

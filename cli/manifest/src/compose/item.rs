@@ -42,7 +42,7 @@ impl Item {
         let place = file.at(node.line);
         let value = match node.value {
             tree::Value::Nothing => Value::Nothing,
-            // A text with variables is a text, even if a number takes their place.
+            // A scalar that contains variables becomes a string, even if they expand to a number.
             tree::Value::Word(word) => match replace(&place, &word) {
                 Some(text) => Value::Text(text),
                 None => Value::Word(word),
@@ -66,7 +66,7 @@ impl Item {
         Self { place, value }
     }
 
-    /// A text at this position.
+    /// A string at this position.
     pub(super) fn written(place: &Place, text: impl Into<String>) -> Self {
         Self { place: place.clone(), value: Value::Text(text.into()) }
     }
@@ -81,7 +81,7 @@ impl Item {
         Fault::new(&self.place, reason)
     }
 
-    /// What the value is, for messages.
+    /// A description of the value, for messages.
     fn kind(&self) -> String {
         match &self.value {
             Value::Nothing => "nothing".to_owned(),
@@ -96,7 +96,7 @@ impl Item {
         self.fault(format!("{} is not {expected}", self.kind()))
     }
 
-    /// Whether it is missing, or has the value that all keys have by default.
+    /// Whether the value is missing, empty, `false` or `0`.
     pub(super) fn is_default(&self) -> bool {
         match &self.value {
             Value::Nothing => true,
@@ -145,7 +145,7 @@ impl Item {
         number.ok_or_else(|| self.unfit("a whole number in range"))
     }
 
-    /// Reads a scalar with a parser of texts.
+    /// Parses a scalar with a string parser.
     ///
     /// # Errors
     /// When it is not a scalar, or the parser refuses it.
@@ -165,7 +165,7 @@ impl Item {
         }
     }
 
-    /// The texts of a list, or a single text.
+    /// The strings of a list, or a single string.
     ///
     /// # Errors
     /// For an item that is something else.
@@ -173,7 +173,7 @@ impl Item {
         self.items().iter().map(|item| item.text().map(str::to_owned)).collect()
     }
 
-    /// The fields of an object. Nothing is an object without fields.
+    /// The fields of an object. `Value::Nothing` counts as an empty object.
     ///
     /// # Errors
     /// When it is something else.

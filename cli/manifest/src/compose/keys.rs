@@ -1,15 +1,15 @@
-//! The keys of Compose files and their effect. The tables of docs/compose.md are made from these.
+//! The keys of Compose files and their effect. The tables of docs/compose.md are generated from these lists.
 
 /// The effect of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effect {
-    /// That of Docker.
+    /// The same effect as in Docker.
     Same,
-    /// That of Docker, with this difference.
+    /// The same effect as in Docker, except for this difference.
     Differs(&'static str),
-    /// None, for this reason. The file works without it.
+    /// No effect, for this reason. The file works without the key.
     None(&'static str),
-    /// The file is refused, because without the key it would do something else.
+    /// The file is refused, because ignoring the key would change its meaning.
     Refused(&'static str),
 }
 
@@ -25,7 +25,7 @@ const NO_PRIVILEGES: &str = "builds have no additional privileges";
 const NO_ATTESTATIONS: &str = "builds create no attestations";
 const HOOKS: &str = "use `swarm service update --pre` or `--post` after the deployment";
 
-/// At the top of a file.
+/// At the top level of a file.
 pub(super) const FILE: &[Key] = &[
     ("configs", Same),
     ("include", Same),
@@ -374,7 +374,7 @@ mod tests {
         ("volumes.*.", VOLUME),
         ("configs.*.", OBJECT),
     ];
-    /// The command that writes the page, and the line in the page before its result.
+    /// The command that regenerates the page, and the line in the page that precedes the generated part.
     const HOW: &str = "SWARM_WRITE_DOCS=1 cargo test -p swarm-manifest keys";
     const MARK: &str = "<!-- What follows is made from the program's own list by a test: ";
     const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/compose.md");

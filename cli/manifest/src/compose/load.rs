@@ -14,14 +14,14 @@ use crate::yaml;
 
 /// The file with variables beside a Compose file.
 const DOT_ENV: &str = ".env";
-/// The warning about variables without a value.
+/// The warning about unset variables.
 const UNSET: &str = "these variables are not set, and count as empty";
-/// The most files that include or extend each other.
+/// Maximum length of a chain of files that include or extend each other.
 const DEPTH_MAX: usize = 16;
 /// The lists of objects that an included file adds.
 const LISTS: [&str; 5] = ["services", "networks", "volumes", "configs", "secrets"];
 
-/// Reads files, and notes their mistakes.
+/// Reads files and records their errors.
 pub(super) struct Loader<'a, 'n> {
     pub(super) host: &'a dyn Host,
     pub(super) notes: &'n mut Notes,
@@ -31,13 +31,13 @@ pub(super) struct Loader<'a, 'n> {
     pub(super) extended: BTreeMap<PathBuf, Option<Item>>,
 }
 
-/// What the values of a file depend on.
+/// The context in which the values of a file are resolved.
 #[derive(Clone)]
 struct Context<'a> {
     variables: Variables<'a>,
-    /// The folder of the project, from which paths begin.
+    /// The project directory, against which relative paths are resolved.
     folder: PathBuf,
-    /// The files that led here.
+    /// The chain of files that include or extend this one.
     ancestors: Vec<PathBuf>,
 }
 
@@ -74,7 +74,7 @@ impl<'a> Loader<'a, '_> {
         all
     }
 
-    /// Adds the variables of a file, as `.env`.
+    /// Adds the variables of a file in `.env` format.
     pub(super) fn add_variables(&mut self, file: &Path, variables: &mut Variables<'a>) {
         let place = Place::file(&file.display().to_string());
         let text = self.host.text(file).map_err(|reason| Fault::new(&place, reason));
@@ -84,7 +84,7 @@ impl<'a> Loader<'a, '_> {
         variables.add(self.notes.kept(found).unwrap_or_default());
     }
 
-    /// The variables of a project: those of `.env` in its folder, and of the environment.
+    /// The variables of a project: those from `.env` in its directory, and those from the environment.
     pub(super) fn variables(&mut self, folder: &Path, known: &Variables<'a>) -> Variables<'a> {
         let mut variables = known.clone();
         let file = folder.join(DOT_ENV);
@@ -109,7 +109,7 @@ impl<'a> Loader<'a, '_> {
         Some(item)
     }
 
-    /// The tree of a file alone. Its variables are replaced, and its paths are complete.
+    /// The tree of a single file, without includes. Its variables are replaced, and its paths are absolute.
     fn own(&mut self, file: &Path, variables: &Variables<'a>, folder: &Path) -> Option<Item> {
         let place = Place::file(&match file.to_str() {
             Some("-") => "stdin".to_owned(),
@@ -136,7 +136,7 @@ impl<'a> Loader<'a, '_> {
         Some(all)
     }
 
-    /// The text of a scalar without its variables; `None` if it has none.
+    /// The text of a scalar with its variables replaced; `None` if it has no variables.
     fn replaced(&mut self, place: &Place, text: &str, variables: &Variables<'_>) -> Option<String> {
         if !self.replaces || !text.contains('$') {
             return None;
@@ -222,8 +222,8 @@ impl<'a> Loader<'a, '_> {
         }
     }
 
-    /// The service `name` of a file, merged into the one that it extends. `ancestors` has the services that led
-    /// here.
+    /// The service `name` of a file, merged into the one that it extends. `ancestors` is the chain of services
+    /// that extend this one.
     fn extended_service(
         &mut self,
         name: &str,

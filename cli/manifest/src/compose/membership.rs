@@ -1,4 +1,4 @@
-//! The networks that a service joins, and its names there.
+//! The networks that a service joins, and its aliases in them.
 
 use swarm_model::container;
 use swarm_model::id::ObjectId;
@@ -14,13 +14,13 @@ use super::section::Section;
 /// The network of a service.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Joined {
-    /// That of the node, or none.
+    /// The node's network, or no network.
     Own(container::Network),
-    /// Those of the cluster.
+    /// Networks of the cluster.
     Cluster(Vec<NetworkReference>),
 }
 
-/// The networks of the service `key`. `links` has the names that other services use for it.
+/// The networks of the service `key`. `links` holds the aliases that other services use for it.
 pub(super) fn joined(
     key: &str,
     service: &Section<'_>,

@@ -1,5 +1,5 @@
-//! Merges Compose files by the rules of the specification: objects by key, lists by appending, and some keys in a
-//! way of their own.
+//! Merges Compose files by the rules of the specification: objects by key, lists by appending, and some keys by
+//! special rules.
 
 use super::item::{Field, Item, Value};
 use super::place::Fault;
@@ -10,7 +10,7 @@ use crate::tree::Mark;
 enum Rule {
     /// Objects by key, lists by appending; other values are replaced.
     Usual,
-    /// It is replaced.
+    /// The earlier value is replaced.
     Replace,
     /// An object, or a list of `NAME=VALUE`: by name.
     Pairs,
@@ -18,9 +18,9 @@ enum Rule {
     Names,
     /// A list, or a single item: by appending.
     Items,
-    /// An object that may be shortened to the value of this key.
+    /// An object whose short form is only the value of this key.
     Short(&'static str),
-    /// Options belong to their driver.
+    /// Like `Usual`, but a different driver discards the earlier options.
     Logging,
 }
 
@@ -49,10 +49,10 @@ fn rule(path: &[&str]) -> Rule {
     }
 }
 
-/// Merges `over` into `base`. `path` has the keys that lead to both.
+/// Merges `over` into `base`. `path` is the key path of both values.
 ///
 /// # Errors
-/// When one is a list and the other one an object, or the like.
+/// When the types do not match, for example a list and an object.
 pub(super) fn merged(base: Item, over: Item, path: &[&str]) -> Result<Item, Fault> {
     let rule = rule(path);
     let place = over.place.clone();
@@ -112,7 +112,7 @@ fn fields(base: Vec<Field>, over: Vec<Field>, path: &[&str]) -> Result<Vec<Field
     Ok(all)
 }
 
-/// A list of names as an object. With `has_values`, its items are `NAME=VALUE`.
+/// Converts a list of names to an object. If `has_values` is set, the list items are `NAME=VALUE`.
 fn by_name(item: Item, has_values: bool) -> Result<Item, Fault> {
     let Value::List(items) = &item.value else { return Ok(item) };
     let mut fields: Vec<Field> = Vec::with_capacity(items.len());
@@ -129,7 +129,7 @@ fn by_name(item: Item, has_values: bool) -> Result<Item, Fault> {
     Ok(Item::object(&item.place, fields))
 }
 
-/// A single item as a list, and an object as a list of `NAME=VALUE`.
+/// Converts a single item to a list, and an object to a list of `NAME=VALUE`.
 fn listed(item: Item) -> Item {
     let place = item.place.clone();
     let items = match item.value {
@@ -146,7 +146,7 @@ fn listed(item: Item) -> Item {
     Item { value: Value::List(items), place }
 }
 
-/// The object that a scalar stands for: the scalar is the value of `key`.
+/// Expands the short form of an object: the scalar becomes the value of `key`.
 fn unfolded(item: Item, key: &str) -> Item {
     if item.scalar().is_none() {
         return item;
@@ -156,7 +156,7 @@ fn unfolded(item: Item, key: &str) -> Item {
     Item::object(&place, vec![field])
 }
 
-/// The item without marks, which had nothing to be merged with.
+/// Resolves the remaining `!reset` and `!override` tags, which had no earlier value to apply to.
 pub(super) fn settled(item: Item) -> Item {
     let value = match item.value {
         Value::Marked(Mark::Override, inner) => return settled(*inner),

@@ -1,8 +1,8 @@
 //! Compose files: translates the services, networks, volumes, configs and secrets of a stack into their specs.
 //!
 //! A pure translation: files and variables come in through [`Host`], and the cluster compares the result with what
-//! exists. Nothing in a file is dropped in silence: a key without effect gives a warning with its line. A key is
-//! refused if the file would mean something else without it. `keys` lists them all.
+//! exists. Nothing in a file is dropped silently: a key without effect produces a warning with its line. A key is
+//! refused if the file would mean something else without it. The `keys` module lists all keys.
 
 mod build;
 mod command;
@@ -63,9 +63,10 @@ pub struct Request<'a> {
     pub stack: &'a Name,
     /// The files. Later ones are merged into earlier ones.
     pub files: &'a [PathBuf],
-    /// The folder of the project as a complete path. Relative paths begin there, and it may have a file `.env`.
+    /// The absolute path of the project directory. Relative paths are resolved against it, and it may contain a
+    /// `.env` file.
     pub folder: &'a Path,
-    /// The active profiles; `*` is all.
+    /// The active profiles; `*` activates all of them.
     pub profiles: &'a BTreeSet<String>,
 }
 
@@ -84,7 +85,7 @@ pub struct Stack {
     pub services: Vec<ServiceSpec>,
     /// The images that its services build.
     pub builds: Vec<Build>,
-    /// What is different here, or has no effect.
+    /// Warnings about keys that behave differently from Docker or have no effect.
     pub warnings: Vec<Warning>,
 }
 
@@ -118,7 +119,7 @@ pub fn translate(request: &Request<'_>, host: &dyn Host) -> Result<Stack, Error>
     }
 }
 
-/// The content of all files as one Compose file. Without `replaces`, variables stay as they are.
+/// The content of all files as one Compose file. Variables are replaced only if `replaces` is set.
 ///
 /// # Errors
 /// All mistakes that prevent this, with their lines.
@@ -136,7 +137,7 @@ pub fn merged(
     }
 }
 
-/// A variable of the environment, or the name of the stack.
+/// An environment variable, or the name of the stack.
 fn own(stack: &Name, host: &dyn Host, name: &str) -> Option<String> {
     let value = host.variable(name);
     value.or_else(|| (name == "COMPOSE_PROJECT_NAME").then(|| stack.to_string()))
@@ -185,7 +186,7 @@ fn stack(scope: &Scope<'_>, file: &Item, request: &Request<'_>, notes: &mut Note
     Stack { builds: builds.collect(), ..created(objects, services) }
 }
 
-/// The services, with the objects that they use and that do not exist outside of the stack.
+/// The services, together with the objects that they use. External objects are left out.
 fn created(objects: Objects, services: Vec<ServiceSpec>) -> Stack {
     let programs = || services.iter().map(|spec| spec.task_template.runtime.program());
     let networks = programs().flat_map(|program| &program.networks);

@@ -1,4 +1,4 @@
-//! The mounts of a service: volumes, directories of the nodes, and memory.
+//! The mounts of a service: volumes, bind mounts and tmpfs.
 
 use swarm_model::mount::{BindSource, Mount, MountSource, TmpfsSource, VolumeSource};
 
@@ -15,10 +15,10 @@ use crate::quantity;
 
 /// The socket of Docker, which many files mount.
 const SOCKET: &str = "/docker.sock";
-/// The socket with Docker's API of a node.
+/// The socket on which a node serves Docker's API.
 const OWN_SOCKET: &str = "/var/lib/swarm/docker.sock";
 
-/// All mounts of a service. Of several at one place, the last counts.
+/// All mounts of a service. If several have the same target, the last one wins.
 pub(super) fn mounts(service: &Section<'_>, objects: &Objects, notes: &mut Notes) -> Vec<Mount> {
     let mut mounts: Vec<Mount> = Vec::new();
     let mut add = |mount: Mount| {
@@ -42,7 +42,7 @@ pub(super) fn mounts(service: &Section<'_>, objects: &Objects, notes: &mut Notes
     mounts
 }
 
-/// Completes a mount: templates in its source, and a warning about Docker's socket.
+/// Finishes a mount: handles templates in its source, and warns if it mounts Docker's socket.
 fn settled(mut mount: Mount, item: &Item, notes: &mut Notes) -> Result<Mount, Fault> {
     if let MountSource::Bind(bind) = &mut mount.source {
         if bind.path.ends_with(SOCKET) && bind.path != OWN_SOCKET {
@@ -115,7 +115,7 @@ fn short(item: &Item, objects: &Objects, notes: &mut Notes) -> Result<Mount, Fau
     Ok(Mount { target: target.to_owned(), source })
 }
 
-/// Reads a mount that is an object.
+/// Reads a mount in the long syntax (an object).
 fn long(
     service: &Section<'_>,
     item: &Item,

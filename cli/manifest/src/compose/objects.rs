@@ -23,7 +23,7 @@ use super::variables::Variables;
 /// The network of services that name none.
 pub(super) const DEFAULT: &str = "default";
 
-/// What a stack's names begin with, and where its contents come from.
+/// The prefix of a stack's names, and the source of its files and variables.
 #[derive(Clone, Copy)]
 pub(super) struct Scope<'a> {
     pub(super) stack: &'a Name,
@@ -42,9 +42,9 @@ pub(super) struct Declared<S> {
 /// A network that services can name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Network {
-    /// One of the cluster.
+    /// A network of the cluster.
     Cluster(Declared<NetworkSpec>),
-    /// That of the node, or none.
+    /// The node's network, or no network.
     Own(container::Network),
 }
 
@@ -52,7 +52,7 @@ pub(super) enum Network {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Volume {
     Named(Declared<VolumeSpec>),
-    /// A directory of the nodes.
+    /// A directory on the nodes.
     Directory(String),
 }
 
@@ -69,13 +69,13 @@ impl Scope<'_> {
     /// The name of a stack's object.
     ///
     /// # Errors
-    /// When it would be too long, or has other characters than names have.
+    /// When the name would be too long, or contains invalid characters.
     pub(super) fn name(&self, own: &str) -> Result<Name, String> {
         let name = format!("{}_{own}", self.stack);
         name.parse().map_err(|error| format!("{error}"))
     }
 
-    /// Labels with that of the stack.
+    /// Adds the stack's label to `labels`.
     pub(super) fn labels(&self, mut labels: BTreeMap<String, String>) -> BTreeMap<String, String> {
         labels.insert(STACK_LABEL.to_owned(), self.stack.to_string());
         labels
@@ -89,7 +89,7 @@ impl Scope<'_> {
         notes: &mut Notes,
     ) -> Option<(Name, bool)> {
         let external = section.item("external");
-        // The old form has the name within: `external: {name: data}`.
+        // The legacy form nests the name: `external: {name: data}`.
         let old_name = external.and_then(|item| item.field("name")).and_then(Item::scalar);
         let is_external = match external {
             None => false,
@@ -106,7 +106,7 @@ impl Scope<'_> {
         Some((notes.kept(name.map_err(fault))?, is_external))
     }
 
-    /// The objects that `file` declares. Only those configs and secrets are read that are `used`.
+    /// The objects that `file` declares. Configs and secrets are read only if they are `used`.
     pub(super) fn objects(
         &self,
         file: &Section<'_>,
@@ -161,7 +161,7 @@ impl Scope<'_> {
         let section = Section::new(item, &format!("network {key}"), NETWORK, notes);
         let driver = section.text("driver", notes).unwrap_or_default();
         let (name, is_external) = self.identity(key, &section, notes)?;
-        // Docker Swarm calls these predefined networks external, too.
+        // Files for Docker Swarm also declare these predefined networks as external.
         match (name.as_str(), driver.as_str(), is_external) {
             ("host", _, true) | (_, "host", false) => {
                 return Some(Network::Own(container::Network::Host));
@@ -243,8 +243,8 @@ impl Scope<'_> {
                 None
             }
         };
-        // The mistake has been noted. The object still counts as declared, so that the services that use it are
-        // not reported, too.
+        // The error is already recorded. The object still counts as declared, so that the services that use it do
+        // not cause further errors.
         let Some(data) = data else { return Some(Declared { name, spec: None }) };
         let length = data.len();
         if !S::CONTENT_BYTES.contains(&length) {

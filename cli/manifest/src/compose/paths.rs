@@ -1,21 +1,21 @@
-//! Paths in Compose files. They are relative to the folder of the project, or of the file that another one
-//! extends.
+//! Paths in Compose files. They are relative to the project directory. In a file that another one extends, they
+//! are relative to that file's directory.
 
 use std::path::{Component, Path, PathBuf};
 
 use super::item::{Field, Item, Value};
 
-/// The folders from which relative paths begin.
+/// The directories against which paths are resolved.
 #[derive(Debug, Clone)]
 pub(super) struct Folders {
-    /// That of the project or file.
+    /// The directory of the project or file.
     pub(super) own: PathBuf,
-    /// That of the user, for paths that begin with `~`.
+    /// The user's home directory, for paths that begin with `~`.
     pub(super) home: Option<String>,
 }
 
 impl Folders {
-    /// The complete path of `text`, without `.` and `..`.
+    /// The absolute path of `text`, without `.` and `..`.
     pub(super) fn absolute(&self, text: &str) -> String {
         let home = self.home.as_deref().filter(|_| text == "~" || text.starts_with("~/"));
         let path = match home {
@@ -25,7 +25,7 @@ impl Folders {
         plain(&path)
     }
 
-    /// Completes the paths of a whole file.
+    /// Makes all paths in a file absolute.
     pub(super) fn complete(&self, file: &mut Item) {
         for (list, key) in [("configs", "file"), ("secrets", "file")] {
             for object in objects(file, list) {
@@ -57,7 +57,7 @@ impl Folders {
         }
     }
 
-    /// Completes the paths in the value of `key`: a text, a list, or objects with a `path`.
+    /// Resolves the paths in the value of `key`: a string, a list, or objects with a `path`.
     fn rewrite(&self, item: &mut Item, key: &str) {
         let Some(value) = field(item, key) else { return };
         each(value, |item| match &mut item.value {
@@ -85,7 +85,7 @@ impl Folders {
         }
     }
 
-    /// Completes the file of `seccomp=FILE`.
+    /// Makes the path in `seccomp=FILE` absolute.
     fn profile(&self, item: &mut Item) {
         if let Value::Word(text) | Value::Text(text) = &mut item.value
             && let Some((name, file)) = text.split_once(['=', ':'])
@@ -96,7 +96,7 @@ impl Folders {
         }
     }
 
-    /// Completes the source of a mount, if it is a path.
+    /// Makes the source of a mount absolute, if it is a path.
     fn mount(&self, item: &mut Item) {
         if item.field("type").and_then(Item::scalar) == Some("bind") {
             self.rewrite(item, "source");

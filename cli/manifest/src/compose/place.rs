@@ -1,4 +1,4 @@
-//! Positions in files, and what is said about them: mistakes, and keys without effect.
+//! Positions in files, and the diagnostics that refer to them: errors, and warnings about keys without effect.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 pub struct Place {
     /// The file, as the user or another file names it.
     pub file: Arc<str>,
-    /// The line, from 1; 0 is the file as a whole.
+    /// The line number, starting at 1; 0 means the whole file.
     pub line: usize,
 }
 
@@ -49,7 +49,7 @@ impl Fault {
         Self { place: place.clone(), reason: reason.into() }
     }
 
-    /// The same mistake in the field `name`. An empty name is left out.
+    /// The same error, attributed to the field `name`. An empty name is omitted.
     pub(super) fn within(mut self, name: &str) -> Self {
         if !name.is_empty() {
             self.reason = format!("{name}: {}", self.reason);
@@ -64,7 +64,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Something that is different here, or has no effect.
+/// A warning about something that behaves differently from Docker or has no effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
     /// The first line that it concerns.
@@ -73,11 +73,11 @@ pub struct Warning {
     pub others: BTreeSet<Place>,
     /// What is different, and why.
     pub reason: String,
-    /// The names that it is about, if it concerns several.
+    /// The names that the warning covers, if there are several.
     pub names: BTreeSet<String>,
 }
 
-/// The most lines that a warning lists.
+/// Maximum number of lines that a warning lists.
 const LINES_MAX: usize = 8;
 
 impl fmt::Display for Warning {
@@ -100,7 +100,7 @@ impl fmt::Display for Warning {
     }
 }
 
-/// What was noticed while files were read.
+/// The errors and warnings that were collected while reading files.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     pub(super) faults: Vec<Fault>,
@@ -115,12 +115,12 @@ impl Notes {
         }
     }
 
-    /// Records a warning. The same warning about several lines is given once.
+    /// Records a warning. Identical warnings for several lines are merged.
     pub(super) fn warn(&mut self, place: &Place, reason: impl Into<String>) {
         self.add(place, reason.into());
     }
 
-    /// Records a warning about `name`. The same warning about several names is given once.
+    /// Records a warning about `name`. Identical warnings for several names are merged.
     pub(super) fn warn_about(&mut self, place: &Place, reason: &str, name: impl Into<String>) {
         self.add(place, reason.to_owned()).names.insert(name.into());
     }
@@ -139,7 +139,7 @@ impl Notes {
         warning
     }
 
-    /// The value, or nothing if it could not be read. Then the mistake is recorded.
+    /// Returns the value. On an error, records the error and returns `None`.
     pub(super) fn kept<T>(&mut self, read: Result<T, Fault>) -> Option<T> {
         read.map_err(|fault| self.refuse(fault)).ok()
     }

@@ -23,7 +23,7 @@ struct Published<'a> {
     mode: PublishMode,
 }
 
-/// The ports of a service. Repeated ones count once.
+/// The ports of a service. Duplicates are dropped.
 pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> Vec<Port> {
     let mut ports: Vec<Port> = Vec::new();
     for item in service.item("ports").map(Item::items).unwrap_or_default() {
@@ -42,7 +42,7 @@ pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> Vec<Port> {
     ports
 }
 
-/// The single ports of an item.
+/// Expands an item into individual ports.
 fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port>, Fault> {
     let Published { address, published, target, protocol, mode } = port;
     let all = ["", "0.0.0.0", "::", "[::]", "*"];
@@ -58,7 +58,7 @@ fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port
         protocol: *protocol,
         target,
         published,
-        // Each node chooses its free ports alone.
+        // Each node chooses a free port independently.
         mode: if published == ANY { PublishMode::Host } else { *mode },
     };
     let Some(published) = published else {
@@ -77,7 +77,7 @@ fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port
     Ok(vec![one(first, *target.start())])
 }
 
-/// An item that is an object.
+/// Reads an item in the long syntax (an object).
 fn long<'a>(section: &Section<'a>, item: &Item, notes: &mut Notes) -> Result<Published<'a>, Fault> {
     let target = section.item("target").ok_or_else(|| item.fault("ports: target is missing"))?;
     let target = target.parsed(range)?;
@@ -106,7 +106,7 @@ fn short(text: &str) -> Result<Published<'_>, String> {
     let (ports, own) = text.split_once('/').unwrap_or((text, "tcp"));
     let (before, target) = ports.rsplit_once(':').unwrap_or(("", ports));
     let (address, published) = before.rsplit_once(':').unwrap_or(("", before));
-    // An IPv6 address is in brackets. It may stand alone before the target.
+    // An IPv6 address is in brackets. It may be followed directly by the target, without a published port.
     let (address, published) = match published.ends_with(']') {
         true => (before, ""),
         false => (address, published),

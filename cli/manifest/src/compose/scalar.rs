@@ -1,12 +1,12 @@
-//! Numbers and bools without quotes, where Compose files expect texts.
+//! Unquoted numbers and bools in places where Compose files expect strings.
 //!
-//! Docker Compose parses them first and then writes the value: `1.10` becomes `1.1`. The same file has to mean the
-//! same here.
+//! Docker Compose parses them first and then converts the value to a string: `1.10` becomes `1.1`. This module
+//! does the same, so that a file keeps its meaning.
 
 use super::item::{Item, Value};
 use super::place::{Fault, Notes};
 
-/// The text of a scalar, as Docker Compose makes it. Warns if it differs from what the file says.
+/// The text of a scalar, as Docker Compose converts it. Warns if it differs from what the file says.
 ///
 /// # Errors
 /// When it is a list or an object.
@@ -24,7 +24,7 @@ pub(super) fn text(item: &Item, notes: &mut Notes) -> Result<String, Fault> {
     Ok(value)
 }
 
-/// The value of a number or bool as Go writes it; `None` for a text.
+/// The value of a number or bool as Go formats it; `None` for a string.
 fn value(word: &str) -> Option<String> {
     if let "true" | "True" | "TRUE" | "false" | "False" | "FALSE" = word {
         return Some(word.to_lowercase());
@@ -36,7 +36,7 @@ fn value(word: &str) -> Option<String> {
     integer(&plain).or_else(|| float(&plain))
 }
 
-/// A whole number; those with a leading zero are octal.
+/// An integer. A leading zero means octal.
 fn integer(text: &str) -> Option<String> {
     let (sign, digits) = match text.strip_prefix('-') {
         Some(digits) => ("-", digits),

@@ -1,5 +1,5 @@
-//! Reads the keys of an object in a Compose file. Keys without effect, refused and unknown ones are noted, so that
-//! none is dropped in silence.
+//! Reads the keys of an object in a Compose file. Keys that have no effect, are refused or are unknown are
+//! reported, so that no key is dropped silently.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -13,7 +13,7 @@ use super::place::{Fault, Notes, Place};
 use super::scalar;
 use crate::duration;
 
-/// The prefix of keys for people and for anchors.
+/// The prefix of extension keys, which hold notes and YAML anchors.
 const FOR_PEOPLE: &str = "x-";
 
 /// An object of a file.
@@ -23,7 +23,8 @@ pub(super) struct Section<'a> {
     place: &'a Place,
     /// The declared object, like `service web`; empty at the top of a file.
     owner: String,
-    /// The path from there to this object, like `deploy.resources`; empty for the declared object itself.
+    /// The path from the declared object to this one, like `deploy.resources`; empty for the declared object
+    /// itself.
     path: String,
 }
 
@@ -41,7 +42,7 @@ impl<'a> Section<'a> {
         section
     }
 
-    /// Notes a key that does not have the effect that it has in Docker.
+    /// Reports a key whose effect is not the same as in Docker.
     fn check(&self, field: &Field, keys: &[Key], notes: &mut Notes) {
         let Field { name, place, item } = field;
         if name.starts_with(FOR_PEOPLE) {
@@ -98,7 +99,7 @@ impl<'a> Section<'a> {
         (field.item.value != Value::Nothing).then_some(&field.item)
     }
 
-    /// Reads the value of a key. A mistake is noted, and counts as no value.
+    /// Reads the value of a key. An invalid value is reported and treated as missing.
     pub(super) fn read<T>(
         &self,
         key: &str,
@@ -110,7 +111,7 @@ impl<'a> Section<'a> {
         notes.kept(value.map_err(|fault| fault.within(&self.inner(key)).within(&self.owner)))
     }
 
-    /// The object of a key; an object without fields if it is missing.
+    /// The object under a key; an empty object if the key is missing.
     pub(super) fn section(&self, key: &str, keys: &[Key], notes: &mut Notes) -> Self {
         match self.item(key) {
             Some(item) => self.entry(key, item, keys, notes),
@@ -126,17 +127,17 @@ impl<'a> Section<'a> {
         self.fields.is_empty()
     }
 
-    /// An item of the list of a key, as an object.
+    /// An item of the list under a key, as an object.
     pub(super) fn entry(&self, key: &str, item: &'a Item, keys: &[Key], notes: &mut Notes) -> Self {
         Self::at(item, self.owner.clone(), self.inner(key), keys, notes)
     }
 
-    /// A text.
+    /// A string.
     pub(super) fn text(&self, key: &str, notes: &mut Notes) -> Option<String> {
         self.read(key, notes, |item, _| item.text().map(str::to_owned))
     }
 
-    /// A text or a list of texts.
+    /// A string or a list of strings.
     pub(super) fn texts(&self, key: &str, notes: &mut Notes) -> Vec<String> {
         self.read(key, notes, |item, _| item.texts()).unwrap_or_default()
     }
@@ -147,13 +148,13 @@ impl<'a> Section<'a> {
         item.and_then(|_| self.read(key, notes, |item, _| item.flag())).unwrap_or_default()
     }
 
-    /// A whole number. An empty text, which may come from a variable, counts as missing.
+    /// A whole number. An empty string, which may come from a variable, counts as missing.
     pub(super) fn number<T: FromStr>(&self, key: &str, notes: &mut Notes) -> Option<T> {
         self.item(key).filter(|item| item.scalar() != Some(""))?;
         self.read(key, notes, |item, _| item.number())
     }
 
-    /// A text that `parse` reads. An empty one counts as missing.
+    /// A string, parsed with `parse`. An empty string counts as missing.
     pub(super) fn parsed<T, E: ToString>(
         &self,
         key: &str,
@@ -171,7 +172,8 @@ impl<'a> Section<'a> {
         self.parsed(key, notes, duration::parse).map(|span: Duration| duration::millis(span))
     }
 
-    /// The texts of an object, or of a list of `NAME=VALUE`, by name. `None` stands for a name without a value.
+    /// The string values of an object, or of a list of `NAME=VALUE`, by name. `None` stands for a name without a
+    /// value.
     pub(super) fn pairs(&self, key: &str, notes: &mut Notes) -> BTreeMap<String, Option<String>> {
         self.read(key, notes, pairs).unwrap_or_default()
     }
@@ -183,7 +185,7 @@ impl<'a> Section<'a> {
     }
 }
 
-/// The texts of an object, or of a list of `NAME=VALUE`. Later items of a list replace earlier ones.
+/// The string values of an object, or of a list of `NAME=VALUE`. Later items of a list replace earlier ones.
 fn pairs(item: &Item, notes: &mut Notes) -> Result<BTreeMap<String, Option<String>>, Fault> {
     let mut pairs = BTreeMap::new();
     if let Value::List(items) = &item.value {

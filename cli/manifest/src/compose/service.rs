@@ -22,7 +22,7 @@ use super::ports::ports;
 use super::section::Section;
 use crate::duration;
 
-/// The keys that fields of a spec come from, by a part of the field's name.
+/// Maps a part of a spec field's name to the Compose key that the field comes from.
 const ORIGINS: [(&str, &str); 20] = [
     ("Mode", "deploy"),
     ("Config.", "deploy"),
@@ -47,7 +47,7 @@ const ORIGINS: [(&str, &str); 20] = [
 ];
 
 impl Scope<'_> {
-    /// The spec of a service; nothing if it has a mistake, which is noted.
+    /// The spec of a service. If the service is invalid, records the error and returns `None`.
     pub(super) fn service(
         &self,
         field: &Field,

@@ -77,7 +77,7 @@ fn refused(files: &[(&str, &str)], said: &[&str]) {
     assert!(said.iter().all(|part| error.contains(part)), "{error}");
 }
 
-/// Reads a service `web` with these keys. Checks its spec at a path, and the warnings.
+/// Reads a service `web` with these keys. Checks the value at `path` in its spec, and the warnings.
 fn check(keys: &str, path: &str, want: &Value, said: &[&str]) {
     let lines: String = keys.lines().map(|line| format!("\n    {line}")).collect();
     let text = format!("services:\n  web:\n    image: web:1{lines}\nvolumes: {{data: }}\n");
@@ -90,8 +90,8 @@ fn check(keys: &str, path: &str, want: &Value, said: &[&str]) {
     assert!(said.iter().zip(&warnings).all(|(part, line)| line.contains(part)), "{warnings:?}");
 }
 
-/// Keys of a service, the place of the field that they set, and its value in JSON. `%` is the container, `@` its
-/// program.
+/// Keys of a service, the path of the field that they set, and its value in JSON. In a path, `%` stands for the
+/// container and `@` for its program.
 const PROGRAM: &[(&str, &str, &str)] = &[
     ("command: sh -c 'a; $$B' \"{{.x}}\"", "@/Command/2", r#""a; $B""#),
     ("command: [a, '{{.x}}']", "@/Command/1", r#""{{\"{{\"}}.x}}""#),

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most levels of variables in the defaults of others.
+/// Maximum nesting depth of variables in default values.
 const DEPTH_MAX: usize = 32;
 
 /// The values of variables.
@@ -11,12 +11,12 @@ const DEPTH_MAX: usize = 32;
 pub(super) struct Variables<'a> {
     /// The environment of the command. It takes precedence.
     environment: &'a dyn Fn(&str) -> Option<String>,
-    /// Those of `.env` files.
+    /// The variables from `.env` files.
     files: BTreeMap<String, String>,
 }
 
 impl<'a> Variables<'a> {
-    /// Those of the environment alone.
+    /// Starts with only the environment's variables.
     pub(super) fn new(environment: &'a dyn Fn(&str) -> Option<String>) -> Self {
         Self { environment, files: BTreeMap::new() }
     }
@@ -26,7 +26,7 @@ impl<'a> Variables<'a> {
         (self.environment)(name).or_else(|| self.files.get(name).cloned())
     }
 
-    /// Adds variables. Those that are known keep their values.
+    /// Adds variables. Variables that are already set keep their values.
     pub(super) fn add(&mut self, more: impl IntoIterator<Item = (String, String)>) {
         for (name, value) in more {
             self.files.entry(name).or_insert(value);
@@ -34,7 +34,7 @@ impl<'a> Variables<'a> {
     }
 }
 
-/// A text without variables.
+/// A string whose variables have been replaced.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Replaced {
     pub(super) text: String,
@@ -45,7 +45,8 @@ pub(super) struct Replaced {
 /// Replaces the variables in `text` by their values.
 ///
 /// # Errors
-/// For an unclosed or invalid expression, and with the message of `:?` for a variable without a value.
+/// When an expression is unclosed or invalid, or a variable with `:?` has no value. In the latter case, the error
+/// contains the message after `:?`.
 pub(super) fn replace(
     text: &str,
     value: &dyn Fn(&str) -> Option<String>,
@@ -100,7 +101,7 @@ impl Replacer<'_> {
         })
     }
 
-    /// The text of what stands between the braces.
+    /// Expands the expression between the braces.
     fn expression(&mut self, inside: &str, depth: usize) -> Result<String, String> {
         let name = name_at_start(inside);
         let rest = &inside[name.len()..];
@@ -142,7 +143,7 @@ fn name_at_start(text: &str) -> &str {
     &text[..end.unwrap_or(text.len())]
 }
 
-/// The position of the brace that closes the one before `text`.
+/// The position of the closing brace that matches the opening brace before `text`.
 fn closing(text: &str) -> Option<usize> {
     let mut open = 1_usize;
     text.bytes().position(|byte| {

@@ -2,12 +2,13 @@
 
 use super::item::{Item, Value};
 
-/// Words that YAML does not read as texts, at least in its older version.
+/// Words that YAML, or at least its older version, does not parse as strings.
 const SPECIAL: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
-/// Signs that are harmless within a text without quotes.
+/// Punctuation that is safe in an unquoted string.
 const PLAIN: &str = "_./:=@%+-";
 
-/// The text of a whole file. With `escapes`, dollar signs are doubled, because the file has no variables any more.
+/// The text of a whole file. If `escapes` is set, dollar signs are doubled, because all variables have already
+/// been replaced.
 pub(super) fn yaml(item: &Item, escapes: bool) -> String {
     let mut writer = Writer { out: String::new(), escapes };
     writer.value(item, 0);
@@ -20,7 +21,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// Writes a value behind its key or dash. `depth` is the indentation of what it contains.
+    /// Writes a value after its key or dash. `depth` is the indentation of the value's content.
     fn value(&mut self, item: &Item, depth: usize) {
         match &item.value {
             Value::Nothing => self.out.push('\n'),
@@ -58,7 +59,7 @@ impl Writer {
         }
     }
 
-    /// Writes an item of a list. The first key of an object stands behind the dash.
+    /// Writes an item of a list. The first key of an object goes on the same line as the dash.
     fn inner(&mut self, item: &Item, depth: usize) {
         let start = self.out.len();
         self.value(item, depth + 1);
@@ -77,12 +78,12 @@ impl Writer {
     }
 }
 
-/// A text with quotes if it needs them.
+/// Quotes a string if necessary.
 fn quoted(text: &str) -> String {
     let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '/')
         && text.chars().all(|c| c.is_ascii_alphanumeric() || PLAIN.contains(c))
         && !text.ends_with(':')
         && !SPECIAL.contains(&text.to_lowercase().as_str());
-    // A JSON text is a YAML text.
+    // A JSON string is also a valid YAML string.
     if is_plain { text.to_owned() } else { serde_json::Value::from(text).to_string() }
 }

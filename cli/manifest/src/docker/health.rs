@@ -7,7 +7,7 @@ use swarm_model::template::literal;
 const INTERVAL: u64 = 30_000;
 const TIMEOUT: u64 = 30_000;
 
-/// The timing of a health check in milliseconds. 0 is the default.
+/// The timing of a health check in milliseconds. 0 selects the default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Timing {
     /// Time between two checks.
@@ -27,7 +27,7 @@ impl Timing {
     pub fn probe(self, command: Vec<String>) -> Probe {
         let mut probe = Probe::new(Check::Command(command));
         probe.timeout_ms = if self.timeout > 0 { self.timeout } else { TIMEOUT };
-        // Docker counts the interval from the end of a check, here it is counted from its start.
+        // Docker measures the interval from the end of a check; swarm measures it from the start.
         let interval = if self.interval > 0 { self.interval } else { INTERVAL };
         probe.interval_ms = interval.max(probe.timeout_ms);
         probe.start_period_ms = self.start_period;

@@ -1,4 +1,4 @@
-//! What Compose files and Docker's API have in common: Docker's words and defaults in the types of the model.
+//! What Compose files and Docker's API have in common: Docker's terms and defaults, mapped to the model's types.
 
 pub mod health;
 pub mod mounts;
@@ -6,7 +6,7 @@ pub mod templates;
 
 use swarm_model::mount::Propagation;
 
-/// The warning about ports that are asked for on all nodes.
+/// The warning for a port that is meant to be published on every node.
 pub const NOT_EVERYWHERE: &str =
     "the port is published on the nodes that run a task, not on every node";
 
@@ -16,10 +16,10 @@ pub fn capability(text: &str) -> String {
     name.strip_prefix("CAP_").map(str::to_owned).unwrap_or(name)
 }
 
-/// Reads how mounts below a directory appear elsewhere.
+/// Parses a mount propagation mode.
 ///
 /// # Errors
-/// When there is no such word.
+/// When the mode is unknown.
 pub fn parse_propagation(text: &str) -> Result<Propagation, String> {
     match text {
         "private" | "rprivate" => Ok(Propagation::Rprivate),

@@ -1,9 +1,9 @@
-//! Texts with `{{`. Docker Swarm expands templates like `{{.Node.Hostname}}` in the environment,
-//! in host names and in the sources of mounts, but nowhere else.
+//! Strings that contain `{{`. Docker Swarm expands templates like `{{.Node.Hostname}}` in the environment, in host
+//! names and in the sources of mounts, but nowhere else.
 
 use swarm_model::template;
 
-/// The starts of Docker's templates.
+/// The prefixes of Docker's templates.
 const OBJECTS: [&str; 3] = [".Service.", ".Node.", ".Task."];
 
 /// A text in which Docker Swarm's templates are expanded. Other braces reach the program unchanged.

@@ -37,7 +37,7 @@ impl Announcer {
         self.seeds.get(&node).map(|addr| Identity::unknown(node, *addr))
     }
 
-    /// Makes the next round come soon again.
+    /// Resets the back-off, so that the next round comes soon.
     pub(super) fn restart(&mut self) {
         self.pause = FIRST_PAUSE;
     }

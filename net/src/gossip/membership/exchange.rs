@@ -1,6 +1,7 @@
-//! Push/pull of the member list: two nodes exchange their whole lists, to replace lost packets.
+//! Push/pull of the member list: two nodes exchange their whole lists, to make up for lost packets.
 //!
-//! A dead node is only passed on as suspected: the receiver probes it itself, and the node may refute.
+//! A node that is reported as dead is only treated as suspected: the receiver probes that node itself, and the
+//! node may refute.
 
 use std::net::SocketAddr;
 
@@ -28,7 +29,7 @@ pub(crate) struct Record {
     standing: Standing,
 }
 
-/// Append-only: the position is the wire form.
+/// Append-only: a variant's position is its wire encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum Standing {
     Alive,

@@ -1,4 +1,4 @@
-//! Handles messages of other nodes: foca's packets, and notices about this node's earlier processes and its
+//! Handles messages from other nodes: foca's packets, and notices about this node's earlier processes and its
 //! probes.
 //!
 //! The results are sent by `settle`.
@@ -18,7 +18,7 @@ use crate::gossip::identity::Identity;
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Swim {
-    /// Handles a packet of foca. The certificate proves that `from` sent it.
+    /// Handles a foca packet. The certificate proves that `from` sent it.
     pub(crate) fn handle_packet(&mut self, now: Instant, from: NodeId, packet: &[u8]) {
         let mut news = packet;
         let header = match take_header(&mut news) {
@@ -58,7 +58,8 @@ impl Swim {
             | Message::Gossip
             | Message::Broadcast => {}
         }
-        // The updates after the header are about other nodes, and nothing proves that those exist.
+        // The updates after the header are about other nodes, and nothing proves that those nodes exist. Skip the
+        // updates if the member list is full.
         let taken = if self.room() == 0 { packet.len() - news.len() } else { packet.len() };
         let handled = self.foca.handle_data(&packet[..taken], &mut self.runtime);
         self.settle(now, handled);
@@ -67,7 +68,7 @@ impl Swim {
         }
     }
 
-    /// The running probe was answered, by its target or through a helper.
+    /// Records that the current probe was answered, by its target or through a helper.
     ///
     /// Returns the timer that would ask helpers. foca needs it to fire in any case, and firing it now saves a
     /// wake-up later.
@@ -90,8 +91,8 @@ impl Swim {
         }
     }
 
-    /// `from` reports that this node had an earlier process with `bump`: exceed it and answer with the new
-    /// identity.
+    /// `from` reports that this node had an earlier process with `bump`: choose a higher bump and answer with the
+    /// new identity.
     pub(crate) fn handle_superseded(&mut self, now: Instant, from: NodeId, bump: u32) {
         if bump < self.me().bump || !self.may_renew(now) {
             return;
@@ -106,7 +107,7 @@ impl Swim {
         }
     }
 
-    /// `from` suspects this node: refute, to `from` and to others.
+    /// `from` suspects this node: send a refutation to `from` and to other nodes.
     pub(crate) fn handle_suspected(&mut self, now: Instant, from: NodeId, refutations: u16) {
         let suspect = foca::Member::new(*self.me(), refutations, State::Suspect);
         let applied = self.foca.apply_many(std::iter::once(suspect), false, &mut self.runtime);

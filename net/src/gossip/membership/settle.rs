@@ -17,7 +17,7 @@ use crate::gossip::identity::Identity;
 use crate::gossip::members::Liveness;
 use crate::gossip::probe::{Probe, Suspicion};
 
-/// Interval at which updates are sent while there are any.
+/// Interval at which pending updates are sent.
 const SPREAD: Duration = Duration::from_millis(100);
 
 impl Swim {
@@ -26,8 +26,9 @@ impl Swim {
         if let Err(error) = result {
             tracing::debug!(%error, "gossip continues after a protocol error");
         }
-        // After a change of this node's identity, foca probes no peer before the next update. If all peers die at
-        // that moment, no update arrives. So this passes an empty list of updates, which is enough.
+        // After this node's identity changes, foca probes no peer until it receives the next update. If all peers
+        // die at that moment, no update ever arrives. Passing an empty list of updates is enough to resume
+        // probing.
         let resumed = self.foca.apply_many(std::iter::empty(), false, &mut self.runtime);
         debug_assert!(resumed.is_ok(), "nothing was applied");
         while let Some((to, packet)) = self.runtime.to_send() {
@@ -71,7 +72,7 @@ impl Swim {
         }
     }
 
-    /// Derives foca's actions from the packets that it sends; see [`crate::gossip::codec`] for the layout.
+    /// Infers what foca is doing from the packets that it sends; see [`crate::gossip::codec`] for the layout.
     fn watch_outgoing(&mut self, to: &Identity, packet: &[u8]) {
         const PING: u8 = 1;
         const PING_REQUEST: u8 = 3;
@@ -91,7 +92,7 @@ impl Swim {
         }
     }
 
-    /// Schedules a timer of foca at its real time.
+    /// Schedules a foca timer at its real time.
     fn schedule(&mut self, now: Instant, after: Duration, timer: Timer<Identity>) {
         let due = match &timer {
             Timer::SendIndirectProbe { probed_id, .. } => {
@@ -107,7 +108,7 @@ impl Swim {
                 let node = member_id.node;
                 let known = self.suspicions.get(&node);
                 if known.is_some_and(|s| s.of == *member_id && s.refutations == *incarnation) {
-                    // The first failed probe counts, and its timer is still running.
+                    // The suspicion dates from the first failed probe, whose timer is still running.
                     return;
                 }
                 let suspicion = Suspicion { of: *member_id, refutations: *incarnation, since: now };
@@ -147,9 +148,9 @@ impl Swim {
         }
     }
 
-    /// Forgets foca's states of the other nodes. This node lost all peers, so it was probably cut off, and when
-    /// it is back, it must not tell others that they are down. The view shows them as down until they send
-    /// messages again.
+    /// Forgets foca's states of the other nodes. This node lost all peers, so it was probably cut off. When it
+    /// reconnects, it must not report those peers as down. The view shows them as down until they send messages
+    /// again.
     fn rebuild(&mut self) {
         let Some(identity) = self.me().above(self.me().bump) else { return };
         self.seed = self.seed.wrapping_add(1);

@@ -14,7 +14,7 @@ use super::{Life, MAX_NODE_BYTES, StatusError, StatusKey, StatusView};
 
 /// Number of removals kept for peers that lag; peers further behind get the whole map.
 pub(crate) const MAX_TOMBSTONES: usize = 256;
-/// The size of an entry without its value: key, version, tags (their longest wire form, rounded up).
+/// The size of an entry without its value: key, version, tags (their longest encoding, rounded up).
 pub(crate) const ENTRY_BYTES: usize = 40;
 /// The size of a delta without its entries.
 const DELTA_BYTES: usize = 96;
@@ -91,7 +91,7 @@ impl Ledger {
     /// Creates the copy of a map that was unknown here.
     ///
     /// # Errors
-    /// The result, if the delta cannot start a copy.
+    /// The outcome to report if a copy cannot be created from the delta.
     pub(crate) fn from_delta(delta: &Delta) -> Result<Self, Applied> {
         let mut ledger = Self::new(delta.life);
         match (delta.base, ledger.merge(delta)) {
@@ -124,7 +124,7 @@ impl Ledger {
         Arc::new(live.collect())
     }
 
-    /// Writes an entry of the own map. True if the map changed.
+    /// Writes an entry of this node's own map. True if the map changed.
     pub(crate) fn write(
         &mut self,
         key: StatusKey,
@@ -183,14 +183,15 @@ impl Ledger {
         entries
     }
 
-    /// The changes that a copy at `base` lacks; the whole map if removals since then may have been dropped here.
+    /// The changes that a copy at version `base` lacks. Returns the whole map if tombstones newer than `base` may
+    /// have been dropped.
     pub(crate) fn delta(&self, node: NodeId, base: u64) -> Delta {
         let base = if base < self.floor { 0 } else { base };
         let entries = self.after(base);
         Delta { node, life: self.life, base, version: self.version, floor: self.floor, entries }
     }
 
-    /// The same in pieces; see [`super::StatusMap::pieces`].
+    /// The same changes, split into pieces; see [`super::StatusMap::pieces`].
     pub(crate) fn pieces(&self, node: NodeId, base: u64, piece: usize) -> Option<Vec<Delta>> {
         let whole = self.delta(node, base);
         if whole.cost() <= piece {
@@ -226,7 +227,7 @@ impl Ledger {
         Some(pieces)
     }
 
-    /// Applies a delta of the same node to a copy.
+    /// Applies a delta to the copy of the same node's map.
     pub(crate) fn apply(&mut self, delta: &Delta) -> Applied {
         let stale =
             delta.life < self.life || (delta.life == self.life && delta.version <= self.version);
@@ -237,7 +238,7 @@ impl Ledger {
         if delta.base > 0 && !(same && delta.base <= self.version) {
             return Applied::Gap;
         }
-        // A partial delta never has a floor above its base: the whole map is sent in that case.
+        // A partial delta never has a floor above its base, because the sender would send the whole map instead.
         let adds = same && self.version >= delta.base.max(delta.floor);
         let mut next = if adds { self.clone() } else { Self::new(delta.life) };
         if !next.merge(delta) {

@@ -92,7 +92,7 @@ fn step() -> impl Strategy<Value = Step> {
 struct Heads(BTreeMap<(usize, NodeId), (Life, u64)>);
 
 impl Heads {
-    /// Checks that knowledge about other nodes never goes back.
+    /// Checks that knowledge about other nodes never regresses.
     fn check(&mut self, maps: &[StatusMap]) {
         for (holder, map) in maps.iter().enumerate() {
             for head in map.digest().into_iter().filter(|head| head.node != node(holder)) {
@@ -119,7 +119,7 @@ fn run(steps: Vec<Step>) -> Vec<StatusMap> {
                 maps[at].write(task(key), byte.and_then(value)).expect("small");
             }
             Step::Restart { at, incarnation } => {
-                // Process numbers come in any order, but none is drawn twice.
+                // Process numbers come in any order, but none is used twice.
                 lives += 1;
                 let incarnation = u128::from(incarnation) << 64 | lives;
                 maps[at] = StatusMap::new(node(at), Incarnation::from_raw(incarnation));

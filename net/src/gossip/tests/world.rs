@@ -1,4 +1,5 @@
-//! Many gossip cores on one virtual clock: loss, delay, cuts, kills, restarts and frozen processes, by seed.
+//! Many gossip cores on one virtual clock: loss, delay, cuts, kills, restarts and frozen processes, all determined
+//! by a seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -28,7 +29,7 @@ pub(super) fn addr(index: usize) -> SocketAddr {
 struct Node {
     core: Core,
     view: MemberView,
-    /// Packets in the socket of a process that does not run.
+    /// Packets in the socket of a frozen process.
     frozen: Option<Vec<(NodeId, Bytes)>>,
 }
 
@@ -52,7 +53,7 @@ pub(super) struct World {
     pub(super) suspensions: u64,
     /// Whether all push/pulls fail.
     pub(super) sync_fails: bool,
-    /// The time, the observer and the node of each "down".
+    /// The time, observer and subject of each "down" verdict.
     pub(super) downs: Vec<(Duration, NodeId, NodeId)>,
 }
 

@@ -88,7 +88,7 @@ async fn a_node_that_is_not_listed_takes_part_in_the_consensus_only() {
     }
 }
 
-/// A stranger has the CA's key: a real member, and an impostor with a certificate for the same node.
+/// A real member, and an impostor that has used the CA's key to get a certificate for the same node.
 fn impersonated() -> (Node, Node, Node) {
     let root = root(1);
     let (real, forged) = (identity(&root, 2, Role::Manager), identity(&root, 2, Role::Manager));

@@ -16,7 +16,7 @@ use crate::transport::{CallError, Members, Transport};
 
 const BODY: Bytes = Bytes::from_static(b"x");
 
-/// The same node with a certificate of `ca`.
+/// The same node with a certificate signed by `ca`.
 fn renewed(identity: &Identity, ca: &Root) -> Identity {
     let request = identity.key().request().expect("signed");
     let issued = ca.issue(&request, identity.node_id(), identity.role(), NOW, DAY);
@@ -82,7 +82,7 @@ async fn a_handshake_that_ends_after_the_ca_was_retired_gives_no_lasting_connect
     thief.mesh.set_address(home.id, home.addr);
     let mut session = thief.mesh.open(home.id, Method::Session, BODY, LONG).await.expect("open");
     assert_eq!(session.recv().await, Ok(Some(BODY)));
-    // Its connection was not there yet when the others were checked.
+    // Act as if the thief's connection did not exist yet when the other connections were checked.
     let own = own.among(authorities(&[&new], &old, &new));
     let shared = &home.mesh.shared;
     let members: Arc<dyn Members> = Arc::new(home.members.clone());

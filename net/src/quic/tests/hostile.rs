@@ -83,7 +83,8 @@ async fn an_oversized_message_breaks_its_stream_only() {
     let session = Method::Session.number();
     to.write_all(&[1, session, 0, 0, 255, 255, 0, 0, 0, 0]).await.expect("open");
     to.write_all(&[255, 255, 255, 255]).await.expect("open");
-    // The stream has the echo's answer to the hello, then ends: the handler's receive has failed.
+    // The stream carries the echo of the hello and then ends, because the handler failed to receive the next
+    // message.
     let all = timeout(LONG, from.read_to_end(100)).await.expect("in time").expect("ended");
     assert_eq!(all, [0, 0, 0, 0, 0, 0, 0, 0, 0]);
     left.mesh.call(right.id, Method::Propose, Bytes::new(), LONG).await.expect("still here");

@@ -159,7 +159,7 @@ async fn a_call_to_a_peers_old_address_fails_when_the_address_changes() {
         caller.mesh.set_address(new.id, new.addr);
     };
     let (answer, ()) = tokio::join!(call(), moves);
-    // On a busy machine, the call may be sent only after that, to the peer's new address.
+    // On a busy machine, the call may be sent only after the address change, to the peer's new address.
     assert!(matches!(answer, Err(CallError::Closed) | Ok(_)), "{answer:?}");
     assert_eq!(call().await, Ok(BODY));
 }
@@ -218,7 +218,7 @@ async fn a_closed_mesh_frees_its_port_even_during_a_dial() {
     let silent = std::net::UdpSocket::bind(any_port()).expect("a port");
     left.mesh.set_address(right.id, silent.local_addr().expect("bound"));
     let called = left.mesh.call(right.id, Method::Propose, BODY, Duration::from_millis(50)).await;
-    // The dial continues, and would outlive the endpoint by three long estimates of a round trip.
+    // The dial continues, and would outlive the endpoint by three times a long round-trip estimate.
     called.expect_err("nobody answers there");
     left.mesh.close().await;
     std::net::UdpSocket::bind(left.addr).expect("the port is free");

@@ -44,8 +44,8 @@ impl Loris {
     }
 }
 
-/// All streams send slowly until they are closed, while small calls are answered at once; returns how long that
-/// took.
+/// Trickles bytes on all streams until they are closed, and checks that small calls are still answered at once.
+/// Returns how long it took until all streams were closed.
 async fn drip_all(all: &mut [Loris], left: &Node, right: &Node) -> Duration {
     let (began, limit) = (Instant::now(), Duration::from_secs(600));
     let body = Bytes::from_static(b"small");
@@ -66,7 +66,7 @@ async fn drip_all(all: &mut [Loris], left: &Node, right: &Node) -> Duration {
     }
 }
 
-/// The budget was released: a request of the size that had used it up succeeds.
+/// Checks that the budget was released: a request as large as those that exhausted it succeeds.
 async fn budget_is_free(left: &Node, right: &Node) {
     let large = Bytes::from(vec![7; ANNOUNCED]);
     let answer = left.mesh.call(right.id, Method::Propose, large.clone(), LONG).await;
@@ -111,7 +111,7 @@ async fn messages_that_trickle_end_their_streams_at_their_deadline_and_nobody_wa
     let deadline = limits::message_deadline(ANNOUNCED);
     assert!((deadline..deadline + 5 * BEAT).contains(&took), "they ended after {took:?}");
     for loris in &mut all {
-        // The hello was received and echoed; no message ever was.
+        // The hello was received and echoed; no message ever arrived in full.
         let said = timeout(LONG, loris.from.read_to_end(100)).await.expect("in time");
         assert_eq!(said.expect("ended"), [0; 9]);
     }
