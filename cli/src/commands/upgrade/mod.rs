@@ -41,14 +41,14 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 /// fails if too many other managers are down.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    swarm upgrade ./swarm-0.5.0\n  \
-    swarm upgrade --all swarm-0.5.0-x86_64 swarm-0.5.0-arm64\n  \
+    swarm upgrade ./swarm-0.5.1\n  \
+    swarm upgrade --all swarm-0.5.1-x86_64 swarm-0.5.1-arm64\n  \
     swarm upgrade /usr/local/bin/swarm.old     # back to the version before")]
 pub(crate) struct Upgrade {
-    /// File of the new program; with --all one for each architecture
+    /// File of the new program; with --all, one file for each architecture
     #[arg(value_name = "BINARY", required_unless_present = "finish")]
     binaries: Vec<PathBuf>,
-    /// Upgrade all nodes of the cluster; on a manager
+    /// Upgrade all nodes of the cluster; run this on a manager
     #[arg(long)]
     all: bool,
     /// Time that each node has to rejoin its cluster
