@@ -16,7 +16,7 @@ use crate::output::{line, note};
 /// Show or replace the cluster's certificate authority (CA)
 ///
 /// Without options, shows the certificate of the CA, and lists the nodes whose certificates are from an earlier
-/// CA. --rotate replaces the CA while everything runs: each node gets a new certificate, then the old CA becomes
+/// CA. --rotate replaces the CA without downtime: each node gets a new certificate, then the old CA becomes
 /// invalid. Nodes that are down get their certificates when they come back. All join tokens change.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \

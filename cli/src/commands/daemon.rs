@@ -17,9 +17,9 @@ use crate::output;
 /// --post), and the next daemon starts them again. SWARM_LOG sets the log level on stderr (default:
 /// info).
 ///
-/// A start that fails for a temporary reason is repeated, and the log names the reason: a missing
-/// address, a port in use (for 10 s), a data directory that is not mounted (for 30 s), a full or
-/// read-only disk. Other failures end the daemon with exit code 1.
+/// A start that fails for a temporary reason is retried, and the log names the reason: a missing address, a port
+/// in use (for 10 s), a data directory that is not mounted (for 30 s), a full or read-only disk. Other failures
+/// end the daemon with exit code 1.
 ///
 /// --advertise-addr, --generic-resource, --device and --engine-label change the node's stored
 /// settings.
@@ -33,7 +33,7 @@ pub(crate) struct Daemon {
     /// Detach from the terminal's session
     #[arg(long, hide = true)]
     new_session: bool,
-    /// Only write the systemd unit of this version; it takes effect at the next start
+    /// Only write the systemd unit for this version; the unit takes effect at the next start
     #[arg(long)]
     renew_unit: bool,
     /// Only print the systemd unit with this program, for packages

@@ -7,7 +7,7 @@ use crate::args::Global;
 use crate::exit::Failure;
 use crate::output::line;
 
-/// Show the variables with which Docker's client talks to this node
+/// Show the variables that point Docker's client at this node
 ///
 /// The node serves Docker's API on the socket docker.sock in its data directory. With these variables, `docker
 /// service`, `docker stack`, `docker node` and others work with the cluster.

@@ -27,10 +27,10 @@ const RESUME_PAUSE: Duration = Duration::from_millis(200);
 /// To continue after an event, pass its Cursor to --since; to continue after all events of a revision, pass the
 /// revision.
 ///
-/// The attribute `by` is the user who made the change, `labels` has the changed labels of a node (+zone=b
-/// -rack). `--filter service=NAME` also finds removed services. Each node keeps the newest 4096 events; after a
-/// restart, it has only the events since its last snapshot. If --since goes back further, a message on stderr
-/// says so. After a lost connection the command continues without a gap.
+/// The attribute `by` is the user who made the change. The attribute `labels` lists the changed labels of a node
+/// (+zone=b -rack). `--filter service=NAME` also finds removed services. Each node keeps the newest 4096 events;
+/// after a restart, it has only the events since its last snapshot. If --since goes back further, a message on
+/// stderr says so. After a lost connection the command continues without a gap.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm events\n  \

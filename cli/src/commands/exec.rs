@@ -21,9 +21,9 @@ use crate::output::terminal::{self, RawTerminal};
 
 /// Run a command in a running task
 ///
-/// The command runs on the node of the task, with its limits, user, directory, environment and host
-/// name. It ends when the task or `swarm exec` ends. The exit code is that of the command; 126 if
-/// it cannot be executed, 127 if it does not exist, 128 + N if signal N ended it.
+/// The command runs on the task's node, with the task's limits, user, directory, environment and host name. The
+/// command ends when the task or `swarm exec` ends. The exit code is that of the command; 126 if it
+/// cannot be executed, 127 if it does not exist, 128 + N if signal N ended it.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm exec web.1 ps aux\n  \

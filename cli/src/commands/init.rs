@@ -31,8 +31,8 @@ use crate::output::{line, note};
 pub(crate) struct Init {
     #[command(flatten)]
     node: NodeOptions,
-    /// Continue the cluster with the stopped node of the data directory as the only manager. Other managers are
-    /// excluded. Unlike `swarm recover`, this neither checks whether they run nor asks for confirmation
+    /// Make the stopped node in the data directory the cluster's only manager. Other managers are
+    /// excluded. Unlike `swarm recover`, this neither checks whether they are running nor asks for confirmation
     #[arg(long, conflicts_with_all = [
         "advertise_addr", "listen_addr", "availability", "cert_expiry", "task_history_limit",
         "snapshot_interval", "name", "generic_resources", "devices", "engine_labels", "labels", "max_voters",

@@ -15,8 +15,8 @@ use crate::output;
 /// Open this node's port for kubectl, and print the kubeconfig for it
 ///
 /// The port is closed until this command opens it, and then stays open across restarts. The output contains a
-/// private key with all rights in the cluster, so only root and the daemon's user get it. It is the same key each
-/// time. --off closes the port and revokes the key.
+/// private key with all rights in the cluster, so only root and the daemon's user can get it. The key is the same
+/// each time. --off closes the port and revokes the key.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     (umask 077; swarm kubeconfig > ~/.kube/config)\n  \

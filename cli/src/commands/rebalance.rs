@@ -24,7 +24,7 @@ const NO_REST: &str = "nothing was changed";
 /// Use it after nodes have joined or come back: the cluster never moves running tasks by itself. One move can
 /// make room for another, so repeat the command until nothing moves.
 ///
-/// Moves the tasks that benefit most, one of each service at a time. The new task starts before the old one
+/// Moves the tasks that benefit most, one task per service at a time. The new task starts before the old one
 /// stops. Nodes are compared by placement preferences, then by the number of tasks of the service, then by the
 /// number of all tasks; a move never makes a more important criterion worse. Global services, services with
 /// binpack and services that are being updated stay as they are.

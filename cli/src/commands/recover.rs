@@ -33,7 +33,7 @@ const WORD: &str = "recover";
 
 /// Recover the cluster after the permanent loss of most managers
 ///
-/// Makes this manager the only voter and excludes the managers that do not answer. Before that, shows what this
+/// Makes this manager the only voter and excludes the managers that do not answer. First shows what state this
 /// node has and what would be lost, and asks for confirmation. Running tasks are not restarted. Workers and
 /// reachable managers follow this manager automatically. Excluded managers are fenced when they come back: they
 /// cannot form a second cluster.

@@ -14,8 +14,8 @@ use crate::output;
 
 /// Change the settings of the cluster
 ///
-/// Changes the given settings of `swarm init`. Voters are the managers that commit every change. Their number is
-/// odd, and the cluster works while more than half of them do.
+/// Changes the given settings of `swarm init`. Voters are the managers that commit every change. There is an odd
+/// number of voters, and the cluster works as long as more than half of them are available.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm update --max-voters 3\n  \
@@ -38,10 +38,10 @@ struct Changes {
     /// Number of ended tasks kept in each slot
     #[arg(long, value_name = "N")]
     task_history_limit: Option<u32>,
-    /// Number of log entries between two snapshots; applies to a node from its next start on
+    /// Number of log entries between two snapshots; takes effect on a node at its next start
     #[arg(long, value_name = "N")]
     snapshot_interval: Option<u64>,
-    /// Validity of node certificates from their next renewal on, at least 1h
+    /// Validity of node certificates, at least 1h; takes effect at their next renewal
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     cert_expiry: Option<Duration>,
 }

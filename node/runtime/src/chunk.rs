@@ -45,9 +45,9 @@ pub enum Chunk {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct Size {
-    /// Lines.
+    /// Number of rows.
     pub rows: u16,
-    /// Characters a line.
+    /// Number of columns.
     pub columns: u16,
 }
 

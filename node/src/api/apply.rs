@@ -50,7 +50,7 @@ struct Complete {
     secrets: Vec<SecretSpec>,
 }
 
-/// Creates missing objects and changes those that differ, all of them or none. Repeating the request changes
+/// Creates missing objects and updates those that differ, in one atomic change. Repeating the request changes
 /// nothing.
 ///
 /// New objects belong to `set`. With `prune`, objects of the set that are no longer declared are removed, except

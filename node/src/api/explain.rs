@@ -15,7 +15,7 @@ use super::state::Api;
 use super::types::ErrorBody;
 use swarm_runtime::blocking::Blocking;
 
-/// Explains where tasks of a service can run: the filter that refuses each node, or the node's score.
+/// Explains where tasks of a service can run. Shows each node's score, or the filter that rejects the node.
 #[utoipa::path(get, path = "/v1/services/{ref}/explain", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),

@@ -27,7 +27,7 @@ pub(super) struct IfVersion;
 
 impl IntoParams for IfVersion {
     fn into_params(_place: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        vec![number(VERSION, "refuse the change if the object has another version by now")]
+        vec![number(VERSION, "refuse the change if the object has a different version")]
     }
 }
 

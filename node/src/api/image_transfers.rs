@@ -29,7 +29,7 @@ fn image(name: Option<&Reference>, digest: Digest) -> ImageName {
 
 /// Pulls an image to this node, from its registry or from other nodes that have it.
 ///
-/// Ends early when the client disconnects; the next pull keeps the downloaded parts.
+/// The pull is cancelled when the client disconnects; the next pull reuses the downloaded parts.
 #[utoipa::path(post, path = "/v1/images/pull", tag = "images", request_body = ImageRequest,
     responses((status = 200, description = "progress; the last line is the image, or an error",
             body = ImageLine, content_type = "application/x-ndjson"),
@@ -51,7 +51,7 @@ pub(super) async fn pull(
     }))
 }
 
-/// Pushes an image of this node to the registry in its name.
+/// Pushes an image from this node to the registry that the image's name specifies.
 #[utoipa::path(post, path = "/v1/images/push", tag = "images", request_body = ImageRequest,
     responses((status = 200, description = "progress; the last line is the image, or an error",
             body = ImageLine, content_type = "application/x-ndjson"),

@@ -146,7 +146,7 @@ fn removed(removed: Removed) -> Response {
     answer::json(StatusCode::OK, &answer)
 }
 
-/// Removes a name of an image from this node. Without its last name, the image is removed, too.
+/// Removes a name of an image from this node. Removing the last name also removes the image.
 ///
 /// An id removes the image with all its names. An image that a service or a task needs stays.
 #[utoipa::path(delete, path = "/v1/images", tag = "images",

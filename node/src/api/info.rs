@@ -70,7 +70,7 @@ pub(super) async fn version(params: Params) -> Result<Response, ApiError> {
     Ok(answer::json(StatusCode::OK, &info))
 }
 
-/// Describes this node, without asking others.
+/// Describes this node, without contacting other nodes.
 #[utoipa::path(get, path = "/v1/info", tag = "info",
     responses((status = 200, description = "this node", body = Info)))]
 pub(super) async fn info(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {

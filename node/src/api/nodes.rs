@@ -107,8 +107,8 @@ pub(super) async fn inspect(
     Ok(read.answer(&entry(&api, &read, node)))
 }
 
-/// Changes role, availability and labels of a node. Without a version, the change is repeated if the node was
-/// changed at the same time.
+/// Changes the role, availability and labels of a node. If no version is given, the change is retried after a
+/// concurrent change to the node.
 #[utoipa::path(post, path = "/v1/nodes/{ref}/update", tag = "nodes", request_body = NodeUpdate,
     params(("ref" = String, Path,
             description = "id, host name, unique prefix of the id, or self"),

@@ -17,11 +17,11 @@ use super::request::Params;
 use super::state::Api;
 use super::types::ErrorBody;
 
-/// Whether containers reach those on another node.
+/// Whether containers on this node can reach containers on another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum PathState {
-    /// They do.
+    /// The other node is reachable.
     Up,
     /// The node does not answer. Its tasks get no new connections from this node.
     Silent,
@@ -39,23 +39,23 @@ pub struct PathEntry {
     pub node_id: NodeId,
     /// Its host name.
     pub hostname: String,
-    /// The address to which the packets go.
+    /// The address to which packets are sent.
     #[schema(value_type = Option<String>)]
     pub address: Option<SocketAddr>,
     /// Whether it answers.
     pub state: PathState,
-    /// The round trip, in microseconds; `None` before the first answer.
+    /// Round-trip time, in microseconds; `None` before the first answer.
     pub round_trip_us: Option<u64>,
-    /// The packets to it that are lost, of a thousand; `None` before the first ones.
+    /// Packet loss on the path, in thousandths; `None` until it has been measured.
     pub lost_permille: Option<u64>,
-    /// The largest packets of the links on the way, in bytes; `None` while it is being measured.
+    /// The path MTU, in bytes; `None` while it is being measured.
     #[serde(rename = "MTU")]
     pub mtu: Option<usize>,
-    /// Bytes to it, since the start of this node's data plane.
+    /// Bytes sent to the other node since this node's data plane started.
     pub sent_bytes: u64,
-    /// Bytes from it.
+    /// Bytes received from the other node.
     pub received_bytes: u64,
-    /// Packets from it that were forged, repeated or not allowed.
+    /// Packets from the other node that were refused as forged, replayed or not allowed.
     pub refused_packets: u64,
 }
 

@@ -59,7 +59,7 @@ impl World for Trial {
 }
 
 /// Shows which tasks would start, move, stop and wait if these changes were made now and nothing else happened.
-/// The revision in the answer is for `if-revision`.
+/// The revision in the answer can be passed as `if-revision`.
 #[utoipa::path(post, path = "/v1/plan", tag = "services", request_body = PlanRequest,
     params(("stale" = Option<bool>, Query)),
     responses((status = 200, body = Forecast, description = "the effects of the changes"),

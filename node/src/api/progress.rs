@@ -49,8 +49,8 @@ const MONITOR_MS: usize = 1000;
 /// Maximum for that time: a day.
 const MONITOR_MS_MAX: usize = 24 * 3600 * 1000;
 
-/// Reports whether a service runs as wanted, and if not, the reason. Sends a line for each change, until the state
-/// is `done`, `failed` or `rolled_back`.
+/// Reports whether a service is in its desired state, and if not, why. Sends a line for each change, until the
+/// state is `done`, `failed` or `rolled_back`.
 #[utoipa::path(get, path = "/v1/services/{ref}/progress", tag = "services",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("version" = Option<u64>, Query,
@@ -104,7 +104,7 @@ pub(super) async fn of_node(
 }
 
 /// Reports whether the certificate authority (CA) was replaced, and if not, which nodes have no new certificate
-/// yet: a line for each change, until the state is `done`.
+/// yet. Sends a line for each change, until the state is `done`.
 #[utoipa::path(get, path = "/v1/ca/progress", tag = "cluster",
     params(("number" = Option<u64>, Query,
         description = "the `Number` in the answer to the request that began the replacement; default: the newest \

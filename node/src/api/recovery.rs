@@ -44,8 +44,8 @@ pub(super) async fn recover(
     Ok(answer::json(StatusCode::ACCEPTED, &serde_json::json!({})))
 }
 
-/// Returns everything that is needed to found the cluster again, including its secret keys. With `?stale=true`,
-/// only the local replica is used.
+/// Returns everything that is needed to recreate the cluster, including its secret keys. With `?stale=true`, only
+/// the local replica is used.
 #[utoipa::path(post, path = "/v1/backup", tag = "cluster",
     params(("stale" = Option<bool>, Query)),
     responses((status = 200, description = "the archive", body = BackupAnswer),

@@ -61,7 +61,7 @@ pub type Filters = BTreeMap<String, Vec<String>>;
 pub struct ErrorBody {
     /// For users: what failed, on which object, why, and what to do.
     pub message: String,
-    /// For programs; stable: `invalid`, `not_found`, `ambiguous`, `name_taken`, `version_conflict`,
+    /// A stable code for programs: `invalid`, `not_found`, `ambiguous`, `name_taken`, `version_conflict`,
     /// `revision_conflict`, `in_use`, `conflict`, `forbidden`, `too_large`, `no_quorum`, `unavailable`,
     /// `unknown_outcome`, `gone`, `internal`.
     pub code: String,
@@ -118,11 +118,11 @@ pub struct Info {
     /// The reason why its replica does not take part in consensus; `None` if it does.
     #[serde(default)]
     pub quarantine: Option<String>,
-    /// A message about another cluster that a second recovery created from this one. `None` unless this node
-    /// has had contact with a node of that cluster.
+    /// A warning about a rival cluster, which a second recovery created from this cluster. `None` unless this node
+    /// has been in contact with a node of the rival.
     #[serde(default)]
     pub rival: Option<String>,
-    /// A message about replicas with different histories, while none of them has a majority.
+    /// A warning that replicas have diverging histories and that no history has a majority.
     #[serde(default)]
     pub difference: Option<String>,
     /// Revisions that were committed on this node and that the cluster no longer has. They are shown for 30 days
@@ -261,7 +261,7 @@ pub struct NodeEntry {
     /// The node.
     #[serde(flatten)]
     pub node: Node,
-    /// For managers.
+    /// Its consensus state; only set for managers.
     pub manager_status: Option<ManagerStatus>,
     /// Whether it is a voter.
     pub voter: bool,
@@ -285,8 +285,8 @@ pub struct NodeUpdate {
     pub labels_add: BTreeMap<String, String>,
     /// Labels to remove.
     pub labels_remove: Vec<String>,
-    /// For a drain: time after which tasks are stopped even without a replacement, as far as `MinAvailable`
-    /// allows.
+    /// For a drain: the time after which tasks are stopped even without a replacement. `MinAvailable` still
+    /// applies.
     pub drain_deadline_ms: Option<u64>,
 }
 
@@ -308,15 +308,16 @@ pub struct ServiceEntry {
     /// For a scheduled job: the next due time.
     #[serde(default)]
     pub next_run_at: Option<Timestamp>,
-    /// The published ports of its tasks, sorted and without duplicates. Only if nodes choose some of them.
+    /// The published ports of its tasks, sorted and without duplicates. Only set if nodes choose some of the port
+    /// numbers.
     #[serde(default)]
     pub chosen_ports: Vec<Port>,
-    /// Nodes that do not publish one of its ports, because another program has it.
+    /// Nodes that cannot publish one of the service's ports because another program is using the port.
     #[serde(default)]
     pub port_conflicts: Vec<PortConflict>,
 }
 
-/// A published port that another program of a node has.
+/// A published port that another program on a node is already using.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct PortConflict {
@@ -383,7 +384,7 @@ pub struct TaskEntry {
     /// empty.
     #[serde(default)]
     pub note: String,
-    /// When it starts, if it waits for a time.
+    /// When the task will start, if its start is delayed.
     #[serde(default)]
     pub next_attempt_at: Option<Timestamp>,
     /// Whether it has the service's current template.
@@ -447,7 +448,7 @@ pub struct LogEntry {
     pub raw: Option<Data>,
     /// The reason why lines of the node cannot be read. Such an entry has no line.
     pub error: Option<String>,
-    /// Number of tasks that the error concerns.
+    /// Number of tasks that the error affects.
     #[serde(default)]
     pub missing_tasks: u32,
     /// For an error: whether the node was removed from the cluster, so that its lines are lost.

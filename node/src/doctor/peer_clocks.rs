@@ -28,9 +28,9 @@ pub struct PeerClock {
     pub node_id: NodeId,
     /// Its host name.
     pub hostname: String,
-    /// By how much its clock is ahead of this node's, in milliseconds; negative: behind.
+    /// How far its clock is ahead of this node's, in milliseconds; negative if it is behind.
     pub ahead_ms: i64,
-    /// Duration of the request: the difference may be wrong by up to half of it.
+    /// Round-trip time of the request. The measured offset may be wrong by up to half of this time.
     pub round_trip_ms: u64,
 }
 

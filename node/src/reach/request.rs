@@ -111,7 +111,7 @@ pub struct UpgradeAsk {
     /// upgrade.
     #[serde(default)]
     pub program: Option<ProgramFile>,
-    /// Time that the node has to rejoin its cluster. After that it restores its old program.
+    /// Time limit for the node to rejoin its cluster. If the limit passes, the node restores its old program.
     #[serde(default)]
     pub timeout_ms: u64,
 }
@@ -129,9 +129,9 @@ pub struct ProgramFile {
 /// The state of a node's upgrade.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub enum UpgradeState {
-    /// Not begun: the node runs this program already.
+    /// The upgrade was not started, because the node already runs this program.
     Unchanged,
-    /// Not begun, for this reason.
+    /// The upgrade was refused before it started.
     Refused {
         /// The reason.
         #[serde(rename = "Reason")]
@@ -151,7 +151,7 @@ pub enum UpgradeState {
     },
     /// The old program runs again.
     Restored {
-        /// The problem of the new program.
+        /// Why the new program failed.
         #[serde(rename = "Reason")]
         reason: String,
     },

@@ -10,9 +10,9 @@ use crate::id::{NodeId, TokenId};
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Authority {
-    /// How often the CA was replaced.
+    /// Number of times the CA has been replaced.
     pub number: u64,
-    /// The last CAs before the present one, the newest first.
+    /// The most recent CAs before the current one, newest first.
     pub former: Vec<FormerAuthority>,
 }
 
@@ -26,7 +26,7 @@ pub struct FormerAuthority {
     /// The successor's certificate (DER), signed by this CA. If this CA's key was lost, an earlier CA signed it. A
     /// node that was away can follow these certificates to the present CA.
     pub bridge: Vec<u8>,
-    /// Whether its certificates are still accepted, because some members have one.
+    /// Whether certificates from this CA are still accepted, because some members still use them.
     pub trusted: bool,
 }
 

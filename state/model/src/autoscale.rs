@@ -30,11 +30,11 @@ pub struct Autoscale {
     pub min: u32,
     /// Maximum number of tasks.
     pub max: u32,
-    /// The target for the mean CPU use, in percent of each task's reservation; without a reservation, of its
-    /// limit; without a limit, of one CPU.
+    /// The target for the mean CPU use, as a percentage of each task's reservation. If there is no reservation,
+    /// the task's limit is used; if there is no limit either, one CPU.
     #[serde(rename = "CPUPercent")]
     pub cpu_percent: u32,
-    /// Tasks are stopped only after fewer have been sufficient for this time.
+    /// The service scales down only after fewer tasks have been sufficient for this long.
     #[serde(default = "default_window")]
     pub window_ms: u64,
 }
@@ -103,14 +103,14 @@ impl Autoscale {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ScaleState {
-    /// When the cluster recorded that fewer tasks are sufficient, which is after a quarter of the window. `None`
-    /// if all are needed, or if nothing is recorded yet.
+    /// When the cluster recorded that fewer tasks are sufficient. It records this after a quarter of the window.
+    /// `None` if all tasks are needed, or if nothing is recorded yet.
     pub low_since: Option<Timestamp>,
     /// The largest number of tasks that was needed since then.
     pub low_most: u32,
     /// When the number of tasks last changed.
     pub scaled_at: Option<Timestamp>,
-    /// The reason of that change.
+    /// The reason for that change.
     pub reason: String,
 }
 

@@ -19,10 +19,10 @@ use crate::word::UnknownWord;
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum WorkerChanges {
-    /// Users on workers may, as in clusters of version 0.1.0.
+    /// Users on workers may make changes, as in clusters of version 0.1.0.
     #[default]
     Allow,
-    /// Only users on managers may.
+    /// Only users on managers may make changes.
     Refuse,
 }
 
@@ -86,8 +86,8 @@ impl ClusterSpec {
     }
 }
 
-/// How often each role's permanent join token was replaced. The secrets themselves are never in the replicated
-/// state: managers derive them from the cluster secret and this number.
+/// Number of times each role's permanent join token has been replaced. The secrets themselves are never in the
+/// replicated state: managers derive them from the cluster secret and this number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -119,7 +119,7 @@ pub struct LimitedToken {
     pub role: Role,
     /// When it becomes invalid.
     pub expires_at: Option<Timestamp>,
-    /// Joins left.
+    /// Number of joins that the token still allows.
     pub uses_left: Option<u32>,
 }
 
@@ -130,8 +130,8 @@ impl LimitedToken {
     }
 }
 
-/// The key with which managers encrypt ("seal") secrets. The state has only the key's id; the managers have the
-/// key.
+/// The key with which managers encrypt ("seal") secrets. The replicated state holds only the key's id; the
+/// managers hold the key itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -164,7 +164,7 @@ pub struct Cluster {
     /// The epoch, which changes with each recovery of the cluster.
     #[serde(default)]
     pub epoch: Epoch,
-    /// Nodes that recoveries excluded, with their last addresses, at which they are notified.
+    /// Nodes that were excluded by a recovery, each with its last address, which is used to notify it.
     #[serde(default)]
     pub left_out: BTreeMap<NodeId, String>,
     /// The key for secrets; `None` until the first secret is created.

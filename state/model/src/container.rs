@@ -32,7 +32,7 @@ const GATEWAY: &str = "host-gateway";
 pub struct ContainerSpec {
     /// Name of the image. The cluster adds the digest, so that all nodes run the same bytes.
     pub image: String,
-    /// The program. If it has no command, the image's own runs.
+    /// The program. If it has no command, the image's command is used.
     pub program: Program,
     /// Program and first arguments; replaces the image's entrypoint.
     pub entrypoint: Option<Vec<String>>,
@@ -69,7 +69,7 @@ pub struct ContainerSpec {
     pub network: Option<Network>,
     /// Whether the image's own health check is ignored.
     pub no_healthcheck: bool,
-    /// Labels of the containers, for other programs. Those of the service are separate.
+    /// Labels of the containers, for use by other programs. They are separate from the service's labels.
     pub labels: BTreeMap<String, String>,
     /// Additional containers with their own settings.
     pub companions: Vec<CompanionSpec>,
@@ -82,9 +82,9 @@ pub struct ContainerSpec {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Ulimit {
-    /// The limit at the start of a process.
+    /// The limit with which a process starts.
     pub soft: Option<u64>,
-    /// The maximum to which a process may raise it.
+    /// The maximum to which a process may raise its soft limit.
     pub hard: Option<u64>,
 }
 

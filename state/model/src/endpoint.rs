@@ -6,23 +6,23 @@ use serde::{Deserialize, Serialize};
 
 use crate::word::UnknownWord;
 
-/// See the module.
+/// How clients reach the tasks of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EndpointSpec {
-    /// What the name of the service stands for in networks.
+    /// What the service's name resolves to in its networks.
     pub mode: EndpointMode,
     /// How connections to its virtual address and to its ingress ports are distributed.
     pub balance: Balance,
 }
 
-/// The addresses of a service's name.
+/// What a service's name resolves to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum EndpointMode {
-    /// One virtual address, which leads to the ready tasks.
+    /// One virtual address, which forwards to the ready tasks.
     #[default]
     Vip,
     /// The addresses of all ready tasks, in random order.
@@ -41,7 +41,7 @@ impl FromStr for EndpointMode {
     }
 }
 
-/// How each new connection gets one of several tasks.
+/// How a task is chosen for each new connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]

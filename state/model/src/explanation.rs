@@ -17,7 +17,7 @@ pub struct Explanation {
     pub service: ServiceId,
     /// Its name.
     pub service_name: String,
-    /// Why no node is suitable for one more task, in one line; empty if there is one.
+    /// Why no node is suitable for one more task, in one line; empty if a node is suitable.
     pub refusal: String,
     /// The services for which one more task would wait, regardless of free resources; may be empty.
     #[serde(default)]
@@ -27,7 +27,7 @@ pub struct Explanation {
     /// Tasks that can run on one node only, because the data of their volumes are there.
     #[serde(default)]
     pub bound: Vec<Waiting>,
-    /// Tasks on nodes whose probes fail, with the output of the probes.
+    /// Tasks that are assigned to a node but fail their probes, with the output of the probes.
     #[serde(default)]
     pub unready: Vec<Waiting>,
     /// The tasks of lower priority that would be stopped for one more task; may be empty.
@@ -44,11 +44,11 @@ pub struct Explanation {
 pub struct Waiting {
     /// Its slot.
     pub slot: Slot,
-    /// Since when it waits.
+    /// When it began to wait.
     pub since: Timestamp,
     /// The reason.
     pub reason: String,
-    /// The time of its start, if it waits for a time.
+    /// When the task will start, if its start is delayed.
     #[serde(default)]
     pub until: Option<Timestamp>,
 }
@@ -69,7 +69,7 @@ pub struct NodeVerdict {
     pub score: Score,
 }
 
-/// The score of a node: first its preferences, then whether it is the last choice, then its tasks.
+/// The score of a node. Nodes are compared by preferences, then by `LastChoice`, then by their task counts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]

@@ -17,7 +17,7 @@ use crate::units::Timestamp;
 pub struct Forecast {
     /// The revision on which it is based, for `if_revision`.
     pub revision: Revision,
-    /// Whether everything is settled at its end; otherwise the forecast reached a limit.
+    /// Whether everything has settled by the end of the forecast. If not, the forecast stopped at a limit.
     pub finished: bool,
     /// Time from the change to the last step, if tasks start at once.
     pub lasts_ms: u64,
@@ -88,7 +88,7 @@ pub struct Step {
     pub from: Option<Place>,
     /// The new node of the slot.
     pub to: Option<Place>,
-    /// Why it waits, or for which task it is stopped; may be empty.
+    /// Why the task waits, or which task it is stopped for; may be empty.
     pub reason: String,
 }
 
@@ -102,7 +102,7 @@ pub struct ServiceForecast {
     pub id: ServiceId,
     /// Its name.
     pub name: String,
-    /// Whether the change refers to it.
+    /// Whether the change refers to this service directly.
     pub named: bool,
     /// Number of steps of each kind.
     pub steps: BTreeMap<StepKind, u64>,
@@ -155,8 +155,8 @@ pub struct Move {
     pub from: Place,
     /// The node for its replacement.
     pub to: Place,
-    /// The difference that the move reduces.
+    /// The imbalance that the move reduces.
     pub gain: u64,
-    /// A description of that difference.
+    /// A description of that imbalance.
     pub reason: String,
 }

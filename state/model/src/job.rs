@@ -24,7 +24,7 @@ pub const RUN_REASON_MAX: usize = 8192;
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobPolicy {
-    /// A run that takes longer has failed; `None` is no limit.
+    /// Time limit after which a run fails; `None` means no limit.
     pub deadline_ms: Option<u64>,
     /// Number of ended runs that are kept. Skipped runs have a separate limit of the same size. The newest run is
     /// always kept.
@@ -126,7 +126,7 @@ pub struct Run {
     pub nodes: Vec<NodeId>,
     /// The numbers of the slots that succeeded, from 1.
     pub succeeded: Ranges,
-    /// Tasks that failed, over all slots.
+    /// Number of failed tasks across all slots.
     pub failures: u32,
     /// Its state.
     pub phase: RunPhase,

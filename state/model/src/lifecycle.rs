@@ -33,14 +33,14 @@ pub const SIDECARS_MAX: usize = 8;
 pub struct Hook {
     /// Program and arguments. Templates are expanded.
     pub command: Vec<String>,
-    /// Time limit. After it, the hook is killed and has failed.
+    /// Time limit. A hook that exceeds it is killed and counts as failed.
     pub timeout_ms: u64,
     /// The image of the hook. `None` means the task's own image. Only for containers.
     #[serde(default)]
     pub image: Option<String>,
 }
 
-/// A program that runs beside the task's own. If it ends earlier, it is restarted.
+/// A program that runs alongside the task's main program. It is restarted if it ends before the main program.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]

@@ -47,7 +47,7 @@ pub struct BindSource {
     pub read_only: bool,
     /// How later mounts below it are shared between node and container; not at all when unset.
     pub propagation: Option<Propagation>,
-    /// Whether the node creates a missing directory. Otherwise, it refuses the task.
+    /// Whether the node creates the directory if it is missing. If false, a missing path makes it reject the task.
     pub create: bool,
 }
 
@@ -94,7 +94,7 @@ pub struct VolumeSource {
     pub name: String,
     /// Whether the program may only read it.
     pub read_only: bool,
-    /// Whether a new volume stays empty. Otherwise it gets the files that the image has at the target.
+    /// Whether a new volume stays empty. If false, it is filled with the image's files at the target path.
     pub no_copy: bool,
     /// The directory or file of the volume that is mounted; the whole volume when unset. Templates are expanded.
     pub subpath: Option<String>,

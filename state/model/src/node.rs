@@ -192,7 +192,7 @@ pub struct NodeStatus {
     pub message: String,
     /// When `reachability` last changed.
     pub since: Timestamp,
-    /// `ip:port` at which peers last reached it. It is a hint: the key pair is the identity.
+    /// `ip:port` at which peers last reached it. This is only a hint: a node is identified by its key pair.
     pub addr: String,
     /// The process to which this status belongs.
     pub incarnation: Incarnation,
@@ -227,7 +227,7 @@ pub struct CertificateRecord {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Node {
-    /// Its id: one key pair, one disk.
+    /// Its id, which is tied to one key pair and one disk.
     #[serde(rename = "ID")]
     pub id: NodeId,
     /// Version and times.

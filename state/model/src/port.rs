@@ -54,7 +54,7 @@ impl FromStr for Protocol {
     }
 }
 
-/// The way in which a port is published.
+/// How a port is published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
@@ -62,7 +62,7 @@ pub enum PublishMode {
     /// On the node of each task. The port is in use while the task may still have a process there.
     #[default]
     Host,
-    /// On all nodes. It leads to any ready task of the service.
+    /// On all nodes. Traffic is forwarded to any ready task of the service.
     Ingress,
 }
 
@@ -99,10 +99,10 @@ pub struct Port {
     /// The port on which the program listens.
     #[serde(rename = "TargetPort")]
     pub target: u16,
-    /// The port of the node; 0 or left out for a free one.
+    /// The port on the node. If it is 0 or omitted, a free port is chosen.
     #[serde(default, rename = "PublishedPort", serialize_with = "published")]
     pub published: u16,
-    /// The way in which it is published.
+    /// How it is published.
     #[serde(default, rename = "PublishMode")]
     pub mode: PublishMode,
 }

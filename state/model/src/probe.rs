@@ -52,7 +52,7 @@ pub struct Probe {
     /// Time from the start of one probe to the start of the next.
     #[serde(default = "default_interval")]
     pub interval_ms: u64,
-    /// Time limit of a probe. After it, the probe has failed and its processes are killed.
+    /// Time limit of a probe. A probe that exceeds it fails, and its processes are killed.
     #[serde(default = "default_timeout")]
     pub timeout_ms: u64,
     /// Number of consecutive failures, an interval apart, after which the task is unhealthy.
@@ -210,7 +210,7 @@ pub struct Health {
     pub status: HealthState,
     /// Whether the task may receive traffic.
     pub ready: bool,
-    /// Why it is not healthy or not ready; empty if it is both.
+    /// Why the task is not healthy or not ready; empty if it is healthy and ready.
     pub message: String,
 }
 

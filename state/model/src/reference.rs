@@ -15,7 +15,7 @@ pub struct ConfigReference {
     /// The config. A declaration may give only the name.
     #[serde(rename = "ConfigID", default)]
     pub config: ObjectId,
-    /// Its name when the service was created or updated; for people.
+    /// Its name when the service was created or updated; for display.
     pub name: String,
     /// File name below the task's directory for configs. In a container, that directory is `/`, and the name may
     /// begin with `/`.
@@ -42,7 +42,7 @@ pub struct SecretReference {
     /// The secret. A declaration may give only the name.
     #[serde(rename = "SecretID", default)]
     pub secret: ObjectId,
-    /// Its name when the service was created or updated; for people.
+    /// Its name when the service was created or updated; for display.
     pub name: String,
     /// File name below the task's directory for secrets. In a container, an absolute path is possible, too.
     #[serde(default)]
@@ -68,7 +68,7 @@ pub struct NetworkReference {
     /// The network. A declaration may give the name alone.
     #[serde(rename = "NetworkID", default)]
     pub network: ObjectId,
-    /// Its name; for people.
+    /// Its name; for display.
     pub name: String,
     /// Other names of the service in this network.
     #[serde(default)]

@@ -57,7 +57,7 @@ impl fmt::Display for RestartCondition {
     }
 }
 
-/// The treatment of a task on a lost node.
+/// What happens to a task on a lost node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
@@ -88,18 +88,19 @@ impl FromStr for Reschedule {
 pub struct RestartPolicy {
     /// Which ended tasks are restarted.
     pub condition: RestartCondition,
-    /// A fixed delay. `None`: the first restart has no delay, the next one 100 ms. Then the delay doubles up to
-    /// 30 s, with jitter. A task that was healthy for 60 s resets it.
+    /// A fixed delay before each restart. If it is `None`, the first restart is immediate and the second waits 100
+    /// ms; the delay then doubles up to 30 s, with jitter. This back-off is reset once a task has been healthy for
+    /// 60 s.
     pub delay_ms: Option<u64>,
     /// Maximum number of restarts within `window_ms`; `None` is no limit.
     pub max_attempts: Option<u32>,
     /// The window of `max_attempts`; `None` counts all restarts.
     pub window_ms: Option<u64>,
-    /// The treatment of tasks on lost nodes.
+    /// What happens to tasks on lost nodes.
     pub reschedule: Reschedule,
 }
 
-/// The restarts of a slot, handed on from task to task.
+/// The restart record of a slot, which each task passes on to its replacement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]

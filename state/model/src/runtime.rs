@@ -198,7 +198,7 @@ pub struct Program {
     pub networks: Vec<NetworkReference>,
 }
 
-/// A part of the system that a program can have for itself instead of sharing it with the host.
+/// A Linux namespace that a program can have to itself instead of sharing the host's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]

@@ -94,7 +94,7 @@ impl Default for Priority {
 pub struct ServiceSpec {
     /// Unique among services.
     pub name: Name,
-    /// For people and filters.
+    /// Labels, for information and for filtering.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// Its mode and number of tasks.

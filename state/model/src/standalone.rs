@@ -35,6 +35,6 @@ pub enum Input {
     Closed,
     /// Attached clients write to it, and it never ends.
     Open,
-    /// It ends with the input of the first attached client, unless it is a terminal.
+    /// It is closed when the input of the first attached client ends, unless it is a terminal.
     Once,
 }

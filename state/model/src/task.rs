@@ -65,7 +65,7 @@ pub struct TaskStatus {
     /// The results of its probes; `None` if it has none.
     #[serde(default)]
     pub health: Option<Health>,
-    /// All its published ports, if its node chose a number for one of them; otherwise none.
+    /// All its published ports if its node chose the number of at least one; otherwise empty.
     #[serde(default)]
     pub ports: Vec<Port>,
 }
@@ -186,7 +186,7 @@ pub struct Task {
     pub restart: RestartRecord,
     /// Set if the task must stop although it works.
     pub eviction: Option<Eviction>,
-    /// Its service's newest update when it was created.
+    /// The newest update of its service at the time the task was created.
     #[serde(default)]
     pub update: Option<Revision>,
     /// When the leader recorded that it runs. Only set if it has a health probe, or if its service was updated.

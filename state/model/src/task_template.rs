@@ -46,7 +46,7 @@ pub struct TaskTemplate {
     /// Time between the stop signal and SIGKILL.
     #[serde(default = "default_stop_grace")]
     pub stop_grace_ms: u64,
-    /// Raised by `service update --force`: replaces all tasks although nothing else changed.
+    /// Incremented by `service update --force`, which replaces all tasks even if nothing else changed.
     #[serde(default)]
     pub force_update: u64,
     /// Health probe. The task counts as running after the first success, and is stopped when it becomes unhealthy.
@@ -55,18 +55,18 @@ pub struct TaskTemplate {
     /// Readiness probe: whether the task may receive traffic. It has no other effect.
     #[serde(default, rename = "ReadyCheck")]
     pub ready: Option<Probe>,
-    /// Time between marking a stopping task as not ready and its stop signal.
+    /// Time between marking a stopping task as not ready and sending its stop signal.
     #[serde(default)]
     pub drain_delay_ms: u64,
     /// Published ports; two tasks on one node cannot publish the same port. Without a number, the node chooses
     /// one.
     #[serde(default)]
     pub ports: Vec<Port>,
-    /// The reaction to a new version of a config or secret that the service uses.
+    /// What happens when a config or secret that the service uses gets a new version.
     #[serde(default)]
     pub on_change: OnChange,
-    /// The signal after which the program reads its configs and secrets again, with [`OnChange::Signal`]. `None`
-    /// is SIGHUP.
+    /// The signal that tells the program to reload its configs and secrets, for [`OnChange::Signal`]. `None` means
+    /// SIGHUP.
     #[serde(default)]
     pub reload_signal: Option<Signal>,
 }

@@ -16,7 +16,7 @@ use crate::word::UnknownWord;
 /// The longest delay, monitor time and start time-out.
 pub const UPDATE_TIME_MAX_MS: u64 = 24 * 3600 * 1000;
 
-/// The reaction to too many failed slots during an update.
+/// What happens when too many slots fail during an update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
@@ -95,13 +95,14 @@ pub struct UpdatePolicy {
     pub delay_ms: u64,
     /// How long a new task must run. If it ends earlier, it has failed.
     pub monitor_ms: u64,
-    /// `None`: rollback for updates, pause for rollbacks.
+    /// What happens when too many slots fail. If it is `None`, an update is rolled back and a rollback is paused.
     pub failure_action: Option<FailureAction>,
     /// Maximum share of failed slots, in thousandths.
     pub max_failure_permille: u16,
-    /// `None`: start-first, or stop-first if the new task only fits in place of the old one.
+    /// The order of replacement. `None` means start-first, or stop-first if the new task only fits in place of the
+    /// old one.
     pub order: Option<Order>,
-    /// Time limit for a new task to reach Running; after it, the task has failed.
+    /// Time limit for a new task to reach Running. A task that exceeds it counts as failed.
     pub start_timeout_ms: u64,
     /// Slots that are updated first; the others wait until the canary is promoted. Only for updates.
     pub canary: Option<Share>,

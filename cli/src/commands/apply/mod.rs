@@ -27,15 +27,15 @@ pub(crate) use change::Change;
 
 /// Create and change the objects that a file declares
 ///
-/// Creates missing objects and changes those that differ, either all or none, and waits until the services run.
+/// Creates missing objects and changes those that differ, in one atomic step. Then waits until the services run.
 /// If nothing differs, it changes nothing.
 ///
-/// FILE is JSON, YAML or TOML with Configs, Secrets, Volumes, Networks and Services, each as `inspect` shows it
-/// in Spec. The content of a config is in File (a path relative to FILE), Content or Data (base64), that of a
-/// secret in File.
+/// FILE is JSON, YAML or TOML with Configs, Secrets, Volumes, Networks and Services, each as `inspect` shows it in
+/// Spec. The content of a config is in File (a path relative to FILE), Content or Data (base64). The content of a
+/// secret is in File.
 ///
-/// It also takes Kubernetes manifests. Unsupported fields are refused with their line numbers, and fields without
-/// effect get a warning.
+/// The command also accepts Kubernetes manifests. Unsupported fields are refused with their line numbers, and
+/// fields without effect get a warning.
 ///
 /// JSON fields: Revision Objects Warnings Plan.
 #[derive(Debug, Args)]

@@ -20,12 +20,12 @@ use crate::output::{inspect, line};
 
 /// Restore a cluster from a backup
 ///
-/// This machine becomes a new node and the only manager. The cluster keeps its certificate authority, join
-/// tokens, services and workers; changes after the backup are lost. The data directory must be empty, and the
-/// whole file is verified before anything is written. Workers of the backup follow automatically and keep their
-/// tasks. Managers of the backup are excluded, and fenced when they come back. The backup does not list managers
-/// that joined after it: make sure that they are off. The command fails if the cluster of the backup still runs,
-/// because the restored cluster would end it.
+/// This machine becomes a new node and the only manager. The cluster keeps its certificate authority, join tokens,
+/// services and workers; changes after the backup are lost. The data directory must be empty, and the whole file
+/// is verified before anything is written. Workers of the backup follow automatically and keep their tasks.
+/// Managers of the backup are excluded, and fenced when they come back. The backup does not list managers that
+/// joined after it: make sure that those machines are turned off. The command fails if the cluster of the backup
+/// still runs, because the restored cluster would shut the running one down.
 ///
 /// To try out a backup, restore it on a machine that cannot reach the managers.
 #[derive(Debug, Args)]

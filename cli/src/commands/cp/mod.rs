@@ -24,13 +24,13 @@ const PARTS: usize = 8;
 
 /// Copy files out of or into a running task
 ///
-/// Paths start at / in a container, and at the working directory of a process: TASK:/a/b and TASK:a/b are the
-/// same. Instead of a task, name a service that runs one task. Files are read and written as the task's user.
-/// SRC/. copies the content of SRC. `-` is a tar archive on stdin or stdout. An archive from stdin is unpacked
-/// into a directory.
+/// Paths are relative to / for a container, and to the working directory for a process: TASK:/a/b and TASK:a/b are
+/// the same. Instead of a task, you can name a service that runs one task. Files are read and written as the
+/// task's user. SRC/. copies the content of SRC. `-` is a tar archive on stdin or stdout. An archive from stdin is
+/// unpacked into a directory.
 ///
-/// Links that lead out of the directory are skipped with a warning, or refused if they come from stdin. Entries
-/// that are neither files, directories nor links, and incomplete archives are refused.
+/// Links that lead out of the directory are skipped with a warning, or refused if they come from stdin. Incomplete
+/// archives are refused, as are entries other than files, directories and links.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm cp web.1:log/today.log .\n  \

@@ -9,8 +9,8 @@ use crate::output::line;
 
 /// Download an image from its registry to this node
 ///
-/// Uses the logins in ~/.docker/config.json of the daemon's user. Layers that other nodes have are copied from
-/// them.
+/// Uses the logins in ~/.docker/config.json of the daemon's user. If another node already has a layer, the layer
+/// is copied from that node.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm image pull nginx:1.27\n  \

@@ -21,7 +21,7 @@ use crate::output::progress::Progress;
 /// Each task stops after its replacement runs on another node. Shows which tasks cannot move, and why. The node
 /// accepts no new tasks until `swarm node update --availability active`.
 ///
-/// Run the command on a manager. To drain a worker, give its name there: self is the manager.
+/// Run the command on a manager. To drain a worker, give the worker's name, because self refers to the manager.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm node drain NODE\n  \

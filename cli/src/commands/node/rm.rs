@@ -10,7 +10,7 @@ use crate::output::line;
 
 /// Remove nodes from the cluster
 ///
-/// The node has to be down; --force also removes a running one. The id of a removed node cannot join again.
+/// The node has to be down; --force also removes a running one. A removed node cannot join again with the same id.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm node rm NODE\n  swarm node rm --force NODE")]
 pub(crate) struct Rm {

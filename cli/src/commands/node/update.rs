@@ -16,7 +16,8 @@ use crate::output::{line, note};
 
 /// Change a node's availability, role or labels
 ///
-/// drain moves the node's tasks to other nodes and starts each replacement first; pause only refuses new tasks.
+/// With drain, the node's tasks move to other nodes, and each replacement starts before the old task stops. With
+/// pause, the node only refuses new tasks.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm node update --availability drain --deadline 5m NODE\n  \

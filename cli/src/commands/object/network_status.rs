@@ -13,8 +13,8 @@ use crate::output::list::{self, Column, Cut, Row, ShowOptions};
 
 /// Show the paths between this node and the others
 ///
-/// Measures the round trip to each node that runs containers in networks. Tasks on silent nodes get no new
-/// connections from this node.
+/// Measures the round trip to each node that runs containers in networks. Tasks on nodes that do not answer get no
+/// new connections from this node.
 ///
 /// JSON fields: NodeID Hostname Address State RoundTripUs LostPermille MTU SentBytes ReceivedBytes
 /// RefusedPackets.

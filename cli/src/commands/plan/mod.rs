@@ -31,10 +31,10 @@ use crate::output::{inspect, line};
 
 /// Show what a change would do, without making it
 ///
-/// Runs the scheduler on a copy of the cluster's state and shows which tasks would start, move, stop or wait,
-/// and why. It assumes that tasks start at once and never end. The last line is the command that makes this
-/// change; the command fails if a spec, node or config has changed meanwhile. Exit code 1 if something would not
-/// run.
+/// Runs the scheduler on a copy of the cluster's state and shows which tasks would start, move, stop or wait, and
+/// why. It assumes that tasks start at once and never end. The last line of the output is the command that makes
+/// this change; that command fails if a spec, node or config has changed in the meantime. `swarm plan` exits with
+/// 1 if something would not run.
 ///
 /// JSON fields: Revision Finished LastsMs LeftOut Services Steps Apply.
 #[derive(Debug, Subcommand)]

@@ -24,8 +24,8 @@ const HELPER_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Store a login that all nodes use for their images
 ///
-/// Without --username, the command stores your login of `docker login`, from ~/.docker/config.json or a credential
-/// store. The login is not stored if the registry refuses it.
+/// Without --username, the command stores the login that `docker login` saved, from ~/.docker/config.json or a
+/// credential store. The login is not stored if the registry refuses it.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm registry login -u me --password-stdin registry.example <password.txt\n  \

@@ -14,10 +14,10 @@ use crate::commands::object::{self, Entry};
 use crate::exit::{Exit, Failure};
 use crate::output;
 
-/// Set the mirrors that all nodes ask before a registry
+/// Set the mirrors that all nodes try before a registry
 ///
-/// Without an address, the command shows the mirrors. A registry without TLS is declared as its own mirror, with
-/// http://. It is then also used for `swarm image push`.
+/// Without an address, the command shows the mirrors. To use a registry without TLS, declare it as its own mirror,
+/// with http://. That address is then also used for `swarm image push`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm registry mirror docker.io https://mirror.example\n  \
@@ -26,7 +26,7 @@ use crate::output;
 pub(crate) struct Mirror {
     /// Host and port of the registry, as in the names of its images
     registry: String,
-    /// Addresses of mirrors, like https://mirror.example, in the order in which they are asked
+    /// Addresses of mirrors, like https://mirror.example, in the order in which they are tried
     #[arg(value_name = "ADDRESS", conflicts_with = "rm", value_parser = Mirrors::check)]
     addresses: Vec<String>,
     /// Remove the mirrors

@@ -14,7 +14,7 @@ use names::{host, object_name};
 
 /// Manage the logins and mirrors of registries that all nodes use, or serve a registry
 ///
-/// The cluster stores a login as a secret, and mirrors as a config, with the label swarm.registry.
+/// The cluster stores a login as a secret and mirrors as a config. Both have the label swarm.registry.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:\n  \
     swarm registry login -u me --password-stdin registry.example <password.txt\n  \

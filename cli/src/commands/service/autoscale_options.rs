@@ -63,10 +63,10 @@ pub(super) struct AutoscaleOptions {
     #[arg(long, value_name = "min=N,max=N,cpu=N%,window=DURATION", value_parser = parse)]
     #[arg(
         long_help = "Adjust the number of tasks to their CPU use. cpu is the target use per task, \
-        70% by default. It is a share of the CPU reservation, or else of the CPU limit, or else of \
-        one CPU. min (default 1) and max limit the number of tasks. Tasks are added at once, and \
-        removed after they were not needed for the time window (default 5m). none turns \
-        autoscaling off"
+        70% by default. The percentage refers to the CPU reservation if there is one, otherwise to \
+        the CPU limit, or to one CPU if neither is set. min (default 1) and max limit the number \
+        of tasks. Tasks are added at once, and removed once they have not been needed for a whole \
+        window (default 5m). none turns autoscaling off"
     )]
     autoscale: Option<Autoscaling>,
 }

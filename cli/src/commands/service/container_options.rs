@@ -61,14 +61,14 @@ pub(super) struct ContainerOptions {
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 #[command(next_help_heading = "Container")]
 pub(super) struct ContainerLists {
-    /// Mount a volume, a directory of the node or memory, like type=volume,source=data,target=/data; may be
+    /// Mount a volume, a directory of the node or a tmpfs, like type=volume,source=data,target=/data; may be
     /// repeated
     #[arg(long = "mount", value_name = "MOUNT", value_parser = mount::mount)]
     mounts: Vec<Mount>,
     /// Mount a volume, or a directory of the node if SOURCE begins with /; may be repeated
     #[arg(short = 'v', long = "volume", value_name = "SOURCE:TARGET[:ro]", value_parser = mount::volume)]
     volumes: Vec<Mount>,
-    /// Mount an empty directory in memory; may be repeated
+    /// Mount an empty in-memory directory; may be repeated
     #[arg(long = "tmpfs", value_name = "PATH[:size=SIZE]", value_parser = mount::tmpfs)]
     tmpfs: Vec<Mount>,
     /// Label the containers, for programs that read such labels; may be repeated

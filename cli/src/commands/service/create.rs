@@ -88,9 +88,9 @@ impl Mode {
 /// {{.Task.Slot}}, {{.Task.ID}}, {{.Node.Hostname}}, {{.Node.ID}}, {{.Node.Labels.KEY}}, and
 /// {{.Configs}} and {{.Secrets}} for the directories with these files. {{"{{"}} stands for two braces.
 ///
-/// Each task has the environment variables SWARM_TASK_ID, SWARM_SERVICE_NAME, SWARM_TASK_SLOT and
-/// SWARM_NODE_ID. For published ports, it has PORT and variables like SWARM_PORT_80, for devices
-/// variables like SWARM_DEVICE_CAMERA, and in a job SWARM_TASK_RUN.
+/// Each task has the environment variables SWARM_TASK_ID, SWARM_SERVICE_NAME, SWARM_TASK_SLOT and SWARM_NODE_ID.
+/// Published ports add PORT and variables like SWARM_PORT_80. Devices add variables like SWARM_DEVICE_CAMERA.
+/// Tasks of a job also have SWARM_TASK_RUN.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm service create --name web --replicas 3 --publish 8080:80 nginx:1.27\n  \

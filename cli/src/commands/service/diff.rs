@@ -14,7 +14,7 @@ use crate::output::{inspect, line, secret};
 
 /// Show how two versions of a service differ
 ///
-/// Without a version, shows the last change. With one version, compares it with the current one.
+/// Without a version, shows the last change. With one version, compares that version with the current one.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm service diff web\n  \

@@ -7,12 +7,12 @@ use swarm_model::endpoint::{Balance, EndpointMode, EndpointSpec};
 #[derive(Debug, Clone, Copy, Default, Args)]
 #[command(next_help_heading = "Network")]
 pub(super) struct EndpointOptions {
-    /// What the service's name stands for in networks: vip (one address that leads to all ready tasks) or dnsrr
-    /// (the addresses of the tasks) [default: vip]
+    /// What the service's name stands for in networks: vip (one virtual address for all ready tasks) or dnsrr (the
+    /// addresses of the tasks) [default: vip]
     #[arg(long, value_name = "MODE")]
     endpoint_mode: Option<EndpointMode>,
-    /// The task that gets a connection: random, client (always the same one for an address) or near (one on the
-    /// node that was reached, if possible) [default: random]
+    /// Which task gets a connection: random, client (always the same task for a client address) or near (a task on
+    /// the node that received the connection, if possible) [default: random]
     #[arg(long, value_name = "MODE")]
     balance: Option<Balance>,
 }

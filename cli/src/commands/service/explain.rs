@@ -23,10 +23,9 @@ use crate::output::{inspect, line, table};
 ///
 /// Shows waiting tasks and tasks with failing probes, each with the reason.
 ///
-/// Then ranks the nodes as the scheduler does for one more task, the best one first. The table shows the reasons
-/// against each node and its score for each placement preference. Of nodes with equal scores, the one with the
-/// fewest tasks of the service is first, then the one with the fewest tasks in total. With binpack, the fullest
-/// node is first.
+/// Then ranks the nodes as the scheduler would for one more task, best node first. The table shows the reasons
+/// against each node and its score for each placement preference. Ties go to the node with the fewest tasks of the
+/// service, then to the node with the fewest tasks in total. With binpack, the fullest node is first.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  swarm service explain web\n  \
     swarm service explain web --format '{{.Refusal}}'")]

@@ -31,7 +31,7 @@ pub(super) struct JobOptions {
         value_parser = schedule,
         long_help = "Run the job at the times of a cron expression instead of now: minute, hour, \
             day of the month, month and day of the week, like '30 2 * * mon-fri'. An optional \
-            field in front sets the second. @yearly, @monthly, @weekly, @daily and @hourly are \
+            leading field sets the seconds. @yearly, @monthly, @weekly, @daily and @hourly are \
             accepted, too. In an update, '' removes the schedule"
     )]
     schedule: Option<Times>,

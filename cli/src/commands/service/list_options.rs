@@ -54,13 +54,14 @@ pub(super) struct Lists {
         value_name = "PUBLISHED:TARGET[/udp]",
         value_parser = publish::port,
         help_heading = "Network",
-        long_help = "Publish a port on every node; may be repeated. It leads to all ready tasks, \
-            which are containers and listen on the target port. The long form is \
-            published=8080,target=80,protocol=udp. With mode=host,published=8080,target=80, only \
-            the nodes of the tasks have the port, for programs of the host, too. Two such tasks \
-            never run on one node. Without published=, each of them gets a free port of its node, \
-            which `service endpoints` shows. They find the port in $SWARM_PORT_80 (for target 80), \
-            and the first one in $PORT"
+        long_help = "Publish a port on every node; may be repeated. Connections are spread over \
+            all ready tasks, which must be containers that listen on the target port. The long \
+            form is published=8080,target=80,protocol=udp. With \
+            mode=host,published=8080,target=80, the port is open only on the nodes that run the \
+            tasks; this mode also works for host programs. Two such tasks never run on one node. \
+            Without published=, each such task gets a free port on its node, which `service \
+            endpoints` shows. A task finds the port in $SWARM_PORT_80 (for target 80), and its \
+            first port in $PORT"
     )]
     ports: Vec<Port>,
     /// Run only on nodes that match a rule like ATTRIBUTE==VALUE; may be repeated

@@ -20,8 +20,7 @@ use crate::output::secret;
 /// REPLICAS shows running and wanted tasks; for a job, the successes of its newest run; for a service with
 /// --autoscale, also the minimum and maximum. Filters: id, name, label, mode.
 ///
-/// In JSON, a scheduled job has NextRunAt, and a service that is updated or scaled has Update and
-/// Autoscale.
+/// In JSON, a scheduled job has NextRunAt, and a service that is being updated or scaled has Update and Autoscale.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm service ls\n  \

@@ -16,8 +16,8 @@ use crate::output::list::{self, ListOptions, filters_json};
 /// List the tasks of services
 ///
 /// Lists the current task of each slot, with its predecessors below it. ERROR says why a task waits or why it
-/// ended, with its last line on stderr; `swarm service logs` shows all lines. Filters: id, name, node, label,
-/// desired-state.
+/// ended, with the last line that the task wrote to stderr; `swarm service logs` shows all lines. Filters: id,
+/// name, node, label, desired-state.
 ///
 /// JSON fields: ID Name Node NodeID Service DesiredState CurrentState State Since Error Health
 /// Outlook Note NextAttemptAt PID ExitCode Image Command Ports.

@@ -22,15 +22,15 @@ use crate::output;
 /// Maximum number of times that a change is retried because the service's running update advanced in the meantime.
 const STEPS_MAX: u32 = 5;
 
-/// Change a service and wait until the change runs
+/// Change a service and wait until the change is rolled out
 ///
 /// Replaces the affected tasks one by one: each new task has to run for --update-monitor before the next one is
 /// replaced. The --update-... options change this. If new tasks fail, the service is rolled back or the update
 /// pauses, and the command fails with exit code 1 and the reason. A new version of a job starts a new run; other
-/// changes apply from its next run on. Name and mode cannot change. If another user changes the service at the
-/// same moment, the command changes nothing and exits with 4.
+/// changes take effect with the job's next run. Name and mode cannot change. If another user changes the service
+/// at the same moment, the command changes nothing and exits with 4.
 ///
-/// An empty text or 0 removes a value. Repeating the same update continues a paused one.
+/// An empty string or 0 removes a value. If an update is paused, repeating it resumes it.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     swarm service update --env-add MODE=slow --env-rm OLD web\n  \

@@ -6,7 +6,7 @@ use super::sources::Sources;
 use crate::exit::Failure;
 use crate::output::exact;
 
-/// Show Compose files as a single one
+/// Show Compose files merged into one
 ///
 /// Merges the files, with those that they include and extend, and replaces variables by their values. Needs no
 /// node.

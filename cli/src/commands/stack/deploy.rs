@@ -17,11 +17,12 @@ use crate::output::format::Format;
 
 /// Run the services of Compose files, or change them
 ///
-/// Creates missing services, networks, volumes, configs and secrets, changes those that differ, either all or
-/// none, and waits until the services run. If nothing differs, it changes nothing. Names begin with that of the
-/// stack, like shop_web. Images of services with `build` and without `image` are built first.
+/// Creates missing services, networks, volumes, configs and secrets, and changes those that differ, in one atomic
+/// step. Then waits until the services run. If nothing differs, it changes nothing. Names are prefixed with the
+/// stack's name, like shop_web. Images of services with `build` and without `image` are built first.
 ///
-/// A mistake in a file is shown with its line, and changes nothing. So are keys without effect, as warnings.
+/// If a file has an error, the command shows the line and changes nothing. Keys that have no effect get a warning
+/// with their line.
 ///
 /// JSON fields: Revision Objects Warnings Plan.
 #[derive(Debug, Args)]
@@ -52,7 +53,7 @@ pub(crate) struct DeployOptions {
     sources: Sources,
     #[command(flatten)]
     builds: Builds,
-    /// Remove what the stack has and the files no longer declare, except volumes
+    /// Remove the stack's objects that the files no longer declare, except volumes
     #[arg(long)]
     prune: bool,
     /// When the tags of images are looked up: at each deployment, or only if the name of the image has changed

@@ -18,8 +18,8 @@ use crate::output::list::filters_json;
 
 /// Remove stacks: their services, networks, configs and secrets
 ///
-/// Volumes stay, since they have the data: see `swarm volume rm`. Waits until the tasks have ended, because their
-/// networks can only be removed then.
+/// Volumes are kept, because they hold the data: see `swarm volume rm`. Waits until the tasks have ended, because
+/// their networks can only be removed then.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm stack rm shop")]
 pub(crate) struct Rm {

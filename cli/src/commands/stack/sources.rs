@@ -23,10 +23,10 @@ const DEFAULTS: [(&str, &str); 4] = [
 // The files of a stack, and what is chosen from them.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Sources {
-    /// Compose file; - is stdin. Further ones are merged into it [default: compose.yaml in this directory]
+    /// Compose file; - is stdin. Further files are merged into the first [default: compose.yaml in this directory]
     #[arg(short = 'c', long = "compose-file", value_name = "FILE", value_delimiter = ',')]
     files: Vec<PathBuf>,
-    /// Also take the services of this profile; may be repeated; '*' is all [default: $COMPOSE_PROFILES]
+    /// Also include the services of this profile; may be repeated; '*' is all [default: $COMPOSE_PROFILES]
     #[arg(long = "profile", value_name = "NAME", env = "COMPOSE_PROFILES", hide_env = true)]
     #[arg(value_delimiter = ',')]
     profiles: Vec<String>,

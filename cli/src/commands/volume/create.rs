@@ -14,8 +14,8 @@ use crate::output::line;
 
 /// Declare a volume
 ///
-/// Its directory is made on the first node that runs a task with it. Services also declare the volumes that they
-/// mount.
+/// The volume's directory is created on the first node that runs a task that mounts the volume. A service also
+/// declares the volumes that it mounts.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm volume create --label team=a pgdata")]
 pub(crate) struct Create {

@@ -10,7 +10,7 @@ use crate::exit::Failure;
 
 /// Remove volumes that no service uses, with their data
 ///
-/// A node that is down deletes its data when it is back.
+/// A node that is down deletes the volume's data when it comes back.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  swarm volume rm pgdata")]
 pub(crate) struct Rm {

@@ -21,8 +21,10 @@ pub(super) struct UnmetConstraints {
     pub(super) until: Option<Timestamp>,
 }
 
-/// Whether there is no node for the `wanted` tasks of the new version. A replicated service waits until the start
-/// time-out for nodes that accept no tasks at the moment; a global service fails if no node could be suitable.
+/// Checks whether the new version's constraints leave no node for its `wanted` tasks. If no node meets them, the
+/// update fails at once, whether the service is replicated or global. If some nodes meet them but none of those
+/// accepts tasks at the moment, a global service waits until the start time-out and then fails; a replicated
+/// service is not reported here.
 pub(super) fn unmet_constraints(
     round: &Round<'_, '_>,
     update: &UpdateState,

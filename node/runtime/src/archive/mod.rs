@@ -49,7 +49,7 @@ pub enum Transfer {
         /// A file, a directory or a link.
         path: String,
     },
-    /// The same as `Pack`, but a link is packed as a link, and absolute links on the way to it are followed.
+    /// The same as `Pack`, but a link is packed as a link. Absolute links in its parent path are followed.
     PackEntry {
         /// A file, a directory or a link.
         path: String,

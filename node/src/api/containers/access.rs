@@ -54,7 +54,8 @@ pub(in crate::api) async fn output(params: Params, target: Target) -> Result<Res
     Ok(answer::lines(logs::in_time(all, query, now).map(Ok), &api.ending))
 }
 
-/// Attaches to the program of a standalone container. If none runs, the session waits for the next one.
+/// Attaches to the program of a standalone container. If no program is running, the session waits for the next
+/// one.
 ///
 /// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data after the answer.
 #[utoipa::path(post, path = "/v1/containers/{ref}/attach", tag = "containers",
@@ -74,7 +75,7 @@ pub(in crate::api) async fn attach(
     Ok(client.forward(&target.api, stream.map_err(ApiError::unavailable)?, place))
 }
 
-/// Copies files out of or into a container, as its root user. A standalone container need not run.
+/// Copies files out of or into a container, as its root user. A standalone container does not have to be running.
 ///
 /// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data after the answer.
 #[utoipa::path(post, path = "/v1/containers/{ref}/files", tag = "containers", request_body = Transfer,

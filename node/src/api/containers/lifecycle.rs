@@ -133,7 +133,7 @@ pub(in crate::api) async fn remove(
     changed(true)
 }
 
-/// Waits for a container. The response headers are sent at once, and no exit after them is missed.
+/// Waits for a container. The response headers are sent at once; any exit after that point is reported.
 #[utoipa::path(get, path = "/v1/containers/{ref}/wait", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("condition" = Option<String>, Query, description = "not-running (default), next-exit or removed")),

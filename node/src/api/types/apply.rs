@@ -33,7 +33,7 @@ pub struct ApplyRequest {
     /// Balancers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub balancers: Vec<BalancerSpec>,
-    /// Objects that are removed if they exist, like `config/web.conf`. Volumes stay.
+    /// Objects to remove if they exist, like `config/web.conf`. Volumes are never removed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub removed: Vec<String>,
 }
@@ -64,7 +64,7 @@ impl ApplyRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ApplyAnswer {
-    /// The revision of the change. If nothing changed, the revision of the compared state.
+    /// The revision of the change. If nothing changed, the revision that the request was compared with.
     pub revision: Revision,
     /// All objects of the request, and those that were removed.
     pub objects: Vec<AppliedObject>,

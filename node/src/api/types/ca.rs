@@ -12,7 +12,7 @@ use swarm_model::node::Reachability;
 pub struct CaStatus {
     /// Its certificate, PEM.
     pub certificate: String,
-    /// How often the CA was replaced.
+    /// Number of times the CA has been replaced.
     pub number: u64,
     /// Whether certificates of the previous CA are still valid, because some reachable nodes use them.
     pub is_being_replaced: bool,

@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ContainerEntry {
-    /// The id of a standalone container's job; otherwise that of the task.
+    /// For a standalone container, the id of its job; for any other container, the id of its task.
     #[serde(rename = "ID")]
     pub id: String,
     /// Its name. The name of a task's container ends with the task's id: `web.1.ID`.
@@ -41,7 +41,7 @@ pub struct ContainerEntry {
     pub status: Option<TaskStatus>,
     /// When that task was started.
     pub started_at: Option<Timestamp>,
-    /// The exit code of its last program, as a shell shows it; 0 while one runs.
+    /// The exit code of its last program, as a shell shows it; 0 while a program is running.
     pub exit_code: i32,
     /// Number of restarts by its policy since the last start by a user.
     pub restarts: u32,
@@ -56,11 +56,11 @@ pub struct ContainerEntry {
 pub enum ContainerState {
     /// Its program has never run.
     Created,
-    /// It was started, and its program does not run yet.
+    /// It was started, but its program is not running yet.
     Starting,
     /// Its program runs.
     Running,
-    /// Its program has ended, and its restart policy starts it again.
+    /// Its program has ended, and its restart policy will start it again.
     Restarting,
     /// Its program has ended.
     Exited,
@@ -87,7 +87,7 @@ pub struct ContainerRequest {
     pub task_template: TaskTemplate,
 }
 
-/// The end of a container's program.
+/// How a container's program ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ContainerEnd {

@@ -59,7 +59,7 @@ pub struct TagRequest {
     pub name: String,
 }
 
-/// A login at an image registry.
+/// Credentials for an image registry.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct RegistryLogin {
@@ -71,7 +71,7 @@ pub struct RegistryLogin {
     /// The password, or an access token.
     #[serde(default)]
     pub password: String,
-    /// A token that replaces user and password.
+    /// A token that is used instead of the user name and password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity_token: Option<String>,
 }

@@ -30,7 +30,7 @@ pub enum Planned {
     UpdateService {
         /// Name, id or unique prefix of the id.
         service: String,
-        /// The change is refused if the service has another version by now.
+        /// The change is refused if the service is no longer at this version.
         #[serde(default)]
         version: Option<Version>,
         /// The new spec.

@@ -20,11 +20,11 @@ pub enum ProgressState {
     Running,
     /// The tasks of a node move to other nodes.
     Draining,
-    /// The end: the service is as wanted, the node is drained, or the CA was replaced.
+    /// Final: the service is in its desired state, the node is drained, or the CA was replaced.
     Done,
-    /// The end: the service or the node will not reach the wanted state without a user.
+    /// Final: the service or the node will not reach the desired state unless a user intervenes.
     Failed,
-    /// The end: the update failed, and the previous version runs again.
+    /// Final: the update failed, and the previous version is running again.
     RolledBack,
 }
 
@@ -48,7 +48,7 @@ impl ProgressState {
 pub struct ProgressEntry {
     /// The state.
     pub state: ProgressState,
-    /// At the end, how it ended: `converged`, `canary_waits`, `run_complete`, `no_run`, `rolled_back`,
+    /// The outcome, in a final state: `converged`, `canary_waits`, `run_complete`, `no_run`, `rolled_back`,
     /// `update_paused`, `replaced`, `given_up`, `rejected`, `run_failed`, `run_replaced`, `run_stopped`,
     /// `run_forgotten`, `drained`, `not_drained`, `ca_replaced`. Empty until then.
     pub code: String,

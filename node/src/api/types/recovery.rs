@@ -34,7 +34,7 @@ pub struct RecoveryReport {
     pub node_id: NodeId,
     /// The epoch that would end.
     pub epoch: u64,
-    /// The newest revision that is known here to be committed.
+    /// The newest revision that this node knows to be committed.
     pub revision: Revision,
     /// Number of later records on this node, which a recovery would keep as committed.
     pub uncommitted: u64,
@@ -42,13 +42,13 @@ pub struct RecoveryReport {
     pub term: Term,
     /// When the newest change in the local log was made.
     pub newest_change: Option<Timestamp>,
-    /// Time since a leader was last heard. Later changes on other nodes would be lost.
+    /// Time since this node last heard from a leader. Changes made on other nodes since then would be lost.
     pub leader_silent_ms: Option<u64>,
     /// Number of voters.
     pub voters: u32,
     /// Number of services.
     pub services: u32,
-    /// Number of running tasks, as far as known here.
+    /// Number of running tasks, as far as this node knows.
     pub tasks: u32,
     /// Running tasks on this node: they keep running.
     pub tasks_here: u32,
@@ -64,7 +64,7 @@ pub struct RecoveryReport {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RecoverRequest {
-    /// The lost members according to the report: the request is refused if they have changed.
+    /// The lost members, as listed in the report. The request is refused if that list has changed.
     pub lost: Vec<NodeId>,
 }
 

@@ -25,7 +25,7 @@ pub struct RunEntry {
     pub succeeded: u32,
     /// Number of running tasks.
     pub running: u32,
-    /// Tasks that failed, over all slots.
+    /// Number of failed tasks across all slots.
     pub failures: u32,
     /// The job's template version at its start.
     pub template_version: Version,

@@ -11,7 +11,7 @@ use swarm_model::node::Role;
 pub struct TokenAnswer {
     /// `SWMTKN-1-…`
     pub token: String,
-    /// The role that it gives.
+    /// The role of nodes that join with the token.
     pub role: Role,
     /// Addresses of managers for joining.
     pub addresses: Vec<String>,
@@ -21,7 +21,7 @@ pub struct TokenAnswer {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct TokenRequest {
-    /// The role that it gives.
+    /// The role of nodes that join with the token.
     pub role: Role,
     /// Time until the token expires.
     #[serde(default)]

@@ -36,7 +36,7 @@ pub struct HistoryEntry {
     pub by: String,
     /// `created`, `updated`, or `rolled back to VERSION`.
     pub cause: String,
-    /// Whether its template once ran in all slots.
+    /// Whether its template has ever run in all slots.
     pub ran: bool,
     /// Whether it is the service's spec now.
     pub current: bool,

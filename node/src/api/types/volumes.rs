@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 
 pub use crate::reach::request::VolumeTransfer;
 
-/// Where the data of a volume are, and who uses them.
+/// Where a volume's data is stored, and which services use it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct VolumeStatus {

@@ -21,7 +21,7 @@ const HOSTNAME_MAX: usize = 160;
 pub struct BalancerSpec {
     /// Unique among balancers.
     pub name: Name,
-    /// For people and filters.
+    /// Labels, for information and for filtering.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// The name of its network.
@@ -57,7 +57,7 @@ pub struct BalancerPort {
     pub port: u16,
     /// The port on which the containers listen.
     pub target_port: u16,
-    /// A port on which all nodes answer as well.
+    /// A port that is also published on all nodes.
     #[serde(default)]
     pub published_port: Option<u16>,
 }
@@ -78,7 +78,7 @@ impl BalancerSpec {
 }
 
 impl Named for BalancerSpec {
-    const ABOUT: &'static str = "names and ports that lead to the containers with certain labels\n\n\
+    const ABOUT: &'static str = "names and ports that route to containers selected by labels\n\n\
         `swarm apply` creates a balancer for each Service of Kubernetes.";
 
     fn name(&self) -> &Name {

@@ -104,7 +104,7 @@ impl<'de> Deserialize<'de> for Data {
 pub struct ConfigSpec {
     /// Unique among configs.
     pub name: Name,
-    /// For people and filters.
+    /// Labels, for information and for filtering.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// The bytes.

@@ -18,7 +18,7 @@ pub trait Named {
     /// Unique among the objects of its kind. It never changes.
     fn name(&self) -> &Name;
 
-    /// For people and filters.
+    /// Labels, for information and for filtering.
     fn labels(&self) -> &BTreeMap<String, String>;
 
     /// Checks the rules that the types cannot express.

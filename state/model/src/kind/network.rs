@@ -27,7 +27,7 @@ const PREFIXES: std::ops::RangeInclusive<u8> = 8..=29;
 pub struct NetworkSpec {
     /// Unique among networks.
     pub name: Name,
-    /// For people and filters.
+    /// Labels, for information and for filtering.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// The driver; empty means `overlay`.

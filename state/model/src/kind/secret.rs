@@ -26,7 +26,7 @@ const SEALED_MORE: usize = 1024;
 pub struct SecretSpec {
     /// Unique among secrets.
     pub name: Name,
-    /// For people and filters.
+    /// Labels, for information and for filtering.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// The bytes; stored in encrypted form, and never shown.

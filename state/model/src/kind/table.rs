@@ -68,7 +68,7 @@ macro_rules! kinds {
                 match self { $($(Self::$kind(spec) => $spec::name(spec),)?)* }
             }
 
-            /// For people and filters.
+            /// Labels, for information and for filtering.
             pub fn labels(&self) -> &std::collections::BTreeMap<String, String> {
                 match self { $($(Self::$kind(spec) => $spec::labels(spec),)?)* }
             }

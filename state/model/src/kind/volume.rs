@@ -19,7 +19,7 @@ pub const LOCAL: &str = "local";
 pub struct VolumeSpec {
     /// Unique among volumes.
     pub name: Name,
-    /// For people and filters.
+    /// Labels, for information and for filtering.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// The driver that stores the data; empty means `local`.

@@ -16,7 +16,7 @@ use crate::spec_error::SpecError;
 use crate::units::Timestamp;
 use crate::word::UnknownWord;
 
-/// The reaction to a run that is due while another one is active.
+/// What happens when a run is due while another one is active.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
@@ -30,7 +30,7 @@ pub enum Overlap {
     Replace,
 }
 
-/// The missed runs that are caught up.
+/// Which missed runs are started late.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
@@ -38,7 +38,7 @@ pub enum CatchUp {
     /// The newest one, unless another run is due now.
     #[default]
     Last,
-    /// None that is more than a minute late.
+    /// Runs that are more than a minute late are not started.
     None,
     /// The newest hundred, in order: one after the other, unless runs may overlap.
     All,

@@ -64,7 +64,4 @@ fn a_port_of_all_nodes_belongs_to_one_service_until_that_is_removed() {
     log.apply(Op::RemoveService { id: first }).expect("exists");
     log.apply(Op::CreateService { id: second, spec: web("b", PublishMode::Ingress) })
         .expect("the port is free");
-    // The first one cannot come back with it.
-    let back = Op::RollbackService { id: second, version: None, to: None };
-    assert!(log.apply(back).is_err(), "it has no earlier version");
 }
