@@ -42,8 +42,6 @@ impl Disk {
         let mut disk = Self { at: at.to_owned(), image: Some(image.clone()), mounted: false };
         run(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image))?;
         disk.mount()?;
-        // The data directory of a new node has to be empty.
-        fs::remove_dir(at.join("lost+found"))?;
         Ok(disk)
     }
 
@@ -78,9 +76,13 @@ impl Disk {
     /// When it cannot be mounted.
     pub fn mount(&mut self) -> Result<()> {
         let image = self.image.as_ref().context("this disk is in memory and has no image")?;
-        run(Command::new("mount").args(["-o", "loop"]).arg(image).arg(&self.at))?;
-        self.mounted = true;
-        Ok(())
+        // `mount -o loop` would reuse the last device. A mount namespace that was created meanwhile can keep that
+        // device in use, with the stopped file system on it.
+        let device = output(Command::new("losetup").args(["--find", "--show"]).arg(image))?;
+        let mounted = run(Command::new("mount").arg(device.trim_end()).arg(&self.at));
+        self.mounted = mounted.is_ok();
+        // A device that is in use is only released when its last user is gone.
+        run(Command::new("losetup").args(["--detach", device.trim_end()])).and(mounted)
     }
 
     /// Cuts the power of the file systems at these mount points.
@@ -164,9 +166,13 @@ impl Drop for Disk {
 }
 
 fn run(command: &mut Command) -> Result<()> {
+    output(command).map(drop)
+}
+
+fn output(command: &mut Command) -> Result<String> {
     let output = command.stdin(Stdio::null()).output().with_context(|| format!("{command:?}"))?;
     if !output.status.success() {
         bail!("{command:?}: {}", String::from_utf8_lossy(&output.stderr).trim_end());
     }
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
