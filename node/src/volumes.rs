@@ -71,9 +71,11 @@ async fn announce_data_of_hooks(core: &Core) {
 /// The failed tasks on `node` that have a `--pre` hook, each with its volumes that have no data on any node. A
 /// second record could send the slot to the hook's files instead of imported ones.
 fn unrecorded_after_hooks(view: &View, node: NodeId) -> BTreeSet<(TaskId, ObjectId)> {
-    let failed = view.tasks_on(node).filter(|task| task.status.state == ObservedState::Failed);
-    let hooked = failed.filter(|task| task.template.runtime.program().pre.is_some());
-    let volumes = hooked.flat_map(|task| {
+    let hooked = view.services.values().filter(|it| it.template.runtime.program().pre.is_some());
+    let tasks = hooked.flat_map(|service| view.tasks_of(service.id));
+    let failed =
+        tasks.filter(|it| it.node == Some(node) && it.status.state == ObservedState::Failed);
+    let volumes = failed.flat_map(|task| {
         let ids = task.template.runtime.program().volumes().filter_map(|volume| volume.volume);
         ids.map(|id| (task.id, id))
     });
