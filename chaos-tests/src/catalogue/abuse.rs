@@ -61,10 +61,8 @@ fn initial(chance: &mut Chance) -> Vec<u8> {
     packet.push(0);
     let length = u16::try_from(rest).unwrap_or_default() | 0x4000;
     packet.extend(length.to_be_bytes());
-    while packet.len() < 1200 {
-        packet.extend(chance.word().to_be_bytes());
-    }
-    packet.truncate(1200);
+    // Random bytes would be too slow in a development build. The payload cannot be decrypted either way.
+    packet.resize(1200, 0x5a);
     packet
 }
 

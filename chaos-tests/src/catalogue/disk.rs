@@ -142,8 +142,9 @@ async fn slow_sync(ask: Ask) -> Result<Sheet> {
         node.kill()?;
         node.wrap(tampered("delay_enter=50000", &log));
         stage.restart(number).await?;
-        stage.heals().await?;
     }
+    // Not earlier: under load, a single slow replica always lags behind the fast majority.
+    stage.heals().await?;
     let (began, from) = (stage.watch.now(), stage.load.journal().now_us());
     sleep(ask.seconds(60, 20)).await;
     let mut slow = 0;

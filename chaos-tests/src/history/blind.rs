@@ -62,19 +62,24 @@ pub fn check(history: &History) -> Result<Checked, String> {
 
 /// Searches for a valid order of the operations of one register.
 pub fn register(operations: &[&Operation]) -> Verdict {
-    let counts: Vec<&Operation> = operations.iter().copied().filter(|o| matters(o)).collect();
+    let reads =
+        operations.iter().filter(|o| o.f == F::Read && matches!(o.outcome, Outcome::Ok { .. }));
+    let seen: HashSet<Option<u64>> = reads.map(|read| read.value).collect();
+    let counts: Vec<&Operation> =
+        operations.iter().copied().filter(|o| matters(o, &seen)).collect();
     if counts.len() > OPERATIONS_MAX {
         return Verdict::GaveUp;
     }
     search(&counts)
 }
 
-/// Failed operations did not happen, and reads without an answer tell nothing.
-fn matters(operation: &Operation) -> bool {
+/// Failed operations did not happen, and reads without an answer tell nothing. A write without an answer only
+/// matters if a read has `seen` its value: any other one can be left out of a valid order.
+fn matters(operation: &Operation, seen: &HashSet<Option<u64>>) -> bool {
     match operation.outcome {
         Outcome::Ok { .. } => true,
         Outcome::Failed => false,
-        Outcome::Unknown => operation.f == F::Write,
+        Outcome::Unknown => operation.f == F::Write && seen.contains(&operation.value),
     }
 }
 

@@ -24,11 +24,6 @@ const PATIENCE: Duration = Duration::from_secs(12);
 const WRITES_EVERY: u64 = 2;
 /// If the node of a client was not available, the client returns to it after this many operations.
 const COMES_HOME_EVERY: u64 = 16;
-/// A client slows down after this many writes in a row have ended without a result. Thousands of such writes would
-/// make the history too hard to check.
-const UNKNOWN_IN_A_ROW: u32 = 4;
-/// The pause between operations of a client that has slowed down.
-const SLOW_PAUSE: Duration = Duration::from_millis(500);
 
 /// A client, and how to reach all nodes.
 pub(super) struct Worker {
@@ -60,16 +55,12 @@ impl Worker {
     pub(super) async fn run(self, stop: CancellationToken) {
         let mut at = self.home;
         let mut client = self.connect(at);
-        let mut unknown = 0;
         for turn in self.number as u64.. {
             if stop.is_cancelled() {
                 return;
             }
-            let result = self.one(turn, at, &mut client).await;
-            if turn.is_multiple_of(WRITES_EVERY) {
-                unknown = if result == Some(Kind::Unknown) { unknown + 1 } else { 0 };
-            }
-            if result.is_none() {
+            let nobody = self.one(turn, at, &mut client).await;
+            if nobody {
                 at = (at + 1) % self.sockets.len();
                 client = self.connect(at);
             } else if at != self.home && turn.is_multiple_of(COMES_HOME_EVERY) {
@@ -77,14 +68,14 @@ impl Worker {
                 client = self.connect(at);
             }
             tokio::select! {
-                () = sleep(if unknown < UNKNOWN_IN_A_ROW { self.pause } else { SLOW_PAUSE }) => {}
+                () = sleep(self.pause) => {}
                 () = stop.cancelled() => return,
             }
         }
     }
 
-    /// Runs one operation, and returns its result; `None` if the node was not available.
-    async fn one(&self, turn: u64, at: usize, client: &mut Client) -> Option<Kind> {
+    /// Runs one operation. Returns whether the node was not available.
+    async fn one(&self, turn: u64, at: usize, client: &mut Client) -> bool {
         let is_write = turn.is_multiple_of(WRITES_EVERY);
         let process = u32::try_from(self.number).unwrap_or(u32::MAX);
         let key = self.keys.next();
@@ -99,14 +90,14 @@ impl Worker {
             Some(value) => write(client, &key, value).await,
             None => read(client, &key).await,
         };
-        let result = end.as_ref().ok().map(|end| end.kind);
+        let nobody = end.is_err();
         let end = end.unwrap_or_else(|_nobody| End::of(Kind::Fail));
         if is_write && end.kind == Kind::Ok {
             self.acknowledged.fetch_add(1, Ordering::Relaxed);
         }
         let value = if is_write { record.value } else { end.value };
         self.journal.note(Record { value, revision: end.revision, ..record.ended(0, end.kind) });
-        result
+        nobody
     }
 
     fn connect(&self, at: usize) -> Client {
