@@ -58,8 +58,10 @@ fn slots(shop: &Shop) -> Result<Vec<u32>> {
 async fn affinity() -> Result<Sheet> {
     let (mut sheet, shop) = (Sheet::default(), Shop::start().await?);
     shop.run("service update --balance client web").await?;
-    let before =
-        wait_until("each client has one task", PATIENCE, async || slots(&shop).ok()).await?;
+    let mut last = None;
+    let all = async || slots(&shop).map_err(|error| last = Some(error)).ok();
+    let before = wait_until("each client has one task", PATIENCE, all).await;
+    let before = before.map_err(|error| error.context(format!("{last:?}")))?;
     ensure!(before.iter().any(|slot| *slot != before[0]), "all clients have the same task");
     shop.run("service scale web=8").await?;
     sheet.injected("task added", 4);
@@ -97,6 +99,10 @@ async fn state(shop: &Shop) -> Result<BTreeMap<String, Vec<String>>> {
             ensure!(shown.status.success(), "{command}: {shown:?}");
             let text = String::from_utf8_lossy(&shown.stdout).replace(',', " ");
             let mut words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
+            if command.starts_with("ss ") {
+                // The other words include the momentary lengths of queues.
+                words.retain(|word| word.contains(':'));
+            }
             words.sort();
             state.insert(format!("{network}: {command}"), words);
         }
