@@ -382,21 +382,7 @@ impl World {
                 _other => None,
             })
             .collect();
-        let of = |change: &Change| match change {
-            Change::CreateTask(new) => Some(new.service),
-            Change::SetDesired { task, .. }
-            | Change::Yield { task, .. }
-            | Change::Explain { task, .. }
-            | Change::Assign { task, .. }
-            | Change::Preempt { task, .. }
-            | Change::Orphan { task, .. }
-            | Change::RemoveTask { task, .. } => view.tasks.get(task).map(|task| task.service),
-            Change::Update { service, .. }
-            | Change::EndRun { service, .. }
-            | Change::Fire { service, .. }
-            | Change::Scale { service, .. }
-            | Change::DeleteService { service, .. } => Some(*service),
-        };
+        let of = |change: &Change| service_of(&view, change);
         // This plan may start or stop services on which others depend.
         let touched: BTreeSet<_> = plan.changes.iter().filter_map(of).collect();
         let touched = touched.into_iter().filter_map(|id| Some(&view.services.get(&id)?.spec.name));
@@ -549,6 +535,25 @@ fn waited_for_the_update(view: &View, plan: &Plan, task: TaskId) -> bool {
         _other => false,
     });
     task.node.is_none() && is_of_it && pauses
+}
+
+/// The service that `change` concerns; `None` if its task is not in `view`.
+fn service_of(view: &View, change: &Change) -> Option<ServiceId> {
+    match change {
+        Change::CreateTask(new) => Some(new.service),
+        Change::SetDesired { task, .. }
+        | Change::Yield { task, .. }
+        | Change::Explain { task, .. }
+        | Change::Assign { task, .. }
+        | Change::Preempt { task, .. }
+        | Change::Orphan { task, .. }
+        | Change::RemoveTask { task, .. } => view.tasks.get(task).map(|task| task.service),
+        Change::Update { service, .. }
+        | Change::EndRun { service, .. }
+        | Change::Fire { service, .. }
+        | Change::Scale { service, .. }
+        | Change::DeleteService { service, .. } => Some(*service),
+    }
 }
 
 /// Whether `plan`, by removing an unwanted slot, also removes the record that a node rejected the version of
