@@ -34,7 +34,7 @@ struct Inner {
     replaced: BTreeSet<u32>,
     /// Set after a majority has lost committed records, until the observer has been told.
     went_back: bool,
-    /// The incarnation of each machine that still has the lost records.
+    /// By machine: the incarnation that still has the committed records that a majority has lost.
     overtaken: BTreeMap<u32, u32>,
     violation: Option<String>,
     trace: Trace,

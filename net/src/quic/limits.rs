@@ -53,7 +53,7 @@ pub(crate) const CONNECTIONS_PER_MEMBER: usize = 16;
 pub(crate) const DIAL_DEADLINE: Duration = Duration::from_secs(3);
 /// Delay before addresses other than the announced one are dialed.
 pub(crate) const HEAD_START: Duration = Duration::from_millis(100);
-/// If a peer calls this node while the node's dial to the peer is older than this, the dial starts over.
+/// The age at which a pending dial is stale. An incoming call from the same peer restarts a stale dial.
 pub(crate) const STALE_DIAL: Duration = Duration::from_millis(250);
 /// The initial and the maximum wait after a failed dial. The wait doubles with each failure.
 pub(crate) const BACK_OFF: (Duration, Duration) =

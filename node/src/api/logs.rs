@@ -68,7 +68,7 @@ pub(super) fn in_time(
         ("until" = Option<String>, Query, description = "a time"),
         ("tail" = Option<String>, Query, description = "number of last lines of each task, or `all`"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 200, description = "one entry per line, also for each node that cannot be read",
+    responses((status = 200, description = "one entry per line, plus one for each unreadable node",
             body = LogEntry, content_type = "application/x-ndjson"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn of_service(
@@ -125,7 +125,7 @@ pub(super) async fn of_task(
     Ok(read.mark(answer::lines(in_time(lines, query, now).map(Ok), &api.ending)))
 }
 
-/// The lines of tasks, with their nodes, in chronological order.
+/// Merges the log lines of the tasks in `placed` in chronological order.
 fn merged(
     backend: &Arc<dyn Backend>,
     placed: Vec<(TaskId, NodeId)>,

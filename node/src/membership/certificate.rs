@@ -70,7 +70,7 @@ fn need(identity: &Identity, role: Role, now: Timestamp) -> Need {
 pub fn at_start(dir: &Path, identity: Identity, keys: &KeyRing, now: Timestamp) -> Identity {
     let (issued_at, expired_at) = (identity.issued_at(), identity.expires_at());
     if now.after(CLOCK_SKEW) < issued_at {
-        tracing::warn!(%issued_at, %now, "the clock is behind this node's certificate: set it");
+        tracing::warn!(%issued_at, %now, "the clock is behind this node's certificate: set the clock");
     }
     if need(&identity, identity.role(), now) != Need::Expired {
         return identity;
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_certificate_is_renewed_only_if_the_leader_refused_it_or_is_silent() {
+    fn an_expiry_is_believed_only_from_the_leader_or_while_no_leader_is_heard() {
         let (by, other) = (NodeId::from_raw(1), NodeId::from_raw(2));
         let silent = |seconds| Some(Duration::from_secs(seconds));
         assert!(is_believed(by, Some(by), silent(0)));

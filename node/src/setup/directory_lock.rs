@@ -134,7 +134,7 @@ impl Drop for LockedDirectory {
         if self.kept {
             return;
         }
-        // Remove only files that were written here: the directory previously contained at most a log.
+        // Remove only files that were written here: at the start, the directory contained at most a log.
         let removed = if self.made {
             fs::remove_dir_all(&self.dir)
         } else {

@@ -37,7 +37,7 @@ pub(super) fn assess<'a>(
         }
     }
     let mut before = assess_as_before(facts, former, slot, tasks);
-    // Tasks that were given up on an unreachable node no longer hold the slot.
+    // A task no longer holds the slot if its node is down and the plan stops the task.
     let (gone, left): (Vec<&Task>, Vec<_>) = tasks.iter().copied().partition(|task| {
         let silent = matches!(facts.host(task.node), Host::Down(_));
         silent && before.stop.iter().any(|stopped| stopped.id == task.id)
@@ -75,8 +75,8 @@ pub(super) fn assess_as_before<'a>(
     plan
 }
 
-/// Records in a task of the previous version that the new version failed in its slot, because the ended tasks that
-/// show the failure are not kept for long. Earlier restarts do not lengthen the task's restart delay.
+/// Marks a task of the previous version: the new version has failed in this slot. The mark is needed because the
+/// failed tasks are soon deleted. Earlier restarts do not lengthen the task's restart delay.
 fn mark(record: &mut RestartRecord, service: &Service) {
     let update = service.update.as_ref().map(|update| update.id);
     if record.failed_update != update {

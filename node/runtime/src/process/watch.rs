@@ -35,7 +35,7 @@ pub(super) enum State {
     Prepared,
     /// Its supervisor is just starting or ending.
     Between,
-    /// It is running, at the stage in the record. The handle belongs to its supervisor.
+    /// It is running, at the stage in the record. `supervisor` is a pidfd for the task's supervisor.
     Running { start: StartRecord, supervisor: OwnedFd },
     /// It has ended.
     Exited(Exit),
@@ -215,7 +215,7 @@ fn progress(inner: &Inner, task: TaskId) -> Result<Progress, Failure> {
                 (Stage::Program | Stage::Post(_), _) => at(start),
             });
         }
-        // The result is reported to callers that wait for the end.
+        // The start succeeded. `wait` reports the exit status.
         State::Exited(_) => return dir.start().map(|start| at(&start)).map_err(failed),
         State::Lost { start: Some(start) } if start.stage != Stage::Pre => return Ok(at(start)),
         State::Lost { .. } => NotStarted::PreFailed(HookEnd::Lost),

@@ -57,7 +57,7 @@ impl LogReader {
         Self { shared }
     }
 
-    /// The lowest index that the log has, or can have after the next append.
+    /// The index of the first record, or of the next one if the log is empty.
     pub fn first_index(&self) -> u64 {
         self.shared.state().start
     }
@@ -72,7 +72,7 @@ impl LogReader {
         self.shared.state().purged
     }
 
-    /// The digests of the log's content up to each of `ends`, and at its beginning and its end, in order.
+    /// Returns a digest for each index in `ends` and for the log's start and end, sorted by index.
     /// Positions that are not available are left out. All digests are from the same moment.
     pub fn digests(&self, ends: &[u64]) -> Vec<Digest> {
         let state = self.shared.state();
@@ -82,8 +82,8 @@ impl LogReader {
         ends.into_iter().filter_map(|end| state.digests.at(end)).collect()
     }
 
-    /// The records of `range`, in order and without a gap, while their payloads fit into `max_bytes`; at least one
-    /// if `range.start` is available. Ends early at the log's end.
+    /// Reads consecutive records of `range`, up to `max_bytes` of payload in total, or up to the log's end. The
+    /// first record is returned even if it is larger.
     ///
     /// # Errors
     /// [`Error::Absent`] if `range.start` was purged; [`Error::Damaged`] if stored bytes changed.
@@ -147,7 +147,7 @@ fn load(run: &Run, first: u64) -> Result<Vec<Record>, Error> {
                 Table::Log,
                 &run.path,
                 run.offset + to_u64(at),
-                "another record",
+                "the record has an unexpected index",
             ));
         }
         let payload = bytes.slice(at + HEAD..at + HEAD + head.length);

@@ -19,7 +19,7 @@ const SEARCHED_EVERY: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 enum State {
-    /// All sizes above the best one are tried at `next`, or have failed if no tries are left.
+    /// At `next`, all sizes above `best` are probed. If no tries are left, the search ends instead.
     Searching { tries: u8, next: Instant },
     /// The limit is tested again at `next`. The last `lost` tests were not answered.
     Settled { next: Instant, lost: u8, search: Instant },
@@ -31,11 +31,11 @@ pub(super) struct Sizes {
     /// Length of the headers of IP and UDP.
     headers: usize,
     limit: usize,
-    /// The largest one that was answered in this search.
+    /// The largest probe size that the peer has acknowledged in this search.
     best: usize,
     /// This host cannot send datagrams of this size.
     refused: usize,
-    /// Datagrams of the limit's size were sent since the last one was confirmed.
+    /// Whether full-size datagrams were sent since the limit was last confirmed.
     is_used: bool,
     state: State,
 }
@@ -52,12 +52,12 @@ impl Sizes {
         self.limit
     }
 
-    /// Length of the headers around them.
+    /// Length of the IP and UDP headers.
     pub(super) fn headers(&self) -> usize {
         self.headers
     }
 
-    /// Whether larger ones may arrive, too.
+    /// Whether a search is in progress, so that the limit may still grow.
     pub(super) fn is_searching(&self) -> bool {
         matches!(self.state, State::Searching { .. })
     }
