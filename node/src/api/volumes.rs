@@ -115,9 +115,10 @@ fn node_of(
         let may_use = |task: &&Arc<Task>| given.is_none() || task.node == given;
         let mut tasks = view.tasks.values().filter(may_use);
         if let Some(task) = tasks.find(|task| volumes::uses(task, volume.id)) {
+            let hint = if task.node == Some(node) { "" } else { ", or choose a node with --node" };
             let task = task_name(view, task);
             return Err(ApiError::conflict(format!(
-                "volume {name} is in use by {task}: stop it first"
+                "volume {name} is in use by {task}: stop it first{hint}"
             )));
         }
         return Ok(node);
