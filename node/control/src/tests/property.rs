@@ -407,9 +407,6 @@ impl World {
             change if leaves_at_last(&view, &plan, change) => true,
             change if has_anothers_permit(&view, &plan, change) => true,
             change if of(change).is_some_and(|it| forgets_a_rejection(&before, &plan, it)) => true,
-            change if of(change).is_some_and(|it| frees_an_untried_node(&before, &plan, it)) => {
-                true
-            }
             // The resources of its tasks change the reasons of other waiting tasks.
             Change::Explain { .. } if !turned.is_empty() => true,
             Change::SetDesired { task, desired: DesiredState::Running, .. } => plan
@@ -565,17 +562,6 @@ fn forgets_a_rejection(before: &View, plan: &Plan, service: ServiceId) -> bool {
         }),
         _other => false,
     })
-}
-
-/// Whether `plan` removes a task that still held resources of a node, while another node has rejected a task of
-/// `service`. The next round can then try the rejected version on the freed node.
-fn frees_an_untried_node(before: &View, plan: &Plan, service: ServiceId) -> bool {
-    let frees = |change: &Change| match change {
-        Change::RemoveTask { task, .. } => before.tasks.get(task).is_some_and(|it| it.holds_node()),
-        _other => false,
-    };
-    let mut tasks = before.tasks.values().filter(|task| task.service == service);
-    plan.changes.iter().any(frees) && tasks.any(|task| task.status.state == ObservedState::Rejected)
 }
 
 /// Whether `change` uses a permit that became free because the task that had the permit in `plan` found no node. The
