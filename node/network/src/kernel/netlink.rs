@@ -208,14 +208,16 @@ impl Message<'_> {
     }
 }
 
-/// Splits an answer. Incomplete messages are ignored.
+/// Splits an answer. Incomplete messages are ignored, except errors: an error repeats the refused request, which
+/// can be longer than the buffer for answers.
 pub(super) fn messages(mut answer: &[u8]) -> Vec<Message<'_>> {
     let mut messages = Vec::new();
     while let Some((header, _)) = answer.split_first_chunk::<HEADER>() {
         let word = |at: usize| [header[at], header[at + 1], header[at + 2], header[at + 3]];
         let length = usize::try_from(u32::from_ne_bytes(word(0))).unwrap_or(usize::MAX);
-        if let Some(body) = answer.get(HEADER..length) {
-            let kind = u16::from_ne_bytes([header[4], header[5]]);
+        let kind = u16::from_ne_bytes([header[4], header[5]]);
+        let end = if kind == ERROR { length.min(answer.len()) } else { length };
+        if let Some(body) = answer.get(HEADER..end) {
             let [sequence, cause] = [8, 12].map(|at| u32::from_ne_bytes(word(at)));
             messages.push(Message { kind, sequence, cause, body });
         }
@@ -296,6 +298,7 @@ mod tests {
         let both = [message(1, -17), message(2, 0)].concat();
         assert_eq!(results(&both), [(1, Some(17)), (2, None)]);
         assert_eq!(results(&both[..40]), [(1, Some(17))]);
+        assert_eq!(results(&both[..20]), [(1, Some(17))], "the end of an error is not needed");
         assert_eq!(results(&[0; 64]), []);
     }
 }

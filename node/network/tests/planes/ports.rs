@@ -107,6 +107,34 @@ fn each_way_of_balancing_chooses_its_task() {
 }
 
 #[test]
+fn a_change_that_overfills_a_map_replaces_the_table() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = two_hosts(home.path());
+    let outsider = Outsider::new(&a);
+    let mut plan = Plan::new();
+    // The buckets of one port fill a new map. With a second port, the kernel refuses them.
+    let with_two_ports = |plan: &Plan| {
+        let mut topology = plan.topology(&a, &b, &[0]);
+        topology.ports.push(PublishedPort { published: 82, ..topology.ports[0].clone() });
+        topology
+    };
+    let before = with_two_ports(&plan);
+    plan.balance = Balance::Client;
+    let mut after = with_two_ports(&plan);
+    let task = plan.topology(&a, &b, &[1]).ports[0].targets.clone();
+    after.ports.iter_mut().for_each(|port| port.targets.clone_from(&task));
+    let change = Change::between(&before, &after).unwrap();
+    a.set(before);
+    a.serves(plan.tasks[1], "one");
+    let changed = a.client.ask(&Request::Change(Box::new(change)), PATIENCE).unwrap();
+    assert!(matches!(changed, Response::Done(problems) if problems.is_empty()));
+    outsider.expect("ask", "10.98.0.1:82", |answer| answer.starts_with("one"));
+}
+
+#[test]
 fn rules_come_back_and_ports_of_other_programs_are_left_alone() {
     if !is_able() {
         return;
