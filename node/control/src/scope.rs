@@ -1,8 +1,9 @@
 //! The part of the view that a round considers.
 //!
-//! A scope is an optimization. Every round considers tasks that wait for a node, even with an empty scope. Tasks
-//! that wait for other services are considered when those services change. A round that considers a service finds
-//! the delays and deadlines of its tasks, and requests another round for that service when they end.
+//! A scope is an optimization. Every round considers tasks that wait for a node or were rejected, even with an
+//! empty scope. Tasks that wait for other services are considered when those services change. A round that
+//! considers a service finds the delays and deadlines of its tasks, and requests another round for that service
+//! when they end.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,8 +20,7 @@ use crate::platforms::Platforms;
 pub struct Scope {
     /// The services to consider.
     pub services: BTreeSet<ServiceId>,
-    /// For these nodes, the round also considers the services with tasks on them, all global services, and
-    /// services with rejected tasks.
+    /// For these nodes, the round also considers the services with tasks on them, and all global services.
     pub nodes: BTreeSet<NodeId>,
     /// Everything: for a new leader, and after missed events.
     pub all: bool,

@@ -1,4 +1,4 @@
-//! Collects the objects for a round: the services in its scope, and all waiting tasks.
+//! Collects the objects for a round: the services in its scope, and all waiting or rejected tasks.
 //!
 //! The cost depends on the size of the scope. Future due times are not missed, because the round that noticed them
 //! requested a wake-up for the service.
@@ -9,12 +9,11 @@ use std::collections::BTreeSet;
 use swarm_model::id::ServiceId;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::task::{Eviction, REBALANCED_WITHIN, Task};
-use swarm_model::task_state::{DesiredState, ObservedState};
+use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
 
 use crate::draft::Draft;
-use crate::facts::{Facts, Host};
-use crate::facts::{Gate, Gates, ended_by_itself};
+use crate::facts::{Facts, Gate, Gates, Host};
 use crate::gate;
 use crate::lifecycle;
 use crate::restart;
@@ -47,12 +46,10 @@ impl<'a> Survey<'a> {
         } else if !scope.nodes.is_empty() {
             let global = view.services.values().filter(|service| is_global(service));
             ids.extend(global.map(|service| service.id));
-            // A new or changed node may accept a version that all others rejected.
-            let rejected = view.tasks.values().filter(|task| {
-                task.status.state == ObservedState::Rejected && ended_by_itself(task)
-            });
-            ids.extend(rejected.map(|task| task.service));
         }
+        // Any change can free or add a node for a version that all other nodes rejected.
+        let rejected = view.rejected.iter().filter_map(|task| view.tasks.get(task));
+        ids.extend(rejected.map(|task| task.service));
         let waiting = view.waiting.iter().filter_map(|task| view.tasks.get(task));
         let waiting: BTreeSet<ServiceId> = waiting.map(|task| task.service).collect();
         // A service with dependencies is considered when one of its dependencies changes.

@@ -21,7 +21,7 @@ use crate::resources::Resources;
 use crate::service::Service;
 use crate::slot::Slot;
 use crate::task::Task;
-use crate::task_state::ObservedState;
+use crate::task_state::{DesiredState, ObservedState};
 use crate::task_template::TaskTemplate;
 use crate::update::UpdateState;
 use crate::volume_data::VolumeData;
@@ -82,8 +82,23 @@ pub struct View {
     pub usage: OrdMap<NodeId, NodeUsage>,
     /// Index: active tasks without a node.
     pub waiting: OrdSet<TaskId>,
+    /// Index: rejected tasks that have no successor yet.
+    pub rejected: OrdSet<TaskId>,
     /// Index: tasks that are being preempted, by the task that gets their place.
     pub making_room: OrdSet<(TaskId, TaskId)>,
+}
+
+/// Updates an index for a task that changes. `entry` gives the entry of a task, if it has one.
+fn index<T: Ord + Clone>(
+    set: &mut OrdSet<T>,
+    before_and_after: [Option<&Task>; 2],
+    entry: impl Fn(&Task) -> Option<T>,
+) {
+    match before_and_after.map(|task| task.and_then(&entry)) {
+        [None, Some(entry)] => drop(set.insert(entry)),
+        [Some(entry), None] => drop(set.remove(&entry)),
+        [Some(_), Some(_)] | [None, None] => {}
+    }
 }
 
 impl View {
@@ -254,21 +269,15 @@ impl View {
                 usage.tasks += 1;
             }
         }
-        let waits = |task: Option<&Task>| {
-            task.filter(|task| task.node.is_none() && task.is_active()).map(|task| task.id)
-        };
-        match (waits(before), waits(after)) {
-            (None, Some(task)) => drop(self.waiting.insert(task)),
-            (Some(task), None) => drop(self.waiting.remove(&task)),
-            (Some(_), Some(_)) | (None, None) => {}
-        }
-        let room =
-            |task: Option<&Task>| task.and_then(|task| Some((task.makes_room_for()?, task.id)));
-        match (room(before), room(after)) {
-            (None, Some(pair)) => drop(self.making_room.insert(pair)),
-            (Some(pair), None) => drop(self.making_room.remove(&pair)),
-            (Some(_), Some(_)) | (None, None) => {}
-        }
+        let both = [before, after];
+        index(&mut self.waiting, both, |task| {
+            (task.node.is_none() && task.is_active()).then_some(task.id)
+        });
+        index(&mut self.rejected, both, |task| {
+            let is_rejected = task.status.state == ObservedState::Rejected;
+            (is_rejected && task.desired <= DesiredState::Running).then_some(task.id)
+        });
+        index(&mut self.making_room, both, |task| Some((task.makes_room_for()?, task.id)));
     }
 
     /// Removes a task and updates the indexes.

@@ -11,7 +11,7 @@ use swarm_model::update::{UpdateKind, UpdatePhase};
 use super::update_policies::{service, set_program, state};
 use crate::explain;
 use crate::held_back::HeldBack;
-use crate::testing::{Cluster, program, spec, template};
+use crate::testing::{Cluster, OFFERED_MEMORY, program, spec, template};
 
 /// Agents follow their assignments, but only those on the `able` nodes can start `name`.
 fn agents(cluster: &mut Cluster, name: &str, able: &[NodeId]) -> bool {
@@ -89,6 +89,26 @@ fn new_node_is_tried_with_a_version_that_all_others_rejected() {
     let web = cluster.create(spec("web", Some(1), template));
     settle_now(&mut cluster, "rare", &[]);
     let able = cluster.add_node();
+    settle_now(&mut cluster, "rare", &[able]);
+    assert_eq!(cluster.running_on(web, able), 1);
+}
+
+#[test]
+fn node_that_another_service_frees_is_tried_with_a_rejected_version() {
+    let mut cluster = Cluster::new(2);
+    let whole_node = |name| {
+        let mut template = template(name);
+        template.resources.reservations.memory = OFFERED_MEMORY;
+        template.restart_policy.condition = RestartCondition::None;
+        template
+    };
+    let other = cluster.create(spec("other", Some(1), whole_node("ok")));
+    cluster.settle();
+    let able = cluster.running(other)[0].node.expect("it runs");
+    let web = cluster.create(spec("web", Some(1), whole_node("rare")));
+    settle_now(&mut cluster, "rare", &[able]);
+    assert!(cluster.running(web).is_empty());
+    cluster.scale(other, 0);
     settle_now(&mut cluster, "rare", &[able]);
     assert_eq!(cluster.running_on(web, able), 1);
 }
