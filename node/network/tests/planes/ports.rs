@@ -114,24 +114,22 @@ fn a_change_that_overfills_a_map_replaces_the_table() {
     let home = tempfile::tempdir().unwrap();
     let [mut a, b] = two_hosts(home.path());
     let outsider = Outsider::new(&a);
-    let mut plan = Plan::new();
-    // The buckets of one port fill a new map. With a second port, the kernel refuses them.
-    let with_two_ports = |plan: &Plan| {
-        let mut topology = plan.topology(&a, &b, &[0]);
-        topology.ports.push(PublishedPort { published: 82, ..topology.ports[0].clone() });
-        topology
-    };
-    let before = with_two_ports(&plan);
-    plan.balance = Balance::Client;
-    let mut after = with_two_ports(&plan);
-    let task = plan.topology(&a, &b, &[1]).ports[0].targets.clone();
-    after.ports.iter_mut().for_each(|port| port.targets.clone_from(&task));
-    let change = Change::between(&before, &after).unwrap();
-    a.set(before);
+    let plan = Plan::new();
+    let mut before = plan.topology(&a, &b, &[1]);
+    let port = before.ports[0].clone();
+    before.ports.push(PublishedPort { published: 82, targets: Vec::new(), ..port.clone() });
+    a.set(before.clone());
     a.serves(plan.tasks[1], "one");
+    outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("one"));
+
+    // The buckets of this port are as many as the map can hold, and the map is not empty.
+    let mut after = before.clone();
+    let balance = Balance::Client;
+    *after.ports.last_mut().unwrap() = PublishedPort { published: 82, balance, ..port };
+    let change = Change::between(&before, &after).unwrap();
     let changed = a.client.ask(&Request::Change(Box::new(change)), PATIENCE).unwrap();
     assert!(matches!(changed, Response::Done(problems) if problems.is_empty()));
-    outsider.expect("ask", "10.98.0.1:82", |answer| answer.starts_with("one"));
+    assert!(outsider.asks("ask", "10.98.0.1:82").starts_with("one"));
 }
 
 #[test]
