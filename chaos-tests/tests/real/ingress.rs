@@ -89,7 +89,7 @@ fn on(site: &Site, machine: usize, words: &[&str]) -> Command {
 /// `service ps` names a program that occupies a port of the service. The program is killed afterwards.
 async fn a_program_keeps_its_port(dir: &Path, mut program: Child) -> Result<()> {
     let process = program.id().context("it runs")?;
-    let wanted = format!("does not publish port 80/tcp: busybox (process {process}) has it");
+    let wanted = format!("does not publish port 80/tcp: busybox (process {process}) is using it");
     let mut last = String::new();
     let named = wait_until("the program is named", SOON, async || {
         last = Swarm::at(dir, &["service", "ps", "web"]).run().await.ok()?.stderr;

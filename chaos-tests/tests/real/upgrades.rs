@@ -154,7 +154,7 @@ async fn a_node_gets_a_new_program_and_keeps_its_tasks() -> Result<()> {
 async fn a_new_program_that_does_not_work_is_replaced_by_the_old_one() -> Result<()> {
     let machine = Machine::start().await?;
     let refused = machine.run(&swarm()?, &["upgrade", "/bin/true"]).await?;
-    fails(&refused, 2, "is no swarm program for this machine")?;
+    fails(&refused, 2, "is not a swarm program for this machine")?;
 
     // The new program cannot start. The command is run with a program other than the node's, as for a node whose
     // version lacks this command.
@@ -174,7 +174,7 @@ async fn a_new_program_that_does_not_work_is_replaced_by_the_old_one() -> Result
     // The new program starts, but never joins.
     let download = machine.download(Some(HANGING))?;
     let failed = machine.run(&machine.program, &["upgrade", "--timeout", "1s", &download]).await?;
-    fails(&failed, 1, "the node was not back in its cluster after 1s")?;
+    fails(&failed, 1, "the node did not rejoin its cluster within 1s")?;
     machine.info().await?;
 
     // The power fails during an upgrade. The test then runs `upgrade --finish`, as systemd would after the boot.

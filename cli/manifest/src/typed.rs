@@ -172,7 +172,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         match (self.0.text(), &self.0.value) {
             (Some(text), _) => visitor.visit_str(text),
             (None, Value::Nothing) => {
-                Err(Error::custom("the value is missing: write \"\" for an empty text"))
+                Err(Error::custom("the value is missing: write \"\" for an empty string"))
             }
             (None, _) => self.unfit(&visitor),
         }

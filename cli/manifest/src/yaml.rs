@@ -64,7 +64,9 @@ fn read(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
 fn explained(text: &str, fault: Fault) -> Fault {
     let lines = text.lines().enumerate().take(fault.line).skip(fault.line.saturating_sub(2));
     match lines.into_iter().find(|(_, line)| line.contains('\u{a0}')) {
-        Some((at, _)) => Fault::new(at + 1, "a no-break space: replace it by a usual one"),
+        Some((at, _)) => {
+            Fault::new(at + 1, "found a no-break space: replace it with a normal space")
+        }
         None => fault,
     }
 }
@@ -137,7 +139,7 @@ impl<'a> Reader<'a> {
                 self.count(line, size(&node))?;
                 return Ok(Node { line, ..node });
             }
-            other => return Err(Fault::new(line, format!("{other:?} is no value"))),
+            other => return Err(Fault::new(line, format!("{other:?} is not a value"))),
         };
         self.count(line, 1)?;
         let value = match mark {

@@ -53,7 +53,7 @@ pub fn read(kind: &str, text: &str) -> Result<ConfigMount, String> {
                 "uid" => mount.uid = Some(number()?),
                 "gid" => mount.gid = Some(number()?),
                 "mode" => mount.mode = swarm_manifest::docker::mounts::file_mode(value)?,
-                _ => return Err(format!("\"{key}\" is none of source, target, uid, gid, mode")),
+                _ => return Err(format!("\"{key}\" is not one of source, target, uid, gid, mode")),
             }
         }
     }

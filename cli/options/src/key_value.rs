@@ -89,7 +89,7 @@ pub fn env_file(
         let number = index + 1;
         if line.contains(MARK) {
             return Err(format!(
-                "line {number}: a byte-order mark within the line: were two files joined without a line end?"
+                "line {number}: a byte-order mark within the line: were two files joined without a newline?"
             ));
         }
         let pair = env(line, &own).map_err(|reason| format!("line {number}: {reason}"))?;

@@ -99,7 +99,7 @@ pub fn mount(text: &str) -> Result<Mount, String> {
             "consistency" => {}
             "" => return Err(format!("it is empty: write it like {FORM}")),
             other => {
-                return Err(format!("\"{other}\" is not a part of a mount: write it like {FORM}"));
+                return Err(format!("\"{other}\" is not a mount option: write it like {FORM}"));
             }
         }
         let kinds = ["bind", "tmpfs", "volume"];
@@ -142,9 +142,11 @@ impl Parts {
                 ..TmpfsSource::default()
             }),
             "volume" if self.no_copy && !has_name => {
-                return Err("volume-nocopy needs source=NAME: a volume without a name always gets the files of \
-                            the image"
-                    .to_owned());
+                return Err(
+                    "volume-nocopy needs source=NAME: an anonymous volume always gets the files \
+                     of the image"
+                        .to_owned(),
+                );
             }
             "volume" => MountSource::Volume(VolumeSource {
                 name: volume_name(self.source.unwrap_or_default())?,
@@ -160,7 +162,7 @@ impl Parts {
                 return Err("type=cluster: there are no CSI plugins; type=volume keeps data on the node of the task"
                     .to_owned());
             }
-            "npipe" => return Err("type=npipe: only Windows has such pipes".to_owned()),
+            "npipe" => return Err("type=npipe: named pipes exist only on Windows".to_owned()),
             other => return Err(format!("type={other}: write it like {FORM}")),
         };
         Ok(Mount { target, source })
@@ -266,7 +268,7 @@ mod tests {
             ("source=a,target=/data,volume-opt=type=nfs", "has no options"),
             ("source=a,target=/data,tmpfs-size=1m", "tmpfs-size is for type=tmpfs"),
             ("source=a,\"target=/data", "not closed"),
-            ("type=npipe,target=/data", "only Windows"),
+            ("type=npipe,target=/data", "only on Windows"),
             ("type=cluster,source=a,target=/data", "no CSI plugins"),
             ("type=image,source=app:1,target=/data", "images cannot be mounted"),
             ("type=tmpfs,source=a,target=/data", "type=tmpfs has no source="),
@@ -276,7 +278,7 @@ mod tests {
             ("type=bind,source=/a,target=/b,bind-recursive=disabled", "always mounted as well"),
             ("type=bind,source=/a,target=/b,bind-nonrecursive", "always mounted as well"),
             ("type=bind,source=/srv,target=/data,readonly=maybe", "true or false"),
-            ("type=bind,source=/srv,target=/data,size=3", "\"size\" is not a part"),
+            ("type=bind,source=/srv,target=/data,size=3", "\"size\" is not a mount option"),
         ] {
             let refused = mount(text).expect_err(text);
             assert!(refused.contains(said), "{text}: {refused}");

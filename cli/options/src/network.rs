@@ -45,7 +45,7 @@ pub fn reference(text: &str) -> Result<NetworkReference, String> {
             }
         }
     }
-    let name = name.filter(|name| !name.is_empty()).ok_or("it needs a name")?;
+    let name = name.filter(|name| !name.is_empty()).ok_or("the network name is missing")?;
     Ok(NetworkReference { network: ObjectId::default(), name, aliases })
 }
 

@@ -22,11 +22,11 @@ pub fn port(text: &str) -> Result<Port, String> {
         match (key, value) {
             ("mode", "host") => mode = PublishMode::Host,
             ("mode", "ingress") => mode = PublishMode::Ingress,
-            ("mode", _) => return Err(format!("mode={value} is none of ingress, host")),
+            ("mode", _) => return Err(format!("mode={value} is not one of ingress, host")),
             ("published", _) => published = Some(number(value)?),
             ("target", _) => target = Some(number(value)?),
             ("protocol", _) => protocol = value.parse().map_err(|error| format!("{error}"))?,
-            _ => return Err(format!("\"{key}\" is none of mode, published, target, protocol")),
+            _ => return Err(format!("\"{key}\" is not one of mode, published, target, protocol")),
         }
     }
     let Some(target) = target else {
@@ -56,7 +56,7 @@ fn number(text: &str) -> Result<u16, String> {
 fn short(text: &str) -> Result<Port, String> {
     let (published, target) = text
         .split_once(':')
-        .ok_or_else(|| format!("\"{text}\" has no port on the nodes: write it like {FORM}"))?;
+        .ok_or_else(|| format!("\"{text}\" has no published port: write it like {FORM}"))?;
     if target.contains(':') {
         return Err(format!(
             "\"{text}\" has an address: nodes publish ports on all their addresses. Leave it out"
@@ -98,8 +98,8 @@ mod tests {
     #[test]
     fn mistakes_are_named() {
         for (given, said) in [
-            ("", "has no port on the nodes"),
-            ("80", "has no port on the nodes"),
+            ("", "has no published port"),
+            ("80", "has no published port"),
             ("127.0.0.1:53:5353/udp", "has an address"),
             ("8080:http", "\"http\" is not a port"),
             ("mode=host,80", "is not KEY=VALUE"),
@@ -107,8 +107,8 @@ mod tests {
             ("mode=host,published=8000-8010,target=80", "\"8000-8010\" is not a port"),
             ("mode=host,published=0,target=80", "from 1 to 65535"),
             ("mode=host,published=80,target=80,protocol=sctp", "sctp"),
-            ("mode=bridge,published=80,target=80", "mode=bridge is none of"),
-            ("mode=host,published=80,target=80,proxy=yes", "\"proxy\" is none of"),
+            ("mode=bridge,published=80,target=80", "mode=bridge is not one of"),
+            ("mode=host,published=80,target=80,proxy=yes", "\"proxy\" is not one of"),
         ] {
             let refused = port(given).expect_err(given);
             assert!(refused.contains(said), "{given}: {refused}");

@@ -231,7 +231,7 @@ fn function(name: &str) -> Result<Function, TemplateError> {
         "lower" => Ok(Function::Lower),
         "len" => Ok(Function::Len),
         _ => {
-            let reason = format!("\"{name}\" is none of the functions json, upper, lower, len");
+            let reason = format!("\"{name}\" is not one of the functions json, upper, lower, len");
             Err(TemplateError::new(reason))
         }
     }

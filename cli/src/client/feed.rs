@@ -20,7 +20,7 @@ impl Session {
                 match reader.next().await {
                     Ok(Some(Chunk::Ended(ended))) => return Ok(ended),
                     Ok(Some(_)) => {}
-                    Ok(None) => return Err(lost("it ended early")),
+                    Ok(None) => return Err(lost("the stream ended early")),
                     Err(error) => return Err(lost(&error.to_string())),
                 }
             }

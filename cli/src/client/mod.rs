@@ -266,7 +266,7 @@ impl Client {
         });
         let age = age.unwrap_or_default();
         output::warning(&format!(
-            "no quorum: this is the node's own copy, which may be outdated{age}"
+            "no quorum: this answer comes from the node's local state, which may be outdated{age}"
         ));
     }
 }
@@ -302,7 +302,9 @@ fn too_slow(endpoint: &Endpoint) -> Failure {
 fn warn_of_lost_events(headers: &HeaderMap) {
     let kept = headers.get("swarm-events-from").and_then(|value| value.to_str().ok());
     if let Some(kept) = kept {
-        output::warning(&format!("this node has events from {kept} on: earlier ones are missing"));
+        output::warning(&format!(
+            "this node only has events since {kept}: earlier ones are missing"
+        ));
     }
 }
 

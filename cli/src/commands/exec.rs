@@ -121,7 +121,7 @@ async fn transfer(session: Session, input: bool, tty: bool) -> Result<Ended, Fai
                 }
                 Ok(Some(Chunk::Ended(ended))) => return Ok(ended),
                 Ok(Some(_)) => {}
-                Ok(None) => return Err(lost("it ended early")),
+                Ok(None) => return Err(lost("the stream ended early")),
                 Err(error) => return Err(lost(&error.to_string())),
             }
         }

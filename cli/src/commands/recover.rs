@@ -201,7 +201,9 @@ pub(crate) async fn leads(
 fn confirm() -> Result<(), Failure> {
     let stdin = std::io::stdin();
     if !stdin.is_terminal() {
-        return Err(Failure::usage("nothing was changed: add --yes to recover without a question"));
+        return Err(Failure::usage(
+            "nothing was changed: add --yes to recover without confirmation",
+        ));
     }
     raw(format!("\nType \"{WORD}\" to recover, anything else to cancel: ").as_bytes())?;
     let mut answer = String::new();
@@ -260,7 +262,7 @@ pub(crate) fn text(report: &RecoveryReport) -> String {
         };
         members.iter().map(row).collect()
     };
-    let all = [rows(&report.kept, "stays"), rows(&report.lost, "excluded for ever")].concat();
+    let all = [rows(&report.kept, "stays"), rows(&report.lost, "excluded permanently")].concat();
     text.push('\n');
     text.push_str(&table::render(&["ID", "HOSTNAME", "ROLE", "ADDRESS", "FATE"], &all));
     text.push_str(
@@ -322,7 +324,7 @@ mod tests {
             "1 run here and continue; 2 ran on lost nodes",
             "2 managers",
             "gamma",
-            "excluded for ever",
+            "excluded permanently",
         ] {
             assert!(text.contains(part), "{part:?} is not in\n{text}");
         }

@@ -83,7 +83,8 @@ pub(crate) fn ip_of(
         .ok_or_else(|| {
             let known = listing(&machine.iter().collect::<Vec<_>>());
             Failure::usage(format!(
-                "\"{name}\" is neither an IP address nor an interface with one; there are: {known}"
+                "\"{name}\" is neither an IP address nor an interface that has one; available: \
+                 {known}"
             ))
         })
 }

@@ -178,7 +178,7 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
 async fn check_stopped(data_dir: &Path, then: &str) -> Result<(), Failure> {
     let client = Client::new(Endpoint::of_data_dir(data_dir));
     if client.get::<serde_json::Value>("/v1/ping", &[]).await.is_ok() {
-        let message = format!("the node's daemon runs: stop it first, then {then}");
+        let message = format!("the node's daemon is running: stop it first, then {then}");
         return Err(Failure::new(Exit::Conflict, message));
     }
     Ok(())
@@ -236,7 +236,7 @@ pub(crate) async fn run_daemon(data_dir: &Path, offers: &Offers) -> Result<(), F
 
 /// Stops all tasks of a data directory because the machine shuts down.
 async fn shut_down_tasks(data_dir: &Path) {
-    tracing::info!("the machine shuts down: stopping all tasks");
+    tracing::info!("the machine is shutting down: stopping all tasks");
     let stopped = match process_runtime(data_dir) {
         Ok(runtime) => runtime.shut_down().await.map_err(|error| failed(&error)),
         Err(failure) => Err(failure),

@@ -44,7 +44,7 @@ pub(crate) async fn keep_short(data_dir: &Path) -> Infallible {
         let cut = Blocking::Threads.run(move || cut(&log, BYTES_MAX, BYTES_KEPT)).await;
         match cut {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(%error, path = %path.display(), "the log cannot be cut");
+                tracing::warn!(%error, path = %path.display(), "cannot truncate the log");
             }
             Ok(()) | Err(_) => {}
         }

@@ -125,7 +125,7 @@ fn a_value_that_does_not_fit_is_named_with_its_line() {
         ("on-failure", "sometimes", "did you mean"),
         ("[/bin/shop, --port, 8080]", "/bin/shop", "line 15: "),
         ("name: shop\n", "name: -shop-\n", "line 9: services[-shop-].name: \"-shop-\" is not"),
-        ("MODE: on", "MODE:", "the value is missing: write \"\" for an empty text"),
+        ("MODE: on", "MODE:", "the value is missing: write \"\" for an empty string"),
         ("0400", "0900", "0900 is not a whole number"),
     ] {
         let text = YAML.replace("On-Failure", "on-failure").replace(from, to);

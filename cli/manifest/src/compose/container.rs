@@ -63,8 +63,8 @@ fn namespaces(service: &Section<'_>, notes: &mut Notes) {
     for (key, allowed, reason) in [
         ("ipc", &["private", "shareable", "none"][..], "a container has its own IPC namespace"),
         ("cgroup", &["private"], "a container has its own control group"),
-        ("userns_mode", &["host"], "root in a container is root of the node"),
-        ("runtime", &["runc"], "there is one runtime: leave it out"),
+        ("userns_mode", &["host"], "root in a container is root on the node"),
+        ("runtime", &["runc"], "there is only one runtime: remove this key"),
     ] {
         let given = service.text(key, notes).filter(|given| !given.is_empty());
         if let Some(given) = given.filter(|given| !allowed.contains(&given.as_str())) {
@@ -118,7 +118,7 @@ fn ulimits(item: &Item) -> Result<BTreeMap<String, Ulimit>, Fault> {
         let (soft, hard) = (soft.or(hard), hard.or(soft));
         let value = match (soft, hard) {
             (Some(soft), Some(hard)) => Ulimit { soft: limit(soft)?, hard: limit(hard)? },
-            _ => return Err(field.item.fault("it needs soft and hard")),
+            _ => return Err(field.item.fault("both soft and hard are required")),
         };
         Ok((field.name.clone(), value))
     };

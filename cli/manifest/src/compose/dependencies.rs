@@ -119,7 +119,7 @@ fn needs<'a>(item: &'a Item, notes: &mut Notes) -> Result<Vec<Need<'a>>, Fault> 
             Some("service_completed_successfully") => true,
             Some(other) => {
                 let reason = format!(
-                    "depends_on: {other} is none of service_started, service_healthy, \
+                    "depends_on: {other} is not one of service_started, service_healthy, \
                      service_completed_successfully"
                 );
                 return Err(item.fault(reason));

@@ -42,7 +42,9 @@ pub(super) fn mode(
         "global" => Ok(ServiceMode::Global {}),
         "replicated-job" => Ok(job),
         "global-job" => Ok(ServiceMode::GlobalJob {}),
-        other => Err(format!("{other} is none of replicated, global, replicated-job, global-job")),
+        other => {
+            Err(format!("{other} is not one of replicated, global, replicated-job, global-job"))
+        }
     });
     mode.unwrap_or(if is_awaited { job } else { ServiceMode::Replicated { replicas } })
 }
@@ -132,7 +134,8 @@ fn processor(platform: &str) -> Result<Option<Constraint>, String> {
         return Ok(None);
     }
     let known = PROCESSORS.iter().find(|(known, _)| *known == name);
-    let (_, processor) = known.ok_or_else(|| format!("{platform} is not a platform of nodes"))?;
+    let (_, processor) =
+        known.ok_or_else(|| format!("{platform} is not a supported node platform"))?;
     format!("node.platform.arch=={processor}").parse().map(Some).map_err(|error| format!("{error}"))
 }
 
@@ -172,7 +175,9 @@ fn simple_restart(text: &str) -> Result<RestartPolicy, String> {
         ("" | "always" | "unless-stopped", "") => RestartCondition::Any,
         ("on-failure", _) => RestartCondition::OnFailure,
         _ => {
-            return Err(format!("{text} is none of no, always, unless-stopped, on-failure:NUMBER"));
+            return Err(format!(
+                "{text} is not one of no, always, unless-stopped, on-failure:NUMBER"
+            ));
         }
     };
     let max_attempts = match number {
@@ -203,5 +208,5 @@ fn permille(text: &str) -> Result<u16, String> {
     let share = quantity::cpus(text).map(|share| share.0);
     let share =
         share.ok().filter(|share| *share <= 1000).and_then(|share| u16::try_from(share).ok());
-    share.ok_or_else(|| format!("{text} is not a share from 0 to 1"))
+    share.ok_or_else(|| format!("{text} is not a ratio from 0 to 1"))
 }

@@ -20,7 +20,7 @@ pub(super) type Key = (&'static str, Effect);
 
 const LIMITS_ARE: &str = "the limits are `cpus`, `mem_limit` and `pids_limit`";
 const NOT_SHARED: &str = "it cannot be shared with other containers or the node";
-const OWN_CACHE: &str = "each node has its own cache of builds";
+const OWN_CACHE: &str = "each node has its own build cache";
 const NO_PRIVILEGES: &str = "builds have no additional privileges";
 const NO_ATTESTATIONS: &str = "builds create no attestations";
 const HOOKS: &str = "use `swarm service update --pre` or `--post` after the deployment";
@@ -30,7 +30,7 @@ pub(super) const FILE: &[Key] = &[
     ("configs", Same),
     ("include", Same),
     ("models", Refused("there is no model runner: run the model as a service")),
-    ("name", Differs("the stack has the name that the command gives it")),
+    ("name", Differs("the stack's name comes from the command line")),
     ("networks", Same),
     ("secrets", Same),
     ("services", Same),
@@ -56,7 +56,7 @@ pub(super) const SERVICE: &[Key] = &[
     ("cgroup_parent", Without("each task has a control group of its own")),
     ("command", Same),
     ("configs", Same),
-    ("container_name", Differs("it is a further name of the service in its networks")),
+    ("container_name", Differs("it is an alias of the service in its networks")),
     ("cpu_count", Without(LIMITS_ARE)),
     ("cpu_percent", Without(LIMITS_ARE)),
     ("cpu_period", Without(LIMITS_ARE)),
@@ -66,7 +66,7 @@ pub(super) const SERVICE: &[Key] = &[
     ("cpu_shares", Without(LIMITS_ARE)),
     ("cpus", Same),
     ("cpuset", Without(LIMITS_ARE)),
-    ("credential_spec", Without("only Windows has it")),
+    ("credential_spec", Without("it applies only to Windows")),
     (
         "depends_on",
         Differs(
@@ -96,7 +96,7 @@ pub(super) const SERVICE: &[Key] = &[
     ("image", Same),
     ("init", Same),
     ("ipc", Differs("`host`, `service:…` and `container:…` are refused")),
-    ("isolation", Without("only Windows has it")),
+    ("isolation", Without("it applies only to Windows")),
     ("label_file", Without("write the labels into `labels`")),
     ("labels", Same),
     ("links", Differs("the alias works in the whole network")),
@@ -118,19 +118,19 @@ pub(super) const SERVICE: &[Key] = &[
     ("oom_score_adj", Without(LIMITS_ARE)),
     ("pid", Refused(NOT_SHARED)),
     ("pids_limit", Same),
-    ("platform", Differs("it chooses nodes with this processor")),
+    ("platform", Differs("it selects nodes with this CPU architecture")),
     ("ports", Same),
     ("post_start", Refused(HOOKS)),
     ("pre_start", Refused(HOOKS)),
     ("pre_stop", Refused(HOOKS)),
     ("privileged", Same),
     ("profiles", Same),
-    ("provider", Refused("nothing but containers is started")),
+    ("provider", Refused("only containers can be started")),
     ("pull_policy", Differs("except for `build`, `--resolve-image` decides for all services")),
     ("pull_refresh_after", Without("`--resolve-image` decides for all services")),
     ("read_only", Same),
     ("restart", Differs("without it, containers are restarted, as in Docker Swarm")),
-    ("runtime", Differs("others than `runc` are refused")),
+    ("runtime", Differs("runtimes other than `runc` are refused")),
     ("scale", Same),
     ("secrets", Same),
     ("security_opt", Differs("AppArmor profiles and SELinux labels are not supported")),
@@ -151,7 +151,7 @@ pub(super) const SERVICE: &[Key] = &[
     ("userns_mode", Differs("only `host` is accepted, which is always the case")),
     ("uts", Refused(NOT_SHARED)),
     ("volumes", Same),
-    ("volumes_from", Refused("name the same volumes in both services")),
+    ("volumes_from", Refused("mount the same volumes in both services")),
     ("working_dir", Same),
 ];
 
@@ -169,7 +169,7 @@ pub(super) const BUILD: &[Key] = &[
     ("dockerfile_inline", Same),
     ("entitlements", Without(NO_PRIVILEGES)),
     ("extra_hosts", Same),
-    ("isolation", Without("only Windows has it")),
+    ("isolation", Without("it applies only to Windows")),
     ("labels", Same),
     ("network", Differs("it is `host` or `none`")),
     ("no_cache", Same),
@@ -244,13 +244,13 @@ pub(super) const HEALTH: &[Key] = &[
     ("start_interval", Same),
     ("start_period", Same),
     ("test", Same),
-    ("timeout", Differs("checks that may take longer than the interval have a longer interval")),
+    ("timeout", Differs("a timeout longer than the interval extends the interval")),
 ];
 
 /// In `services.NAME.ports`.
 pub(super) const PORT: &[Key] = &[
     ("app_protocol", Same),
-    ("host_ip", Differs("a port for one address is not published")),
+    ("host_ip", Differs("a port bound to a single address is not published")),
     ("mode", Same),
     ("name", Same),
     ("protocol", Same),

@@ -82,7 +82,7 @@ pub(super) fn merged(base: Item, over: Item, path: &[&str]) -> Result<Item, Faul
         }
         (Value::Word(_) | Value::Text(_), new @ (Value::Word(_) | Value::Text(_))) => new,
         _ => {
-            let reason = format!("{} has another form than in {}", path.join("."), base.place);
+            let reason = format!("{} has a different type than in {}", path.join("."), base.place);
             return Err(Fault::new(&place, reason));
         }
     };

@@ -90,7 +90,7 @@ fn short(item: &Item, objects: &Objects, notes: &mut Notes) -> Result<Mount, Fau
         && text[2..].starts_with(['\\', '/'])
         && !objects.volumes.contains_key(first)
     {
-        return Err(item.fault(format!("\"{text}\" is a path of Windows")));
+        return Err(item.fault(format!("\"{text}\" is a Windows path")));
     }
     let Some(target) = parts.next() else {
         let source = MountSource::Volume(VolumeSource::default());
@@ -159,7 +159,7 @@ fn long(
         }
         Some(other) => {
             return Err(item.fault(format!(
-                "mounts of the type {other} are not supported: there are volume, bind and tmpfs"
+                "mounts of type {other} are not supported: use volume, bind or tmpfs"
             )));
         }
     };

@@ -249,7 +249,7 @@ impl Scope<'_> {
         let length = data.len();
         if !S::CONTENT_BYTES.contains(&length) {
             let (least, most) = S::CONTENT_BYTES.into_inner();
-            let reason = format!("it has {length} bytes: from {least} to {most} are allowed");
+            let reason = format!("its size is {length} bytes, but must be from {least} to {most}");
             notes.refuse(section.fault(section.place(), &reason));
         }
         let mut labels = self.labels(section.labels("labels", notes));
@@ -277,7 +277,9 @@ fn subnet(section: &Section<'_>, ipam: &Item, notes: &mut Notes) -> Option<Subne
     let mut found: Option<Subnet> = None;
     let ignored = |notes: &mut Notes, place: &Place, key: &str| {
         let reason = match key {
-            "subnet" => "a network has one IPv4 subnet: a further one has no effect".to_owned(),
+            "subnet" => {
+                "a network has only one IPv4 subnet: additional ones have no effect".to_owned()
+            }
             _ => format!("ipam.config.{key} has no effect: the cluster chooses the addresses"),
         };
         notes.warn(place, reason);

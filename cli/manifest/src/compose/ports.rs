@@ -48,8 +48,8 @@ fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port
     let all = ["", "0.0.0.0", "::", "[::]", "*"];
     if !all.contains(address) {
         let reason = format!(
-            "the port is not published, because nodes publish ports at all their addresses, not at {address} \
-             alone: `swarm forward` reaches it from one machine"
+            "the port is not published, because nodes publish ports on all their addresses, not \
+             only on {address}: `swarm forward` reaches it from one machine"
         );
         notes.warn(&item.place, reason);
         return Ok(Vec::new());
@@ -68,7 +68,11 @@ fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port
         return Ok(published.clone().zip(target.clone()).map(|(it, to)| one(it, to)).collect());
     }
     if target.len() > 1 {
-        let reason = format!("{} ports cannot lead to {}", published.len(), target.len());
+        let reason = format!(
+            "{} published ports cannot be mapped to {} target ports",
+            published.len(),
+            target.len()
+        );
         return Err(item.fault(reason));
     }
     let first = *published.start();

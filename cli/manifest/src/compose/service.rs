@@ -93,7 +93,7 @@ impl Scope<'_> {
         let built = service.item("build").map(|_| format!("{}-{key}", self.stack).to_lowercase());
         let image = given.or(built);
         if image.is_none() {
-            notes.refuse(service.fault(service.place(), "it needs an image"));
+            notes.refuse(service.fault(service.place(), "image or build is required"));
         }
         image
     }

@@ -292,7 +292,7 @@ fn what_would_change_the_meaning_is_refused_with_its_line() {
         ("secrets: [none]", "none is not declared: add it to secrets"),
         ("depends_on: [db]", "depends_on: the service db is not declared"),
         ("command: [a, {b: c}]", "command: an object with fields is not a text"),
-        ("restart: sometimes", "restart: sometimes is none of"),
+        ("restart: sometimes", "restart: sometimes is not one of"),
         ("ports: ['80:http']", "\"http\" is not a port"),
         ("environment: ['A B']", ""),
         ("image: ${TAGS:?say which}", "occurs twice"),
@@ -300,7 +300,7 @@ fn what_would_change_the_meaning_is_refused_with_its_line() {
         ("stop_grace_period: 10", "\"10\" is not a duration"),
         ("cap_add: ['a b']", "is not a valid name"),
         ("env_file: none.env", "cannot read /shop/none.env"),
-        ("deploy: {mode: sometimes}", "sometimes is none of replicated"),
+        ("deploy: {mode: sometimes}", "sometimes is not one of replicated"),
     ] {
         let text = format!("services:\n  web:\n    image: web:1\n    {keys}\n");
         if !said.is_empty() {
@@ -309,7 +309,10 @@ fn what_would_change_the_meaning_is_refused_with_its_line() {
     }
     // All mistakes are shown at once.
     let text = "services:\n  a: {image: a, pid: host}\n  b: {image: b, scale: x}\n  c: {}\n";
-    refused(&[("c.yaml", text)], &["line 2: ", "line 3: ", "line 4: service c: it needs an image"]);
+    refused(
+        &[("c.yaml", text)],
+        &["line 2: ", "line 3: ", "line 4: service c: image or build is required"],
+    );
     refused(&[("c.yaml", "- a")], &["line 1: a Compose file is an object with services"]);
     refused(&[("c.yaml", "version: '3'")], &["there are no services"]);
 }
@@ -467,7 +470,7 @@ fn later_files_are_merged_into_earlier_ones() {
     let list = "services: {web: {ports: {a: b}}}";
     refused(
         &[("c1.yaml", BASE), ("c2.yaml", list)],
-        &["c2.yaml, line 1: services.web.ports has another form"],
+        &["c2.yaml, line 1: services.web.ports has a different type"],
     );
 }
 

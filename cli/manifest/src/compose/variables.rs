@@ -64,7 +64,7 @@ struct Replacer<'a> {
 impl Replacer<'_> {
     fn text(&mut self, text: &str, depth: usize) -> Result<String, String> {
         if depth > DEPTH_MAX {
-            return Err(format!("more than {DEPTH_MAX} variables within each other"));
+            return Err(format!("variables are nested more than {DEPTH_MAX} levels deep"));
         }
         let (mut out, mut rest) = (String::with_capacity(text.len()), text);
         while let Some((before, after)) = rest.split_once('$') {
@@ -203,6 +203,6 @@ mod tests {
             assert!(reason.contains(said), "{text}: {reason}");
         }
         let deep = format!("{}{}", "${B:-".repeat(100), "}".repeat(100));
-        assert!(replace(&deep, &own).is_err_and(|reason| reason.contains("within each other")));
+        assert!(replace(&deep, &own).is_err_and(|reason| reason.contains("levels deep")));
     }
 }

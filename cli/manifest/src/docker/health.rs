@@ -57,9 +57,7 @@ pub fn command(test: &[String]) -> Result<Option<Vec<String>>, String> {
         ("NONE", _) => Ok(None),
         ("CMD", [_, ..]) => Ok(Some(rest.iter().map(|word| literal(word)).collect())),
         ("CMD-SHELL", [text]) => Ok(Some(shell(text))),
-        _ => {
-            Err("a list begins with CMD and has a program, or has CMD-SHELL and one text"
-                .to_owned())
-        }
+        _ => Err("the list must be CMD followed by a program, or CMD-SHELL followed by one string"
+            .to_owned()),
     }
 }

@@ -25,6 +25,6 @@ pub fn parse_propagation(text: &str) -> Result<Propagation, String> {
         "private" | "rprivate" => Ok(Propagation::Rprivate),
         "slave" | "rslave" => Ok(Propagation::Rslave),
         "shared" | "rshared" => Ok(Propagation::Rshared),
-        _ => Err(format!("\"{text}\" is none of rprivate, rslave, rshared")),
+        _ => Err(format!("\"{text}\" is not one of rprivate, rslave, rshared")),
     }
 }

@@ -86,18 +86,19 @@ pub fn volume(text: &str) -> Result<Mount, String> {
     };
     let (Options { read_only, no_copy, propagation }, unknown) = Options::parse(parts);
     if let Some(option) = unknown.first() {
-        return Err(format!("\"{option}\" is none of ro, rw, nocopy, rprivate, rslave, rshared"));
+        return Err(format!(
+            "\"{option}\" is not one of ro, rw, nocopy, rprivate, rslave, rshared"
+        ));
     }
     if no_copy && (source.is_empty() || source.starts_with('/')) {
-        return Err("nocopy needs a volume with a name".to_owned());
+        return Err("nocopy needs a named volume".to_owned());
     }
     let source = if source.starts_with('/') {
         let path = source.to_owned();
         MountSource::Bind(BindSource { path, read_only, propagation, create: false })
     } else if propagation.is_some() {
         return Err(
-            "propagation is only for directories of the node, not for volumes: leave out the \
-            last option"
+            "propagation applies only to bind mounts, not for volumes: leave out the last option"
                 .to_owned(),
         );
     } else if source.starts_with(['.', '~']) {

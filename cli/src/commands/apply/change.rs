@@ -77,7 +77,7 @@ impl Change<'_> {
         let query: Vec<_> = self.query.iter().copied().filter(|(key, _)| *key != "pull").collect();
         let work = async {
             while !state.is_empty() {
-                progress.show(&format!("{state}: waiting for the end of the tasks"));
+                progress.show(&format!("{state}: waiting for the tasks to stop"));
                 sleep(PAUSE).await;
                 answer = understood(client.post("/v1/apply", &query, self.request).await?)?;
                 state = ending(&answer).join(", ");

@@ -130,7 +130,7 @@ async fn copy_from_task(session: Session, to: Place) -> Result<(), Failure> {
             Ok(Some(Chunk::Errors(text))) => messages.push(&text),
             Ok(Some(Chunk::Ended(ended))) => break ended,
             Ok(Some(_)) => {}
-            Ok(None) => return Err(lost("it ended early")),
+            Ok(None) => return Err(lost("the stream ended early")),
             Err(error) => return Err(lost(&error.to_string())),
         }
     };
@@ -182,7 +182,7 @@ async fn copy_to_task(session: Session, source: Option<Source>) -> Result<(), Fa
                 Ok(Some(Chunk::Errors(text))) => messages.push(&text),
                 Ok(Some(Chunk::Ended(ended))) => return Ok((ended, messages)),
                 Ok(Some(_)) => {}
-                Ok(None) => return Err(lost("it ended early")),
+                Ok(None) => return Err(lost("the stream ended early")),
                 Err(error) => return Err(lost(&error.to_string())),
             }
         }

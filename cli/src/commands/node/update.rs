@@ -72,7 +72,7 @@ impl NodeChanges {
     /// When options contradict each other, or nothing is to be changed.
     pub(crate) fn declared(self) -> Result<NodeUpdate, Failure> {
         if self.deadline.is_some() && self.availability != Some(Availability::Drain) {
-            return Err(Failure::usage("--deadline belongs to --availability drain"));
+            return Err(Failure::usage("--deadline requires --availability drain"));
         }
         let update = NodeUpdate {
             role: self.role,

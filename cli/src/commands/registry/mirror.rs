@@ -65,7 +65,7 @@ impl Mirror {
         let target = known.map_or("/v1/configs/create".to_owned(), |_old| format!("{path}/update"));
         let spec = ConfigSpec { name, labels, data };
         let _written: Written = client.post(&target, &[], &spec).await?;
-        output::note(&format!("all nodes use this for images of {registry}"));
+        output::note(&format!("all nodes use this mirror setting for images of {registry}"));
         Ok(())
     }
 }

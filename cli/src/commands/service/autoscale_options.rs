@@ -97,7 +97,7 @@ impl Given {
         if !matches!(spec.mode, ServiceMode::Replicated { .. }) {
             let mode = spec.mode.word();
             return Err(Failure::usage(format!(
-                "--autoscale goes with --mode replicated, not with {mode}"
+                "--autoscale requires --mode replicated, not {mode}"
             )));
         }
         let old = spec.autoscale;

@@ -156,7 +156,8 @@ fn join(runtime: &mut RuntimeSpec, networks: Vec<Joined>) -> Result<(), Failure>
             Joined::Cluster(reference) => joined.push(reference),
             Joined::Own(network) if count == 1 => own = Some(network),
             Joined::Own(_) => {
-                let message = "--network host and --network none stand alone: leave out the others";
+                let message =
+                    "--network host and --network none cannot be combined with other networks";
                 return Err(Failure::usage(message));
             }
         }
@@ -164,7 +165,7 @@ fn join(runtime: &mut RuntimeSpec, networks: Vec<Joined>) -> Result<(), Failure>
     match (&mut *runtime, own) {
         (RuntimeSpec::Container(container), own) => container.network = own,
         (RuntimeSpec::Process(_), Some(Network::None)) => {
-            return Err(Failure::usage("for a program of the host, choose --isolate net"));
+            return Err(Failure::usage("for a host program, choose --isolate net"));
         }
         (RuntimeSpec::Process(_), Some(Network::Host) | None) => {}
     }
@@ -212,9 +213,9 @@ fn host(text: &str) -> Result<HostEntry, String> {
 pub(super) fn container(runtime: &mut RuntimeSpec) -> Result<&mut ContainerSpec, Failure> {
     match runtime {
         RuntimeSpec::Container(container) => Ok(container),
-        RuntimeSpec::Process(_) => Err(Failure::usage(
-            "the service runs a program of the host: leave out the options for containers",
-        )),
+        RuntimeSpec::Process(_) => {
+            Err(Failure::usage("the service runs a host program: remove the container options"))
+        }
     }
 }
 

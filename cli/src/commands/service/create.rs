@@ -72,7 +72,7 @@ impl Mode {
         };
         if replicas.is_some() {
             return Err(Failure::usage(format!(
-                "--replicas does not go with --mode {word}: each node runs one task"
+                "--replicas cannot be used with --mode {word}: each node runs one task"
             )));
         }
         Ok(mode)
@@ -207,7 +207,7 @@ fn runtime(image: Option<String>, command: Vec<String>) -> Result<RuntimeSpec, F
     let Some(image) = image else { return Ok(RuntimeSpec::Process(program)) };
     if image.starts_with(['/', '.']) {
         return Err(Failure::usage(format!(
-            "{image} is a program of the host, not an image: add --runtime process"
+            "{image} is a host program, not an image: add --runtime process"
         )));
     }
     let container = ContainerSpec { image, program, ..ContainerSpec::default() };
@@ -540,8 +540,8 @@ mod tests {
         for (options, said) in [
             ("--replicas 1 --autoscale min=2,max=9", "outside of the min and max"),
             ("--autoscale min=2", "needs max"),
-            ("--mode global --autoscale max=2", "--mode replicated, not with global"),
-            ("--mode replicated-job --autoscale max=2", "not with replicated-job"),
+            ("--mode global --autoscale max=2", "--mode replicated, not global"),
+            ("--mode replicated-job --autoscale max=2", "not replicated-job"),
         ] {
             let refused = made(options).expect_err(options);
             assert_eq!(refused.exit, crate::exit::Exit::Usage);
@@ -609,17 +609,17 @@ mod tests {
     #[test]
     fn options_that_do_not_apply_to_jobs_are_refused_with_a_reason() {
         for (options, said) in [
-            ("--max-concurrent 2", "goes with --mode replicated-job, not with replicated"),
-            ("--mode global-job --max-concurrent 2", "not with global-job"),
-            ("--mode global-job --replicas 2", "--replicas does not go with --mode global-job"),
-            ("--job-deadline 1s", "--job-deadline goes with jobs"),
-            ("--mode global --keep-runs 2", "--keep-runs goes with jobs"),
+            ("--max-concurrent 2", "requires --mode replicated-job, not replicated"),
+            ("--mode global-job --max-concurrent 2", "not global-job"),
+            ("--mode global-job --replicas 2", "--replicas cannot be used with --mode global-job"),
+            ("--job-deadline 1s", "--job-deadline applies only to jobs"),
+            ("--mode global --keep-runs 2", "--keep-runs applies only to jobs"),
             ("--mode replicated-job --restart-condition any", "never started again"),
             ("--mode replicated-job --update-parallelism 2", "its tasks are not replaced"),
             ("--mode global-job --rollback-delay 2s", "its tasks are not replaced"),
-            ("--schedule @daily", "--schedule goes with jobs"),
-            ("--mode global-job --timezone UTC", "--timezone goes with --schedule"),
-            ("--mode global-job --catch-up all", "--catch-up goes with --schedule"),
+            ("--schedule @daily", "--schedule applies only to jobs"),
+            ("--mode global-job --timezone UTC", "--timezone requires --schedule"),
+            ("--mode global-job --catch-up all", "--catch-up requires --schedule"),
         ] {
             let failure = spec(&format!("{options} --runtime process -- x")).expect_err(options);
             assert_eq!(failure.exit, crate::exit::Exit::Usage);

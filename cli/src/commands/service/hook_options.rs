@@ -98,7 +98,7 @@ fn apply(
         (Some(hook), Some(timeout)) => hook.timeout_ms = duration::millis(timeout),
         (Some(_), None) | (None, None) => {}
         (None, Some(_)) => {
-            let message = format!("--{name}-timeout needs a hook: give --{name}, too");
+            let message = format!("--{name}-timeout needs a hook: also give --{name}");
             return Err(Failure::usage(message));
         }
     }

@@ -87,7 +87,7 @@ impl JobOptions {
             let ServiceMode::ReplicatedJob { max_concurrent, .. } = &mut spec.mode else {
                 let mode = spec.mode.word();
                 return Err(Failure::usage(format!(
-                    "--max-concurrent goes with --mode replicated-job, not with {mode}"
+                    "--max-concurrent requires --mode replicated-job, not {mode}"
                 )));
             };
             *max_concurrent = most;
@@ -99,7 +99,7 @@ impl JobOptions {
         ];
         if let Some((_, option)) = given.iter().find(|(is, _)| *is && !spec.mode.is_job()) {
             return Err(Failure::usage(format!(
-                "{option} goes with jobs: use --mode replicated-job or global-job"
+                "{option} applies only to jobs: use --mode replicated-job or global-job"
             )));
         }
         if let Some(deadline) = self.job_deadline.map(duration::millis) {
@@ -136,7 +136,7 @@ impl JobOptions {
                 Ok(())
             }
             (None, Some((_, option))) => {
-                Err(Failure::usage(format!("{option} goes with --schedule: say when the job runs")))
+                Err(Failure::usage(format!("{option} requires --schedule: say when the job runs")))
             }
             (None, None) => Ok(()),
         }
@@ -153,14 +153,14 @@ pub(super) fn check(spec: &ServiceSpec, restart: Option<RestartCondition>) -> Re
     }
     if restart == Some(RestartCondition::Any) {
         return Err(Failure::usage(
-            "--restart-condition any does not go with a job: a task that succeeded is never started \
-             again; use on-failure or none",
+            "--restart-condition any cannot be used with a job: a task that succeeded is never \
+             started again; use on-failure or none",
         ));
     }
     if [spec.update, spec.rollback] != [UpdatePolicy::default(); 2] {
         return Err(Failure::usage(
-            "--update-... and --rollback-... do not go with a job: its tasks are not replaced, \
-             because a new version starts a new run",
+            "--update-... and --rollback-... cannot be used with a job: its tasks are not \
+             replaced, because a new version starts a new run",
         ));
     }
     Ok(())

@@ -78,7 +78,7 @@ impl Ps {
 pub(super) fn conflict_lines(entry: &ServiceEntry) -> impl Iterator<Item = String> {
     entry.port_conflicts.iter().map(|it| {
         let PortConflict { port, node_hostname, program, .. } = it;
-        format!("{node_hostname} does not publish port {port}: {program} has it")
+        format!("{node_hostname} does not publish port {port}: {program} is using it")
     })
 }
 

@@ -23,7 +23,10 @@ pub(super) fn scaling_line(entry: &ServiceEntry) -> Option<String> {
     }
     if let Some((since, state)) = state.and_then(|state| Some((state.low_since?, state))) {
         let span = duration::in_words(scale.shrinks_at(since).since(now())).to_lowercase();
-        line = format!("{line}; {} in {span}, if no more are needed until then", state.low_most);
+        line = format!(
+            "{line}; scales down to {} in {span}, unless more are needed before then",
+            state.low_most
+        );
     }
     let kept = spec.min_available.filter(|share| share.of(replicas as usize) >= replicas as usize);
     if let Some(share) = kept.filter(|_| replicas > min) {
@@ -97,7 +100,8 @@ mod tests {
             let state = entry.service.scaling.get_or_insert_default();
             (state.low_since, state.low_most) = (Some(now), 2);
         };
-        let low = format!("{since}; 2 in 3 minutes, if no more are needed until then");
+        let low =
+            format!("{since}; scales down to 2 in 3 minutes, unless more are needed before then");
         assert_eq!(line(&waits), low);
         let kept = |entry: &mut ServiceEntry| {
             let spec = std::sync::Arc::make_mut(&mut entry.service.spec);

@@ -59,7 +59,7 @@ impl Watch {
             hint: hint.to_owned(),
             query,
             progress,
-            last: "nothing is known of its tasks yet".to_owned(),
+            last: "the state of its tasks is not known yet".to_owned(),
             is_job: false,
             silent_since: None,
         }

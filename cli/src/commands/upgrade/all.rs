@@ -127,7 +127,7 @@ impl<'a> Rollout<'a> {
     async fn upgrade(&self, node: &NodeEntry) -> Result<(), Failure> {
         let name = name(node);
         let progress = Progress::new(false);
-        progress.show(&format!("{name}: waiting until the cluster can spare this node"));
+        progress.show(&format!("{name}: waiting until the node can be restarted safely"));
         self.wait_until_spare(node).await?;
         let arch = &node.node.description.arch;
         let binary = Binary::choose(&self.binaries, arch)
@@ -141,7 +141,7 @@ impl<'a> Rollout<'a> {
         }
         drop(progress);
         match state {
-            Some(UpgradeState::Unchanged) => line(&format!("{name} runs this program already.")),
+            Some(UpgradeState::Unchanged) => line(&format!("{name} already runs this program.")),
             Some(UpgradeState::Done { version }) => {
                 self.wait_until_back(node).await?;
                 line(&format!("{name} runs version {version}."))

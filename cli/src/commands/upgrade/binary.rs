@@ -56,7 +56,10 @@ impl Binary {
         let size = file.metadata().map_err(failed)?.len();
         file.by_ref().take(20).read_to_end(&mut head).map_err(failed)?;
         let arch = architecture(&head).map_err(|reason| {
-            Failure::usage(format!("{} is no program for a node: {reason}", path.display()))
+            Failure::usage(format!(
+                "{} is not a valid program for a node: {reason}",
+                path.display()
+            ))
         })?;
         let sha256 = digest(&path_of(&file)).map_err(failed)?;
         Ok(Self { path: path.to_owned(), open: file, arch, file: ProgramFile { size, sha256 } })
@@ -89,14 +92,15 @@ fn architecture(head: &[u8]) -> Result<Option<&'static str>, String> {
     if head.starts_with(b"#!") {
         return Ok(None);
     }
-    let Some(b"\x7fELF") = head.get(..4) else { return Err("it is no ELF file".to_owned()) };
+    let Some(b"\x7fELF") = head.get(..4) else { return Err("it is not an ELF file".to_owned()) };
     // All known architectures are little-endian.
     let machine = match head.get(5..20) {
         Some([1, .., low, high]) => u16::from_le_bytes([*low, *high]),
-        _ => return Err("its byte order is not that of a node".to_owned()),
+        _ => return Err("its byte order is not supported".to_owned()),
     };
     let known = ARCHITECTURES.iter().find(|(number, ..)| *number == machine);
-    let (_, name, _) = known.ok_or_else(|| format!("it is for the machine number {machine}"))?;
+    let (_, name, _) =
+        known.ok_or_else(|| format!("it is built for ELF machine type {machine}"))?;
     Ok(Some(name))
 }
 

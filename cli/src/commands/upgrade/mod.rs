@@ -23,8 +23,8 @@ use crate::output::progress::Progress;
 /// Printed after Ctrl-C: what continues without this command.
 const REST: &str = "the upgrade continues without this command: `swarm version` shows how it ended";
 /// Printed after Ctrl-C with `--all`.
-const REST_OF_ALL: &str = "the node that is being upgraded continues, and the others keep their \
-                           program: repeat the command for them";
+const REST_OF_ALL: &str = "the current node's upgrade continues, and the remaining nodes are \
+     not upgraded: repeat the command for them";
 /// Pause between two checks of the progress.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 

@@ -63,7 +63,7 @@ async fn fetch(session: Session, to: Output<'_>) -> Result<(), Failure> {
             }
             Ok(Some(Chunk::Ended(ended))) => return Err(Failure::failed(ended.message)),
             Ok(Some(_)) => {}
-            Ok(None) => return Err(lost("it ended early")),
+            Ok(None) => return Err(lost("the stream ended early")),
             Err(error) => return Err(lost(&error.to_string())),
         }
     }

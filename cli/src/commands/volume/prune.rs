@@ -40,7 +40,7 @@ impl Prune {
         let mut volumes = all(client, None, false).await?;
         volumes.retain(is_unused);
         if volumes.is_empty() {
-            return line("No volume is unused.");
+            return line("There are no unused volumes.");
         }
         if !self.force {
             for volume in &volumes {
@@ -60,7 +60,7 @@ fn confirm(count: usize) -> Result<(), Failure> {
     let stdin = std::io::stdin();
     if !stdin.is_terminal() {
         return Err(Failure::usage(
-            "nothing was removed: add --force to delete these volumes without a question",
+            "nothing was removed: add --force to delete these volumes without confirmation",
         ));
     }
     let what = if count == 1 { "this volume" } else { "these volumes" };

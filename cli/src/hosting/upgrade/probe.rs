@@ -50,7 +50,7 @@ pub(super) async fn version(binary: &Path) -> Result<String, Failure> {
     let refused = |why: String| {
         let machine = std::env::consts::ARCH;
         let message = format!(
-            "{} is no swarm program for this machine ({machine}): {why}; nothing was changed",
+            "{} is not a swarm program for this machine ({machine}): {why}; nothing was changed",
             binary.display()
         );
         Failure::usage(message)
@@ -80,7 +80,7 @@ mod tests {
             async move { version(Path::new(&path)).await.expect_err("refused").message }
         };
         assert!(refused("/dev/null").await.contains("Permission denied"));
-        assert!(refused("/bin/true").await.contains("is no swarm program for this machine"));
+        assert!(refused("/bin/true").await.contains("is not a swarm program for this machine"));
         assert!(refused("/missing").await.contains("No such file"));
     }
 }

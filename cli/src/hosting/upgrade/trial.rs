@@ -196,7 +196,7 @@ async fn restore(files: &Programs, data_dir: &Path) -> Result<(), String> {
     let mut daemon = restarted.map_err(|failure| failure.message)?;
     // Wait for the daemon, so that the user's next command works. If it is too slow, it is left running.
     if let Err(failure) = launch::wait_until_serving(&mut daemon, data_dir).await {
-        tracing::warn!(error = failure.message, "the old program does not serve yet");
+        tracing::warn!(error = failure.message, "the old program is not serving requests yet");
     }
     Ok(())
 }
@@ -229,7 +229,7 @@ async fn rejoin(
             Err(format!("its daemon does not run ({how}): see {}", log.display()))
         }
         () = sleep(within) => {
-            Err(format!("the node was not back in its cluster after {}", duration::format(within)))
+            Err(format!("the node did not rejoin its cluster within {}", duration::format(within)))
         }
     }
 }

@@ -70,8 +70,8 @@ impl Serve {
         let listen = self.listen;
         if !listen.ip().is_loopback() && !self.insecure {
             return Err(Failure::usage(format!(
-                "the registry has no TLS, so the network could read its password at {listen}: use a loopback \
-                 address with `ssh -L` or a proxy with TLS, or add --insecure"
+                "the registry has no TLS, so its password could be intercepted at {listen}: use \
+                 a loopback address with `ssh -L` or a proxy with TLS, or add --insecure"
             )));
         }
         let password = match &self.password_file {
