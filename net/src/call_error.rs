@@ -31,7 +31,10 @@ pub enum CallError {
     },
     /// Another machine answered as the node: the key in its certificate differs from the key that the cluster has
     /// recorded. Nothing was sent.
-    #[error("a machine that answers as node {node} has another key than the cluster has recorded")]
+    #[error(
+        "a machine that answers as node {node} has a key that differs from the one the cluster \
+         has recorded"
+    )]
     Impostor {
         /// The node.
         node: NodeId,
@@ -55,7 +58,7 @@ pub enum CallError {
     #[error("the connection was closed")]
     Closed,
     /// The peer's answer is invalid. The request may have been executed.
-    #[error("the peer broke the protocol")]
+    #[error("the peer violated the protocol")]
     Protocol(#[source] FrameError),
 }
 

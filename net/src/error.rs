@@ -13,7 +13,7 @@ use crate::rpc::Refusal;
 #[non_exhaustive]
 pub enum Error {
     /// Another program uses the port. Stop it or choose another address.
-    #[error("udp port {addr} is in use: stop the program that has it, or choose another port")]
+    #[error("udp port {addr} is in use: stop the program that uses it, or choose another port")]
     PortInUse {
         /// The requested address.
         addr: SocketAddr,
@@ -68,7 +68,10 @@ pub enum Error {
         addr: SocketAddr,
     },
     /// The node at the address is a worker. Nothing secret was sent.
-    #[error("{addr} is a worker, only managers let nodes join: give the address of a manager")]
+    #[error(
+        "{addr} is a worker, and nodes can only join through a manager: give the address of a \
+         manager"
+    )]
     NotManager {
         /// The address.
         addr: SocketAddr,
@@ -109,7 +112,7 @@ pub enum Error {
         reason: String,
     },
     /// None of the addresses answered.
-    #[error("no node answers: {tried}: check the addresses, and that UDP passes the firewall")]
+    #[error("no node answers: {tried}: check the addresses, and that the firewall allows UDP")]
     Unreachable {
         /// Each address with the reason for its failure.
         tried: String,

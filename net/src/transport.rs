@@ -84,7 +84,7 @@ pub trait Members: Send + Sync + 'static {
 
     /// Reports that somebody presented a certificate for `node` whose key differs from the recorded key.
     fn impostor(&self, node: NodeId) {
-        tracing::warn!(peer = %node, "a certificate in this node's name has another key");
+        tracing::warn!(peer = %node, "a certificate issued for this node has a different key");
     }
 
     /// The epoch that this node belongs to; `None` if it does not know its epoch. Nodes with different epochs

@@ -40,7 +40,7 @@ pub(crate) fn role_word(role: Role) -> &'static str {
 pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
     match X509Certificate::from_der(der) {
         Ok(([], certificate)) => Ok(certificate),
-        Ok(_) => Err(Error::certificate("certificate", "bytes follow its end")),
+        Ok(_) => Err(Error::certificate("certificate", "it has trailing bytes")),
         Err(error) => Err(Error::certificate("certificate", error)),
     }
 }
@@ -77,7 +77,7 @@ impl NodeCertificate {
             names.value.general_names.iter().any(|known| *known == GeneralName::DNSName(&name))
         });
         if !named {
-            return Err(Error::certificate(WHAT, "its name is not that of its node id"));
+            return Err(Error::certificate(WHAT, "its name does not match its node id"));
         }
         let validity = certificate.validity();
         Ok(Self {

@@ -33,7 +33,7 @@ mod tests {
     fn the_error_for_a_damaged_file_has_its_name_and_a_remedy() {
         let refused = |path: &Path| {
             let error = read(path, |_text| Ok(())).and(read(path, |_text| -> Result<(), Error> {
-                Err(Error::certificate("key", "it is cut short"))
+                Err(Error::certificate("key", "it is truncated"))
             }));
             error.expect_err("of no use")
         };
@@ -45,6 +45,6 @@ mod tests {
         let Error::File { source, action: "used", .. } = refused(&path) else {
             unreachable!("it was read")
         };
-        assert!(source.to_string().contains("cut short; restore it"), "{source}");
+        assert!(source.to_string().contains("truncated; restore it"), "{source}");
     }
 }

@@ -39,7 +39,7 @@ impl Identity {
         }
         let issuer = certificate::parse(&ca)?;
         if !issuer.is_ca() || certificate::cluster_of(&issuer)? != contents.cluster_id {
-            return Err(Error::certificate(WHAT, "the CA is of another cluster"));
+            return Err(Error::certificate(WHAT, "the CA belongs to another cluster"));
         }
         certificate::parse(&certificate)?
             .verify_signature(Some(issuer.public_key()))

@@ -92,7 +92,7 @@ impl Root {
         let cluster_id = certificate::cluster_of(&parsed)?;
         let certified = certificate::ed25519(&parsed.public_key().subject_public_key.data)?;
         if !parsed.is_ca() || certified != key.public()? {
-            return Err(Error::certificate(WHAT, "certificate and key do not belong together"));
+            return Err(Error::certificate(WHAT, "the certificate does not match the key"));
         }
         let issuer = Issuer::from_ca_cert_der(&CertificateDer::from(&certificate[..]), key.pair()?)
             .map_err(|error| Error::certificate(WHAT, error))?;
@@ -172,7 +172,7 @@ impl Root {
     ) -> Result<Vec<u8>, Error> {
         let request = read_request(request)?;
         if *request.public_key.algorithm() != rcgen::PKCS_ED25519 {
-            return Err(Error::certificate(REQUEST, "its key is not of the kind Ed25519"));
+            return Err(Error::certificate(REQUEST, "its key is not Ed25519"));
         }
         let mut params = CertificateParams::default();
         params.not_before = moment(now)? - CLOCK_SKEW;
@@ -288,7 +288,7 @@ pub fn holder(certificate: &[u8], request: &[u8]) -> Result<(NodeId, PublicKey),
 fn serial() -> Result<SerialNumber, Error> {
     let mut bytes = [0; 16];
     SystemRandom::new().fill(&mut bytes).map_err(|_unspecified| {
-        Error::certificate("serial number", "the system gives no randomness")
+        Error::certificate("serial number", "the system's random number generator failed")
     })?;
     if let Some(first) = bytes.first_mut() {
         *first = 0x40 | (*first & 0x3f);

@@ -87,7 +87,7 @@ impl SealKey {
         if *format != FORMAT {
             return Err(fault("this program does not know its format"));
         }
-        let (salt, text) = rest.split_at_checked(SALT).ok_or_else(|| fault("it is cut short"))?;
+        let (salt, text) = rest.split_at_checked(SALT).ok_or_else(|| fault("it is truncated"))?;
         let mut text = Zeroizing::new(text.to_vec());
         let opened =
             self.cipher(salt).open_in_place(once(), Aad::from(context.as_bytes()), &mut text);

@@ -75,12 +75,12 @@ pub(crate) fn admit(shared: &Shared, connection: &Connection) -> Result<(Lane, G
     let certificate =
         NodeCertificate::read(leaf).map_err(|error| reject(codes::NOT_ADMITTED, error))?;
     if certificate.cluster_id != shared.cluster_id {
-        return Err(reject(codes::NOT_ADMITTED, "the certificate is of another cluster"));
+        return Err(reject(codes::NOT_ADMITTED, "the certificate belongs to another cluster"));
     }
     if certificate.node_id == shared.me {
         return Err(reject(
             codes::NOT_ADMITTED,
-            "the certificate is this node's own: a copy of this node runs",
+            "the certificate is this node's own: a copy of this node is running",
         ));
     }
     let NodeCertificate { node_id: id, role, expires_at, public_key: key, .. } = certificate;

@@ -206,7 +206,8 @@ impl Link {
             }
             error if codes::found_other_key(error) => CallError::Impostor { node: self.node },
             error if codes::says_other_key(error) => self.unreachable(
-                "it has recorded another key for this node: run `swarm leave --force` here, then join again",
+                "the peer has recorded a different key for this node: run `swarm leave --force` \
+                 here, then join again",
             ),
             other => self.unreachable(&other.to_string()),
         }

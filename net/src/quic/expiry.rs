@@ -51,7 +51,7 @@ pub(crate) fn sweep(shared: &Shared) {
         } else if is_impostor(&*shared.members, shown.node_id, Some(shown.public_key)) {
             connection.close(codes::OTHER_KEY, other_key(shown.node_id).as_bytes());
         } else if !is_member() && !trust::is_signed(&chain, &roots, trust::unix(now)) {
-            connection.close(codes::DONE, b"the certificate is of a CA that was replaced");
+            connection.close(codes::DONE, b"the certificate was signed by a CA that was replaced");
         }
     }
 }

@@ -259,7 +259,7 @@ fn cut_short(bytes: usize) -> CallError {
 }
 
 fn too_slow(bytes: usize) -> CallError {
-    let reason = format!("a message came too slowly: {bytes} of its bytes in time");
+    let reason = format!("a message arrived too slowly: only {bytes} of its bytes arrived in time");
     CallError::Protocol(FrameError::Malformed { reason })
 }
 

@@ -158,7 +158,7 @@ impl ServerCertVerifier for ManagerCheck {
         _signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         // QUIC uses TLS 1.3 only.
-        Err(rustls::Error::General("tls 1.2 is not spoken".to_owned()))
+        Err(rustls::Error::General("tls 1.2 is not supported".to_owned()))
     }
 
     fn verify_tls13_signature(

@@ -147,10 +147,10 @@ impl Mesh {
     /// Closes all connections, tells the peers, stops accepting, and releases the port.
     pub async fn close(&self) {
         self.shared.closing.cancel();
-        self.shared.endpoint.close(codes::SHUTDOWN, b"the node stops");
+        self.shared.endpoint.close(codes::SHUTDOWN, b"the node is stopping");
         let idle = self.shared.endpoint.wait_idle();
         if tokio::time::timeout(limits::CLOSE_DEADLINE, idle).await.is_err() {
-            tracing::debug!("some peers may not have heard that this node stops");
+            tracing::debug!("some peers may not have been notified that this node is stopping");
         }
         let releasing = endpoint::release(&self.shared.endpoint, &self.shared.port);
         match tokio::time::timeout(limits::CLOSE_DEADLINE, releasing).await {

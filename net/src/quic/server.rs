@@ -91,7 +91,7 @@ async fn accept(
     match guest {
         Guest::Stranger => {
             let Ok(_permit) = strangers.try_acquire() else {
-                return connection.close(codes::TOO_MANY, b"too many nodes join: try again");
+                return connection.close(codes::TOO_MANY, b"too many nodes are joining: try again");
             };
             let budget = Budget::new(limits::STRANGER_BYTES);
             let serving = serve(&shared, &connection, lane, guest, budget);

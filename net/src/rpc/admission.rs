@@ -72,7 +72,9 @@ pub(crate) fn is_impostor(members: &dyn Members, node: NodeId, key: Option<Publi
 
 /// The reason for refusing a certificate that impersonates `node`.
 pub(crate) fn other_key(node: NodeId) -> String {
-    format!("the cluster has recorded another key for node {node} than its certificate has")
+    format!(
+        "the key in the certificate of node {node} differs from the one the cluster has recorded"
+    )
 }
 
 /// Checks a call of `method` in shape `kind` on `lane` against its rule.
@@ -198,7 +200,7 @@ mod tests {
         let other = Some(PublicKey::from_bytes([8; 32]));
         let refusal = admit(&list, NODE, Role::Manager, other).expect_err("another key");
         assert_eq!(refusal.code, RefusalCode::NotAllowed);
-        assert!(refusal.message.contains("another key"), "{}", refusal.message);
+        assert!(refusal.message.contains("differs from the one"), "{}", refusal.message);
         admit(&list, NODE, Role::Manager, None).expect("a simulation has no keys");
     }
 }

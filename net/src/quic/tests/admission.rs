@@ -107,7 +107,7 @@ async fn a_certificate_in_another_nodes_name_is_refused_on_every_lane() {
             let answer = caller.mesh.call(home.id, method, BODY, LONG).await;
             assert_eq!(answer.is_ok(), is_let_in, "{method:?}: {answer:?}");
             if let Err(error) = answer {
-                assert!(error.to_string().contains("another key for this node"), "{error}");
+                assert!(error.to_string().contains("a different key for this node"), "{error}");
             }
         }
         let bulk = caller.mesh.open(home.id, Method::ImageBlob, BODY, LONG).await;
