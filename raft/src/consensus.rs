@@ -344,7 +344,7 @@ impl Consensus {
             && status.voters.len() > 1
             && let Err(error) = self.transfer_leadership(|_| true).await
         {
-            tracing::info!(%error, "stopping without a successor");
+            tracing::info!(%error, "stopping without transferring leadership");
         }
         // openraft logs an error for each call that it cannot answer any more.
         self.inner.gate.shut();

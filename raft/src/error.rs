@@ -51,7 +51,7 @@ pub enum Error {
         reason: String,
     },
     /// Another change of the members is under way. Nothing changed: retry shortly.
-    #[error("another change of the members is under way")]
+    #[error("another membership change is in progress")]
     ChangeInProgress,
     /// The node must be a learner before it can vote. Nothing changed.
     #[error("node {node} is not a member of the consensus group: add it as a learner first")]

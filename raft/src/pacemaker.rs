@@ -136,7 +136,7 @@ impl Pacemaker {
                     *failures = 0;
                     return Some(lease_end);
                 }
-                tracing::debug!(failures, "the leader is silent: campaigning");
+                tracing::debug!(failures, "no heartbeat from the leader: starting an election");
                 let mut pre_vote = true;
                 plant(Mistake::NoPreVote, &mut pre_vote, false);
                 self.raft.trigger().elect(pre_vote).await.ok()?;

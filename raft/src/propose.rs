@@ -188,7 +188,7 @@ pub(crate) fn not_leader(forward: &ForwardToLeader<Types>) -> Error {
 }
 
 fn not_applied() -> Error {
-    Error::Stopped { reason: "nothing is applied any more".into() }
+    Error::Stopped { reason: "log records are no longer being applied".into() }
 }
 
 fn no_answer(waited: Duration) -> Error {

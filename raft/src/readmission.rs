@@ -80,7 +80,7 @@ impl Consensus {
         if self.would_accept(vote, None).await? {
             return Ok(());
         }
-        Err(Error::Unknown { reason: "this node has promised its vote already".into() })
+        Err(Error::Unknown { reason: "this node has already promised its vote".into() })
     }
 
     /// Lets this node receive records, and waits until the record of `grounds` is durable here. Only then may the

@@ -265,8 +265,8 @@ impl RaftLogStorage<Types> for LogStore {
         if end < agreed {
             let lost = agreed - 1;
             return Err(io::Error::other(format!(
-                "records {end} to {lost} are committed in this replica, but the leader has others in their \
-                 place: they are not removed"
+                "records {end} to {lost} are committed in this replica, but the leader has \
+                 different records at these indexes: they are not removed"
             )));
         }
         self.with_table(move |table| table.truncate_after(last)).await

@@ -249,7 +249,10 @@ impl Disk {
         }
         plant(Mistake::ForgetVote, &mut voted, false);
         if voted && let Err(error) = self.vote.witness() {
-            tracing::warn!(%error, "vote not recorded in the second file; the next vote does it and is slower");
+            tracing::warn!(
+                %error,
+                "vote not recorded in the second file; the next vote records it and takes longer"
+            );
         }
         match progress.postponed {
             Postponed::Nothing => progress.marked = Instant::now(),

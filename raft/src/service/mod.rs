@@ -86,7 +86,8 @@ impl Service {
             _ => self.gate.is_open(),
         };
         if !passes {
-            let message = "this node's replica takes no part in the group at present";
+            let message =
+                "this node's replica is not participating in the consensus group at present";
             return Err(Refusal::new(RefusalCode::Unavailable, message));
         }
         if matches!(method, Method::RaftHeartbeat | Method::RaftTransferLeader)
@@ -120,7 +121,7 @@ impl Service {
             return;
         }
         if matches!(method, Method::RaftAppend | Method::RaftSnapshot) && !self.can_lead(from) {
-            tracing::warn!(peer = %from.node_id, "a worker pretends to lead: its records are refused");
+            tracing::warn!(peer = %from.node_id, "a worker claims to be the leader: its records are refused");
             return;
         }
         match method {
@@ -252,7 +253,7 @@ async fn next_append(
     let message = match receiver.recv().await {
         Ok(message) => message?,
         Err(error) => {
-            tracing::debug!(peer = %from.node_id, %error, "appends broke off");
+            tracing::debug!(peer = %from.node_id, %error, "append stream interrupted");
             return None;
         }
     };

@@ -36,7 +36,7 @@ pub(super) async fn receive(
     let answer = match installed.await {
         Ok(answer) => answer,
         Err(error) => {
-            tracing::debug!(peer = %from.node_id, %error, "snapshot broke off");
+            tracing::debug!(peer = %from.node_id, %error, "snapshot transfer interrupted");
             return;
         }
     };

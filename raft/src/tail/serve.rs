@@ -65,7 +65,7 @@ enum Ended {
     Log(#[from] io::Error),
     #[error("too many replicas tail this one")]
     Busy,
-    #[error("this replica takes no part in the group")]
+    #[error("this replica is not participating in the consensus group")]
     Closed,
 }
 

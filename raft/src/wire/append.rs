@@ -60,7 +60,7 @@ impl TryFrom<Append> for AppendRequest {
         for (index, head) in indexes.zip(append.heads) {
             let length = usize::try_from(head.length).map_err(|error| error.to_string())?;
             if length > rest.len() {
-                return Err(format!("record {index} is cut short"));
+                return Err(format!("record {index} is truncated"));
             }
             let payload = payload::decode(rest.split_to(length))?;
             let at = LogId::from(LogAt { term: head.term, index });
