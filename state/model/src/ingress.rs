@@ -47,19 +47,19 @@ impl TaskTemplate {
         let Port { published, target, protocol, .. } = port;
         if port.is_free() {
             return Some(format!(
-                "port {target}/{protocol} needs a number on the nodes, like {target}:{target}"
+                "port {target}/{protocol} needs a published port, like {target}:{target}"
             ));
         }
         let who = match &self.runtime {
             runtime if !runtime.program().networks.is_empty() => return None,
-            RuntimeSpec::Container(_) => "a container with the network of its node",
-            RuntimeSpec::Process(_) => "a program of the host",
+            RuntimeSpec::Container(_) => "a container in the host network",
+            RuntimeSpec::Process(_) => "a host program",
         };
         let udp = if *protocol == Protocol::Udp { ",protocol=udp" } else { "" };
         Some(format!(
-            "all nodes can only answer at port {published}/{protocol} for tasks in a network, not for {who}: join \
-             one with --network, or publish the port on the nodes of the tasks with \
-             mode=host,published={published},target={target}{udp}"
+            "port {published}/{protocol} can be published on all nodes only for tasks in a \
+             network, not for {who}: join a network with --network, or publish the port on the \
+             nodes of the tasks with mode=host,published={published},target={target}{udp}"
         ))
     }
 }

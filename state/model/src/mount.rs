@@ -139,15 +139,15 @@ fn is_settled(path: &str) -> bool {
 fn check_volume(field: &str, target: &str, volume: &VolumeSource) -> Result<(), SpecError> {
     let refuse = |reason: String| Err(SpecError::new(field, format!("{target}: {reason}")));
     if volume.key.is_some() && (volume.volume.is_some() || !volume.name.is_empty()) {
-        return refuse("only volumes without a name have a key".to_owned());
+        return refuse("only anonymous volumes have a key".to_owned());
     }
     if volume.name.is_empty() && volume.key.is_none() {
         let is_plain = volume.volume.is_none() && volume.subpath.is_none() && !volume.read_only;
         return match is_plain && volume.labels.is_empty() {
             true => Ok(()),
-            false => refuse(
-                "only volumes with a name have labels, a subpath or read-only access".to_owned(),
-            ),
+            false => {
+                refuse("only named volumes have labels, a subpath or read-only access".to_owned())
+            }
         };
     }
     if let (Err(error), None) = (volume.name.parse::<Name>(), &volume.key) {

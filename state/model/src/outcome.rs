@@ -155,7 +155,7 @@ pub enum Rejection {
     #[error("the cluster is already initialised")]
     AlreadyInitialised,
     /// The plan comes from a former leader.
-    #[error("the plan comes from term {given}, the log is at {have}")]
+    #[error("the plan is from term {given}, but the log is at term {have}")]
     StaleTerm {
         /// The term of the log entry.
         have: crate::meta::Term,
@@ -219,7 +219,7 @@ pub enum Rejection {
     },
     /// Data would be lost.
     #[error(
-        "node {node} has data of {}: copy them with `swarm volume export`, or lose them with --force",
+        "node {node} has data of {}: save the data with `swarm volume export`, or discard it with --force",
         volumes.join(", ")
     )]
     LosesVolumes {

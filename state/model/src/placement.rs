@@ -102,7 +102,10 @@ pub enum ParsePlacementError {
     #[error("constraint \"{0}\" has parentheses in its list: write 'KEY in A,B' or 'KEY in (A,B)'")]
     Parentheses(String),
     /// Its suffix could be either a weight or part of an address.
-    #[error("\"{0}\" may end with a weight or with an address: write ADDRESS/128:WEIGHT")]
+    #[error(
+        "\"{0}\" is ambiguous, because its end could be a weight or part of an address: write \
+         ADDRESS/128:WEIGHT"
+    )]
     Ambiguous(String),
     /// The strategy is unknown.
     #[error(

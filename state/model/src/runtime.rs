@@ -131,7 +131,7 @@ impl RuntimeSpec {
                 }
                 if let Some(config) = program.configs.iter().find(|it| it.target.starts_with('/')) {
                     let reason = format!(
-                        "target \"{}\" must be a relative path: a program of the host finds its configs \
+                        "target \"{}\" must be a relative path: a host program finds its configs \
                          below $SWARM_CONFIGS_DIR",
                         config.target
                     );
@@ -425,7 +425,7 @@ impl Program {
         }
         let networks: BTreeSet<&String> = self.networks.iter().map(|it| &it.name).collect();
         if self.networks.len() > NETWORKS_MAX || networks.len() < self.networks.len() {
-            let reason = format!("a task is in at most {NETWORKS_MAX} networks, once in each");
+            let reason = format!("a task can join at most {NETWORKS_MAX} networks, each only once");
             return Err(SpecError::new(&field("Networks"), reason));
         }
         let mut targets = BTreeSet::new();

@@ -26,7 +26,7 @@ impl Change<'_> {
             self.view.nodes.get(node).is_some_and(|node| node.spec.role == Role::Manager)
         };
         if !new.holders.iter().all(is_manager) {
-            let why = "a node that may have the new key is not a manager any more: try again";
+            let why = "a node that may have the new key is no longer a manager: try again";
             return Err(refused("Holders", why));
         }
         // If a node's key is not recorded, the owner of the former CA's key could get a certificate of the new CA
@@ -48,8 +48,8 @@ impl Change<'_> {
             }
             let former = &cluster.authority.former;
             if former.len() == FORMER_MAX && former.iter().all(|former| former.trusted) {
-                let why = "too many replacements have not ended yet: `swarm ca` names the nodes that \
-                           they wait for";
+                let why = "too many CA rotations are still in progress: `swarm ca` names the nodes \
+                     that they wait for";
                 return Err(refused("Former", why));
             }
             let former = std::mem::replace(&mut cluster.ca_certificate, new.certificate.clone());

@@ -179,8 +179,8 @@ impl Change<'_> {
             Some(known) if known == key => Ok(Done::Node(id, node.meta.version)),
             Some(_) => Err(invalid(SpecError::new("PublicKey", "the node has another key"))),
             None if self.view.cluster.as_ref().is_some_and(|it| it.authority.number > 0) => {
-                let why =
-                    "the CA was replaced, so the owner of the former CA's key could show any key";
+                let why = "the CA was replaced, so the owner of the former CA's key could present any \
+                     key";
                 Err(invalid(SpecError::new("PublicKey", why)))
             }
             None => {

@@ -53,7 +53,7 @@ impl Change<'_> {
             || Rejection::NotFound { kind: Kind::Node, reference: recovery.founder.to_string() };
         let founder = self.view.nodes.get(&recovery.founder).ok_or_else(missing)?;
         if founder.spec.role != Role::Manager || recovery.lost.contains(&recovery.founder) {
-            return Err(refuse("Founder", "only a manager that stays can found an epoch"));
+            return Err(refuse("Founder", "only a remaining manager can start a new epoch"));
         }
         let mut gone = Vec::new();
         for id in &recovery.lost {

@@ -53,8 +53,8 @@ pub enum Error {
     /// A table is older than the other tables say it should be. Either it is an old copy, or the disk did not keep
     /// what it had synced. Nothing was changed.
     #[error(
-        "{file} ({table}) has {found}, but {expected} was durable here once: it is an old copy or the disk \
-         lost writes; {}", table.advice()
+        "{file} ({table}) has {found}, but {expected} was stored durably here before: it is an \
+         old copy or the disk lost writes; {}", table.advice()
     )]
     RolledBack {
         /// The table that is too old.

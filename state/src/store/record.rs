@@ -181,7 +181,7 @@ pub(crate) fn decode(file: &[u8], at: usize, epoch: u64) -> Stored {
     }
     let Some(head) = decode_head(bytes, epoch) else {
         let torn = is_torn(file, at, HEAD);
-        return if torn { Stored::Torn } else { Stored::Damaged("a record's head is not valid") };
+        return if torn { Stored::Torn } else { Stored::Damaged("a record's header is not valid") };
     };
     let whole = bytes.get(HEAD..head.size());
     let fits = whole.is_some_and(|rest| {

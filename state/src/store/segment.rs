@@ -59,7 +59,7 @@ pub(crate) fn epochs(disk: &dyn Disk, dir: &Path, table: Table) -> Result<Vec<u6
     for name in names {
         if let Some(digits) = name.strip_suffix(".seg") {
             let epoch = u64::from_str_radix(digits, 16).map_err(|_digits| {
-                Error::damaged(table, &dir.join(&name), 0, "this name is not one of a segment")
+                Error::damaged(table, &dir.join(&name), 0, "this is not a segment file name")
             })?;
             epochs.push(epoch);
         }

@@ -43,7 +43,7 @@ impl SnapshotTable {
                         Table::Snapshots,
                         &dir.join(&name),
                         0,
-                        "this name is not one of a snapshot",
+                        "this is not a snapshot file name",
                     )
                 })?);
             } else {
@@ -290,7 +290,7 @@ fn check(path: PathBuf, file: Arc<dyn DiskFile>) -> Result<SnapshotReader, Error
             Table::Snapshots,
             &path,
             0,
-            "the checksum of its head does not match",
+            "the checksum of its header does not match",
         ));
     }
     if word(8) != FORMAT {

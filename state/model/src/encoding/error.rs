@@ -26,7 +26,7 @@ pub enum Error {
         part: String,
     },
     /// The bytes end before the value does, or announce more bytes than there are.
-    #[error("the bytes end before the value does")]
+    #[error("the data ends in the middle of a value")]
     TooShort,
     /// The bytes do not match the type.
     #[error("{0}")]

@@ -64,7 +64,7 @@ impl Named for NetworkSpec {
             let is_special =
                 first.is_loopback() || first.is_link_local() || first.octets()[0] >= 224;
             if is_special || first.octets()[0] == 0 {
-                let reason = format!("{subnet} has a special meaning: use a private subnet");
+                let reason = format!("{subnet} is a reserved range: use a private subnet");
                 return Err(SpecError::new("Subnet", reason));
             }
             if !PREFIXES.contains(&subnet.prefix()) {
@@ -96,7 +96,7 @@ mod tests {
         assert_eq!(check("10.0.0.0/24"), None);
         for special in ["127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/8", "0.0.0.0/8"] {
             assert!(
-                check(special).is_some_and(|reason| reason.contains("special meaning")),
+                check(special).is_some_and(|reason| reason.contains("reserved range")),
                 "{special}"
             );
         }

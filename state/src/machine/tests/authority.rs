@@ -57,7 +57,7 @@ fn only_managers_may_hold_the_key_of_a_new_ca() {
     log.apply(Op::AddNode(new_node(2, Role::Worker))).expect("new");
     for holders in [&[1, 2][..], &[1, 3]] {
         let refused = log.apply(new(&before.ca_certificate, 1, holders)).expect_err("no manager");
-        assert!(refused.to_string().contains("not a manager any more"), "{refused}");
+        assert!(refused.to_string().contains("no longer a manager"), "{refused}");
     }
     log.apply(new(&before.ca_certificate, 1, &[1])).expect("only managers");
     let refused = log.apply(new(&before.ca_certificate, 2, &[1])).expect_err("it was replaced");
@@ -93,7 +93,7 @@ fn trusted_ca_is_not_forgotten() {
         former = vec![number];
     }
     let refused = log.apply(new(&former, 4, &[1])).expect_err("nodes may have the first one");
-    assert!(refused.to_string().contains("have not ended yet"), "{refused}");
+    assert!(refused.to_string().contains("are still in progress"), "{refused}");
     log.apply(Op::RetireCa { ca: 3 }).expect("the present one");
     log.apply(new(&former, 4, &[1])).expect("only the last one counts");
     let counts = cluster(&log).authority.former.iter().map(|it| (it.certificate[0], it.trusted));

@@ -135,7 +135,12 @@ impl Recovery<'_> {
             )
             && head.term < old.term
         {
-            return Err(Error::damaged(Table::Log, &found.path, (*first).into(), "the term falls"));
+            return Err(Error::damaged(
+                Table::Log,
+                &found.path,
+                (*first).into(),
+                "the term decreases",
+            ));
         }
         self.term_at_mark = self.term_at_mark.or(term_at_mark);
         let last = walk.last.map(|head| Position { index: head.index, term: head.term });

@@ -204,7 +204,7 @@ impl Shared {
         file.read_at(offset, &mut bytes).map_err(Error::io("read", &path))?;
         let head = record::decode_head(&bytes, epoch).filter(|head| head.index == index);
         head.ok_or_else(|| {
-            Error::damaged(Table::Log, &path, offset, "a record's head is not valid")
+            Error::damaged(Table::Log, &path, offset, "a record's header is not valid")
         })
     }
 
