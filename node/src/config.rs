@@ -197,7 +197,7 @@ pub(crate) fn renew(dir: &Path) {
             false => make_private(&path),
         };
         if let Err(error) = renewed {
-            tracing::warn!(path = %path.display(), %error, "cannot renew the file of an older program");
+            tracing::warn!(path = %path.display(), %error, "cannot update a file written by an older version");
         }
     }
 }

@@ -61,8 +61,8 @@ pub enum DaemonError {
     Open(#[from] OpenError),
     /// Its identity belongs to another node.
     #[error(
-        "the identity in {} belongs to another node than its settings: restore both from one backup, \
-         or join the cluster as a new node", dir.display()
+        "the identity in {} belongs to another node and does not match the settings: \
+         restore both from one backup, or join the cluster as a new node", dir.display()
     )]
     MixedUp {
         /// The data directory.
@@ -174,7 +174,7 @@ async fn live_on(
         }
         if is_unwritable(&error) && start_count::last(dir).is_ok_and(|starts| starts > 0) {
             let reason = format!(
-                "the disk of this node takes no writes ({}): free space there, or mount it for writing, and the \
+                "the disk of this node is not writable ({}): free space there, or mount it for writing, and the \
                  node continues automatically",
                 with_sources(&error)
             );

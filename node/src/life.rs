@@ -190,7 +190,7 @@ impl PidFile {
         let path = dir.join(PID_FILE);
         if let Err(error) = config::write_private(&path, std::process::id().to_string().as_bytes())
         {
-            tracing::warn!(path = %path.display(), %error, "cannot write the file with the process id");
+            tracing::warn!(path = %path.display(), %error, "cannot write the pid file");
         }
         Self(path)
     }
@@ -202,7 +202,7 @@ impl Drop for PidFile {
         let own =
             fs::read_to_string(&self.0).is_ok_and(|pid| pid == std::process::id().to_string());
         if own && let Err(error) = fs::remove_file(&self.0) {
-            tracing::debug!(%error, "cannot remove the file with the process id");
+            tracing::debug!(%error, "cannot remove the pid file");
         }
     }
 }
@@ -214,7 +214,7 @@ async fn writable_again(dir: PathBuf, least: u64) {
         let dir = dir.clone();
         let look = move || disk::free_bytes(&dir) >= least && disk::takes_writes(&dir);
         if Blocking::Threads.run(look).await {
-            tracing::info!("the disk takes writes again");
+            tracing::info!("the disk is writable again");
             return;
         }
     }
@@ -229,8 +229,10 @@ async fn hand_over(core: &crate::core::Core) {
     }
     match timeout(HAND_OVER, core.consensus.transfer_leadership(|_| true)).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::info!(%error, "stopping without a successor"),
-        Err(_elapsed) => tracing::info!("stopping without a successor: none took over in time"),
+        Ok(Err(error)) => tracing::info!(%error, "stopping without transferring leadership"),
+        Err(_elapsed) => {
+            tracing::info!("stopping without transferring leadership: no node took over in time")
+        }
     }
 }
 
@@ -339,8 +341,8 @@ fn open_images(dir: &Path, read_only: Option<&str>) -> Option<NodeImages> {
                 return Err(error);
             }
             let why = format!(
-                "the disk of this node's images takes no writes ({error}): free space there, or mount it for \
-                 writing, and the node continues automatically"
+                "the disk for this node's images is not writable ({error}): free space there, or \
+                 mount it for writing, and the node continues automatically"
             );
             tracing::error!(why, "containers can only start from existing images");
             NodeImages::open_read_only(dir, why)

@@ -122,7 +122,7 @@ fn gave_up(core: &Core, waited: Duration, unsure: bool) -> ProposeError {
     match core.disk.check() {
         Ok(()) => ProposeError::NoQuorum { waited, may_apply: unsure },
         Err(reason) if unsure => {
-            let reason = format!("{reason}; the change may still be made then");
+            let reason = format!("{reason}; the change may still be applied later");
             ProposeError::Unavailable { reason }
         }
         Err(reason) => ProposeError::Unavailable { reason },

@@ -34,7 +34,7 @@ impl Router {
     }
 
     fn core(&self) -> Result<Arc<Core>, Refusal> {
-        let absent = || Refusal::new(RefusalCode::Unavailable, "the node stops");
+        let absent = || Refusal::new(RefusalCode::Unavailable, "the node is stopping");
         self.core.upgrade().ok_or_else(absent)
     }
 }
@@ -82,7 +82,7 @@ impl Handler for Router {
                 reach::serve(core, Some(from.node_id), method, hello, stream).boxed()
             }
             other => {
-                tracing::warn!(peer = %from.node_id, method = ?other, "a call came as a stream");
+                tracing::warn!(peer = %from.node_id, method = ?other, "a plain call arrived as a stream");
                 async {}.boxed()
             }
         }

@@ -97,7 +97,7 @@ fn removed(view: &View, node: NodeId) -> Vec<ObjectId> {
 pub(crate) async fn delete(core: &Core, id: ObjectId) {
     let volumes = core.volumes.clone();
     if let Err(error) = core.work.run(move || volumes.remove(id)).await {
-        tracing::warn!(volume_id = %id, %error, "the data of a removed volume are not deleted yet");
+        tracing::warn!(volume_id = %id, %error, "cannot delete the data of a removed volume yet");
         return;
     }
     if let Err(error) = report(core, id, false, None).await {

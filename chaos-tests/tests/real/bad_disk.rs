@@ -177,7 +177,7 @@ async fn containers_start_on_a_read_only_disk_and_the_node_recovers_when_it_is_w
     let log = fs::read_to_string(cluster.nodes()[0].log_file())?;
     ensure!(log.contains("files of the container are in memory"), "{log}");
     ensure!(run(&["image", "ls"]).await?.ok()?.contains("one"), "no image is listed");
-    fails(&run(&["image", "tag", "app:one", "app:two"]).await?, 5, "takes no writes")?;
+    fails(&run(&["image", "tag", "app:one", "app:two"]).await?, 5, "is not writable")?;
 
     disk.remount("rw")?;
     wait_until("images can be changed again", SOON, async || {

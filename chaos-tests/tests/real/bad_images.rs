@@ -36,11 +36,11 @@ async fn service_ps_shows_each_problem_with_an_image() -> Result<()> {
     silent.set(Outage::Silent);
     let cases = [
         (format!("{registry}/gone@{NOTHING}"), "has no image"),
-        (format!("{registry}/private@{NOTHING}"), "demands a login"),
+        (format!("{registry}/private@{NOTHING}"), "requires a login"),
         (format!("{registry}/lying@{NOTHING}"), "sent a manifest that is not"),
         (cut, "only 0 of 1000 bytes of layer"),
         (other, "is for linux/s390x"),
-        (many, "501 layers, and the kernel stacks at most 500"),
+        (many, "501 layers, and the kernel supports at most 500"),
         (format!("{nobody}/app@{NOTHING}"), "cannot be reached: Connection refused"),
         ("app:1 nowhere".to_owned(), "program nowhere is not in the image"),
         ("--user nobody-here app:1 sleep 9".to_owned(), "its image has no user nobody-here"),
@@ -92,8 +92,8 @@ async fn images_that_cannot_be_used_are_refused_before_a_task_exists() -> Result
     fs::write(&large, vec![b'x'; (500 << 10) + 1])?;
     for (line, code, word) in [
         (format!("service create {registry}/gone:1"), 3, "has no image"),
-        (format!("service create {registry}/private:1"), 1, "demands a login"),
-        ("service create App:1".to_owned(), 2, "is no image name"),
+        (format!("service create {registry}/private:1"), 1, "requires a login"),
+        ("service create App:1".to_owned(), 2, "is not a valid image name"),
         ("volume rm data".to_owned(), 4, "service db"),
         (format!("secret create key {}", large.display()), 2, "500 KiB"),
     ] {

@@ -41,7 +41,7 @@ async fn the_page_on_placement_shows_what_happens() -> Result<()> {
         "too few devices of class camera, needs 1",
         "exit 2: a reservation of 0 is refused",
         "made room for vital.1, which has a higher priority",
-        "; its place went to vital.1",
+        "; it was preempted by vital.1",
     ];
     page_says("placement", &expected).await
 }
@@ -56,7 +56,7 @@ async fn the_page_on_updates_shows_what_happens() -> Result<()> {
         "updating web is paused: ",
         "exit 1: it waits for you",
         "3/3 (paused)",
-        "held back by --min-available 100%: 3 run, at least 3 must",
+        "held back by --min-available 100%: 3 running, at least 3 required",
         "update of web: paused, ",
         "the canary runs: 1 of 3 tasks are updated; `swarm service promote web` updates",
         "update of web: canary, 1 of 3 tasks are up to date",
@@ -304,7 +304,7 @@ async fn the_page_on_volumes_shows_what_happens() -> Result<()> {
         " 999 ",
         "of the image\nstart\nstart\n",
         "volume data is on ",
-        "db.1 stops and waits until the node takes tasks again",
+        "db.1 stops and waits until the node accepts tasks again",
         "exit 4: a task uses it",
         "exit 4: it is in use",
     ];

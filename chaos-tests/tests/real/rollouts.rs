@@ -81,7 +81,7 @@ async fn all_nodes_are_upgraded_one_after_the_other() -> Result<()> {
         ensure!(runs(node, &swarm()?).await?, "a node does not run its old program");
     }
     let refused = upgrade(&nodes[3], &next).await?;
-    fails(&refused, 1, "only managers replace the programs of nodes")?;
+    fails(&refused, 1, "only managers can upgrade nodes")?;
 
     let columns = ["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"];
     let leader = nodes[1].run(&swarm()?, &columns).await?.ok()?;
@@ -95,6 +95,6 @@ async fn all_nodes_are_upgraded_one_after_the_other() -> Result<()> {
         ensure!(node.task().await? == task, "a task was replaced");
     }
     let again = upgrade(&nodes[0], &next).await?.ok()?;
-    ensure!(again.matches("runs this program already").count() == 4, "{again}");
+    ensure!(again.matches("already runs this program").count() == 4, "{again}");
     Ok(())
 }

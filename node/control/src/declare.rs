@@ -176,8 +176,7 @@ impl Planner<'_> {
         if let (Some(_), Some(set @ Set::Stack(stack))) = (there, self.set)
             && !has(&spec.labels, set)
         {
-            let reason =
-                format!("it exists already, outside of the stack {stack}: remove it first");
+            let reason = format!("it already exists outside of the stack {stack}: remove it first");
             return Err(refuse("Name", reason));
         }
         let old = there.map(|service| service.spec.task_template.runtime.program());
@@ -297,7 +296,7 @@ impl Planner<'_> {
                 continue;
             }
             if let Some(user) = self.user(object.id, &ended) {
-                let note = format!("{kind} {name} stays: service {user} uses it");
+                let note = format!("{kind} {name} is not removed: service {user} uses it");
                 self.done.notes.push(note);
                 continue;
             }

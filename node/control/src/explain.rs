@@ -102,7 +102,7 @@ fn waiting(facts: Facts<'_>, task: &Task) -> Option<Waiting> {
         Outlook::Open if task.is_active() && task.node.is_none() => {
             let reason = match usurper(facts, task) {
                 Some(by) => format!(
-                    "{}; its place went to {by}, and it preempts no other task until it has run again",
+                    "{}; it was preempted by {by}, and preempts no other task until it has run again",
                     task.status.error
                 ),
                 None => task.status.error.clone(),

@@ -122,7 +122,9 @@ fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Opt
     }
     let budget = known.budget.get_or_init(|| budget::of(facts, service, &|_| false));
     let Budget { least, available } = budget.filter(|budget| budget.available <= budget.least)?;
-    Some(format!("held back by --min-available {share}: {available} run, at least {least} must"))
+    Some(format!(
+        "held back by --min-available {share}: {available} running, at least {least} required"
+    ))
 }
 
 /// Whether a new task ended in the slot in which `task` still runs, and another attempt will follow.
@@ -182,7 +184,7 @@ mod tests {
             let tasks = cluster.running(service).into_iter();
             tasks.filter_map(|task| all.why(task)).collect::<Vec<_>>()
         });
-        let held = "held back by --min-available 3: 3 run, at least 3 must";
+        let held = "held back by --min-available 3: 3 running, at least 3 required";
         assert_eq!(said, [vec![], vec![held.to_owned(); 3], vec![]]);
     }
 }

@@ -133,7 +133,7 @@ impl<'a> Placing<'a> {
             return Some(Rc::clone(why));
         }
         if delay.is_some() && !service.spec.depends_on.is_empty() {
-            return Some("waits for the end of its restart delay".into());
+            return Some("waits for its restart delay to end".into());
         }
         if let Some(why) = homes::in_use(self.scheduler.facts().view, service, need.slot) {
             return Some(why);

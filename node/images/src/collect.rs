@@ -115,7 +115,11 @@ impl Images {
             freed = Freed { count: freed.count + more.count, bytes: freed.bytes + more.bytes };
         }
         if freed.count > 0 {
-            tracing::info!(count = freed.count, bytes = freed.bytes, "images removed to make room");
+            tracing::info!(
+                count = freed.count,
+                bytes = freed.bytes,
+                "images removed to free disk space"
+            );
         }
         Ok(freed)
     }

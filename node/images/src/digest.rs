@@ -14,7 +14,7 @@ pub struct Digest([u8; 32]);
 
 /// The text is not a supported digest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no digest: it has the form sha256:HEX, with 64 lower-case digits")]
+#[error("{0:?} is not a digest: write sha256:HEX, with 64 lower-case hex digits")]
 pub struct NoDigest(String);
 
 impl Digest {

@@ -17,7 +17,8 @@ const SHOWN_MAX: usize = 300;
 pub enum Error {
     /// The text is not a valid image name.
     #[error(
-        "{text:?} is no image name: {why}; images have names like nginx:1.27 or registry:5000/team/app:2"
+        "{text:?} is not a valid image name: {why}; images have names like nginx:1.27 or \
+         registry:5000/team/app:2"
     )]
     BadReference {
         /// The text.
@@ -26,13 +27,13 @@ pub enum Error {
         why: &'static str,
     },
     /// The text is not a valid platform.
-    #[error("{text:?} is no platform: they are written like linux/amd64 or linux/arm/v7")]
+    #[error("{text:?} is not a platform: write it like linux/amd64 or linux/arm/v7")]
     BadPlatform {
         /// The text.
         text: String,
     },
     /// This node does not have the image.
-    #[error("no image {image} is on this node: pull or load it first")]
+    #[error("image {image} is not on this node: pull or load it first")]
     Unknown {
         /// Its name or digest.
         image: String,
@@ -79,8 +80,8 @@ pub enum Error {
     },
     /// The image has more layers than the kernel supports.
     #[error(
-        "the image has {count} layers, and the kernel stacks at most {most}: build it with fewer steps, or \
-         squash it"
+        "the image has {count} layers, and the kernel supports at most {most}: build it with \
+         fewer steps, or squash it"
     )]
     TooManyLayers {
         /// Number of its layers.
@@ -168,8 +169,8 @@ pub enum Error {
     /// The registry requires a login. Docker Hub also reports this for images that do not exist.
     #[error(
         "registry {registry} {} {image}: {} `swarm registry login {registry}`",
-        if *has_login { "does not accept the login for" } else { "demands a login for" },
-        if *has_login { "check user and password of" } else { "check the image's name, or use" }
+        if *has_login { "does not accept the login for" } else { "requires a login for" },
+        if *has_login { "check the user name and password given to" } else { "check the image's name, or use" }
     )]
     Login {
         /// Its host.
@@ -202,7 +203,7 @@ pub enum Error {
     },
     /// The registry limits the number of requests. May be retried later.
     #[error(
-        "registry {registry} accepts no more requests for now: try again later; a login may raise the limit"
+        "registry {registry} is rate-limiting requests: try again later; a login may raise the limit"
     )]
     Busy {
         /// Its host.

@@ -124,7 +124,7 @@ impl Images {
     pub fn tag(&self, source: &Reference, name: &Reference) -> Result<(), Error> {
         self.need_writes("name an image")?;
         if name.digest().is_some() {
-            let why = "a new name has no digest";
+            let why = "a new name must not contain a digest";
             return Err(Error::BadReference { text: name.to_string(), why });
         }
         let mut lease = self.lease();

@@ -79,11 +79,11 @@ impl Document {
     /// Parses a document; the error is a message for the user.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, String> {
         let fields: BTreeMap<String, serde_json::Value> = serde_json::from_slice(bytes)
-            .map_err(|error| format!("it is no JSON object: {error}"))?;
+            .map_err(|error| format!("it is not a JSON object: {error}"))?;
         let has = |name: &str| fields.contains_key(name);
         // If a document were both, two programs could read different images from it.
         match (has("manifests"), has("layers") || has("config")) {
-            (true, true) => Err("it is an index and a manifest at once".to_owned()),
+            (true, true) => Err("it is both an index and a manifest".to_owned()),
             (true, false) => {
                 serde_json::from_slice(bytes).map(Self::Index).map_err(|e| e.to_string())
             }
@@ -160,9 +160,9 @@ mod tests {
     #[test]
     fn a_document_is_either_an_index_or_a_manifest() {
         for (text, word) in [
-            ("[]", "no JSON object"),
+            ("[]", "not a JSON object"),
             ("{}", "neither"),
-            (r#"{"manifests":[],"layers":[]}"#, "at once"),
+            (r#"{"manifests":[],"layers":[]}"#, "both an index and a manifest"),
             (r#"{"schemaVersion":1,"fsLayers":[]}"#, "schema 1"),
             (r#"{"schemaVersion":2,"layers":[]}"#, "config"),
         ] {

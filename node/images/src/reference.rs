@@ -99,7 +99,7 @@ fn read(text: &str) -> Result<Reference, &'static str> {
     let (rest, digest) = match text.split_once('@') {
         Some((rest, digest)) => {
             let digest =
-                digest.parse().map_err(|_bad| "after @ there must be sha256: and 64 digits")?;
+                digest.parse().map_err(|_bad| "@ must be followed by sha256: and 64 hex digits")?;
             (rest, Some(digest))
         }
         None => (text, None),
@@ -119,7 +119,7 @@ fn read(text: &str) -> Result<Reference, &'static str> {
         _ => (DOCKER_HUB, name),
     };
     if !is_domain(registry) {
-        return Err("the registry before the first / is no host name");
+        return Err("the registry before the first / is not a host name");
     }
     let registry = if registry == "index.docker.io" { DOCKER_HUB } else { registry };
     let official = registry == DOCKER_HUB && !path.contains('/');
@@ -128,7 +128,7 @@ fn read(text: &str) -> Result<Reference, &'static str> {
         return Err("it has no repository");
     }
     if path.chars().any(|c| c.is_ascii_uppercase()) {
-        return Err("repositories are written in lower case");
+        return Err("the repository name must be lower case");
     }
     if official && Digest::from_hex(path).is_some() {
         return Err("it is an image's id; put sha256: before it");
@@ -243,9 +243,9 @@ mod tests {
             ("nginx latest", "a repository has"),
             ("a//b", "a repository has"),
             ("a/../b", "a repository has"),
-            ("a...b/c", "no host name"),
-            ("host:99999/a", "no host name"),
-            ("nginx@sha256:12", "64 digits"),
+            ("a...b/c", "not a host name"),
+            ("host:99999/a", "not a host name"),
+            ("nginx@sha256:12", "64 hex digits"),
             (&"a".repeat(64), "an image's id"),
             (&"a/".repeat(200), "a repository has"),
             (&"b".repeat(300), "longer than 255"),

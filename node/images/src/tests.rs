@@ -173,7 +173,7 @@ fn an_image_for_other_machines_is_loaded_but_not_used() {
 fn more_layers_than_the_kernel_supports_are_refused_at_once() {
     let (_dir, images) = images();
     for (count, word) in
-        [(501, "501 layers, and the kernel stacks at most 500"), (500, "not on this node")]
+        [(501, "501 layers, and the kernel supports at most 500"), (500, "not on this node")]
     {
         let parts: Vec<_> = (0..count).map(|at: u32| Digest::of(&at.to_le_bytes())).collect();
         let config = json!({"rootfs": {"diff_ids": parts}}).to_string();

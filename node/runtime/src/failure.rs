@@ -46,7 +46,7 @@ pub enum Failure {
         why: String,
     },
     /// The user or group does not exist on this node.
-    #[error("no {kind} {name} on this node: create it or give a number")]
+    #[error("no {kind} {name} on this node: create it or give a numeric id")]
     NoSuchUser {
         /// `user` or `group`.
         kind: &'static str,
@@ -102,7 +102,7 @@ pub enum Failure {
         task: TaskId,
     },
     /// A task runs only once, and this one has been started before.
-    #[error("task {task} was started before: a task runs once")]
+    #[error("task {task} was already started: a task runs only once")]
     AlreadyStarted {
         /// The task.
         task: TaskId,

@@ -70,7 +70,7 @@ impl Fallback {
                 && let Err(error) = self.0.disk.remove(adopted.task).await
             {
                 // This run directory is from a run before the disk failed.
-                tracing::warn!(task_id = %adopted.task, %error, "an old run directory stays");
+                tracing::warn!(task_id = %adopted.task, %error, "cannot remove an old run directory");
             }
         }
         Ok(found)

@@ -60,7 +60,7 @@ impl Agent {
                     let mut deposed = message.generation().term < generation.term;
                     plant(Mistake::ForgetGeneration, &mut deposed, false);
                     if deposed {
-                        tracing::warn!(term = message.generation().term.0, "ignoring a deposed leader");
+                        tracing::warn!(term = message.generation().term.0, "ignoring a former leader");
                         continue;
                     }
                     generation = message.generation();

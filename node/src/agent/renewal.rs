@@ -77,7 +77,7 @@ impl Renewer {
             let renewed = self.renew(&mut version).await;
             let changed = self.records.changed();
             let changed = if let Err(error) = renewed {
-                tracing::warn!(error, "a task has old configs or secrets");
+                tracing::warn!(error, "cannot update a task's configs or secrets");
                 tokio::time::timeout(RETRY, changed).await.unwrap_or(Ok(()))
             } else {
                 changed.await

@@ -247,7 +247,7 @@ impl TaskActor {
     async fn resume(&mut self) {
         self.remember().await;
         if let Err(failure) = self.runtime.resume(self.launch.clone()).await {
-            tracing::warn!(task_id = %self.launch.task, error = %failure, "cannot store how to stop the task");
+            tracing::warn!(task_id = %self.launch.task, error = %failure, "cannot store the task's stop settings");
         }
     }
 

@@ -42,7 +42,7 @@ pub const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
 pub const PATIENCE: Duration = Duration::from_secs(8);
 
 /// The message of a node without a data disk.
-const NO_DISK: &str = "this node has no disk for that";
+const NO_DISK: &str = "this node has no disk for this operation";
 
 /// The node behind the API.
 pub trait Backend: Debug + Send + Sync + 'static {

@@ -53,7 +53,7 @@ pub(super) async fn write(
     let mut body = BodyReader::new(body, &api.tasks);
     let tag = |name: &str| match name.parse::<Reference>().map_err(failed)? {
         tag if tag.digest().is_none() => Ok(tag),
-        _pinned => Err(ApiError::invalid(format!("{name}: a new name has no digest"))),
+        _pinned => Err(ApiError::invalid(format!("{name}: a new name must not contain a digest"))),
     };
     let tags: Vec<_> =
         params.allow(&["name"])?.texts("name").into_iter().map(tag).collect::<Result<_, _>>()?;

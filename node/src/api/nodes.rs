@@ -157,7 +157,7 @@ pub(super) async fn update(
 /// Warnings about tasks that a drain stops without a replacement, because their data are on `node`.
 fn stranded(view: &View, node: NodeId) -> Vec<String> {
     let tell =
-        |(task, why)| format!("{task} stops and waits until the node takes tasks again: {why}");
+        |(task, why)| format!("{task} stops and waits until the node accepts tasks again: {why}");
     swarm_control::bound_to(view, node).into_iter().map(tell).collect()
 }
 

@@ -44,8 +44,8 @@ impl Access {
     pub(super) fn failed(self, image: &Reference, error: Error) -> ApiError {
         match (self, error) {
             (Self::Public, Error::Login { .. }) => ApiError::forbidden(format!(
-                "{} demands a login for {}: on this worker only root may use the cluster's logins, so run the \
-                 command on a manager",
+                "{} requires a login for {}: on this worker only root may use the cluster's \
+                 logins, so run the command on a manager",
                 image.registry(),
                 image.familiar()
             )),

@@ -72,7 +72,7 @@ impl Server {
             Err(error) => {
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,
-                    "another API is not served"
+                    "cannot serve an additional API"
                 );
             }
         }

@@ -294,9 +294,9 @@ fn stalemate(spec: &ServiceSpec) -> Option<String> {
     let all = usize::try_from(most).unwrap_or(usize::MAX);
     (most > 0 && share.of(all) > all).then(|| {
         format!(
-            "--min-available {share} is more than the maximum of {most} tasks, so no task can ever be stopped \
-             before its replacement runs: stop-first updates, and drains after their deadline, wait for ever. \
-             Lower it, or run more tasks"
+            "--min-available {share} is more than the maximum of {most} tasks, so no task can \
+             ever be stopped before its replacement runs: stop-first updates, and drains after \
+             their deadline, wait forever. Lower it, or run more tasks"
         )
     })
 }

@@ -291,7 +291,7 @@ async fn answer(
         let chunk = tokio::select! {
             received = from.recv() => match received {
                 Ok(Some(message)) => Chunk::of_message(message).unwrap_or_else(|e| lost(e.to_string())),
-                Ok(None) => lost("it ended early".to_owned()),
+                Ok(None) => lost("the stream ended early".to_owned()),
                 Err(error) => lost(error.to_string()),
             },
             () = &mut given_up => lost("it is down".to_owned()),

@@ -108,7 +108,7 @@ impl Api {
         let silent: Vec<_> = voters.difference(&heard).map(name).collect();
         let count = voters.len() - silent.len();
         if silent.is_empty() {
-            return format!("all {count} voters are heard, but there is no leader");
+            return format!("all {count} voters are reachable, but there is no leader");
         }
         format!("{count} of {} voters heard, silent: {}", voters.len(), silent.join(", "))
     }

@@ -39,7 +39,7 @@ pub(super) async fn upgrade(
     let own = read.view.nodes.get(&this);
     if own.is_none_or(|node| node.spec.role != Role::Manager) {
         return Err(ApiError::forbidden(
-            "this node is a worker, and only managers replace the programs of nodes: run the command on a manager",
+            "this node is a worker, and only managers can upgrade nodes: run the command on a manager",
         ));
     }
     let (client, ask): (_, UpgradeAsk) = Client::asking(request, &api).await?;

@@ -55,7 +55,7 @@ pub fn seal(body: Vec<u8>, passphrase: Option<&str>) -> Result<Vec<u8>, BackupEr
     };
     let (mut salt, mut nonce) = ([0; 16], [0; 12]);
     let random = SystemRandom::new();
-    let failed = |_| BackupError::Crypto("the system gives no randomness".to_owned());
+    let failed = |_| BackupError::Crypto("the system's random number generator failed".to_owned());
     random.fill(&mut salt).map_err(failed)?;
     random.fill(&mut nonce).map_err(failed)?;
     seal_with(body, passphrase, salt, nonce)

@@ -113,7 +113,7 @@ impl Backup {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
     /// The file is not a backup.
-    #[error("this is not a backup of swarm")]
+    #[error("this is not a swarm backup")]
     Foreign,
     /// The end is missing.
     #[error("the backup is incomplete: it has {have} of {expected} bytes")]

@@ -85,7 +85,7 @@ fn has_room(core: &Core, node: NodeId) -> bool {
 
 async fn hand_over(core: &Core) {
     match leader::hand_over(core, |node| has_room(core, node)).await {
-        Ok(()) => tracing::warn!("handed over the leadership to a node with free disk space"),
+        Ok(()) => tracing::warn!("transferred leadership to a node with free disk space"),
         Err(swarm_raft::Error::NoSuccessor | swarm_raft::Error::NotLeader { .. }) => {}
         Err(error) => tracing::warn!(%error, "no node took over the leadership"),
     }

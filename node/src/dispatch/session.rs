@@ -90,7 +90,7 @@ async fn introduce(core: &Core, node: NodeId, hello: &[u8]) -> bool {
     let view = core.consensus.view();
     let known = view.nodes.get(&node);
     if known.is_some_and(|known| is_superseded(&hello, known)) {
-        tracing::debug!(peer = %node, "a later process of this agent's node is recorded");
+        tracing::debug!(peer = %node, "a newer incarnation of this agent's node is recorded");
         return false;
     }
     if let Ok(addr) = hello.addr.parse() {
@@ -101,7 +101,7 @@ async fn introduce(core: &Core, node: NodeId, hello: &[u8]) -> bool {
             return true;
         }
         if is_too_soon(known, core.clock.now()) {
-            tracing::debug!(peer = %node, "an agent describes its node too often");
+            tracing::debug!(peer = %node, "an agent sends node descriptions too often");
             return false;
         }
     }

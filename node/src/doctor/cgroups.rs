@@ -15,9 +15,9 @@ pub(super) fn check() -> [Finding; 2] {
 fn ports(obstacle: Option<String>, root: bool) -> Finding {
     const CHECK: &str = "published ports";
     let Some(obstacle) = obstacle else {
-        return Finding::ok(CHECK, "lead to the ports on which programs listen");
+        return Finding::ok(CHECK, "are translated to the ports on which programs listen");
     };
-    let found = format!("programs have to listen on them themselves, because {obstacle}");
+    let found = format!("programs must listen on the published ports directly, because {obstacle}");
     let fix = if root {
         "mount cgroup2, and run Linux 5.8 or later with CONFIG_CGROUP_BPF; a container around swarm needs \
          CAP_BPF and CAP_NET_ADMIN. Otherwise publish the ports on which the programs listen"

@@ -13,7 +13,7 @@ const NOT_SET: Timestamp = Timestamp::from_millis(1_735_689_600_000);
 /// With a larger difference, logs of several nodes are out of order, and schedules are due at different times.
 const NOTABLE: Duration = Duration::from_secs(1);
 
-const FIX: &str = "keep the clocks by NTP: systemd-timesyncd, chrony, or ntpd";
+const FIX: &str = "synchronize the clocks with NTP: systemd-timesyncd, chrony, or ntpd";
 
 /// `issued_at`: when this node's certificate was signed, if there is a node.
 pub(super) fn check(

@@ -60,7 +60,7 @@ fn unwritable(dir: &Path, error: &io::Error) -> Finding {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Finding::bad(
             CHECK,
             found,
-            "free space there; if there is enough, remove files, because their number may be limited",
+            "free space there; if there is enough, the file system may be out of inodes: remove files",
         ),
         io::ErrorKind::ReadOnlyFilesystem => Finding::bad(
             CHECK,
@@ -147,7 +147,7 @@ fn sync_times(mut times: Vec<Duration>) -> Finding {
     };
     let millis = |time: &Duration| time.as_secs_f64() * 1000.0;
     let found = format!(
-        "4 KiB are synced in {:.1} ms (worst of {SYNCS}: {:.1})",
+        "syncing 4 KiB takes {:.1} ms (worst of {SYNCS}: {:.1})",
         millis(median),
         millis(worst)
     );
@@ -158,7 +158,7 @@ fn sync_times(mut times: Vec<Duration>) -> Finding {
             Finding::warn(CHECK, format!("{found}: longer than other nodes wait for a leader"), fix)
         }
         (median, _) if *median > SLOW => {
-            Finding::warn(CHECK, format!("{found}: each change waits for that"), fix)
+            Finding::warn(CHECK, format!("{found}: every change waits for a sync"), fix)
         }
         _ => Finding::ok(CHECK, found),
     }
@@ -212,7 +212,7 @@ mod tests {
             sync_times(times)
         };
         assert_eq!(times(1, 20).verdict, Verdict::Ok);
-        assert!(times(40, 41).found.contains("each change waits"), "{:?}", times(40, 41));
+        assert!(times(40, 41).found.contains("every change waits"), "{:?}", times(40, 41));
         assert!(times(1, 600).found.contains("wait for a leader"), "{:?}", times(1, 600));
     }
 

@@ -37,7 +37,8 @@ fn port(listen: SocketAddr, is_running: bool, bound: io::Result<()>) -> Finding 
         (Err(error), false) if error.kind() == io::ErrorKind::AddrInUse => {
             let found = format!("UDP {listen} is taken by another program");
             let fix = format!(
-                "end it (`ss -ulpn` names it), or choose another --listen-addr than {listen}"
+                "stop that program (`ss -ulpn` shows it), or choose a --listen-addr other than \
+                 {listen}"
             );
             Finding::bad(CHECK, found, fix)
         }
@@ -81,14 +82,16 @@ fn mtu(interfaces: &[(String, u32)]) -> Finding {
     match interfaces.first() {
         None => Finding::ok(CHECK, "no network interface is up except the loopback"),
         Some((name, mtu)) if *mtu < LEAST_MTU => {
-            let found = format!("{name} carries {mtu} bytes; QUIC needs {LEAST_MTU}");
+            let found = format!("{name} has an MTU of {mtu} bytes; QUIC needs {LEAST_MTU}");
             Finding::bad(
                 CHECK,
                 found,
                 format!("`ip link set {name} mtu 1280`, or use another network"),
             )
         }
-        Some((name, mtu)) => Finding::ok(CHECK, format!("{mtu} bytes at least ({name})")),
+        Some((name, mtu)) => {
+            Finding::ok(CHECK, format!("the smallest MTU is {mtu} bytes ({name})"))
+        }
     }
 }
 

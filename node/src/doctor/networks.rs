@@ -48,7 +48,7 @@ fn kernel(tried: io::Result<Vec<Missing>>) -> Finding {
     const CHECK: &str = "networks";
     match tried {
         Ok(missing) if missing.is_empty() => {
-            Finding::ok(CHECK, "the kernel has what networks of containers need")
+            Finding::ok(CHECK, "the kernel supports container networks")
         }
         Ok(missing) => {
             let all = |part: &dyn Fn(&Missing) -> String| {
@@ -75,8 +75,7 @@ fn firewall(closed: io::Result<Vec<HostFirewall>>, interface: &str) -> Finding {
     const CHECK: &str = "host firewall";
     match closed {
         Ok(closed) if closed.is_empty() => {
-            let found =
-                "lets packets of containers pass, unless rules of iptables-legacy drop them";
+            let found = "allows container traffic, unless iptables-legacy rules drop it";
             Finding::ok(CHECK, found)
         }
         Ok(closed) => {
@@ -103,7 +102,10 @@ fn frames(status: &Status) -> Finding {
     let silent: Vec<String> = silent.filter_map(|peer| Some(peer.address?.to_string())).collect();
     let port = status.port;
     if silent.is_empty() {
-        return Finding::ok(CHECK, format!("no node is silent; this node uses UDP port {port}"));
+        return Finding::ok(
+            CHECK,
+            format!("no node is unreachable; this node uses UDP port {port}"),
+        );
     }
     let found =
         format!("no answer from {}, so containers there cannot be reached", silent.join(", "));
@@ -122,17 +124,21 @@ fn subnets(networks: &BTreeMap<String, Subnet>, routes: &[Route]) -> Finding {
     });
     let overlaps: Vec<_> = overlaps.collect();
     match overlaps.first() {
-        None => Finding::ok(CHECK, "this machine has no other routes to addresses of containers"),
+        None => {
+            Finding::ok(CHECK, "no other route of this machine overlaps with container subnets")
+        }
         Some((name, subnet, to, interface)) => {
             let more = match overlaps.len() - 1 {
                 0 => String::new(),
                 more => format!(" ({more} more like this)"),
             };
             let found = format!(
-                "the network {name} and {interface} have common addresses ({subnet} and {to}), which lead its \
-                 containers to each other{more}"
+                "the network {name} and {interface} have overlapping subnets ({subnet} and \
+                 {to}), so its containers cannot reach those addresses through the \
+                 interface{more}"
             );
-            let fix = "if containers need those behind the interface, create another network with --subnet";
+            let fix =
+                "if containers need to reach those addresses, create another network with --subnet";
             Finding::warn(CHECK, found, fix)
         }
     }
@@ -195,7 +201,7 @@ mod tests {
         };
         let finding = judge("10.128.0.0/20");
         assert_eq!(finding.verdict, Verdict::Warn);
-        assert!(finding.found.contains("shop and vpn0 have common addresses"), "{finding:?}");
+        assert!(finding.found.contains("shop and vpn0 have overlapping subnets"), "{finding:?}");
         assert_eq!(judge("10.9.0.0/24").verdict, Verdict::Ok);
     }
 

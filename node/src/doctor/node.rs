@@ -35,9 +35,9 @@ fn standing(inputs: &Inputs) -> Result<Finding, ConfigError> {
         return Ok(Finding::bad(CHECK, "is excluded from its cluster", fence.reason()));
     }
     Ok(match &inputs.rival {
-        Some(rival) => Finding::bad(CHECK, "has met a rival cluster", rival.as_str()),
-        None if inputs.is_running => Finding::ok(CHECK, "its daemon runs"),
-        None => Finding::warn(CHECK, "its daemon does not run", "run `swarm start`"),
+        Some(rival) => Finding::bad(CHECK, "has detected a rival cluster", rival.as_str()),
+        None if inputs.is_running => Finding::ok(CHECK, "its daemon is running"),
+        None => Finding::warn(CHECK, "its daemon is not running", "run `swarm start`"),
     })
 }
 

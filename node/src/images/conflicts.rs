@@ -42,7 +42,7 @@ fn warning(name: &Reference, used: Digest, mut loaded: Vec<(String, Digest)>) ->
     let (name, each, used) = (name.familiar(), each.join(", "), short(&used));
     Some(format!(
         "different images were loaded as {name} ({each}), and the service uses {used}: load the \
-         right one on all these nodes, or under a new tag, and give it with `--image` again"
+         right one on all these nodes, or under a new tag, and set `--image` again"
     ))
 }
 

@@ -102,8 +102,8 @@ async fn renew(images: &NodeImages, damage: &Damage) {
     match Box::pin(images.here().renew(damage, &how)).await {
         Ok(()) => tracing::warn!(
             %path,
-            "the layer of the damaged file was replaced; tasks that run already keep the damaged file until \
-             they are started again: swarm service update --force"
+            "the layer of the damaged file was replaced; running tasks keep the damaged file \
+             until they are restarted: swarm service update --force"
         ),
         Err(error) => tracing::error!(
             %path,

@@ -110,11 +110,11 @@ fn verdict(node: &Node, heard: &MemberView, settled: Duration) -> Verdict {
         (Some(info), Reachability::Ready | Reachability::Unknown)
             if info.liveness == Liveness::Down && (same_life(info) || settled >= FIRST_WORD) =>
         {
-            Verdict::Set(Reachability::Down, "heartbeat failure: gossip does not hear the node")
+            Verdict::Set(Reachability::Down, "heartbeat failure: the node does not answer gossip")
         }
         (Some(info), Reachability::Ready) if info.liveness == Liveness::Down => Verdict::Wait,
         (None, Reachability::Ready) if settled >= FIRST_WORD => {
-            Verdict::Set(Reachability::Down, "not heard of since the leader changed")
+            Verdict::Set(Reachability::Down, "not heard from since the leader changed")
         }
         (None, Reachability::Ready) => Verdict::Wait,
         (Some(_) | None, Reachability::Unknown | Reachability::Ready | Reachability::Down) => {

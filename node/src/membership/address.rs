@@ -81,7 +81,7 @@ impl Addresses {
     pub(crate) fn apply(&mut self, config: NodeConfig, peers: &Peers) -> NodeConfig {
         if let Some(place) = self.look(peers).filter(|place| *place != self.now) {
             let (old, new) = (self.now.advertise, place.advertise);
-            tracing::warn!(%old, %new, "this node's address has changed since its settings were made");
+            tracing::warn!(%old, %new, "this node's address has changed since it was configured");
             self.now = place;
         }
         NodeConfig { listen: self.now.listen, advertise: self.now.advertise, ..config }

@@ -53,7 +53,7 @@ pub(crate) async fn replace(
     if let Err(error) = keep_key(core).await {
         tracing::warn!(
             error,
-            "this manager lacks the key of the present CA: the new CA may be signed by a former one"
+            "this manager lacks the key of the current CA: the new CA may be signed by a former one"
         );
     }
     let keys = core.keys.keys();
@@ -63,7 +63,8 @@ pub(crate) async fn replace(
     if !is_older(&cluster.ca_certificate, next.cert_der()) {
         // Nodes only accept a CA that is newer than the present one.
         return Err(unavailable(
-            "this node's clock is behind the present CA: set it, then try again",
+            "this node's clock is earlier than the start of the current CA: set the clock, then \
+             try again",
         ));
     }
     let others = other_managers(core);
@@ -109,7 +110,7 @@ pub(crate) async fn serve_hold(core: Arc<Core>, body: Bytes) -> Result<Bytes, Re
     let pem: String = frame::decode(&body).map_err(|error| malformed(error.to_string()))?;
     let ca = Root::from_pem(&pem).map_err(|error| malformed(error.to_string()))?;
     if ca.cluster_id() != core.cluster_id {
-        return Err(malformed("the CA is of another cluster".to_owned()));
+        return Err(malformed("the CA belongs to another cluster".to_owned()));
     }
     let kept = keep(&core, ca).await;
     kept.map(|()| Bytes::new()).map_err(|why| Refusal::new(RefusalCode::Unavailable, why))
@@ -143,7 +144,7 @@ pub(crate) async fn keep_key(core: &Core) -> Result<(), String> {
     let wanted = &cluster.ca_certificate;
     if keys.ca(wanted).is_none() {
         let fetched = fetch(core, wanted).await;
-        keep(core, fetched.ok_or("no manager that answers has the key of the present CA")?).await?;
+        keep(core, fetched.ok_or("no reachable manager has the key of the current CA")?).await?;
     }
     let (ring, wanted) = (core.keys.clone(), wanted.clone());
     let promoted = core.work.run(move || ring.promote(&wanted)).await;

@@ -76,7 +76,7 @@ pub fn at_start(dir: &Path, identity: Identity, keys: &KeyRing, now: Timestamp) 
         return identity;
     }
     let Some(keys) = keys.keys() else {
-        tracing::warn!(%expired_at, "the certificate has expired: a manager is asked for a new one");
+        tracing::warn!(%expired_at, "the certificate has expired: requesting a new one from a manager");
         return identity;
     };
     let life = expired_at.since(issued_at);
@@ -289,7 +289,7 @@ fn sign(core: &Core, node: NodeId, request: &[u8]) -> Result<Vec<u8>, String> {
     let member = view.nodes.get(&node).ok_or("not a member")?;
     let key = requested_key(request).map_err(|error| error.to_string())?;
     if member.certificate.public_key.is_some_and(|known| known != key) {
-        return Err(format!("the cluster has recorded another key for node {node}"));
+        return Err(format!("the cluster has recorded a different key for node {node}"));
     }
     let cluster = view.cluster.as_ref().ok_or("no cluster yet")?;
     if cluster.authority.number > 0 && member.certificate.public_key.is_none() {
@@ -317,7 +317,7 @@ fn sign(core: &Core, node: NodeId, request: &[u8]) -> Result<Vec<u8>, String> {
 pub(crate) fn serve(core: &Core, from: Peer, request: &[u8]) -> Result<Bytes, Refusal> {
     // A deposed leader may not know yet that a role was changed.
     if !core.consensus.status_now().is_leader() {
-        return Err(Refusal::new(RefusalCode::NotLeader, "this node does not lead"));
+        return Err(Refusal::new(RefusalCode::NotLeader, "this node is not the leader"));
     }
     sign(core, from.node_id, request)
         .map(Bytes::from)

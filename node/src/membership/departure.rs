@@ -112,7 +112,7 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
 }
 
 fn not_leader() -> Refusal {
-    Refusal::new(RefusalCode::NotLeader, "this node does not lead")
+    Refusal::new(RefusalCode::NotLeader, "this node is not the leader")
 }
 
 async fn depart(

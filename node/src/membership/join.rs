@@ -160,7 +160,7 @@ fn check_clock(ours: Timestamp, theirs: Timestamp) -> Result<(), Refusal> {
         return Ok(());
     }
     let message = format!(
-        "the clock of the joining node is {} s away from the cluster's ({theirs} against {ours}): \
+        "the clock of the joining node is {} s off from the cluster's ({theirs} versus {ours}): \
          set it, then join again",
         apart.as_secs()
     );
@@ -315,7 +315,7 @@ mod tests {
             let checked = check_clock(NOW, theirs);
             assert_eq!(checked.is_ok(), expect, "{theirs}");
             if let Err(refusal) = checked {
-                assert!(refusal.message.contains("301 s away"), "{}", refusal.message);
+                assert!(refusal.message.contains("301 s off"), "{}", refusal.message);
             }
         };
         let before = |seconds: u64| Timestamp::from_millis(1_000_000_000 - seconds * 1000);

@@ -20,8 +20,8 @@ const SEALING_FILE: &str = "sealing-keys";
 /// half-way.
 const NEXT_MAX: usize = 4;
 /// Why a manager cannot sign certificates for the cluster.
-pub(crate) const NO_KEY: &str = "this manager does not have the key of the present CA yet: try again shortly; \
-                                 if all managers that had it are lost, run `swarm ca --rotate`";
+pub(crate) const NO_KEY: &str = "this manager does not have the key of the current CA yet: \
+     try again shortly; if all managers that had it are lost, run `swarm ca --rotate`";
 
 /// The keys of a cluster's managers. The debug form does not show them.
 #[derive(Debug)]

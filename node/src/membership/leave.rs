@@ -62,7 +62,7 @@ pub(crate) async fn leave(core: &Arc<Core>, actor: Actor, force: bool) -> Result
             leaving.dismissed.cancel();
         }
     });
-    let stopped = || ProposeError::Unavailable { reason: "the daemon ends".to_owned() };
+    let stopped = || ProposeError::Unavailable { reason: "the daemon is stopping".to_owned() };
     answer.await.unwrap_or_else(|_dropped| Err(stopped()))
 }
 
@@ -117,7 +117,7 @@ fn left_over(before: Option<&NodeSpec>, now: Option<&Arc<Node>>) -> String {
         undo.push(format!("`swarm node update --availability {}`", before.availability));
     }
     if undo.is_empty() {
-        return "it stays a member as it was; use --force to leave anyway".to_owned();
+        return "the node remains a member, unchanged; use --force to leave anyway".to_owned();
     }
     format!(
         "it is a {} with availability {} now: leave again or use --force, or restore its former settings with \
@@ -154,7 +154,7 @@ async fn depart(core: &Core, actor: Actor) -> Result<(), Kept> {
                 return Err(Kept::LastManager);
             }
             match step_down(core).await {
-                Ok(()) => Answer::Again("no other node leads".to_owned()),
+                Ok(()) => Answer::Again("no other node is the leader".to_owned()),
                 Err(Failed::Lead(error)) => Answer::Again(error.to_string()),
                 Err(Failed::LastManager(_)) => Answer::Refused(Kept::LastManager),
                 Err(Failed::Because(reason)) => Answer::Refused(Kept::Because(reason)),
@@ -207,7 +207,7 @@ enum Answer {
 
 async fn say(core: &Core, request: &LeaveRequest) -> Answer {
     let Some(leader) = core.leader().filter(|leader| *leader != core.id) else {
-        return Answer::Again("no other node leads".to_owned());
+        return Answer::Again("no other node is the leader".to_owned());
     };
     let body = frame::encode(request);
     let mut status = core.consensus.status();
@@ -275,7 +275,7 @@ mod tests {
             let text = left_over(Some(&before.spec), now.as_ref());
             assert!(text.contains(expect), "{text}");
         };
-        check(Some(before.clone()), "stays a member as it was");
+        check(Some(before.clone()), "remains a member, unchanged");
         check(Some(node(1, Role::Manager, Availability::Drain)), "--availability active");
         check(Some(node(1, Role::Worker, Availability::Active)), "swarm node promote");
         check(None, "--force");

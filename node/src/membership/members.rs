@@ -165,8 +165,8 @@ impl Members for ReplicaMembers {
         if before.is_none_or(|at| at.elapsed() >= LATELY) {
             tracing::error!(
                 peer = %node,
-                "refused a certificate in this member's name: it has another key than the recorded one. \
-                 Somebody has the key of the cluster's CA"
+                "refused a certificate in this member's name: its key differs from the recorded \
+                 one. Somebody has the key of the cluster's CA"
             );
         }
     }
@@ -197,7 +197,11 @@ impl Members for ReplicaMembers {
     fn expired(&self, node: NodeId, expired_at: Timestamp) {
         let mut expired = self.expired.lock().unwrap_or_else(PoisonError::into_inner);
         if expired.insert(node, (expired_at, Instant::now())).is_none() {
-            tracing::warn!(peer = %node, %expired_at, "a node's certificate has expired by this clock");
+            tracing::warn!(
+                peer = %node,
+                %expired_at,
+                "a node's certificate has expired according to this node's clock"
+            );
         }
     }
 

@@ -140,7 +140,7 @@ async fn renew_refused_certificate(core: &Core) {
 async fn adjust(core: &Core, role: Role) -> Result<(), String> {
     // A leader may need the key of a new CA for its own certificate.
     if let Err(error) = authority::keep_key(core).await {
-        tracing::debug!(error, "this node does not have the key of the present CA yet");
+        tracing::debug!(error, "this node does not have the key of the current CA yet");
     }
     // The certificate is renewed before any other keys are fetched, because a node with an expired certificate is
     // given no keys.
@@ -198,7 +198,7 @@ pub(crate) fn serve_keys(core: &Core) -> Result<Bytes, Refusal> {
 pub(crate) fn serve_status(core: &Core) -> Result<Bytes, Refusal> {
     let status = core.consensus.status_now();
     if !status.is_leader() {
-        return Err(Refusal::new(RefusalCode::NotLeader, "this node does not lead"));
+        return Err(Refusal::new(RefusalCode::NotLeader, "this node is not the leader"));
     }
     Ok(frame::encode(&status.lag))
 }

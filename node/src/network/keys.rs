@@ -72,7 +72,7 @@ async fn renew(core: &Core, heard: &BTreeSet<NodeId>) -> Option<Duration> {
     let agree = async |node| match agree(core, node).await {
         Ok(()) => true,
         Err(why) => {
-            tracing::debug!(peer = %node, why, "no keys for the networks of containers yet");
+            tracing::debug!(peer = %node, why, "no keys for container networks yet");
             false
         }
     };
@@ -93,7 +93,7 @@ async fn agree(core: &Core, node: NodeId) -> Result<(), String> {
 fn hello(told: Result<Response, swarm_network::control::Error>) -> Result<Hello, String> {
     match told {
         Ok(Response::Hello(hello)) => Ok(hello),
-        Ok(_) => Err("the data plane gave another answer".to_owned()),
+        Ok(_) => Err("the data plane sent an unexpected answer".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -73,7 +73,7 @@ pub(crate) async fn status(core: &Core) -> Option<Status> {
 pub(crate) async fn paths(core: &Core) -> Result<BTreeMap<NodeId, PeerStatus>, String> {
     match ask(core, Request::Measure).await {
         Ok(Response::Status(status)) => Ok(status.peers),
-        Ok(_) => Err("the data plane gave another answer".to_owned()),
+        Ok(_) => Err("the data plane sent an unexpected answer".to_owned()),
         Err(error) => {
             let why = std::fs::read_to_string(core.data_dir.join(DIR).join(FAILURE));
             Err(why.map_or_else(|_none| error.to_string(), |why| format!("{error}: {why}")))
@@ -107,7 +107,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
         let mut connection = match start(core, listen).await {
             Ok(connection) => connection,
             Err(why) => {
-                tracing::error!(why, "the networks of containers do not work on this node yet");
+                tracing::error!(why, "container networks do not work on this node yet");
                 tokio::time::sleep(RETRY).await;
                 continue;
             }
@@ -143,7 +143,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
                     Err(_closed) => {
                         let why = std::fs::read_to_string(core.data_dir.join(DIR).join(FAILURE));
                         let why = why.unwrap_or_default();
-                        tracing::error!(why, "the data plane has ended and is started again");
+                        tracing::error!(why, "the data plane exited: restarting it");
                         earliest_end.as_mut().await;
                         break
                     }
@@ -164,13 +164,13 @@ async fn set(core: &Core, last: Option<&Topology>, topology: &Topology) -> bool 
     match ask(core, request).await {
         Ok(Response::Done(problems)) => {
             for problem in problems {
-                tracing::error!(problem, "a network of containers is incomplete");
+                tracing::error!(problem, "a container network is incomplete");
             }
             true
         }
         Ok(_) => true,
         Err(error) => {
-            tracing::error!(%error, "the networks of containers are out of date");
+            tracing::error!(%error, "container networks are out of date");
             false
         }
     }
@@ -178,7 +178,7 @@ async fn set(core: &Core, last: Option<&Topology>, topology: &Topology) -> bool 
 
 async fn remove(core: &Core) {
     if let Err(error) = ask(core, Request::Remove).await {
-        tracing::warn!(%error, "the last network of containers is not removed");
+        tracing::warn!(%error, "cannot remove the last container network");
     }
 }
 

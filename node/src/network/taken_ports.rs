@@ -33,7 +33,10 @@ pub(super) fn tell(core: &Core, ports: &[TakenPort], told: &mut String) {
         tracing::info!("all published ports are free on this node again");
         core.gossip.retract(StatusKey::TakenPorts);
     } else {
-        tracing::warn!(ports = now.trim_end(), "other programs have published ports of this node");
+        tracing::warn!(
+            ports = now.trim_end(),
+            "other programs are using published ports of this node"
+        );
         let value = Bytes::copy_from_slice(now.as_bytes());
         if let Err(error) = core.gossip.publish(StatusKey::TakenPorts, value) {
             tracing::debug!(%error, "the taken ports are not gossiped");

@@ -106,7 +106,7 @@ async fn import(
     match timeout(PATIENCE, announced(core, id)).await {
         Ok(Some(Existence::Noted)) => Ok(String::new()),
         Ok(Some(Existence::Removed)) => {
-            Err(format!("volume {name} was removed meanwhile, and so were its files"))
+            Err(format!("volume {name} and its files were removed during the import"))
         }
         Ok(None) | Err(_) => Ok(format!(
             "volume {name} was imported, but there is no leader to record that: until there is one, \

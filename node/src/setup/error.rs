@@ -48,7 +48,7 @@ pub enum SetupError {
         dir: PathBuf,
     },
     /// The directory cannot be used.
-    #[error("cannot use {}: choose another --data-dir, or make it this user's", dir.display())]
+    #[error("cannot use {}: choose another --data-dir, or make this user its owner", dir.display())]
     Dir {
         /// The directory.
         dir: PathBuf,
@@ -58,7 +58,7 @@ pub enum SetupError {
     },
     /// Another program uses the port.
     #[error(
-        "UDP port {addr} is in use: stop the program that has it, or choose another --listen-addr"
+        "UDP port {addr} is in use: stop the program that uses it, or choose another --listen-addr"
     )]
     PortInUse {
         /// The address.

@@ -142,7 +142,7 @@ async fn a_stack_is_a_set_with_the_label_of_docker() {
     for (query, declared, said) in [
         ("set=shop&stack=shop", &mine, "either set or stack"),
         ("set=shop", &shop(2, "YQ=="), "it belongs to the stack shop"),
-        ("stack=shop", &mine, "it exists already, outside of the stack shop"),
+        ("stack=shop", &mine, "it already exists outside of the stack shop"),
     ] {
         let refused = it.client.post(&format!("/v1/apply?{query}"), declared).await;
         let message = refused.body["Message"].as_str().expect("a text");

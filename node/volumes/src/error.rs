@@ -26,7 +26,7 @@ pub enum Error {
     },
     /// The image's files have not been copied completely. They are copied when the first task starts.
     #[error(
-        "volume {name} has only a part of the image's files on this node: export it when its task runs"
+        "volume {name} was only partly filled from the image on this node: export it once its task is running"
     )]
     HalfFilled {
         /// The volume.
@@ -34,7 +34,7 @@ pub enum Error {
     },
     /// An import never replaces files.
     #[error(
-        "volume {name} has data on this node already: import into a new volume, or remove this one first"
+        "volume {name} already has data on this node: import into a new volume, or remove this one first"
     )]
     HasData {
         /// The volume.

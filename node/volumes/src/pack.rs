@@ -87,7 +87,7 @@ impl<W: Write> Packer<W> {
             let name = level.name.join(&inner);
             let found = self.entry(&level.dir, &inner, &name)?;
             if open.len() > DEPTH_MAX {
-                let why = format!("more than {DEPTH_MAX} directories lie within each other");
+                let why = format!("directories are nested more than {DEPTH_MAX} levels deep");
                 return Err(Error::refused(&name, why));
             }
             if let Some(dir) = found {

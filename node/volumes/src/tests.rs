@@ -116,7 +116,7 @@ fn an_imported_copy_equals_the_exported_volume() {
     assert_eq!(&value[..length], b"a\nb");
 
     let again = volumes.import(volumes.unused(B), "b", &packed[..]).unwrap_err().to_string();
-    assert!(again.contains("volume b has data on this node already"), "{again}");
+    assert!(again.contains("volume b already has data on this node"), "{again}");
     let none = volumes.export(ObjectId::from_raw(3), "c", Vec::new()).unwrap_err();
     assert_eq!(none.to_string(), "volume c has no data on this node");
     // This directory exists while the image's files are copied.
@@ -137,13 +137,16 @@ fn a_refused_archive_leaves_no_files() {
     let (file, link) = (EntryType::Regular, EntryType::Symlink);
     for (bytes, why) in [
         (&archive(&[(file, "../out", "x")])[..], "its path has \"..\" in it"),
-        (&archive(&[(link, "a", "b"), (link, "b", "a"), (file, "a/b", "x")])[..], "too many links"),
+        (
+            &archive(&[(link, "a", "b"), (link, "b", "a"), (file, "a/b", "x")])[..],
+            "too many symbolic links",
+        ),
         (&archive(&[(EntryType::Link, "a", "none")])[..], "none, which does not exist"),
         (&archive(&[(EntryType::Link, "a", "/etc/passwd")])[..], "which does not exist"),
         (cut, "the archive cannot be read"),
-        (&whole[..1024], "its end is missing"),
-        (b"no archive, but longer than one block".repeat(20).as_slice(), "it is no tar archive"),
-        (b"", "nothing is in it"),
+        (&whole[..1024], "it is truncated"),
+        (b"no archive, but longer than one block".repeat(20).as_slice(), "it is not a tar archive"),
+        (b"", "it is empty"),
     ] {
         let refused = volumes.import(volumes.unused(A), "a", bytes).unwrap_err().to_string();
         assert!(refused.contains(why), "{refused}, not {why}");
@@ -256,5 +259,5 @@ fn the_deepest_files_that_are_exported_can_be_imported() {
     fs::create_dir(deep.join("d")).unwrap();
     fs::write(deep.join("d/file"), "too deep").unwrap();
     let error = volumes.export(A, "a", io::sink()).unwrap_err().to_string();
-    assert!(error.contains("within each other"), "{error}");
+    assert!(error.contains("levels deep"), "{error}");
 }

@@ -100,7 +100,7 @@ impl Dockerfile {
             }
             if let Some(other) = self.named(name) {
                 let line = self.stages[other].from.line;
-                return Err(format!("the stage in line {line} has this name already"));
+                return Err(format!("the stage in line {line} already has this name"));
             }
         }
         if self.stages.len() == STAGES_MAX {

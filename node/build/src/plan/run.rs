@@ -133,7 +133,7 @@ impl MountOptions {
         let id = self.text("id").unwrap_or_else(|| target.to_owned());
         let seed = match (self.0.contains_key("from"), self.0.contains_key("source")) {
             (true, _) => Some(self.part(froms)),
-            (false, true) => return Err("source needs from".to_owned()),
+            (false, true) => return Err("the option source requires the option from".to_owned()),
             (false, false) => None,
         };
         let is_locked = match self.text("sharing").as_deref() {

@@ -132,7 +132,10 @@ fn mistakes_are_shown_with_their_lines() {
         ("RUN --mount=type=cache a", "needs a target"),
         ("RUN --mount=target=/x/.. a", "nothing can be mounted at /"),
         ("RUN --mount=target=/m,bind-propagation=rshared a", "no option bind-propagation"),
-        ("RUN --mount=type=cache,target=/m,source=../.. a", "source needs from"),
+        (
+            "RUN --mount=type=cache,target=/m,source=../.. a",
+            "the option source requires the option from",
+        ),
         ("FROM $NONE", "the name is empty"),
         ("FROM --platform=windows/amd64 a", "only Linux"),
         (&doubling, "larger than 512 KiB"),

@@ -50,7 +50,7 @@ pub(super) fn unmet_constraints(
             since = since.max(node.meta.updated_at);
         }
         let patience = Duration::from_millis(service.update_policy().start_timeout_ms);
-        ("takes tasks and meets", over_at(facts, since, patience))
+        ("accepts tasks and meets", over_at(facts, since, patience))
     } else {
         return None;
     };

@@ -113,9 +113,9 @@ fn roll<'a>(
         // A non-empty reason disqualifies the new version as a target for rollbacks.
         let reason = match (unmet, count.failed.len()) {
             (Some(unmet), _) => unmet,
-            (None, 0) if count.turned == 0 => "there was no task to prove it".to_owned(),
+            (None, 0) if count.turned == 0 => "no task ran the new version".to_owned(),
             (None, 0) if count.unplaced > 0 => {
-                format!("{} of {all} tasks wait for a node that takes them", count.unplaced)
+                format!("{} of {all} tasks wait for a suitable node", count.unplaced)
             }
             (None, 0) => String::new(),
             (None, failed) => format!("{failed} of {all} tasks failed"),

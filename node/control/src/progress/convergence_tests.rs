@@ -137,7 +137,7 @@ fn a_pending_task_waits_for_the_one_before_it() {
     former.task.desired = DesiredState::Shutdown;
     let pending = task(1, 2, ObservedState::Pending, "no suitable node (port 80/tcp in use)");
     let judge = |tasks: &[TaskSummary]| waits(at_once(&replicated(1), tasks, SECOND)).2;
-    let expect = ["web.1: waits until the task before it has stopped on alpha"];
+    let expect = ["web.1: waits until the previous task has stopped on alpha"];
     assert_eq!(judge(&[former.clone(), pending.clone()]), expect);
     former.task.status.state = ObservedState::Shutdown;
     let expect = ["web.1: pending: no suitable node (port 80/tcp in use)"];

@@ -59,7 +59,7 @@ fn of_service(
     let name = &service.spec.name;
     if is_replaced(service, expect, seen) {
         let message = format!(
-            "another update of {name} took the place of this one: see `swarm service history {name}`"
+            "another update of {name} has superseded this one: see `swarm service history {name}`"
         );
         return Progress::new(Phase::Ended(Ending::Replaced), message);
     }

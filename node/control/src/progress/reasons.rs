@@ -47,7 +47,7 @@ fn predecessor(tasks: &[&TaskSummary]) -> Option<Reason> {
     let stops =
         |it: &&&TaskSummary| it.task.desired > DesiredState::Running && it.task.holds_node();
     let former = others.iter().find(stops)?;
-    let text = format!("{}: waits until the task before it has stopped{}", newest.name, on(former));
+    let text = format!("{}: waits until the previous task has stopped{}", newest.name, on(former));
     Some(of_task(newest, Cause::Pending, text))
 }
 

@@ -106,7 +106,7 @@ fn update_that_may_stop_no_task_waits_and_has_a_reason() {
     assert_eq!(cluster.running(web).len(), 3);
     let said = said(&cluster, web);
     assert_eq!(said.len(), 3);
-    assert_eq!(said[0], "held back by --min-available 100%: 3 run, at least 3 must");
+    assert_eq!(said[0], "held back by --min-available 100%: 3 running, at least 3 required");
     cluster.update(web, |spec| spec.min_available = Some(Share::Percent(60)));
     cluster.settle();
     assert!(cluster.running(web).iter().all(|task| program(task) == "new"));
@@ -126,7 +126,10 @@ fn drain_after_its_deadline_waits_for_the_budget() {
     cluster.now = deadline;
     cluster.settle_now();
     assert_eq!(cluster.running_on(web, away), 1);
-    assert_eq!(said(&cluster, web), ["held back by --min-available 2: 2 run, at least 2 must"]);
+    assert_eq!(
+        said(&cluster, web),
+        ["held back by --min-available 2: 2 running, at least 2 required"]
+    );
     cluster.add_node();
     cluster.settle();
     assert_eq!((cluster.running_on(web, away), cluster.running(web).len()), (0, 2));
@@ -167,8 +170,9 @@ fn share_of_nodes_does_not_shrink_with_each_drained_node() {
             }
             assert_eq!(cluster.running(agent).len(), least, "{share}");
             let said = said(&cluster, agent);
-            let expect =
-                format!("held back by --min-available {share}: {least} run, at least {least} must");
+            let expect = format!(
+                "held back by --min-available {share}: {least} running, at least {least} required"
+            );
             assert_eq!(said, vec![expect; least]);
         }
     }
@@ -183,7 +187,10 @@ fn global_task_that_may_not_leave_an_excluded_node_has_a_reason() {
         spec.task_template.placement.constraints.push(rule);
     });
     cluster.settle();
-    assert_eq!(said(&cluster, agent), ["held back by --min-available 3: 3 run, at least 3 must"]);
+    assert_eq!(
+        said(&cluster, agent),
+        ["held back by --min-available 3: 3 running, at least 3 required"]
+    );
 }
 
 #[test]

@@ -252,7 +252,7 @@ fn old_task_is_not_stopped_for_a_new_one_that_waits_for_its_delay() {
     cluster.round();
     let old = cluster.running(web).into_iter().filter(|task| program(task) == "ok").count();
     assert_eq!(old, 2, "{:#?}", cluster.active(web));
-    assert_eq!(reasons(&cluster, web), ["waits for the end of its restart delay"; 2]);
+    assert_eq!(reasons(&cluster, web), ["waits for its restart delay to end"; 2]);
 }
 
 #[test]

@@ -223,7 +223,7 @@ fn forecast_of_a_drain_names_the_tasks_that_a_budget_holds_back() {
         (step.kind, step.slot, node(step)),
         (StepKind::Wait, Slot::Node(stuck), (Some(stuck), None))
     );
-    assert_eq!(step.reason, "held back by --min-available 100%: 3 run, at least 3 must");
+    assert_eq!(step.reason, "held back by --min-available 100%: 3 running, at least 3 required");
     assert!(!told.is_well() && told.services[0].waiting == 1, "{told:#?}");
     cluster.drain(stuck);
     cluster.settle();

@@ -46,7 +46,7 @@ fn update_without_a_node_is_rolled_back_although_the_old_version_has_none_either
         assert!(over.reason.contains("not running in time (no suitable node"), "{}", over.reason);
         let running: Vec<_> = cluster.running(web).iter().map(|task| task.id).collect();
         assert_eq!(running, if name == "drained" { vec![before] } else { vec![] }, "{name}");
-        let waits = over.reason.ends_with("; 1 of 1 tasks wait for a node that takes them");
+        let waits = over.reason.ends_with("; 1 of 1 tasks wait for a suitable node");
         assert_eq!(waits, name != "drained", "{}", over.reason);
     }
 }

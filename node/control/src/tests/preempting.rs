@@ -51,7 +51,7 @@ fn task_of_high_priority_preempts_others_when_nothing_else_fits() {
     assert_eq!((cluster.running(web).len(), cluster.running(batch).len()), (2, 4));
     let told = explain(cluster.view(), batch, cluster.now).expect("the service exists");
     assert_eq!(told.waiting.len(), 2);
-    assert!(told.waiting.iter().all(|it| it.reason.contains("; its place went to web.")));
+    assert!(told.waiting.iter().all(|it| it.reason.contains("; it was preempted by web.")));
     let waiting = cluster.active(batch).into_iter().filter(|task| task.node.is_none());
     for task in waiting {
         assert!(task.restart.displaced && !task.status.error.is_empty(), "{task:#?}");

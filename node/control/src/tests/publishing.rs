@@ -143,7 +143,7 @@ fn drained_task_is_stopped_when_no_other_node_has_its_port_free() {
     };
     assert_eq!(drain(3, None), (2, 0, vec![]), "the replacement starts first");
     assert_eq!(drain(2, None), (1, 0, vec![]));
-    let held = "held back by --min-available 2: 2 run, at least 2 must".to_owned();
+    let held = "held back by --min-available 2: 2 running, at least 2 required".to_owned();
     assert_eq!(drain(2, Some(Share::Count(2))), (2, 1, vec![held]));
 }
 

@@ -29,7 +29,7 @@ impl Extents {
         let mut end = 0;
         for (offset, length) in &parts {
             let next = offset.checked_add(*length).filter(|next| *offset >= end && *next <= size);
-            end = next.ok_or_else(|| wrong("the parts of a sparse file in it overlap"))?;
+            end = next.ok_or_else(|| wrong("it has a sparse file with overlapping extents"))?;
         }
         Ok(Self { size, parts })
     }
@@ -74,7 +74,7 @@ pub(super) fn of_content(size: u64, content: &mut impl Read) -> io::Result<Exten
 }
 
 fn too_many() -> io::Error {
-    wrong("a sparse file in it has too many parts: pack it without --sparse")
+    wrong("it has a sparse file with too many extents: pack it without --sparse")
 }
 
 struct Lines<'a, R> {
@@ -104,6 +104,6 @@ impl<R: Read> Lines<'_, R> {
                 break;
             }
         }
-        number(&line).ok_or_else(|| wrong("the list of a sparse file's parts in it is damaged"))
+        number(&line).ok_or_else(|| wrong("it has a sparse file with a damaged extent list"))
     }
 }

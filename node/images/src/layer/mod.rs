@@ -96,12 +96,12 @@ pub fn unpack_files(archive: impl Read + Send, into: &Path, reserve: u64) -> Res
     let mut members = Members::new(inflate(archive).map_err(damaged)?);
     let contents = tree.write(&mut members)?;
     if contents.members == 0 {
-        return Err(damaged(io::Error::other("nothing is in it")));
+        return Err(damaged(io::Error::other("it is empty")));
     }
     // Read to the end, because the compression format's checksums come last. In a complete archive, at least one
     // more block follows.
     match tree::drain(members.into_inner()).map_err(damaged)? {
-        0 => Err(damaged(io::Error::other("its end is missing"))),
+        0 => Err(damaged(io::Error::other("it is truncated"))),
         _rest => Ok(()),
     }
 }

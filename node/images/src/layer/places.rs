@@ -170,13 +170,13 @@ impl Places {
             }
             real.push(&name);
             if real.components().count() > DEPTH_MAX {
-                let why = format!("more than {DEPTH_MAX} directories lie within each other");
+                let why = format!("directories are nested more than {DEPTH_MAX} levels deep");
                 return Err(Nowhere::Refused(why));
             }
             let Some(target) = self.step(&real, make)? else { continue };
             links += 1;
             if links > LINKS_MAX {
-                return Err(Nowhere::Refused("too many links lead to it".to_owned()));
+                return Err(Nowhere::Refused("its path has too many symbolic links".to_owned()));
             }
             real.pop();
             if target.is_absolute() {
@@ -198,7 +198,7 @@ impl Places {
             Some(found) if found.kind() == FileType::Symlink => return Ok(Some(found.target()?)),
             Some(_whiteout) if was_deleted => {}
             Some(_other) => {
-                let why = format!("it lies below {}, which is no directory", path.display());
+                let why = format!("it is under {}, which is not a directory", path.display());
                 return Err(Nowhere::Refused(why));
             }
             None => {}

@@ -151,7 +151,7 @@ impl<R: Read> Members<R> {
         let sum = sum(&block[..148]) + 8 * u32::from(b' ') + sum(&block[156..]);
         if header.cksum().ok() != Some(sum) {
             return Err(wrong(
-                "it is no tar archive, or damaged: the checksum of a header is wrong",
+                "it is not a tar archive, or is damaged: the checksum of a header is wrong",
             ));
         }
         Ok(Some(header))
@@ -260,7 +260,7 @@ impl Extensions {
 /// A number in a header that cannot be negative.
 fn field(bytes: &[u8], name: &str) -> io::Result<u64> {
     let number = numeric(bytes).and_then(|number| u64::try_from(number).ok());
-    number.ok_or_else(|| wrong(&format!("the {name} of a file in it is no number")))
+    number.ok_or_else(|| wrong(&format!("the {name} of a file in it is not a number")))
 }
 
 /// Octal digits, or a binary number after a first byte that is not a digit. An empty field is 0, as in Docker.

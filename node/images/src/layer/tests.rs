@@ -116,15 +116,18 @@ fn a_bad_entry_is_refused_and_changes_nothing_outside_the_layer() {
         (Tar::new().link("evil", "../../etc/passwd"), "\"..\""),
         (Tar::new().link("evil", "/etc/passwd"), "etc/passwd, which does not exist"),
         (Tar::new().symlink("a", "/etc").link("evil", "a/passwd"), "which does not exist"),
-        (Tar::new().dir("d").link("evil", "d"), "which is no file"),
+        (Tar::new().dir("d").link("evil", "d"), "which is not a file"),
         (Tar::new().link("evil", "evil"), "to itself"),
-        (Tar::new().file("f", "").file("f/evil", ""), "no directory"),
-        (Tar::new().symlink("a", "b").symlink("b", "a").file("a/evil", ""), "too many links"),
+        (Tar::new().file("f", "").file("f/evil", ""), "not a directory"),
+        (
+            Tar::new().symlink("a", "b").symlink("b", "a").file("a/evil", ""),
+            "too many symbolic links",
+        ),
         (Tar::new().entry(EntryType::GNUSparse, "evil", "", b""), "real_size"),
         (Tar::new().entry(EntryType::new(b'Q'), "evil", "", b""), "not known"),
         (Tar::new().owned(EntryType::Regular, "evil", 0o644, u64::from(u32::MAX)), "its owner"),
         (Tar::new().pax(&[("comment", &huge)]).file("evil", ""), "more than 1 MiB"),
-        (nested, "within each other"),
+        (nested, "levels deep"),
     ] {
         let layer = layer.bytes();
         let error = unpacked(&layer, &[]).unwrap_err().to_string();

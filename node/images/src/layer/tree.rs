@@ -214,7 +214,7 @@ impl Tree {
             }
         }
         if path.components().count() > DEPTH_MAX {
-            let why = format!("more than {DEPTH_MAX} directories lie within each other");
+            let why = format!("directories are nested more than {DEPTH_MAX} levels deep");
             return Err(self.refused(shown, why));
         }
         Ok(path)
@@ -385,7 +385,7 @@ impl Tree {
         let target = self.inside(target)?;
         let old = target
             .file_name()
-            .ok_or_else(|| self.refused(spot.shown, "it is a link to nothing"))?;
+            .ok_or_else(|| self.refused(spot.shown, "it is a link without a target"))?;
         let above = target.parent().unwrap_or(Path::new(""));
         let above =
             self.places.resolve(above, false).map_err(|why| self.nowhere(spot.shown, why))?;
@@ -405,7 +405,7 @@ impl Tree {
         let Some((from, stat)) = from else { return self.copy_up(spot, &real) };
         let kind = FileType::from_raw_mode(stat.st_mode);
         if kind == FileType::Directory || self.is_whiteout(kind, stat.st_rdev) {
-            let why = format!("it is a link to {}, which is no file", plain(&target));
+            let why = format!("it is a link to {}, which is not a file", plain(&target));
             return Err(self.refused(spot.shown, why));
         }
         self.make(spot, || linkat(&from, old, &spot.place.dir, spot.name, AtFlags::empty()))?;
@@ -446,7 +446,7 @@ impl Tree {
                     .map_err(|error| self.failed(spot.shown, error))
             }
             _other => {
-                let why = format!("it is a link to {}, which is no file", plain(target));
+                let why = format!("it is a link to {}, which is not a file", plain(target));
                 Err(self.refused(spot.shown, why))
             }
         }

@@ -186,7 +186,7 @@ impl Job<'_> {
         while !at.is_over() {
             let next = timeout(patience, chunks.next()).await;
             let next =
-                next.map_err(|_late| format!("nothing came for {} s", patience.as_secs_f32()))?;
+                next.map_err(|_late| format!("no data received for {} s", patience.as_secs_f32()))?;
             let part = next.ok_or_else(|| "the connection ended early".to_owned())?;
             let mut part = part.map_err(|error| error.to_string())?;
             let there = usize::try_from(known).unwrap_or(usize::MAX).min(part.len());

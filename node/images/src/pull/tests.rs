@@ -181,8 +181,8 @@ fn faults(elsewhere: String) -> Vec<(Fault, &'static str)> {
         (Reply::new(200, "{}"), "neither manifests nor layers"),
         (Reply::new(404, ""), "has no image"),
         (forbidden, "(not?yours)"),
-        (Reply::new(429, "").with("retry-after", "900"), "no more requests for now"),
-        (login, "demands a login"),
+        (Reply::new(429, "").with("retry-after", "900"), "is rate-limiting requests"),
+        (login, "requires a login"),
         (Reply::new(307, "").with("location", elsewhere), "which is not allowed"),
         (hanging, "no answer within"),
     ];
@@ -278,7 +278,7 @@ async fn a_token_is_fetched_with_the_login_and_sent_to_no_other_server() {
     images.resolve(&name, &Pull::default()).await.unwrap();
     let public = Pull { login: Login::Nobody, ..Pull::default() };
     let error = images.resolve(&name, &public).await.unwrap_err().to_string();
-    assert!(error.contains("demands a login"), "{error}");
+    assert!(error.contains("requires a login"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

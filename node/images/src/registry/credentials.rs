@@ -121,7 +121,7 @@ impl Kept {
         let config: DockerConfig = serde_json::from_str(text.trim_start_matches('\u{feff}'))
             .map_err(|error| {
                 let (line, column) = (error.line(), error.column());
-                format!("it is no configuration of Docker: look at line {line}, column {column}")
+                format!("it is not a valid Docker configuration: see line {line}, column {column}")
             })?;
         let login = config.auths.iter().find(|(entry, _login)| registry_of(entry) == registry);
         if let Some(found) = login.and_then(|(_entry, login)| login.read()) {
@@ -135,9 +135,7 @@ impl Kept {
         if name.is_empty()
             || name.contains(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c))
         {
-            return Err(
-                "the program that keeps logins (credsStore, credHelpers) has no name".to_owned()
-            );
+            return Err("the credential helper (credsStore, credHelpers) has no name".to_owned());
         }
         let server = match login {
             Some((entry, _login)) => entry,

@@ -24,7 +24,7 @@ impl Session {
             answer.headers().get(CONTENT_DIGEST).and_then(|told| told.to_str().ok()?.parse().ok());
         let bytes = answer.into_body().whole(DOCUMENT_MAX).await;
         let bytes =
-            bytes.map_err(|error| self.odd(format!("it gave no whole manifest: {error}")))?;
+            bytes.map_err(|error| self.odd(format!("it sent an incomplete manifest: {error}")))?;
         let found = Digest::of(&bytes);
         match reference.parse().ok().or(told) {
             Some(expected) if expected != found => Err(Error::WrongContent {
@@ -45,7 +45,8 @@ impl Session {
     ) -> Result<Vec<u8>, Error> {
         let (_start, mut body) = self.blob(digest, 0).await?;
         let bytes = body.whole(DOCUMENT_MAX).await;
-        let bytes = bytes.map_err(|error| self.odd(format!("it gave no whole {what}: {error}")))?;
+        let bytes =
+            bytes.map_err(|error| self.odd(format!("it sent an incomplete {what}: {error}")))?;
         match Digest::of(&bytes) {
             found if found == digest => Ok(bytes),
             found => Err(Error::WrongContent {
@@ -67,7 +68,7 @@ impl Session {
             StatusCode::OK => Ok((0, answer.into_body())),
             StatusCode::PARTIAL_CONTENT => match start(answer.headers()) {
                 Some(start) if start <= offset => Ok((start, answer.into_body())),
-                _ => Err(self.odd("it sent another part of a layer than it was asked for")),
+                _ => Err(self.odd("it sent a different range of a layer than requested")),
             },
             _ => Err(refusal::of(self, answer).await),
         }

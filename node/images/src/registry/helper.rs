@@ -39,7 +39,7 @@ pub(super) async fn ask(
     let name = program.display();
     let output = match timeout(patience, run(program, server, home)).await {
         Ok(Ok(output)) => output,
-        Ok(Err(error)) => return Err(format!("{name}, which keeps logins, does not run: {error}")),
+        Ok(Err(error)) => return Err(format!("cannot run the credential helper {name}: {error}")),
         Err(_late) => {
             return Err(format!("{name} does not answer within {} s", patience.as_secs()));
         }
@@ -53,7 +53,8 @@ pub(super) async fn ask(
     }
     let answer = serde_json::from_slice::<Answer>(&output.stdout);
     // The message of the parser is not used, because it may contain a login.
-    let Answer { username, secret } = answer.map_err(|_odd| format!("{name} gave no login"))?;
+    let Answer { username, secret } =
+        answer.map_err(|_odd| format!("{name} returned no credentials"))?;
     Ok(Credentials::of(username, secret))
 }
 
@@ -110,10 +111,10 @@ mod tests {
         assert_eq!(ask("c.example", 60.0).await, Ok(None));
         assert!(ask("d.example", 60.0).await.unwrap_err().contains("the store is locked"));
         let odd = ask("e.example", 60.0).await.unwrap_err();
-        assert!(odd.ends_with("gave no login"), "{odd}");
+        assert!(odd.ends_with("returned no credentials"), "{odd}");
         assert!(ask("slow.example", 0.2).await.unwrap_err().contains("does not answer"));
         let missing =
             super::ask(&dir.path().join("none"), "a", dir.path(), Duration::from_secs(9)).await;
-        assert!(missing.unwrap_err().contains("does not run"));
+        assert!(missing.unwrap_err().contains("cannot run"));
     }
 }

@@ -64,7 +64,10 @@ async fn a_registry_is_asked_whether_it_accepts_a_login() {
         let address = registry.address.to_string();
         images.check_login(&address, login("secret")).await.unwrap();
         let error = images.check_login(&address, login("other")).await.unwrap_err().to_string();
-        assert!(error.contains("does not accept the login for its images: check user"), "{error}");
+        assert!(
+            error.contains("does not accept the login for its images: check the user"),
+            "{error}"
+        );
         assert!(error.contains(&format!("`swarm registry login {address}`")), "{error}");
     }
     let open =
@@ -93,5 +96,5 @@ async fn an_expired_token_is_renewed_and_a_missing_permission_is_no_wrong_passwo
     assert!(matches!(error, Error::Forbidden { .. }), "{error}");
     assert!(error.to_string().contains("(access to the resource is denied)"), "{error}");
     let error = images.push(&other, None, None).await.unwrap_err().to_string();
-    assert!(error.contains("demands a login"), "{error}");
+    assert!(error.contains("requires a login"), "{error}");
 }

@@ -59,7 +59,7 @@ fn read(address: &str) -> Result<Address, String> {
         !has_login && uri.path_and_query().is_none_or(|rest| rest.as_str() == "/")
     };
     uri.filter(is_server).as_ref().and_then(Address::of).ok_or_else(|| {
-        format!("{address:?} is no address of a mirror: it is written like https://mirror.example")
+        format!("{address:?} is not a mirror address: write it like https://mirror.example")
     })
 }
 

@@ -158,7 +158,7 @@ impl Registries {
         let place = Address::of_registry(registry, self.settings.mirrors.is_plain(registry));
         place.ok_or_else(|| Error::Registry {
             registry: registry.to_owned(),
-            why: "it is no address".to_owned(),
+            why: "it is not a valid address".to_owned(),
         })
     }
 

@@ -101,7 +101,7 @@ impl Proxy {
             Some(status) if status.starts_with('2') => Ok(()),
             Some("407") if self.login.is_some() => Err(io::Error::other("it refuses the login")),
             Some("407") => {
-                Err(io::Error::other("it demands a login, as in http://USER:PASSWORD@…"))
+                Err(io::Error::other("it requires a login, as in http://USER:PASSWORD@…"))
             }
             _ => Err(io::Error::other(format!("it answered {}", plain(said.as_ref())))),
         }

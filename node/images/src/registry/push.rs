@@ -42,7 +42,7 @@ impl Session {
         }
         let location = answer.headers().get(LOCATION).and_then(|location| location.to_str().ok());
         let location =
-            location.ok_or_else(|| self.odd("it gave no address for the upload of a layer"))?;
+            location.ok_or_else(|| self.odd("it returned no upload address for a layer"))?;
         let separator = if location.contains('?') { '&' } else { '?' };
         let digest = form(&[("digest", &digest.to_string())]);
         let url = self.follow(&self.place, &format!("{location}{separator}{digest}"))?;

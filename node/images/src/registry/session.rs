@@ -93,7 +93,7 @@ impl Session {
             Some(repository) => self.place.url(&format!("/v2/{repository}/{path}")),
             None => self.place.url(&format!("/v2/{path}")),
         };
-        let url = url.ok_or_else(|| self.odd(format!("{path} is no path")))?;
+        let url = url.ok_or_else(|| self.odd(format!("{path} is not a valid path")))?;
         Ok(Asked { method, url, headers, body: &nothing, extra: Duration::ZERO })
     }
 
@@ -107,8 +107,8 @@ impl Session {
         let mut url = asked.url.clone();
         let (mut has_login, mut redirects, mut waits) = (false, 0, 0);
         loop {
-            let place =
-                Address::of(&url).ok_or_else(|| self.odd(format!("{url} is no address")))?;
+            let place = Address::of(&url)
+                .ok_or_else(|| self.odd(format!("{url} is not a valid address")))?;
             let is_own = place == self.place;
             let answer = self.once(asked, &place, &url, is_own).await?;
             let (status, headers) = (answer.status(), answer.headers());
@@ -127,9 +127,8 @@ impl Session {
                     redirects += 1;
                     let next = headers.get(LOCATION).and_then(|next| next.to_str().ok());
                     let next = next.filter(|_next| redirects <= REDIRECTS_MAX);
-                    let next = next.ok_or_else(|| {
-                        self.odd("it redirects requests from one address to the next")
-                    })?;
+                    let next =
+                        next.ok_or_else(|| self.odd("it redirects requests too many times"))?;
                     url = self.follow(&place, next)?;
                 }
                 _ => return Ok(answer),
@@ -218,7 +217,7 @@ impl Session {
                 .as_ref()
                 .and_then(Credentials::basic)
                 .ok_or_else(|| self.login_needed())?,
-            None => return Err(self.odd("it demands an unknown kind of login")),
+            None => return Err(self.odd("it requires an unknown authentication scheme")),
         };
         *self.authorization.lock().unwrap_or_else(PoisonError::into_inner) = Some(login);
         Ok(())
@@ -277,7 +276,7 @@ impl Session {
             .map(|token| if token.token.is_empty() { token.access_token } else { token.token });
         token
             .filter(|token| !token.is_empty())
-            .ok_or_else(|| self.odd("its token server gave no token"))
+            .ok_or_else(|| self.odd("its token server returned no token"))
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) fn connector(added: &[PathBuf]) -> io::Result<TlsConnector> {
     let mut roots = RootCertStore::empty();
     let found = rustls_native_certs::load_native_certs();
     for error in &found.errors {
-        tracing::warn!(%error, "certificate authorities of this machine not read");
+        tracing::warn!(%error, "cannot read this machine's CA certificates");
     }
     let mut trusted: BTreeSet<_> = found.certs.iter().map(|it| Digest::of(it)).collect();
     let (_taken, _odd) = roots.add_parsable_certificates(found.certs);

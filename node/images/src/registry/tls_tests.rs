@@ -121,7 +121,7 @@ async fn a_proxy_forwards_tls_and_sees_only_the_name_of_the_server() {
     let authority = dir.path().join("authority.pem");
     fs::write(&authority, pem).unwrap();
     for (login, refusal) in [
-        ("", Some("it demands a login")),
+        ("", Some("it requires a login")),
         ("me:wrong@", Some("it refuses the login")),
         ("me:secret@", None),
     ] {

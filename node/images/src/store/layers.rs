@@ -179,7 +179,7 @@ impl Layers {
                 // removes the layer.
                 None => tracing::warn!(
                     number,
-                    "a layer's record is damaged, the layer is not used again"
+                    "a layer's record is damaged: the layer will not be reused"
                 ),
             }
         }

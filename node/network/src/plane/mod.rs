@@ -101,7 +101,7 @@ fn run(dir: &Path, node: &str, listen: SocketAddr) -> io::Result<()> {
     let peers = Arc::new(Peers::new().map_err(io::Error::other)?);
     let paths = Arc::new(Paths::default());
     let forwarder = Forwarder::new(devices, listen, peers.clone(), paths.clone())
-        .map_err(about("open the port for frames"))?;
+        .map_err(about("open the UDP port for container traffic"))?;
     let shared = Arc::new(Shared::default());
     let names = network.within(|| Server::bind(shared.clone()));
     names.map_err(about("open the port of the DNS server"))?.start()?;

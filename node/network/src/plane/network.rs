@@ -191,7 +191,7 @@ impl ContainerNetwork {
         note("set the routes to other nodes", self.set_routes(topology));
         note("set the return routes to other nodes", self.set_policy_routes(topology));
         let inside = rules::inside(topology, self.interfaces);
-        note("set the rules of containers", self.table.set(inside));
+        note("set the firewall rules of containers", self.table.set(inside));
         self.tasks.iter_mut().for_each(|tasks| tasks.extend(topology.addresses()));
     }
 
@@ -202,7 +202,7 @@ impl ContainerNetwork {
         let ports = topology.ports.iter().filter(|port| !self.host_ports.is_taken(port));
         let mut outside = rules::outside(ports, device, self.behind);
         rules::close(&mut outside, &topology.closed, device);
-        note("set the rules of this host", self.host_table.set(outside));
+        note("set the firewall rules of this host", self.host_table.set(outside));
         note(
             "delete conntrack entries of published ports",
             self.host_ports.redirect(&topology.ports, self.behind),

@@ -274,13 +274,15 @@ impl Peers {
 }
 
 fn unknown() -> String {
-    "this node does not know the other one yet".to_owned()
+    "this node does not know the peer yet".to_owned()
 }
 
 fn random<const LENGTH: usize>() -> Result<[u8; LENGTH], String> {
     let mut bytes = [0; LENGTH];
     let issued = SystemRandom::new().fill(&mut bytes);
-    issued.map(|()| bytes).map_err(|_unspecified| "this machine has no random numbers".to_owned())
+    issued
+        .map(|()| bytes)
+        .map_err(|_unspecified| "this machine's random number generator failed".to_owned())
 }
 
 #[cfg(test)]

@@ -146,11 +146,11 @@ impl Reconciler {
         let count = topology.remote.len();
         let is_large = std::mem::replace(size, count).abs_diff(count) >= MANY;
         if is_large {
-            note("stop watching the rules of this host", self.tables.listen(false));
+            note("stop watching the firewall rules of this host", self.tables.listen(false));
         }
         network.set_inside(&topology, note);
         if is_large {
-            note("watch the rules of this host", self.tables.listen(true));
+            note("watch the firewall rules of this host", self.tables.listen(true));
             network.forget_rules();
             forwarding.forget_rules();
         }

@@ -112,7 +112,7 @@ fn no_container_starts_without_the_rules_that_isolate_it() {
     let response = a.client.ask(&set, PATIENCE).unwrap();
     assert!(matches!(&response, Response::Done(problems) if !problems.is_empty()), "{response:?}");
     let start = || a.asks(plan.tasks[0], &["echo", "started"]);
-    assert!(start().contains("cannot isolate containers: set the rules of containers"));
+    assert!(start().contains("cannot isolate containers: set the firewall rules of containers"));
     drop(commands);
     owner.wait().unwrap();
     eventually("the rules", || match start() {

@@ -12,7 +12,8 @@ use super::error::plain;
 /// The target of a link.
 pub(super) fn target<R: Read>(entry: &Entry<'_, R>, shown: &Path) -> Result<PathBuf, ArchiveError> {
     let target = entry.link_name().map_err(ArchiveError::Damaged)?;
-    let target = target.ok_or_else(|| ArchiveError::refused(shown, "it is a link to nothing"))?;
+    let target =
+        target.ok_or_else(|| ArchiveError::refused(shown, "it is a link without a target"))?;
     if target.is_absolute() {
         return Err(refused(shown, &target, ", an absolute path"));
     }

@@ -166,7 +166,7 @@ impl<'a> Packer<'a> {
             let name = level.name.join(&inner);
             let found = self.entry(&level.dir, &inner, &name)?;
             if found.is_some() && open.len() > DEPTH_MAX {
-                let why = format!("more than {DEPTH_MAX} directories within each other");
+                let why = format!("directories are nested more than {DEPTH_MAX} levels deep");
                 return Err(ArchiveError::refused(&name, why));
             }
             open.extend(found);

@@ -168,7 +168,7 @@ fn a_deep_tree_is_packed_on_a_small_stack_and_a_deeper_one_is_refused() {
     assert!(packed().unwrap().is_empty());
     fs::create_dir(home.path().join(&deep).join("d")).unwrap();
     let refused = packed().unwrap_err();
-    assert!(refused.contains("more than 200 directories"), "{refused}");
+    assert!(refused.contains("nested more than 200 levels"), "{refused}");
 }
 
 #[test]

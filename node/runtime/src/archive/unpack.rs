@@ -66,7 +66,7 @@ pub fn unpack(
         unpacker.entry(entry.map_err(ArchiveError::Damaged)?)?;
     }
     if watch.is_cut() {
-        return Err(ArchiveError::Damaged(io::Error::other("its end is missing")));
+        return Err(ArchiveError::Damaged(io::Error::other("it is truncated")));
     }
     Ok(unpacker.left_out)
 }
@@ -135,7 +135,7 @@ impl Unpacker {
             parts.next().map(|name| name.as_os_str().to_owned()).unwrap_or_default()
         };
         if *self.first.get_or_insert_with(|| own.clone()) != own {
-            let why = "the archive has several entries, and the destination is no directory";
+            let why = "the archive has several entries, and the destination is not a directory";
             return Err(ArchiveError::refused(shown, why));
         }
         // Joining an empty path would append a slash.
@@ -205,7 +205,7 @@ impl Unpacker {
         linkat(from, old, &dir, part.name(), AtFlags::empty()).map_err(missing)?;
         let made = statat(&dir, part.name(), AtFlags::SYMLINK_NOFOLLOW).map_err(failed)?;
         if !FileType::from_raw_mode(made.st_mode).is_file() {
-            return Err(link::refused(shown, target, ", which is no file"));
+            return Err(link::refused(shown, target, ", which is not a file"));
         }
         part.replace(&name).map_err(failed)
     }

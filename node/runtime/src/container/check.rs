@@ -26,7 +26,7 @@ pub(crate) fn check(spec: &Container) -> Result<(), String> {
     spec.devices.iter().try_for_each(device)?;
     let words = spec.hosts.iter().map(|(name, _)| name).chain(&spec.dns.search);
     match words.chain(&spec.dns.options).find(|word| !is_word(word)) {
-        Some(word) => Err(format!("{word:?} is no host name, domain or option of a resolver")),
+        Some(word) => Err(format!("{word:?} is not a valid host name, domain or resolver option")),
         None => Ok(()),
     }
 }
@@ -83,7 +83,7 @@ fn mount(mount: &Mount) -> Result<(), String> {
     let first = names.next();
     let is_plain = first.into_iter().chain(names).all(|name| matches!(name, Component::Normal(_)));
     if !path.is_absolute() || !is_plain || first.is_none() || target.contains('\0') {
-        return Err(format!("mount target {target} is no absolute path below /"));
+        return Err(format!("mount target {target} is not an absolute path below /"));
     }
     if first == Some(Component::Normal("proc".as_ref())) {
         return Err(format!("nothing can be mounted at {target}: /proc is the container's own"));
@@ -93,7 +93,10 @@ fn mount(mount: &Mount) -> Result<(), String> {
         Source::Bind { path, .. } | Source::Volume { path, .. }
             if !path.is_absolute() || !path.exists() =>
         {
-            Err(format!("{} does not exist on this node: create it, to mount it", path.display()))
+            Err(format!(
+                "{} does not exist on this node: create it before mounting it",
+                path.display()
+            ))
         }
         Source::Bind { .. }
         | Source::Volume { .. }
@@ -111,7 +114,7 @@ fn device(device: &Device) -> Result<(), String> {
     let below = target.strip_prefix("/dev/").map(Path::new);
     let is_plain = |path: &Path| path.components().all(|name| matches!(name, Component::Normal(_)));
     if !below.is_some_and(|path| !path.as_os_str().is_empty() && is_plain(path)) {
-        return Err(format!("device target {target} is no path below /dev"));
+        return Err(format!("device target {target} is not a path below /dev"));
     }
     if permissions.is_empty() || permissions.contains(|c| !matches!(c, 'r' | 'w' | 'm')) {
         return Err(format!("permissions {permissions:?} of device {target}: use r, w and m"));
@@ -142,11 +145,11 @@ mod tests {
         assert_eq!(whole(&Container::new(["/usr"])), Ok(()));
         check(&|it| it.layers.clear(), "no layers");
         check(&|it| it.layers = vec!["/no/such".into()], "/no/such of its image is missing");
-        check(&|it| it.mounts = vec![tmpfs("data")], "no absolute path");
-        check(&|it| it.mounts = vec![tmpfs("/")], "no absolute path");
-        check(&|it| it.mounts = vec![tmpfs("/a/../proc")], "no absolute path");
+        check(&|it| it.mounts = vec![tmpfs("data")], "not an absolute path");
+        check(&|it| it.mounts = vec![tmpfs("/")], "not an absolute path");
+        check(&|it| it.mounts = vec![tmpfs("/a/../proc")], "not an absolute path");
         check(&|it| it.mounts = vec![tmpfs("/proc/sys")], "the container's own");
-        check(&|it| it.dns.search = vec!["a\nnameserver 1".to_owned()], "no host name");
+        check(&|it| it.dns.search = vec!["a\nnameserver 1".to_owned()], "not a valid host name");
         let device = |target: &str, permissions: &str| Device {
             path: "/dev/null".into(),
             target: target.to_owned(),

@@ -29,7 +29,7 @@ pub(crate) fn hide() {
 
 /// The system call filter, which is loaded just before the program is executed.
 #[derive(Debug)]
-#[must_use = "the filter of system calls is not loaded yet"]
+#[must_use = "the seccomp filter is not loaded yet"]
 pub(crate) struct PendingFilter(Option<Filter>);
 
 impl PendingFilter {

@@ -79,7 +79,7 @@ impl Part {
     pub(crate) fn describe(self, spec: &Container) -> String {
         let at = |place: u16| usize::from(place);
         match self {
-            Self::Namespaces => "make the container's namespaces".to_owned(),
+            Self::Namespaces => "create the container's namespaces".to_owned(),
             Self::Root => {
                 "mount the container's root file system (the data directory must be on a \
                            local disk or in memory, not on an overlay or a network disk)"
@@ -92,7 +92,7 @@ impl Part {
                 "mount /sys in the container (in its image it must be a directory)".to_owned()
             }
             Self::Dev => {
-                "make /dev in the container (in its image it must be a directory)".to_owned()
+                "create /dev in the container (in its image it must be a directory)".to_owned()
             }
             Self::Device(place) => spec.devices.get(at(place)).map_or_else(String::new, |device| {
                 format!("give device {} to the container", device.path.display())
@@ -114,7 +114,7 @@ impl Part {
             Self::Group => "find the groups of the container's user in its image".to_owned(),
             Self::Workdir => "enter the working directory in the container".to_owned(),
             Self::Program => "find the program in the image".to_owned(),
-            Self::Walls => "limit what the container may do".to_owned(),
+            Self::Walls => "restrict the container's privileges".to_owned(),
             Self::Interface => {
                 "connect the container to its networks (the node's `daemon.log` has the reason)"
                     .to_owned()
@@ -133,7 +133,7 @@ fn mounting(mount: &Mount) -> String {
             let path = subpath.as_ref().map_or_else(|| path.clone(), |part| path.join(part));
             format!("mount {} at {target} in the container", path.display())
         }
-        Source::Own {} => format!("make a directory for {target} in the container"),
+        Source::Own {} => format!("create a directory for {target} in the container"),
         Source::Tmpfs { .. } => format!("mount a tmpfs at {target} in the container"),
         Source::File { .. } => format!("write the file {target} in the container"),
     }

@@ -135,7 +135,7 @@ impl LogWriter {
         self.batch.clear();
         self.batch_lines = 0;
         if self.lost > 0 {
-            let note = format!("[swarm] {} lines lost: the node's disk refused them", self.lost);
+            let note = format!("[swarm] {} lines lost: cannot write to the node's disk", self.lost);
             line::encode_head(&mut self.batch, &self.stamp.1, LogStream::Stderr, false);
             self.batch.extend_from_slice(note.as_bytes());
             self.batch.push(b'\n');
@@ -288,7 +288,7 @@ mod tests {
         write(&mut writer, "later\n");
         let text = fs::read_to_string(dir.join("00000001.log")).unwrap();
         let lines: Vec<&str> = text.lines().map(|line| line.split_once(" F ").unwrap().1).collect();
-        let note = "[swarm] 3 lines lost: the node's disk refused them";
+        let note = "[swarm] 3 lines lost: cannot write to the node's disk";
         assert_eq!(lines, ["before", note, "after", "later"]);
     }
 }

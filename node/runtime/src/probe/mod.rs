@@ -98,7 +98,7 @@ async fn get(mut stream: TcpStream, port: u16, path: &str) -> Answer {
             }
         }
     }
-    Answer::Failed(format!("port {port} does not answer in HTTP"))
+    Answer::Failed(format!("port {port} does not answer with HTTP"))
 }
 
 fn refused(port: u16, error: &io::Error) -> Answer {
@@ -165,9 +165,9 @@ mod tests {
         failed(asked(b"HTTP/1.1 503 Service Unavailable\r\n\r\n").await, "503 Service Unavailable");
         failed(asked(b"HTTP/1.1 400 Bad\r\n\r\n").await, "GET /healthz on port ");
         failed(asked(b"HTTP/1.1 199 Early\r\n\r\n").await, "199 Early");
-        failed(asked(b"SSH-2.0-OpenSSH\r\n").await, "does not answer in HTTP");
-        failed(asked(&[b'H'; 2 * OUTPUT_MAX]).await, "does not answer in HTTP");
-        failed(asked(b"").await, "does not answer in HTTP");
+        failed(asked(b"SSH-2.0-OpenSSH\r\n").await, "does not answer with HTTP");
+        failed(asked(&[b'H'; 2 * OUTPUT_MAX]).await, "does not answer with HTTP");
+        failed(asked(b"").await, "does not answer with HTTP");
     }
 
     #[tokio::test]

@@ -259,7 +259,7 @@ fn adopt_one(inner: &Inner, task: TaskId) -> Result<Option<AdoptedState>, Failur
 
 /// Reads the state once.
 pub(super) fn look(dir: &RunDir) -> Result<State, Failure> {
-    watch::look(dir).map_err(|source| Failure::at("look at run directory", dir.path(), source))
+    watch::look(dir).map_err(|source| Failure::at("inspect run directory", dir.path(), source))
 }
 
 /// Rereads the state until the supervisor is no longer starting or ending.

@@ -133,7 +133,7 @@ pub(super) fn running(task: TaskId, state: State) -> Result<StartRecord, Failure
         State::NotStarted(_) => "has ended before its program was started".to_owned(),
         State::Unknown => return Err(Failure::UnknownTask { task }),
         State::Prepared => "does not run yet".to_owned(),
-        State::Between => "starts or ends at this moment".to_owned(),
+        State::Between => "is starting or stopping".to_owned(),
         State::Exited(exit) => {
             let how = exit.describe(&swarm_model::resources::Limits::default());
             let how = how.unwrap_or_else(|| "exit code 0".to_owned());

@@ -90,7 +90,7 @@ pub(super) async fn blocking<T: Send + 'static>(
         Ok(done) => done,
         Err(error) => {
             let source = std::io::Error::other(error);
-            Err(Failure::io("finish before the daemon's end".to_owned(), source))
+            Err(Failure::io("finish before the daemon stopped".to_owned(), source))
         }
     }
 }

@@ -78,7 +78,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
     write(&inner.config.root, &dir, &record).map_err(|source| {
         record.group.remove().ok();
         container::remove(dir.path()).ok();
-        Failure::at("make run directory", dir.path(), source)
+        Failure::at("create run directory", dir.path(), source)
     })
 }
 
@@ -188,7 +188,7 @@ pub(super) fn files(launch: &Launch) -> Result<Option<OwnedFd>, Failure> {
         return Ok(None);
     }
     let packed = container::pack(&files);
-    let failed = |source| Failure::io("hand files to the task".to_owned(), source);
+    let failed = |source| Failure::io("pass files to the task".to_owned(), source);
     packed.map(Some).map_err(failed)
 }
 
@@ -268,13 +268,13 @@ impl Inside {
                 return Failure::NotInImage { program, path };
             }
             Part::Program if source.raw_os_error() == Some(libc::ELOOP) => {
-                format!("program {program} is no file of the image")
+                format!("program {program} is not a file in the image")
             }
             Part::Program => format!(
                 "program {program} cannot be executed: it has no execute permission or is not a \
                  file; give a config a mode like 0555, or run it with `sh {program}`"
             ),
-            Part::User => format!("its image has no user {user}: give a number"),
+            Part::User => format!("its image has no user {user}: give a numeric id"),
             Part::Group => missing_group(user, &self.groups),
             Part::Mount(_) if source.kind() == io::ErrorKind::IsADirectory => format!(
                 "cannot {}: the source is a file and the target a directory; add a file name to \
@@ -282,8 +282,8 @@ impl Inside {
                 part.describe(&self.spec)
             ),
             Part::Mount(_) if source.kind() == io::ErrorKind::NotADirectory => format!(
-                "cannot {}: a file is where a directory is needed; a directory cannot be mounted \
-                 on a file, and nothing below one",
+                "cannot {}: found a file where a directory is needed; a directory cannot be \
+                 mounted on a file, and nothing can be mounted below a file",
                 part.describe(&self.spec)
             ),
             Part::Workdir if is_missing => {
@@ -312,9 +312,11 @@ fn missing_group(user: &str, added: &[String]) -> String {
     let all = own.into_iter().chain(added.iter().map(String::as_str));
     let names: Vec<_> = all.filter(|group| group.parse::<u32>().is_err()).collect();
     match names.as_slice() {
-        [] => format!("its image lacks a group of user {user}: give numbers"),
-        [name] => format!("its image has no group {name}: give a number"),
-        names => format!("its image lacks one of the groups {}: give numbers", names.join(", ")),
+        [] => format!("its image lacks a group of user {user}: give numeric ids"),
+        [name] => format!("its image has no group {name}: give a numeric id"),
+        names => {
+            format!("its image lacks one of the groups {}: give numeric ids", names.join(", "))
+        }
     }
 }
 
@@ -325,8 +327,8 @@ mod tests {
     #[test]
     fn a_missing_group_is_named() {
         let told = missing_group("app:ghost", &["7".to_owned()]);
-        assert_eq!(told, "its image has no group ghost: give a number");
+        assert_eq!(told, "its image has no group ghost: give a numeric id");
         let told = missing_group("app:a", &["b".to_owned()]);
-        assert_eq!(told, "its image lacks one of the groups a, b: give numbers");
+        assert_eq!(told, "its image lacks one of the groups a, b: give numeric ids");
     }
 }

@@ -126,7 +126,7 @@ fn write(
     launch: &Launch,
     record: &LaunchRecord,
 ) -> Result<(), Failure> {
-    let failed = |source: io::Error| Failure::at("make run directory", dir.path(), source);
+    let failed = |source: io::Error| Failure::at("create run directory", dir.path(), source);
     passage::make(root).and_then(|()| passage::make(dir.path())).map_err(failed)?;
     let work = dir.work();
     match DirBuilder::new().mode(0o700).create(&work) {
@@ -159,7 +159,7 @@ pub(super) fn without_nul(command: &[String], env: &[(String, String)]) -> Resul
         return Ok(());
     }
     let program = command.first().cloned().unwrap_or_default();
-    let why = "a NUL character is in its arguments or its environment".to_owned();
+    let why = "its arguments or environment contain a NUL character".to_owned();
     Err(Failure::NotExecutable { program, why })
 }
 

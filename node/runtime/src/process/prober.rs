@@ -90,7 +90,7 @@ impl Question {
         let part = launch
             .group
             .part(&format!("probe-{}", getpid().as_raw_pid()))
-            .map_err(|error| unknown("cannot make a cgroup", &error))?;
+            .map_err(|error| unknown("cannot create a cgroup", &error))?;
         let group = part.group.clone();
         let arguments = self.words;
         let record = LaunchRecord { program, arguments, group, ..launch };

@@ -61,7 +61,7 @@ enum Against {
 fn reason_against(file: &Path) -> Option<Against> {
     match fs::metadata(file) {
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
-            Some(Against::Unfit("permission denied on the way to it"))
+            Some(Against::Unfit("permission denied for a directory in its path"))
         }
         Err(_missing) => Some(Against::Missing),
         Ok(metadata) if metadata.is_dir() => Some(Against::Unfit("it is a directory")),

@@ -61,7 +61,7 @@ impl Secrets {
 
     /// Creates the empty directory.
     pub(super) fn make_room(&self) -> Result<(), Failure> {
-        let failed = |source| Failure::at("make the secrets directory", &self.dir, source);
+        let failed = |source| Failure::at("create the secrets directory", &self.dir, source);
         files::create(&self.dir).map(drop).map_err(failed)
     }
 

@@ -107,7 +107,7 @@ async fn end(inner: Arc<Inner>, task: TaskId) -> End {
         let looked = blocking(move || {
             let dir = looking.run_dir(task);
             let state =
-                look(&dir).map_err(|error| Failure::io("look at the task".to_owned(), error))?;
+                look(&dir).map_err(|error| Failure::io("inspect the task".to_owned(), error))?;
             if matches!(state, State::Running { .. } | State::Between) {
                 return Ok((state, false));
             }
@@ -148,7 +148,7 @@ pub(super) async fn program_end(inner: Arc<Inner>, task: TaskId) -> Exit {
         let looking = Arc::clone(&inner);
         let looked = blocking(move || {
             let state = look(&looking.run_dir(task));
-            state.map_err(|error| Failure::io("look at the task".to_owned(), error))
+            state.map_err(|error| Failure::io("inspect the task".to_owned(), error))
         });
         match looked.await {
             Ok(State::Running { start, .. }) => match (start.known_end(), start.program.open()) {
@@ -199,7 +199,7 @@ pub(super) async fn started(inner: Arc<Inner>, task: TaskId) -> Result<Started, 
 /// Reads the progress of a start. Blocking.
 fn progress(inner: &Inner, task: TaskId) -> Result<Progress, Failure> {
     let dir = inner.run_dir(task);
-    let failed = |source: io::Error| Failure::at("look at run directory", dir.path(), source);
+    let failed = |source: io::Error| Failure::at("inspect run directory", dir.path(), source);
     let at = |start: &StartRecord| {
         let pid = start.program.pid.unsigned_abs();
         Progress::Started(Started { pid, at: start.at })

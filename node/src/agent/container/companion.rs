@@ -46,7 +46,7 @@ pub(super) fn add_companion(
     // A command replaces both the entrypoint and the command of the image, because it may need a shell.
     if let Some(words) = words.filter(|words| words.is_empty()) {
         *words = command(None, &[], &config).ok_or_else(|| {
-            format!("image {name} names no program: add a command to {which} of the service")
+            format!("image {name} has no default command: add a command to {which} of the service")
         })?;
     }
     let given = |text: &String| (!text.is_empty()).then(|| text.clone());
@@ -75,7 +75,10 @@ pub(super) fn add_own(
 ) -> Result<Box<dyn Any + Send + Sync>, String> {
     let Image { digest, layers, root, config, lease } = image;
     let words = command(spec.entrypoint.as_ref(), &spec.command, &config).ok_or_else(|| {
-        format!("image {} names no program: add a command to container {}", spec.image, spec.name)
+        format!(
+            "image {} has no default command: add a command to container {}",
+            spec.image, spec.name
+        )
     })?;
     let list = if spec.runs_first { &mut made.inits } else { &mut made.sidecars };
     list.push(Sidecar::new(spec.name.clone(), words));

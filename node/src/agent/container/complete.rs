@@ -36,7 +36,7 @@ pub(in crate::agent) fn complete(
     let mut launch = launch.clone();
     launch.command =
         command(spec.entrypoint.as_ref(), &launch.command, &config).ok_or_else(|| {
-            format!("image {} names no program: add one to the service's command", spec.image)
+            format!("image {} has no default command: give the service a command", spec.image)
         })?;
     launch.env = environment(&config, launch.env);
     if launch.user.is_none() && !config.user.is_empty() {
@@ -233,6 +233,6 @@ mod tests {
         assert_eq!(filled(&empty, &launch("id"), postgres()).launch.command, words("id"));
         let nothing =
             complete(&empty, &launch(""), &Probes::default(), image(ImageConfig::default()));
-        assert!(nothing.is_err_and(|why| why.contains("names no program")));
+        assert!(nothing.is_err_and(|why| why.contains("has no default command")));
     }
 }

@@ -161,7 +161,7 @@ impl Watcher {
             began = Instant::now();
             let at = self.head_start + (began - self.began);
             let asked = self.runtime.probe(self.task, check.clone(), within);
-            let late = || Answer::Unknown("the probe does not end".to_owned());
+            let late = || Answer::Unknown("the probe did not finish".to_owned());
             let answer = timeout(within + SLACK, asked).await.unwrap_or_else(|_late| late());
             if let Answer::Unknown(error) = &answer {
                 tracing::warn!(task_id = %self.task, error, "cannot probe the task");
@@ -282,7 +282,7 @@ impl Watcher {
         let message = if !is_well {
             words(&seen.health)
         } else if seen.draining {
-            Some("draining before its stop".to_owned())
+            Some("draining before it stops".to_owned())
         } else if !takes {
             words(&seen.ready)
         } else {

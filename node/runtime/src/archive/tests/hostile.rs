@@ -150,7 +150,7 @@ fn a_link_that_leads_out_by_way_of_another_is_refused() {
         // The link is replaced before its target could be determined.
         (vec![by_name, up], "after a name"),
         (vec![(symlink, "d", "."), upwards], "outside"),
-        (vec![upwards, (EntryType::Link, "h", "d/e")], "no file"),
+        (vec![upwards, (EntryType::Link, "h", "d/e")], "not a file"),
     ] {
         let (home, root) = dir();
         fs::write(home.path().join("x"), "outside").unwrap();

@@ -55,8 +55,8 @@ struct Scope {
 
 /// The rules of a profile for a program with these capabilities.
 pub(super) fn read(text: &str, arch: Arch, held: CapabilitySet) -> Result<Rules, String> {
-    let profile: Profile =
-        serde_json::from_str(text).map_err(|error| format!("it is no profile: {error}"))?;
+    let profile: Profile = serde_json::from_str(text)
+        .map_err(|error| format!("it is not a valid profile: {error}"))?;
     let numbers: BTreeMap<_, _> =
         syscalls(arch).map(|syscall| (syscall.name, syscall.number)).collect();
     let mut by_number: BTreeMap<u32, Vec<Rule>> = BTreeMap::new();
@@ -184,7 +184,7 @@ mod tests {
             let refused = read(text).expect_err("refused");
             assert!(refused.contains(expect), "{refused}");
         };
-        check("{", "no profile");
+        check("{", "not a valid profile");
         check(r#"{"defaultAction": "SCMP_ACT_WISH"}"#, "action SCMP_ACT_WISH");
         let entry = |args: &str| {
             format!(

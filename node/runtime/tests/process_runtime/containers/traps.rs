@@ -111,7 +111,7 @@ async fn a_program_is_a_file_of_the_image() {
         let mut launch = image.shell("");
         launch.command = vec![program.to_owned()];
         let failure = refused(&bench, launch).await;
-        assert!(failure.to_line().contains("no file of the image"), "{failure}");
+        assert!(failure.to_line().contains("not a file in the image"), "{failure}");
         assert!(failure.is_permanent());
     }
 }
