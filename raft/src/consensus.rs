@@ -112,9 +112,9 @@ async fn restore(
 }
 
 /// Starts the tasks that publish the group's status and take snapshots when they are due.
-fn follow(raft: &Raft, pace: Pace, tasks: &TaskGroup) -> watch::Receiver<Status> {
+fn follow(raft: &Raft, timing: Timing, pace: Pace, tasks: &TaskGroup) -> watch::Receiver<Status> {
     let (status, reader) = watch::channel(Status::read(&raft.metrics().borrow_watched()));
-    tasks.spawn("raft steward", steward::run(raft.clone(), status, tasks.token()));
+    tasks.spawn("raft steward", steward::run(raft.clone(), timing, status, tasks.token()));
     tasks.spawn("raft snapshots", steward::take_snapshots(raft.clone(), pace, tasks.token()));
     reader
 }
@@ -140,24 +140,24 @@ impl Consensus {
         let peers = Peers::new(options.transport.clone());
         let restoring = restore(Id(options.node_id), config, peers, options.tables, &pace, work);
         let Restored { raft, published, archive, store_closed } = restoring.await?;
-        let (status, contact) = (follow(&raft, pace, &options.tasks), Contact::new());
+        let (timing, contact, hint) = (options.timing, Contact::new(), Arc::new(Notify::new()));
+        let status = follow(&raft, timing, pace, &options.tasks);
         let pacemaker = Pacemaker {
             raft: raft.clone(),
-            timing: options.timing,
+            timing,
             contact: contact.clone(),
-            hint: Arc::new(Notify::new()),
+            hint: hint.clone(),
             gate: options.gate.clone(),
             random: Random::new(options.seed),
             cancel: options.tasks.token(),
         };
-        let hint = pacemaker.hint.clone();
         options.tasks.spawn("raft pacemaker", pacemaker.run());
         let records = Records::new(&raft, &archive, &published, &options.transport);
         let guard = Guard::new(records.clone(), published.views());
         let tail = Tail {
             node_id: options.node_id,
             raft: raft.clone(),
-            timing: options.timing,
+            timing,
             transport: options.transport.clone(),
             contact: contact.clone(),
             gate: options.gate.clone(),
@@ -174,7 +174,7 @@ impl Consensus {
             options.gate.clone(),
             archive,
             published.views(),
-            options.timing.election_max,
+            timing.election_max,
         );
         let service = Service::new(
             raft.clone(),
@@ -187,7 +187,7 @@ impl Consensus {
         );
         let inner = Inner {
             node_id: options.node_id,
-            timing: options.timing,
+            timing,
             transport: options.transport,
             max_learners: options.max_learners,
             published,

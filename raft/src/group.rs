@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError};
-use openraft::{ChangeMembers, Instant as _};
 use swarm_model::id::NodeId;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -16,6 +16,7 @@ use crate::consensus::Consensus;
 use crate::error::{Error, stopped};
 use crate::propose::not_leader;
 use crate::status::Status;
+use crate::succession;
 use crate::types::{Id, LogId, Types};
 
 /// Time limit for a change of the members.
@@ -118,12 +119,7 @@ impl Consensus {
     /// Only these nodes can be relied on. The recorded reachability of a node is seconds behind, and cannot change
     /// while the group waits for that node.
     pub fn answering(&self) -> BTreeSet<NodeId> {
-        let lately = 2 * self.inner.timing.election_max;
-        let metrics = self.inner.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let answers = metrics.heartbeat.iter().flatten();
-        let recent = answers.filter(|(_, at)| at.as_ref().is_some_and(|at| at.elapsed() <= lately));
-        recent.map(|(id, _)| id.0).chain([self.node_id()]).collect()
+        succession::answering(&self.inner.raft.metrics().borrow_watched(), self.inner.timing)
     }
 
     /// Transfers the leadership to another voter, and waits until this node no longer leads. Among the voters that
@@ -137,11 +133,9 @@ impl Consensus {
         if !status.is_leader() {
             return Err(Error::NotLeader { leader: status.leader });
         }
-        // A leader that has named a successor accepts no more writes, even if the successor is dead.
-        let mut able = self.answering();
-        able.retain(|node| *node != self.node_id() && status.voters.contains(node) && fit(*node));
-        let lag = |node: &NodeId| status.lag.get(node).copied().unwrap_or(u64::MAX);
-        let successor = able.into_iter().min_by_key(lag).ok_or(Error::NoSuccessor)?;
+        let metrics = self.inner.raft.metrics().borrow_watched().clone();
+        let successor = succession::successor(&metrics, self.inner.timing, fit);
+        let successor = successor.ok_or(Error::NoSuccessor)?;
         let asked = self.inner.raft.trigger().transfer_leader(Id(successor)).await;
         asked.map_err(|fatal| stopped(&fatal))?;
         let wait = 2 * self.inner.timing.election_max;

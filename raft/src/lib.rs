@@ -29,6 +29,7 @@ mod service;
 mod snapshot;
 mod status;
 mod steward;
+mod succession;
 mod tail;
 mod timing;
 mod types;

@@ -163,9 +163,15 @@ fn duty(server: &openraft::metrics::RaftServerMetrics<crate::types::Types>) -> D
     match server.state {
         ServerState::Leader if alone => Duty::Rest,
         ServerState::Leader => Duty::Lead,
-        ServerState::Shutdown | ServerState::Learner => Duty::Rest,
-        ServerState::Follower | ServerState::Candidate => {
+        ServerState::Shutdown => Duty::Rest,
+        ServerState::Follower | ServerState::Candidate | ServerState::Learner => {
             if !voters.contains(&server.id) {
+                // Until the record that takes its vote is committed, this node may be the only one that has the
+                // record, and so the only one that can win (Raft dissertation, section 4.2.2). It campaigns last.
+                let mut former = server.committed_membership_config.voter_ids();
+                if former.any(|id| id == server.id) {
+                    return Duty::Watch { rank: u32::try_from(voters.len()).unwrap_or(u32::MAX) };
+                }
                 return Duty::Rest;
             }
             if voters.len() == 1 {

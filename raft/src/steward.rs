@@ -1,31 +1,39 @@
-//! Background tasks of the group: publish its status, and complete a change of the voters that a leader left
-//! unfinished.
+//! Background tasks of the group: publish its status, complete a change of the voters that a leader left
+//! unfinished, and hand over the leadership if that change takes this node's vote.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
-use openraft::{ChangeMembers, RaftMetrics};
+use openraft::{ChangeMembers, RaftMetrics, ServerState};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::machine::Raft;
 use crate::pace::Pace;
 use crate::status::Status;
-use crate::types::Types;
+use crate::succession::successor;
+use crate::timing::Timing;
+use crate::types::{Id, Types};
 
 /// How long a change of the voters may be unfinished before this node completes it. The leader that started the
 /// change needs only one round trip.
 const SETTLE_AFTER: Duration = Duration::from_secs(1);
 
 /// Publishes the status until cancelled, or until openraft has stopped.
-pub(crate) async fn run(raft: Raft, status: watch::Sender<Status>, cancel: CancellationToken) {
+pub(crate) async fn run(
+    raft: Raft,
+    timing: Timing,
+    status: watch::Sender<Status>,
+    cancel: CancellationToken,
+) {
     let mut server = raft.server_metrics();
     let mut all = raft.metrics();
     loop {
         let now = whole(&server.borrow_watched(), &all.borrow_watched());
         let half_done = now.as_ref().is_some_and(|now| now.is_leader() && now.joint);
+        let resigns = leads_without_a_vote(&server.borrow_watched());
         let torn = now.is_none();
         if let Some(now) = now {
             status.send_replace(now);
@@ -35,6 +43,7 @@ pub(crate) async fn run(raft: Raft, status: watch::Sender<Status>, cancel: Cance
             changed = server.changed() => if changed.is_err() { break },
             changed = all.changed(), if torn => if changed.is_err() { break },
             () = tokio::time::sleep(SETTLE_AFTER), if half_done => settle(&raft).await,
+            () = tokio::time::sleep(timing.heartbeat), if resigns => resign(&raft, timing).await,
         }
     }
     status.send_replace(Status::read(&raft.metrics().borrow_watched()));
@@ -71,10 +80,27 @@ async fn settle(raft: &Raft) {
     }
 }
 
+/// Whether this node leads although the loss of its vote is committed. Before that, it may be the only node that
+/// can commit the change.
+fn leads_without_a_vote(server: &RaftServerMetrics<Types>) -> bool {
+    let mut voters =
+        server.membership_config.voter_ids().chain(server.committed_membership_config.voter_ids());
+    server.state == ServerState::Leader && voters.all(|id| id != server.id)
+}
+
+/// Hands over the leadership, if a voter answers. openraft would let a learner lead indefinitely.
+async fn resign(raft: &Raft, timing: Timing) {
+    let next = successor(&raft.metrics().borrow_watched(), timing, |_| true);
+    let Some(next) = next else { return };
+    tracing::debug!(peer = %next, "handing over the leadership: this node has no vote");
+    if let Err(error) = raft.trigger().transfer_leader(Id(next)).await {
+        tracing::debug!(%error, "the leadership was not handed over");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::Id;
     use swarm_model::id::NodeId;
 
     #[test]

@@ -1,6 +1,11 @@
 //! Changes of the group: learners, voters, removals, hand-overs.
 
+use std::time::Duration;
+
+use swarm_net::sim::Link;
 use swarm_raft::{Error, Part};
+use swarm_state::store::disk::{Fault, FaultKind};
+use tokio::time::{sleep, timeout};
 
 use crate::harness::{Cluster, PATIENCE, command, has, id, ids, wait_until};
 
@@ -69,7 +74,7 @@ async fn group_continues_without_a_removed_voter() {
     cluster.write(&[1, 2], 1).await;
     cluster.node(1).remove(id(3)).await.expect("repeating it is no error");
     // Its campaigns have no effect.
-    tokio::time::sleep(std::time::Duration::from_secs(30)).await;
+    sleep(Duration::from_secs(30)).await;
     assert!(cluster.node(1).status_now().is_leader());
 }
 
@@ -119,4 +124,80 @@ async fn half_done_change_of_voters_is_finished_by_the_next_leader() {
     .await;
     cluster.write(&[2, 3, 4, 5], 2).await;
     assert!(has(&cluster.node(4), 1));
+}
+
+/// Three voters on links that are slow enough to act between the two records of a change.
+async fn slow_group(seed: u64) -> Cluster {
+    let cluster = Cluster::of(3, seed).await;
+    cluster.write(&[1, 2, 3], 1).await;
+    cluster.all_have(1).await;
+    cluster.network.set_default_link(Link { delay: Duration::from_millis(20), ..Link::LAN });
+    sleep(Duration::from_secs(1)).await;
+    cluster
+}
+
+/// Node 1 begins to make itself the only voter, and node 2 takes over before the second record of the change.
+async fn led_by_a_leaving_voter(seed: u64) -> Cluster {
+    let cluster = slow_group(seed).await;
+    let first = cluster.node(1);
+    let begun = timeout(Duration::from_millis(10), first.set_voters(ids(&[1]))).await;
+    assert!(begun.is_err() && first.status_now().joint, "{begun:?}");
+    first.transfer_leadership(|node| node == id(2)).await.expect("node 2 still votes");
+    assert_eq!(cluster.leader_among(&[1, 2, 3]).await, 2);
+    cluster
+}
+
+/// Waits until node `number` has the record that makes node 1 the only voter.
+async fn lost_its_vote(cluster: &Cluster, number: u128) {
+    let done = || (cluster.node(number).status_now().voters == ids(&[1])).then_some(());
+    wait_until("the second record of the change", done).await;
+}
+
+/// Requires that node 1 ends up as the leader and the only voter, and that no write is lost.
+async fn first_node_leads_alone(cluster: &Cluster) {
+    let leads = || Some(cluster.node(1).status_now()).filter(|it| it.is_leader() && !it.joint);
+    assert_eq!(wait_until("node 1 to lead", leads).await.voters, ids(&[1]));
+    cluster.write(&[1, 2, 3], 2).await;
+    cluster.all_have(1).await;
+    cluster.all_have(2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn issue_14_change_that_only_the_leaving_voters_stored_is_finished() {
+    let mut cluster = slow_group(47).await;
+    let leader = cluster.node(1);
+    // The leader sends the second record, but fails to store it.
+    let failing = async {
+        sleep(Duration::from_millis(35)).await;
+        cluster.disk(1).inject(Fault { kind: FaultKind::Sync, after: 0 });
+    };
+    let (changed, ()) = tokio::join!(leader.set_voters(ids(&[1])), failing);
+    assert!(changed.is_err(), "the disk did not fail");
+    drop(leader);
+    lost_its_vote(&cluster, 2).await;
+    lost_its_vote(&cluster, 3).await;
+    cluster.kill(1, true).await;
+    assert!(cluster.start(1).await.status_now().joint, "the record was not lost");
+    first_node_leads_alone(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn issue_14_change_that_a_leaving_leader_could_not_send_is_finished() {
+    let mut cluster = led_by_a_leaving_voter(48).await;
+    // The new leader writes the second record after one second.
+    sleep(Duration::from_millis(800)).await;
+    cluster.network.isolate(id(1));
+    lost_its_vote(&cluster, 2).await;
+    lost_its_vote(&cluster, 3).await;
+    cluster.kill(2, false).await;
+    assert!(cluster.node(1).status_now().joint, "the record arrived");
+    cluster.network.heal_all();
+    cluster.start(2).await;
+    first_node_leads_alone(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn issue_14_leader_that_commits_the_loss_of_its_vote_hands_over() {
+    let cluster = led_by_a_leaving_voter(49).await;
+    first_node_leads_alone(&cluster).await;
 }

@@ -1,0 +1,31 @@
+//! Chooses the node that a leader hands over to. It only reads the leader's metrics, and transfers nothing.
+
+use std::collections::BTreeSet;
+
+use openraft::{Instant as _, RaftMetrics};
+use swarm_model::id::NodeId;
+
+use crate::status::Status;
+use crate::timing::Timing;
+use crate::types::Types;
+
+/// The leader, and the members that have answered it in this term and within the last two leases.
+pub(crate) fn answering(metrics: &RaftMetrics<Types>, timing: Timing) -> BTreeSet<NodeId> {
+    let lately = 2 * timing.election_max;
+    let answers = metrics.heartbeat.iter().flatten();
+    let recent = answers.filter(|(_, at)| at.as_ref().is_some_and(|at| at.elapsed() <= lately));
+    recent.map(|(id, _)| id.0).chain([metrics.id.0]).collect()
+}
+
+/// The voter with the newest log among the other voters that answer and are `fit`.
+pub(crate) fn successor(
+    metrics: &RaftMetrics<Types>,
+    timing: Timing,
+    fit: impl Fn(NodeId) -> bool,
+) -> Option<NodeId> {
+    let status = Status::read(metrics);
+    // A leader that has named a successor accepts no more writes, even if the successor is dead.
+    let mut able = answering(metrics, timing);
+    able.retain(|node| *node != metrics.id.0 && status.voters.contains(node) && fit(*node));
+    able.into_iter().min_by_key(|node| status.lag.get(node).copied().unwrap_or(u64::MAX))
+}
