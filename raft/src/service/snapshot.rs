@@ -4,6 +4,8 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use openraft::errors::RaftError;
+use openraft::raft::AppendEntriesResponse;
 use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::transport::{CallError, MessageStream, Peer};
@@ -13,7 +15,7 @@ use swarm_state::machine::Machine;
 use super::{Guard, Raft, speaks_for_itself};
 use crate::blocking::Blocking;
 use crate::network::within;
-use crate::types::{Snapshot, SnapshotMeta, Vote};
+use crate::types::{AppendRequest, Snapshot, SnapshotMeta, Types, Vote};
 use crate::wire::{SnapshotAnswer, SnapshotHello};
 
 /// Time limit for the next chunk.
@@ -97,10 +99,36 @@ pub(crate) async fn install(
         return Ok(SnapshotAnswer::Failed(error.to_string()));
     }
     let snapshot = Snapshot { meta, snapshot: bytes };
-    match raft.install_full_snapshot(Vote::from(hello.vote), snapshot).await {
-        Ok(response) => Ok(SnapshotAnswer::Installed((&response.vote).into())),
+    match accept(raft, Vote::from(hello.vote), snapshot).await {
+        Ok(vote) => Ok(SnapshotAnswer::Installed((&vote).into())),
         Err(fatal) => Ok(SnapshotAnswer::Failed(fatal.to_string())),
     }
+}
+
+/// Passes a snapshot from the leader in `vote` to openraft, and returns this node's vote.
+///
+/// If the log has the snapshot's last record and later ones, the snapshot only proves that this record is
+/// committed (Raft paper, figure 13, step 6). openraft would install it and move its write position back, before
+/// records that it has already stored.
+async fn accept(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, RaftError<Types>> {
+    let last = snapshot.meta.last_log_id;
+    let is_in_log = raft.with_raft_state(move |state| {
+        let log = &state.log_ids;
+        last.is_some_and(|last| log.get(last.index) == Some(last) && log.last() > Some(&last))
+    });
+    if is_in_log.await? {
+        let heartbeat =
+            AppendRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
+        match raft.append_entries(heartbeat).await? {
+            AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => {
+                return Ok(vote);
+            }
+            AppendEntriesResponse::HigherVote(higher) => return Ok(higher),
+            // The log has changed since the check.
+            AppendEntriesResponse::Conflict => {}
+        }
+    }
+    Ok(raft.install_full_snapshot(vote, snapshot).await?.vote)
 }
 
 /// All chunks, if together they have exactly `length` bytes. Memory grows with the bytes that have arrived.

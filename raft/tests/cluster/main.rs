@@ -10,4 +10,5 @@ mod readmission;
 mod reads;
 mod recovery;
 mod replication;
+mod snapshots;
 mod tailing;
