@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::machine::Raft;
 use crate::pace::Pace;
-use crate::status::Status;
+use crate::status::{Part, Status};
 use crate::succession::successor;
 use crate::timing::Timing;
 use crate::types::{Id, Types};
@@ -46,7 +46,10 @@ pub(crate) async fn run(
             () = tokio::time::sleep(timing.heartbeat), if resigns => resign(&raft, timing).await,
         }
     }
-    status.send_replace(Status::read(&raft.metrics().borrow_watched()));
+    let last = Status::read(&raft.metrics().borrow_watched());
+    // openraft reports every reason for stopping except a panic.
+    let fault = last.fault.clone().or_else(|| Some("consensus has panicked".to_owned()));
+    status.send_replace(Status { part: Part::Stopped, fault, ..last });
 }
 
 /// The status, once openraft's short report `server` and its full report `all` agree. The short report is updated

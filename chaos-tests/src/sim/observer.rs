@@ -57,6 +57,12 @@ impl Observer {
         let mut leader: Option<(Term, u32, BTreeSet<NodeId>)> = None;
         for (number, up) in world.up() {
             let status = up.node.core().consensus.status_now();
+            // A panic leaves the current status unchanged, so only the published status has the fault.
+            if status.fault.is_none()
+                && let Some(fault) = &up.node.core().consensus.status().borrow().fault
+            {
+                return Err(format!("A: n{number} has stopped: {fault}"));
+            }
             if status.is_leader() {
                 if self.leaders.see(status.term.0, number)? {
                     world.note(&format!("n{number} leads in term {}", status.term.0));
