@@ -214,7 +214,7 @@ async fn join_group(
     quarantine: Option<Quarantine>,
     bootstrap: Option<Bootstrap>,
 ) -> Result<(), AssemblyError> {
-    spawn_loops(core);
+    spawn_loops(core, &peers);
     let founds = peers.is_empty() && quarantine.is_none();
     begin_part(core, peers, quarantine);
     match bootstrap.filter(|_| founds) {
@@ -239,9 +239,9 @@ async fn stand_alone(
     Ok(Node::new(core))
 }
 
-fn spawn_loops(core: &Arc<Core>) {
+fn spawn_loops(core: &Arc<Core>, peers: &Peers) {
     core.tasks.spawn("leader", leader::run(core.clone()));
-    core.tasks.spawn("upkeep", upkeep::run(core.clone()));
+    core.tasks.spawn("upkeep", upkeep::run(core.clone(), peers.clone()));
     core.tasks.spawn("epoch", epoch::run(core.clone()));
     core.tasks.spawn("disk pressure", pressure::run(core.clone()));
     core.tasks.spawn("volumes", volumes::run(core.clone()));

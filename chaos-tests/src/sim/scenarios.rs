@@ -1,6 +1,7 @@
 //! Scenarios with one fault each, injected at the worst moment. They belong to the catalogue of faults that a
 //! cluster must survive. The seed varies the exact moment.
 
+mod addresses;
 mod authorities;
 mod clocks;
 mod disks;
@@ -70,7 +71,7 @@ const COMPACTING_FIVE: Shape = shape(5, 0, 100);
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
-pub const ALL: [Scenario; 64] = [
+pub const ALL: [Scenario; 65] = [
     Scenario {
         name: "leader-killed-placing-200-tasks",
         shape: THREE_AND_TWO,
@@ -139,6 +140,7 @@ pub const ALL: [Scenario; 64] = [
     Scenario { name: "each-alone-in-turn", shape: FIVE, body: links::each_alone },
     Scenario { name: "dark-links", shape: THREE_AND_TWO, body: links::dark },
     Scenario { name: "addresses-change", shape: THREE_AND_TWO, body: links::readdressed },
+    Scenario { name: "only-the-newest-stays", shape: THREE, body: addresses::newest_stays },
     Scenario { name: "bridge", shape: FIVE, body: links::bridge },
     Scenario { name: "ring-of-majorities", shape: FIVE, body: links::ring },
     Scenario { name: "flapping-link", shape: FIVE, body: links::flapping },

@@ -10,6 +10,7 @@ pub(crate) mod hand_out;
 pub mod interfaces;
 pub mod join;
 pub mod keys;
+mod known_peers;
 pub(crate) mod leave;
 pub mod members;
 pub(crate) mod nearest_peers;

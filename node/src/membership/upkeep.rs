@@ -15,7 +15,7 @@ use crate::core::Core;
 use crate::membership::certificate::{self, Reaction};
 use crate::membership::hand_out::other_managers;
 use crate::membership::keys::ManagerKeys;
-use crate::membership::{authority, dismissal, sealing};
+use crate::membership::{authority, dismissal, known_peers, sealing};
 
 /// Interval for checking logs.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -32,12 +32,12 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// The logs of removed tasks are kept for this many checks, because the replica may be behind.
 const LOOKS_BEFORE_PURGE: u32 = 3;
 
-/// Runs until cancelled.
-pub(crate) async fn run(core: Arc<Core>) {
+/// Runs until cancelled. `peers` are the stored addresses, which the mesh and gossip already have.
+pub(crate) async fn run(core: Arc<Core>, peers: Peers) {
     let cancel = core.tasks.token();
     tokio::select! {
         () = cancel.cancelled() => {}
-        () = follow_members(&core) => {}
+        () = follow_members(&core, peers) => {}
         () = keep_credentials(&core) => {}
         () = authority::follow(&core) => {}
         () = renew_refused_certificate(&core) => {}
@@ -47,10 +47,9 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 /// Tells the mesh and gossip the members' addresses, and stores them for the next start.
-async fn follow_members(core: &Core) {
+async fn follow_members(core: &Core, mut kept: Peers) {
     let mut views = core.consensus.views();
     let mut known = View::default();
-    let mut kept = Peers::new();
     loop {
         let changed = views.wait_for(|view| {
             !view.nodes.ptr_eq(&known.nodes) || !view.removed_nodes.ptr_eq(&known.removed_nodes)
@@ -65,7 +64,7 @@ async fn follow_members(core: &Core) {
             core.dismissed.cancel();
             return;
         }
-        let peers = core.peers();
+        let peers = known_peers::updated(&kept, core.peers(), &view, core.id, core.incarnation);
         for (node, addr) in &peers {
             if kept.get(node) != Some(addr) {
                 core.transport.set_address(*node, *addr);
