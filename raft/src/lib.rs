@@ -33,6 +33,7 @@ mod succession;
 mod tail;
 mod timing;
 mod types;
+mod voters;
 mod wire;
 
 pub use consensus::Consensus;
@@ -47,3 +48,4 @@ pub use replica::{LEAP, OnCommand, Replica, beyond, found};
 pub use status::{Part, Status};
 pub use tail::Sources;
 pub use timing::Timing;
+pub use voters::Voters;

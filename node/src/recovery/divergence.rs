@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
-use swarm_raft::{Divergence, Error, Outline, OutlineAnswer, Relation, Status};
+use swarm_raft::{Divergence, Error, Outline, OutlineAnswer, Relation, Status, Voters};
 use swarm_state::mistake::{Mistake, planted};
 use tokio::sync::watch;
 
@@ -41,13 +41,34 @@ pub(crate) enum Verdict {
     Undecided(NodeId, Divergence),
 }
 
+/// What this replica knew before it asked the others.
+///
+/// An answer can only contradict records that were committed before it was given. A leader may replace the
+/// uncommitted records of that voter, and commit its own, while other answers are still awaited.
+#[derive(Debug)]
+struct Baseline {
+    /// Records below this index were committed.
+    agreed: u64,
+    /// Each of these records was on a majority of at least one set.
+    voters: Voters,
+}
+
 /// This replica and the known outlines of others.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Comparison {
+    baseline: Baseline,
     told: BTreeMap<NodeId, OutlineAnswer>,
 }
 
 impl Comparison {
+    /// Begins a comparison. Call it before asking any node.
+    pub(crate) fn begin(core: &Core) -> Self {
+        // The voters are read last, so that they are not older than the committed records.
+        let agreed = core.consensus.status_now().applied.0.saturating_add(1);
+        let baseline = Baseline { agreed, voters: core.consensus.voters_now() };
+        Self { baseline, told: BTreeMap::new() }
+    }
+
     /// Adds the answer of `peer`.
     pub(crate) fn hear(&mut self, peer: NodeId, told: OutlineAnswer) {
         self.told.insert(peer, told);
@@ -58,14 +79,14 @@ impl Comparison {
         let mine =
             core.consensus.outline(&[]).await.map_or_else(|_stopped| vec![0], |it| it.ends());
         let bounds = self.told.values().flat_map(|told| told.outline.bounds());
-        mine.into_iter().chain(bounds).collect()
+        mine.into_iter().chain(bounds).chain([self.baseline.agreed]).collect()
     }
 
     /// The result so far; `voters` determine the majority.
     pub(crate) async fn verdict(&self, core: &Core, voters: &BTreeSet<NodeId>) -> Verdict {
         let ends = self.told.values().flat_map(|told| told.outline.ends()).collect::<Vec<_>>();
         match core.consensus.outline(&ends).await {
-            Ok(mine) => judge(core.id, voters, &mine, &self.told),
+            Ok(mine) => judge(core.id, voters, &self.baseline, &mine, &self.told),
             // Consensus has stopped, so this node will stop, too.
             Err(_stopped) => Verdict::Own,
         }
@@ -76,18 +97,14 @@ impl Comparison {
 fn judge(
     me: NodeId,
     voters: &BTreeSet<NodeId>,
+    baseline: &Baseline,
     mine: &Outline,
     told: &BTreeMap<NodeId, OutlineAnswer>,
 ) -> Verdict {
     if planted(Mistake::TrustNumbers) {
         return Verdict::Own;
     }
-    let others = told.iter().filter(|(id, _)| voters.contains(id));
-    let overruled = others.filter_map(|(id, told)| Some((*id, mine.overruled_by(&told.outline)?)));
-    let overruled: Vec<_> = overruled.collect();
-    if let Some(&(peer, divergence)) =
-        overruled.first().filter(|_| overruled.len() > voters.len() / 2)
-    {
+    if let Some((peer, divergence)) = overruled(baseline, mine, told) {
         return Verdict::Foreign(peer, divergence);
     }
     let mut diverged = Vec::new();
@@ -117,6 +134,20 @@ fn judge(
         .max_by_key(|divergence| divergence.differ);
     let mine = with(mine, last.unwrap_or(divergence)) + usize::from(voters.contains(&me));
     if mine > voters.len() / 2 { Verdict::Own } else { Verdict::Undecided(first, divergence) }
+}
+
+/// One of the voters that have other records in place of committed ones, if they are too many for these records
+/// to belong to the cluster's history. Pure.
+fn overruled(
+    baseline: &Baseline,
+    mine: &Outline,
+    told: &BTreeMap<NodeId, OutlineAnswer>,
+) -> Option<(NodeId, Divergence)> {
+    let mut mine = mine.clone();
+    mine.agreed = mine.agreed.min(baseline.agreed);
+    let differs = |id: NodeId| Some((id, mine.overruled_by(&told.get(&id)?.outline)?));
+    let first = baseline.voters.all().into_iter().find_map(differs);
+    first.filter(|_| baseline.voters.most_of_each(|id| differs(id).is_some()))
 }
 
 /// Describes two histories without a majority, for users.
@@ -210,7 +241,7 @@ async fn occasion(core: &Core, mut status: watch::Receiver<Status>, pause: Durat
 /// Compares once; reports an undecided result. Does not return if this replica must be discarded.
 async fn check(core: &Core) -> Option<String> {
     let voters = core.consensus.status_now().voters;
-    let mut others = Comparison::default();
+    let mut others = Comparison::begin(core);
     let mut undecided = None;
     for _ in 0..ROUNDS {
         let places = others.places(core).await;
@@ -274,7 +305,10 @@ mod tests {
         let voters: BTreeSet<_> = voters.into_iter().take(count).collect();
         let told = (2..).zip(words()).filter(|(_, log)| *log != "-");
         let told = told.map(|(id, log)| (NodeId::from_raw(id), self::told(log))).collect();
-        let verdict = judge(NodeId::from_raw(1), &voters, &self::told(mine).outline, &told);
+        let outline = self::told(mine).outline;
+        let sets = vec![voters.clone()];
+        let baseline = Baseline { agreed: outline.agreed, voters: Voters { sets } };
+        let verdict = judge(NodeId::from_raw(1), &voters, &baseline, &outline, &told);
         let text = match verdict {
             Verdict::Own => "own".to_owned(),
             Verdict::Foreign(peer, divergence) => {
@@ -307,5 +341,34 @@ mod tests {
         check("abc", "abx! -", "foreign 2 2");
         // A single voter is the majority.
         check("abc", "", "own");
+    }
+
+    /// Whether node 1 discards its replica. It has committed a record of term 1 and two of term 3, and knew
+    /// `agreed` of them to be committed before it asked. The nodes `stale` answer with uncommitted records of term
+    /// 2 in place of the last two.
+    fn gives_up(agreed: u64, sets: &[&[u128]], stale: &[u128]) -> bool {
+        let ids = |set: &&[u128]| set.iter().copied().map(NodeId::from_raw).collect();
+        let baseline = Baseline { agreed, voters: Voters { sets: sets.iter().map(ids).collect() } };
+        let mine = Outline::of_records([(1, b'a'), (3, b'b'), (3, b'c')]);
+        let mut outline = Outline::of_records([(1, b'a'), (2, b'x'), (2, b'y')]);
+        outline.agreed = 1;
+        let answer = OutlineAnswer { outline, leads: false };
+        let told = stale.iter().map(|id| (NodeId::from_raw(*id), answer.clone())).collect();
+        judge(NodeId::from_raw(1), &baseline.voters.all(), &baseline, &mine, &told) != Verdict::Own
+    }
+
+    #[test]
+    fn issue_14_answers_do_not_overrule_records_that_were_committed_after_the_question() {
+        assert!(!gives_up(1, &[&[1, 2, 3]], &[2, 3]));
+        assert!(gives_up(2, &[&[1, 2, 3]], &[2, 3]));
+        assert!(!gives_up(2, &[&[1, 2, 3]], &[2]));
+    }
+
+    #[test]
+    fn issue_14_only_a_majority_of_both_sets_overrules_during_a_change_of_voters() {
+        let sets: &[&[u128]] = &[&[1, 2, 3], &[1, 4, 5]];
+        assert!(!gives_up(3, sets, &[3, 4, 5]), "1 and 2 committed before the change");
+        assert!(!gives_up(3, sets, &[2, 3, 5]), "1 and 4 committed after the change");
+        assert!(gives_up(3, sets, &[2, 3, 4, 5]));
     }
 }

@@ -79,7 +79,7 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
     let begun = Instant::now();
     let mut first = None;
     let mut heard = BTreeSet::new();
-    let (mut others, mut rounds, mut newest) = (Comparison::default(), 0, 0);
+    let (mut others, mut rounds, mut newest) = (Comparison::begin(core), 0, 0);
     let mut doubts = Doubts::default();
     loop {
         let status = core.consensus.status_now();
