@@ -19,7 +19,7 @@ use swarm_model::node::Role;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::Peer;
-use swarm_raft::{OutlineAnswer, Relation, Status};
+use swarm_raft::{OutlineAnswer, Relation, Status, Voters};
 use tokio::time::Instant;
 
 use crate::config::Peers;
@@ -44,6 +44,9 @@ const ABSENT: Duration = Duration::from_secs(1);
 /// voters may be lost. After it, the logs count as one history, and Raft overwrites the conflicting records in one
 /// of them.
 const CONFLICT: Duration = Duration::from_secs(5);
+/// How long to wait for a majority of both sets during a change of voters, if a majority of one set has answered.
+/// The wait is limited because the others may have finished or undone the change, and the other set may be gone.
+const JOINT: Duration = Duration::from_secs(5);
 /// Number of rounds before a difference between histories is logged. Nodes that start together find each other one
 /// by one.
 const UNTOLD: u32 = 6;
@@ -82,7 +85,7 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
     let (mut others, mut rounds, mut newest) = (Comparison::begin(core), 0, 0);
     let mut doubts = Doubts::default();
     loop {
-        let status = core.consensus.status_now();
+        let (status, voters) = (core.consensus.status_now(), core.consensus.voters_now());
         let places = others.places(core).await;
         let missing = peers.union(&status.voters).copied();
         let missing: Vec<_> = missing.filter(|id| *id != core.id && !heard.contains(id)).collect();
@@ -114,7 +117,7 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
                     std::future::pending().await
                 }
             };
-            if undecided.is_none() && may_begin(core.id, &status, &heard, &doubts, first) {
+            if undecided.is_none() && may_begin(core.id, &voters, &heard, &doubts, first) {
                 return true;
             }
         }
@@ -129,7 +132,7 @@ pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duratio
             continue;
         }
         let is_alone = is_alone(core.id, &status) && begun.elapsed() >= ALONE;
-        if is_alone || may_begin(core.id, &status, &heard, &doubts, first) {
+        if is_alone || may_begin(core.id, &voters, &heard, &doubts, first) {
             return true;
         }
         let waited = first.map(|first: Instant| first.elapsed());
@@ -209,24 +212,26 @@ fn is_alone(me: NodeId, status: &Status) -> bool {
 /// the first answer.
 fn may_begin(
     me: NodeId,
-    status: &Status,
+    voters: &Voters,
     heard: &BTreeSet<NodeId>,
     doubts: &Doubts,
     first: Option<Instant>,
 ) -> bool {
     let waited = first.map_or(Duration::ZERO, |first| first.elapsed());
-    let patience = if doubts.is_settled(me, &status.voters) { ABSENT } else { CONFLICT };
-    let is_complete = status.voters.iter().all(|id| *id == me || heard.contains(id));
+    let all = voters.all();
+    let patience = if doubts.is_settled(me, &all) { ABSENT } else { CONFLICT };
+    let is_complete = all.iter().all(|id| *id == me || heard.contains(id));
     (is_complete || waited >= patience)
-        && doubts.refuted(me, &status.voters)
-        && is_enough(me, status, heard)
+        && doubts.refuted(me, &all)
+        && is_enough(me, voters, heard, waited)
 }
 
-/// Whether this node and those that answered are a majority of the voters. During a change of voters, the majority
-/// is taken over the union of the old and new sets, which requires at least as many answers as either set alone.
-fn is_enough(me: NodeId, status: &Status, heard: &BTreeSet<NodeId>) -> bool {
-    let with_me = status.voters.iter().filter(|id| **id == me || heard.contains(id)).count();
-    with_me > status.voters.len() / 2 && !heard.is_empty()
+/// Whether this node and those that answered are a majority of the voters. During a change of voters, they must
+/// be a majority of both sets, or of one set if the first answer came at least [`JOINT`] ago (`waited`).
+fn is_enough(me: NodeId, voters: &Voters, heard: &BTreeSet<NodeId>, waited: Duration) -> bool {
+    let answered = |id| id == me || heard.contains(&id);
+    !heard.is_empty()
+        && (voters.most_of_each(answered) || (waited >= JOINT && voters.most_of_one(answered)))
 }
 
 /// Why this incarnation, whose replica has the state `status`, cannot be the newest one of its node. Pure.
@@ -416,6 +421,11 @@ mod tests {
         }
     }
 
+    fn voters(sets: &[&[u128]]) -> Voters {
+        let ids = |set: &&[u128]| set.iter().copied().map(NodeId::from_raw).collect();
+        Voters { sets: sets.iter().map(ids).collect() }
+    }
+
     #[test]
     fn an_old_copy_is_detected_by_its_start_number_or_its_records() {
         let me = Incarnation::of_boot(6, 1);
@@ -450,11 +460,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_conflicting_log_makes_a_node_wait_longer_for_the_voters_that_are_silent() {
         let (me, peer, silent) = (NodeId::from_raw(1), NodeId::from_raw(2), NodeId::from_raw(3));
-        let (status, first) = (status(1, 1, &[1, 2, 3]), Some(Instant::now()));
+        let (voters, first) = (voters(&[&[1, 2, 3]]), Some(Instant::now()));
         let begins = |heard: &[NodeId], history| {
             let mut doubts = Doubts::default();
             heard.iter().for_each(|peer| doubts.note(*peer, history, None));
-            may_begin(me, &status, &heard.iter().copied().collect(), &doubts, first)
+            may_begin(me, &voters, &heard.iter().copied().collect(), &doubts, first)
         };
         let at_once = [begins(&[peer, silent], History::Unclear), begins(&[peer], History::Same)];
         assert_eq!(at_once, [true, false], "all other voters have answered");
@@ -470,9 +480,11 @@ mod tests {
     #[test]
     fn a_majority_of_the_voters_has_to_answer() {
         let id = NodeId::from_raw;
-        let check = |me: u128, voters: &[u128], heard: &[u128], enough: bool| {
+        let check = |me: u128, set: &[u128], heard: &[u128], enough: bool| {
             let heard = heard.iter().copied().map(id).collect();
-            assert_eq!(is_enough(id(me), &status(1, 1, voters), &heard), enough, "{heard:?}");
+            for waited in [Duration::ZERO, JOINT] {
+                assert_eq!(is_enough(id(me), &voters(&[set]), &heard, waited), enough, "{heard:?}");
+            }
         };
         check(1, &[1, 2, 3], &[], false);
         check(1, &[1, 2, 3], &[2], true);
@@ -481,5 +493,24 @@ mod tests {
         check(1, &[1, 2, 3, 4, 5], &[2], false);
         check(1, &[1], &[9], true);
         check(9, &[], &[1], false);
+    }
+
+    #[test]
+    fn issue_14_the_old_and_the_new_voters_are_counted_separately() {
+        let check = |sets: &[&[u128]], heard: &[u128], at_once: bool, later: bool| {
+            let heard = heard.iter().copied().map(NodeId::from_raw).collect();
+            let enough = |waited| is_enough(NodeId::from_raw(1), &voters(sets), &heard, waited);
+            assert_eq!((enough(ABSENT), enough(JOINT)), (at_once, later), "{sets:?}: {heard:?}");
+        };
+        // A majority of both sets, but only half of the union.
+        check(&[&[1, 2, 3], &[1, 2, 4]], &[2], true, true);
+        // A majority of the union, but of only one set.
+        check(&[&[1, 2, 3], &[1, 4, 5]], &[4, 5], false, true);
+        check(&[&[1, 2, 3, 4, 5], &[1, 2, 3]], &[4, 5], false, true);
+        // A majority of the union, but of neither set.
+        check(&[&[2, 3, 4, 1, 5], &[2, 3, 4, 6, 7]], &[5, 6, 7], false, false);
+        // The others have finished the change, and need this node's vote.
+        check(&[&[1, 2, 3, 4, 5], &[1, 4, 5]], &[4], false, true);
+        check(&[], &[2], false, false);
     }
 }
