@@ -43,6 +43,13 @@ impl FromRequestParts<Api> for Read {
 
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
         let wanted = Params::from_request_parts(parts, api).await?.switch("stale")?;
+        Self::new(api, wanted).await
+    }
+}
+
+impl Read {
+    /// The state for a read whose parameter `stale` is `wanted`.
+    pub(super) async fn new(api: &Api, wanted: Option<bool>) -> Result<Self, ApiError> {
         let asked = wanted == Some(true);
         let stale = asked || api.barrier().await.is_err();
         if stale && wanted == Some(false) {
@@ -61,9 +68,7 @@ impl FromRequestParts<Api> for Read {
         }
         Ok(Self { view, stale, lost, silent })
     }
-}
 
-impl Read {
     /// The result of a search in this view. An error also gets the revision, and is marked if newer changes may be
     /// missing.
     pub(super) fn found<T>(&self, found: Result<T, ApiError>) -> Result<T, ApiError> {

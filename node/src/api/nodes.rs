@@ -30,7 +30,7 @@ const FILTERS: &[&str] =
 /// How many times a change without a version is retried after a conflict.
 const ATTEMPTS: u128 = 8;
 
-fn entry(api: &Api, read: &Read, node: &Node) -> NodeEntry {
+pub(super) fn entry(api: &Api, read: &Read, node: &Node) -> NodeEntry {
     let consensus = api.backend.consensus();
     let leader = read.leader(&consensus);
     let this = api.backend.facts().node_id;

@@ -20,6 +20,7 @@ use swarm_net::task::TaskGroup;
 
 use super::closing::Closing;
 use super::connection;
+use super::replica::Replica;
 use super::routes;
 use super::socket::{self, BindError};
 use super::state::Api;
@@ -95,10 +96,13 @@ impl Server {
         tasks.spawn("disk writes", async move {
             let _stopped = stop.run_until_cancelled(samples).await;
         });
-        let router = routes::router(api);
+        let (replica, router) = (Replica::new(api.clone()), routes::router(api));
+        let native = |caller| {
+            Native::new(router.clone(), replica.clone(), caller, closing.clone(), tasks.clone())
+        };
         for translator in sockets.iter().filter_map(|socket| socket.translator.as_ref()) {
             let caller = Actor { node, uid: Some(rustix::process::geteuid().as_raw()) };
-            let native = Native::new(router.clone(), caller, closing.clone(), tasks.clone());
+            let native = native(caller);
             let work = translator.run(native.clone(), facts.clone());
             native.spawn(
                 "another api",
@@ -109,7 +113,7 @@ impl Server {
         let take = |socket: &Socket, stream: UnixStream, slot| match stream.peer_cred() {
             Ok(peer) => {
                 let caller = Actor { node, uid: Some(peer.uid()) };
-                let native = Native::new(router.clone(), caller, closing.clone(), tasks.clone());
+                let native = native(caller);
                 let translator = socket.translator.clone();
                 tasks.spawn(
                     "api connection",

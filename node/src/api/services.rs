@@ -56,7 +56,7 @@ pub(super) fn counts(view: &View, service: &Service) -> ServiceCounts {
     }
 }
 
-fn entry(api: &Api, view: &View, service: &Service) -> ServiceEntry {
+pub(super) fn entry(api: &Api, view: &View, service: &Service) -> ServiceEntry {
     let now = api.backend.now();
     ServiceEntry {
         service: service.clone(),

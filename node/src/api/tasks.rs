@@ -37,7 +37,7 @@ pub(super) fn end(task: &Task) -> String {
     }
 }
 
-fn entry(view: &View, summary: TaskSummary) -> TaskEntry {
+pub(super) fn entry(view: &View, summary: TaskSummary) -> TaskEntry {
     let networks = summary.task.template.runtime.program().networks.iter().map(|it| it.network);
     let addresses = view.addresses_of(Holder::Task(summary.task.id), networks);
     let addresses = addresses.map(|(_network, address)| address).collect();

@@ -22,6 +22,7 @@ use swarm_net::task::TaskGroup;
 use super::backend::Facts;
 use super::closing::Closing;
 use super::connection;
+use super::replica::Replica;
 
 /// Why a body ended early.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -51,14 +52,26 @@ pub trait Translator: Debug + Send + Sync + 'static {
 #[derive(Debug, Clone)]
 pub struct Native {
     router: TowerToHyperService<Router>,
+    replica: Replica,
     caller: Actor,
     closing: Closing,
     tasks: TaskGroup,
 }
 
 impl Native {
-    pub(super) fn new(router: Router, caller: Actor, closing: Closing, tasks: TaskGroup) -> Self {
-        Self { router: TowerToHyperService::new(router), caller, closing, tasks }
+    pub(super) fn new(
+        router: Router,
+        replica: Replica,
+        caller: Actor,
+        closing: Closing,
+        tasks: TaskGroup,
+    ) -> Self {
+        Self { router: TowerToHyperService::new(router), replica, caller, closing, tasks }
+    }
+
+    /// Direct access to the state, for reads that would be too expensive as JSON.
+    pub fn replica(&self) -> &Replica {
+        &self.replica
     }
 
     /// Whether the client is root or the daemon's user.
