@@ -8,6 +8,8 @@ pub const OWNER_LABEL: &str = "kubernetes.io/object";
 pub const RECORD_LABEL: &str = "kubernetes.io/record";
 /// Marks the record of a workload that waits for missing objects. Its service may not exist yet.
 pub(crate) const WAITING_LABEL: &str = "kubernetes.io/waiting";
+/// The annotation with the number of a Deployment's revision. It is derived, and never recorded.
+pub const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
 /// The label of a container with the namespace of its pod.
 pub(crate) const NAMESPACE_LABEL: &str = "io.kubernetes.pod.namespace";
 /// The network of all pods. Its name is the domain of the names in it.
@@ -55,6 +57,11 @@ impl Key {
     /// The name of its record.
     pub(crate) fn record(&self) -> Name {
         valid_name(&format!("kube.{}.{}", self.kind.to_lowercase(), self.full_name()))
+    }
+
+    /// The name of the config with the earlier pod templates of a workload.
+    pub(crate) fn history(&self) -> Name {
+        valid_name(&format!("kube.history.{}.{}", self.kind.to_lowercase(), self.full_name()))
     }
 }
 

@@ -51,12 +51,24 @@ pub(crate) fn of(object: &Object) -> ConfigSpec {
     if let Json::Object(fields) = &mut json {
         fields.remove("status");
     }
+    forget_revision(&mut json);
     if key.kind == "Secret" {
         hide(&mut json);
     }
     let labels = [(OWNER_LABEL, key.owner()), (RECORD_LABEL, key.title())];
     let labels = labels.map(|(name, value)| (name.to_owned(), value)).into();
     ConfigSpec { name: key.record(), labels, data: json.to_string().into_bytes().into() }
+}
+
+/// Removes the number of the revision, which clients send back with the rest of a Deployment.
+fn forget_revision(object: &mut Json) {
+    if let Some(Json::Object(meta)) = object.get_mut("metadata")
+        && let Some(Json::Object(annotations)) = meta.get_mut("annotations")
+        && annotations.remove(crate::names::REVISION_ANNOTATION).is_some()
+        && annotations.is_empty()
+    {
+        meta.remove("annotations");
+    }
 }
 
 /// Parts of the names of annotations in which tools keep a copy of an object, or the command that changed it.
@@ -88,7 +100,7 @@ pub(crate) fn read(config: &ConfigSpec) -> Option<Object> {
 }
 
 /// Converts a value to JSON by its type in the table. For the type `any`, the YAML scalar decides.
-fn json(at: &Cursor<'_>, form: &str) -> Json {
+pub(crate) fn json(at: &Cursor<'_>, form: &str) -> Json {
     let Some(node) = at.node else { return if form == "text" { "".into() } else { Json::Null } };
     let inner = form.get(2..).filter(|_| form.starts_with(['[', '{']));
     let typed = match (&node.value, form) {

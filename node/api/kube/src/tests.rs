@@ -9,6 +9,7 @@ use swarm_model::share::Share;
 use crate::table::TYPES;
 use crate::{Changes, Request, State, matrix, read, translate};
 
+mod history;
 mod mistakes;
 mod pods;
 

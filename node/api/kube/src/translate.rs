@@ -18,7 +18,7 @@ use crate::object::Object;
 use crate::ownership::Ownership;
 use crate::state::{Changes, Request, State};
 use crate::world::{WORKLOADS, World};
-use crate::{check, claim, data, record, scaling, service, workload};
+use crate::{check, claim, data, history, record, scaling, service, workload};
 
 /// Maximum number of objects in a request. Most objects need two edits: the record and one native object.
 const OBJECTS_MAX: usize = EDITS_MAX / 2;
@@ -69,6 +69,8 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
         }
         // A workload that changes only because of another object keeps its current number of pods.
         let scale = live.map(|it| it.mode).filter(|_| record.is_none());
+        let earlier = record.as_ref().and_then(|_| history::config(&before, &root, &mut natives));
+        natives.extend(earlier);
         for native in record.map(|it| Native::Object(it.into())).into_iter().chain(natives) {
             native.check(&root);
             ownership.declare(&root, &native);

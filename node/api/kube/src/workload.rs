@@ -5,11 +5,12 @@ use swarm_model::schedule::{CatchUp, Overlap, ScheduleSpec};
 use swarm_model::service::{Priority, ServiceMode, ServiceSpec};
 
 use crate::cursor::Cursor;
+use crate::fingerprint::Fingerprint;
 use crate::native::{Native, labels};
 use crate::pod::Pod;
 use crate::selector::{has_all, selects};
 use crate::world::{World, pod_labels, template};
-use crate::{scaling, strategy};
+use crate::{record, scaling, strategy};
 
 /// The configs that a workload needs, followed by its service.
 pub(crate) fn service(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
@@ -33,7 +34,10 @@ pub(crate) fn service(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
         (None, "Pod") if ends => ServiceMode::ReplicatedJob { completions: 1, max_concurrent: 0 },
         (None, _) => ServiceMode::Replicated { replicas: replicas(world, root) },
     };
-    let Some((task, mut natives)) = Pod::translate(world, root, mode) else { return Vec::new() };
+    let Some((mut task, mut natives)) = Pod::translate(world, root, mode) else {
+        return Vec::new();
+    };
+    Fingerprint::new(&record::json(root, kind), &task).put_on(&mut task);
     let mut service = ServiceSpec::new(root.key().native(), mode, task);
     service.labels = labels(root);
     service.priority = priority(&pods.get("priorityClassName"));

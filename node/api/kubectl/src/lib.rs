@@ -4,6 +4,7 @@
 //! beside the native one. kubectl needs a TCP port, which `listener` opens when an administrator asks for it.
 
 mod call;
+mod derived;
 mod discovery;
 mod filter;
 mod listener;
@@ -14,6 +15,7 @@ mod protobuf;
 mod read;
 mod reply;
 mod resource;
+mod rollout;
 mod routes;
 mod show;
 mod snapshot;

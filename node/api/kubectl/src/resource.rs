@@ -6,7 +6,8 @@ use swarm_kube::{has_namespace, recorded_kinds};
 use crate::reply::Error;
 
 /// Kinds whose objects only the cluster creates.
-const DERIVED: [(&str, &str); 4] = [
+const DERIVED: [(&str, &str); 5] = [
+    ("ControllerRevision", "apps/v1"),
     ("Node", "v1"),
     ("Event", "v1"),
     ("Endpoints", "v1"),

@@ -55,5 +55,8 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
         return read::answer(call, target).boxed().await;
     }
     let _permit = write_lock.acquire().await.map_err(Error::internal)?;
+    if let Some(reply) = crate::derived::write(&call, &target).boxed().await? {
+        return Ok(reply);
+    }
     write::answer(&call, target).boxed().await
 }

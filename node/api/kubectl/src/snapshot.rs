@@ -1,83 +1,93 @@
-//! Reads the state of the cluster through the native API.
+//! Snapshots: the state of the cluster at one revision, with its records parsed. They never change.
 
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use swarm_kube::{OWNER_LABEL, Recorded, State};
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
+
+use swarm_kube::{History, OWNER_LABEL, Recorded, State};
 use swarm_model::balancer::BalancerSpec;
-use swarm_model::config::ConfigSpec;
+use swarm_model::config::{ConfigSpec, Data};
 use swarm_model::id::ObjectId;
-use swarm_model::kind::{Declaration, ObjectSpec};
+use swarm_model::kind::{Declaration, Kind, ObjectSpec};
 use swarm_model::meta::Meta;
-use swarm_model::network::NetworkSpec;
+use swarm_model::object::Object;
 use swarm_model::secret::SecretSpec;
-use swarm_model::volume::VolumeSpec;
+use swarm_model::view::View;
+use swarm_node::api::Reading;
 use swarm_node::api::types::{NodeEntry, ServiceEntry, TaskEntry};
 
-use crate::node::{Node, bytes, parse};
+use crate::node::Node;
 use crate::reply::Error;
-
-/// An object as the native API shows it.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Entry<S> {
-    #[serde(rename = "ID")]
-    id: ObjectId,
-    meta: Meta,
-    spec: S,
-}
+use crate::rollout::Rollout;
 
 /// An applied object, with the id and the version of its record.
 #[derive(Debug)]
 pub(crate) struct Record {
-    pub(crate) object: Recorded,
+    pub(crate) object: Arc<Recorded>,
     pub(crate) id: ObjectId,
     pub(crate) meta: Meta,
+    /// The position of a workload's service in its snapshot.
+    service: Option<usize>,
+    /// Whether it is only the result of a dry run.
+    is_planned: bool,
+    rollout: OnceLock<Rollout>,
 }
 
-/// The records and native objects that one request works with.
+/// The records and native objects of one revision. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct Snapshot(Arc<Contents>);
+
+/// The contents of a [`Snapshot`].
 #[derive(Debug)]
-pub(crate) struct Snapshot {
-    /// Everything in it is at least as new as this revision.
+pub(crate) struct Contents {
     pub(crate) revision: u64,
+    pub(crate) view: Arc<View>,
+    /// By id.
     pub(crate) records: Vec<Record>,
     pub(crate) objects: Vec<ObjectSpec>,
     pub(crate) services: Vec<ServiceEntry>,
+    /// By the id of their service, and by slot.
     pub(crate) tasks: Vec<TaskEntry>,
     pub(crate) nodes: Vec<NodeEntry>,
 }
 
+impl Deref for Snapshot {
+    type Target = Contents;
+
+    fn deref(&self) -> &Contents {
+        &self.0
+    }
+}
+
 impl Snapshot {
-    /// Reads the state. Records are read first, so the native objects are at least as new as their records.
+    /// The state with all changes that were committed before the call.
     ///
     /// # Errors
-    /// When the node refuses.
+    /// When the node has not received the state of its cluster yet.
     pub(crate) async fn read(node: &Node) -> Result<Self, Error> {
-        let filters = format!("%7B%22label%22%3A%5B%22{OWNER_LABEL}%22%5D%7D");
-        let answer = node.open(&format!("/v1/configs?filters={filters}")).await?;
-        let revision =
-            answer.headers().get("swarm-revision").and_then(|it| it.to_str().ok()?.parse().ok());
-        let configs: Vec<Entry<ConfigSpec>> = parse(&bytes(answer).await?)?;
-        let record = |it: &Entry<ConfigSpec>| {
-            Some(Record { object: Recorded::of(&it.spec)?, id: it.id, meta: it.meta })
+        let reading = node.0.replica().read().await;
+        if reading.view().cluster.is_none() {
+            let message = "this node does not have the state of the cluster yet: try again";
+            return Err(Error::new(http::StatusCode::SERVICE_UNAVAILABLE, message));
+        }
+        Ok(Self::new(&reading))
+    }
+
+    fn new(reading: &Reading) -> Self {
+        let (view, services) = (reading.view().clone(), reading.services());
+        let owners = services.iter().enumerate();
+        let owners =
+            owners.filter_map(|(at, it)| Some((it.service.spec.labels.get(OWNER_LABEL)?, at)));
+        let owners: BTreeMap<&String, usize> = owners.collect();
+        let record = |it: &Arc<Object>| {
+            let config = ConfigSpec::of(&it.spec)?;
+            let service = owners.get(config.labels.get(OWNER_LABEL)?).copied();
+            Some(Record::new(Arc::new(Recorded::of(config)?), it.id, it.meta, service))
         };
-        let records = configs.iter().filter_map(record).collect();
-        let mut objects: Vec<ObjectSpec> = configs.into_iter().map(|it| it.spec.into()).collect();
-        objects.extend(specs::<SecretSpec>(&node.get("/v1/secrets").await?)?);
-        objects.extend(specs::<VolumeSpec>(&node.get("/v1/volumes").await?)?);
-        objects.extend(specs::<NetworkSpec>(&node.get("/v1/networks").await?)?);
-        objects.extend(specs::<BalancerSpec>(&node.get("/v1/balancers").await?)?);
-        let mut services: Vec<ServiceEntry> = parse(&node.get("/v1/services").await?)?;
-        services.retain(|it| !it.service.removing);
-        let tasks = parse(&node.get("/v1/tasks").await?)?;
-        let nodes = parse(&node.get("/v1/nodes").await?)?;
-        Ok(Self {
-            revision: revision.unwrap_or_default(),
-            records,
-            objects,
-            services,
-            tasks,
-            nodes,
-        })
+        let records = view.objects.values().filter_map(record).collect();
+        let objects = view.objects.values().filter_map(|it| for_translation(&it.spec)).collect();
+        let (revision, tasks, nodes) = (view.revision.0, reading.tasks(), reading.nodes());
+        Self(Arc::new(Contents { revision, view, records, objects, services, tasks, nodes }))
     }
 
     /// The state for a translation.
@@ -86,41 +96,83 @@ impl Snapshot {
         State { objects: self.objects.clone(), services, nodes: self.nodes.len() }
     }
 
+    /// The objects of a kind.
+    pub(crate) fn of_kind<'a>(&'a self, kind: &str) -> impl Iterator<Item = &'a Record> {
+        self.records.iter().filter(move |it| it.kind() == kind)
+    }
+
+    /// The objects that have a service.
+    pub(crate) fn workloads(&self) -> impl Iterator<Item = &Record> {
+        self.records.iter().filter(|it| it.service.is_some())
+    }
+
     /// The service of a workload.
     pub(crate) fn service(&self, record: &Record) -> Option<&ServiceEntry> {
-        let owner = record.owner();
-        self.services.iter().find(|it| it.service.spec.labels.get(OWNER_LABEL) == Some(&owner))
+        self.services.get(record.service?)
+    }
+
+    /// The tasks of a workload, by slot.
+    pub(crate) fn tasks_of(&self, record: &Record) -> &[TaskEntry] {
+        let Some(id) = self.service(record).map(|it| it.service.id) else { return &[] };
+        let rest = &self.tasks[self.tasks.partition_point(|it| it.task.service < id)..];
+        &rest[..rest.partition_point(|it| it.task.service == id)]
+    }
+
+    /// Whether the service of a workload is older than its record, because the workload waits for missing objects.
+    pub(crate) fn is_behind(&self, record: &Record) -> bool {
+        let service = self.service(record).map(|it| &it.service);
+        record.object.waits && service.is_none_or(|it| it.meta.version < record.meta.version)
+    }
+
+    /// The pod templates of a workload.
+    pub(crate) fn rollout<'a>(&self, record: &'a Record) -> &'a Rollout {
+        record.rollout.get_or_init(|| {
+            let service = self.service(record).map(|it| &it.service);
+            let history = History::of(&record.object.json, &self.objects);
+            let is_behind = record.is_planned || self.is_behind(record);
+            Rollout::recorded(&history, &self.view, service, is_behind)
+        })
     }
 
     /// The balancer of a Service.
     pub(crate) fn balancer(&self, record: &Record) -> Option<&BalancerSpec> {
-        self.objects.iter().filter_map(BalancerSpec::of).find(|it| it.name == record.object.native)
+        BalancerSpec::of(&self.view.object_named(Kind::Balancer, &record.object.native)?.spec)
     }
 }
 
 impl Record {
+    fn new(object: Arc<Recorded>, id: ObjectId, meta: Meta, service: Option<usize>) -> Self {
+        Self { object, id, meta, service, is_planned: false, rollout: OnceLock::new() }
+    }
+
+    /// This record as a dry run would change it.
+    pub(crate) fn planned(&self, json: serde_json::Value) -> Self {
+        let object = Arc::new(Recorded { json, ..Recorded::clone(&self.object) });
+        Self { is_planned: true, ..Self::new(object, self.id, self.meta, self.service) }
+    }
+
     /// The text at a JSON pointer; empty if there is none.
     pub(crate) fn text(&self, pointer: &str) -> &str {
         self.object.json.pointer(pointer).and_then(|it| it.as_str()).unwrap_or_default()
     }
 
     pub(crate) fn kind(&self) -> &str {
-        self.text("/kind")
+        self.object.json["kind"].as_str().unwrap_or_default()
     }
 
     pub(crate) fn name(&self) -> &str {
-        self.text("/metadata/name")
+        self.object.json["metadata"]["name"].as_str().unwrap_or_default()
     }
 
     pub(crate) fn namespace(&self) -> &str {
-        self.text("/metadata/namespace")
-    }
-
-    fn owner(&self) -> String {
-        [self.kind(), self.namespace(), self.name()].join("/")
+        self.object.json["metadata"]["namespace"].as_str().unwrap_or_default()
     }
 }
 
-fn specs<S: DeserializeOwned + Into<ObjectSpec>>(body: &[u8]) -> Result<Vec<ObjectSpec>, Error> {
-    Ok(parse::<Vec<Entry<S>>>(body)?.into_iter().map(|it| it.spec.into()).collect())
+/// An object as [`State`] has it; `None` for a config that does not come from a manifest.
+fn for_translation(spec: &ObjectSpec) -> Option<ObjectSpec> {
+    if let Some(secret) = SecretSpec::of(spec) {
+        return Some(SecretSpec { data: Data::default(), ..secret.clone() }.into());
+    }
+    (spec.kind() != Kind::Config || spec.labels().contains_key(OWNER_LABEL)).then(|| spec.clone())
 }

@@ -1,8 +1,10 @@
 //! Services, and the pods that they lead to.
 
 use serde_json::{Value, json};
+use swarm_node::api::types::TaskEntry;
 
 use super::cluster::metadata;
+use super::draft::Draft;
 use super::pod::Pod;
 use crate::snapshot::{Record, Snapshot};
 
@@ -25,38 +27,45 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value)
     Some(json!({"spec": {"type": "ClusterIP", "sessionAffinity": "None"}}))
 }
 
-/// The Endpoints or the EndpointSlice of each Service.
-pub(super) fn all(snapshot: &Snapshot, kind: &str) -> Vec<Value> {
-    let pods = Pod::all(snapshot);
-    let of = |record: &Record| {
-        let balancer = snapshot.balancer(record)?;
-        let members = pods
-            .iter()
-            .filter(|it| it.task.task.takes_work() && balancer.selects(&it.task.task.template));
-        let addresses: Vec<String> = members.filter_map(Pod::address).collect();
-        let ports = balancer.ports.iter().map(|it| json!({
-            "port": it.target_port, "protocol": it.protocol.to_string().to_uppercase(), "name": "",
-        }));
-        let (ports, mut metadata) = (ports.collect::<Value>(), metadata(record.id, &record.meta));
-        (metadata["name"], metadata["namespace"]) =
-            (record.name().into(), record.namespace().into());
-        metadata["labels"] = json!({"kubernetes.io/service-name": record.name()});
-        Some(if kind == "Endpoints" {
-            let addresses: Value = addresses.iter().map(|it| json!({"ip": it})).collect();
-            json!({
-                "kind": kind, "apiVersion": "v1", "metadata": metadata,
-                "subsets": [{"addresses": addresses, "ports": ports}],
-            })
-        } else {
-            let endpoints: Value = addresses
-                .iter()
-                .map(|it| json!({"addresses": [it], "conditions": {"ready": true}}))
-                .collect();
-            json!({
-                "kind": kind, "apiVersion": "discovery.k8s.io/v1", "metadata": metadata,
-                "addressType": "IPv4", "endpoints": endpoints, "ports": ports,
-            })
+/// The Endpoints of each Service, or else its EndpointSlice.
+pub(super) fn drafts<'a>(snapshot: &'a Snapshot, is_legacy: bool) -> Vec<Draft<'a>> {
+    let draft = |record: &'a Record| {
+        Draft::new(record.namespace(), record.name(), move || {
+            endpoints(snapshot, record, is_legacy)
         })
     };
-    snapshot.records.iter().filter(|it| it.kind() == "Service").filter_map(of).collect()
+    snapshot.of_kind("Service").map(draft).collect()
+}
+
+fn endpoints(snapshot: &Snapshot, record: &Record, is_legacy: bool) -> Option<Value> {
+    let balancer = snapshot.balancer(record)?;
+    let selects = |it: &TaskEntry| balancer.selects(&it.task.template);
+    let workloads = snapshot.workloads().filter(|it| snapshot.tasks_of(it).iter().any(selects));
+    let pods: Vec<Pod<'_>> = workloads.flat_map(|it| Pod::of(snapshot, it)).collect();
+    let members = pods.iter().filter(|it| it.task.task.takes_work() && selects(it.task));
+    let addresses: Vec<String> = members.filter_map(Pod::address).collect();
+    let ports = balancer.ports.iter().map(|it| {
+        json!({
+            "port": it.target_port, "protocol": it.protocol.to_string().to_uppercase(), "name": "",
+        })
+    });
+    let (ports, mut metadata) = (ports.collect::<Value>(), metadata(record.id, &record.meta));
+    (metadata["name"], metadata["namespace"]) = (record.name().into(), record.namespace().into());
+    metadata["labels"] = json!({"kubernetes.io/service-name": record.name()});
+    Some(if is_legacy {
+        let addresses: Value = addresses.iter().map(|it| json!({"ip": it})).collect();
+        json!({
+            "kind": "Endpoints", "apiVersion": "v1", "metadata": metadata,
+            "subsets": [{"addresses": addresses, "ports": ports}],
+        })
+    } else {
+        let endpoints: Value = addresses
+            .iter()
+            .map(|it| json!({"addresses": [it], "conditions": {"ready": true}}))
+            .collect();
+        json!({
+            "kind": "EndpointSlice", "apiVersion": "discovery.k8s.io/v1", "metadata": metadata,
+            "addressType": "IPv4", "endpoints": endpoints, "ports": ports,
+        })
+    })
 }

@@ -1,74 +1,90 @@
 //! Renders objects for clients: records with their defaults and status, and objects derived from the cluster.
 
 mod cluster;
+mod draft;
 mod endpoints;
+mod jobs;
+mod owner;
 mod pod;
+mod revisions;
 mod table;
 mod workload;
 
 use serde_json::{Value, json};
-use swarm_kube::Recorded;
+use swarm_kube::{REVISION_ANNOTATION, has_namespace, set_template};
 use swarm_model::service::ServiceMode;
 
 use crate::patch::merge;
 use crate::resource::Target;
 use crate::snapshot::{Record, Snapshot};
 
+pub(crate) use draft::Draft;
 pub(crate) use pod::Pod;
 pub(crate) use table::table;
 
+/// The drafts of all objects of a kind, in the order of their namespaces and names.
+pub(crate) fn drafts<'a>(snapshot: &'a Snapshot, kind: &str) -> Vec<Draft<'a>> {
+    let draft = |it: &'a Record| Draft::new(it.namespace(), it.name(), move || shown(snapshot, it));
+    let mut all: Vec<Draft<'a>> = snapshot.of_kind(kind).map(draft).collect();
+    all.extend(match kind {
+        "Pod" => pod::drafts(snapshot),
+        "ReplicaSet" => revisions::replica_sets(snapshot),
+        "ControllerRevision" => revisions::controller_revisions(snapshot),
+        "Job" => jobs::of_cron_jobs(snapshot),
+        "Node" => snapshot.nodes.iter().map(cluster::node).map(Draft::of).collect(),
+        "Namespace" => cluster::implied_namespaces(snapshot).into_iter().map(Draft::of).collect(),
+        "Endpoints" | "EndpointSlice" => endpoints::drafts(snapshot, kind == "Endpoints"),
+        _ => Vec::new(),
+    });
+    all.sort_by(|one, other| (one.namespace, &one.name).cmp(&(other.namespace, &other.name)));
+    all
+}
+
 /// All objects of a kind, in the order of their namespaces and names.
 pub(crate) fn objects(snapshot: &Snapshot, kind: &str) -> Vec<Value> {
-    let records = snapshot.records.iter().filter(|it| it.kind() == kind);
-    let mut all: Vec<Value> = records.filter_map(|it| shown(snapshot, it)).collect();
-    match kind {
-        "Pod" => all.extend(
-            Pod::all(snapshot).iter().filter(|it| it.record.kind() != "Pod").map(Pod::json),
-        ),
-        "Node" => all.extend(snapshot.nodes.iter().map(cluster::node)),
-        "Namespace" => all.extend(cluster::implied_namespaces(snapshot)),
-        "Endpoints" | "EndpointSlice" => all.extend(endpoints::all(snapshot, kind)),
-        _ => {}
-    }
-    all.sort_by_cached_key(|it| {
-        ["namespace", "name"].map(|field| it["metadata"][field].to_string())
-    });
-    all
+    drafts(snapshot, kind).into_iter().filter_map(Draft::render).collect()
 }
 
 /// The object of a path.
 pub(crate) fn find(snapshot: &Snapshot, target: &Target) -> Option<Value> {
-    objects(snapshot, target.resource.kind).into_iter().find(|it| {
-        let metadata = |field| it["metadata"][field].as_str().unwrap_or_default();
-        metadata("name") == target.name && metadata("namespace") == target.namespace
-    })
+    let kind = target.resource.kind;
+    if !has_namespace(kind) {
+        return objects(snapshot, kind)
+            .into_iter()
+            .find(|it| it["metadata"]["name"] == target.name);
+    }
+    let is_meant = |it: &Draft<'_>| it.name == target.name && it.namespace == target.namespace;
+    drafts(snapshot, kind).into_iter().filter(is_meant).find_map(Draft::render)
 }
 
 /// The result of a dry run: the object as it would be shown if `json` were its record.
-pub(crate) fn planned(mut snapshot: Snapshot, target: &Target, json: Value) -> Option<Value> {
-    let is_old = |it: &Record| {
+pub(crate) fn planned(snapshot: Snapshot, target: &Target, json: Value) -> Option<Value> {
+    let is_old = |it: &&Record| {
         (it.kind(), it.namespace(), it.name())
             == (target.resource.kind, &*target.namespace, &*target.name)
     };
-    let Some(old) = snapshot.records.iter().position(is_old) else { return Some(json) };
-    let (mut record, replicas) =
-        (snapshot.records.swap_remove(old), json["spec"]["replicas"].clone());
-    record.object = Recorded { json: json.clone(), ..record.object };
-    let mut object = shown(&snapshot, &record).unwrap_or(json);
+    let Some(old) = snapshot.records.iter().find(is_old) else { return Some(json) };
+    let replicas = json["spec"]["replicas"].clone();
+    let mut object = shown(&snapshot, &old.planned(json.clone())).unwrap_or(json);
     if !replicas.is_null() {
         object["spec"]["replicas"] = replicas;
     }
     Some(object)
 }
 
-/// An object as it was applied, with the present number of its pods.
+/// An object as it was applied, with the present number of its pods and the changes by `swarm service`.
 pub(crate) fn declared(snapshot: &Snapshot, record: &Record) -> Value {
     let mut object = record.object.json.clone();
-    if let Some(ServiceMode::Replicated { replicas }) =
-        snapshot.service(record).map(|it| it.service.spec.mode)
+    let Some(entry) = snapshot.service(record) else { return object };
+    if let ServiceMode::Replicated { replicas } = entry.service.spec.mode
         && record.kind() != "Pod"
     {
         object["spec"]["replicas"] = replicas.into();
+    }
+    let revision = snapshot.rollout(record).current();
+    set_template(&mut object, &revision.template);
+    if record.kind() == "Deployment" {
+        object["metadata"]["annotations"][REVISION_ANNOTATION] = revision.number.to_string().into();
     }
     object
 }

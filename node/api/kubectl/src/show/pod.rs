@@ -9,6 +9,9 @@ use swarm_model::template::{Context, expand, stored};
 use swarm_node::api::types::TaskEntry;
 
 use super::cluster::{condition, metadata};
+use super::draft::Draft;
+use super::owner::Owner;
+use super::{jobs, revisions};
 use crate::snapshot::{Record, Snapshot};
 
 /// A task that is the current one of its slot, or still runs.
@@ -22,37 +25,71 @@ pub(crate) struct Pod<'a> {
     pub(crate) earlier: Vec<&'a TaskEntry>,
 }
 
+/// The pods of all workloads other than those of the kind Pod.
+pub(super) fn drafts<'a>(snapshot: &'a Snapshot) -> Vec<Draft<'a>> {
+    let draft = |pod: Pod<'a>| {
+        let (entry, task) = (pod.task, &pod.task.task);
+        let inputs = (task.id, task.meta.version, pod.earlier.len(), &entry.node_hostname);
+        let (namespace, name) = (pod.record.namespace(), pod.name.clone());
+        Draft::new(namespace, name, move || Some(pod.json(snapshot))).stamped(inputs)
+    };
+    Pod::all(snapshot).into_iter().filter(|it| it.record.kind() != "Pod").map(draft).collect()
+}
+
 impl<'a> Pod<'a> {
     pub(crate) fn all(snapshot: &'a Snapshot) -> Vec<Self> {
-        snapshot.records.iter().flat_map(|record| Self::of(snapshot, record)).collect()
+        snapshot.workloads().flat_map(|record| Self::of(snapshot, record)).collect()
     }
 
     /// The pods of a workload.
-    pub(super) fn of(snapshot: &'a Snapshot, record: &'a Record) -> Vec<Self> {
+    pub(crate) fn of(snapshot: &'a Snapshot, record: &'a Record) -> Vec<Self> {
         let Some(service) = snapshot.service(record).map(|it| &it.service) else {
             return Vec::new();
         };
-        let mut tasks: Vec<&TaskEntry> =
-            snapshot.tasks.iter().filter(|it| it.task.service == service.id).collect();
-        tasks.sort_by_key(|it| std::cmp::Reverse(it.task.meta.created_at));
+        let run = snapshot.view.current_run(service.id).map(|it| it.number);
         let (template, mut pods) =
             (stored(&pod_name(record.kind(), record.name())), BTreeMap::new());
         let has_ended = |it: &TaskEntry| it.task.status.state.is_terminal();
-        for task in tasks
-            .iter()
-            .filter(|it| !has_ended(it) || it.current && it.task.desired != DesiredState::Remove)
+        let was_stopped = |it: &TaskEntry| it.task.status.state == ObservedState::Shutdown;
+        for slot in snapshot.tasks_of(record).chunk_by(|one, next| one.task.slot == next.task.slot)
         {
-            let context = Context::of(service.id, "", task.task.id, task.task.slot);
-            let name = expand(&template, &context).unwrap_or_default();
-            let place = |it: &TaskEntry| (it.task.slot, it.task.template_version);
-            let is_earlier = |it: &&TaskEntry| {
-                has_ended(it) && it.task.id != task.task.id && place(it) == place(task)
-            };
-            let earlier = tasks.iter().copied().filter(is_earlier).collect();
-            // A task and its replacement may have the same name.
-            pods.entry(name.clone()).or_insert(Self { record, name, task, earlier });
+            let mut tasks: Vec<&TaskEntry> = slot.iter().collect();
+            tasks.sort_by_key(|it| std::cmp::Reverse(it.task.meta.created_at));
+            for (at, entry) in tasks.iter().enumerate() {
+                let task = &entry.task;
+                // Jobs keep their ended pods. Other workloads keep one only if nothing has replaced it.
+                let is_kept = match task.slot.run() {
+                    Some(own) => service.spec.schedule.is_some() || Some(own) == run,
+                    None => at == 0 && entry.current && !was_stopped(entry),
+                };
+                if has_ended(entry) && (!is_kept || task.desired == DesiredState::Remove) {
+                    continue;
+                }
+                let context = Context::of(service.id, "", task.id, task.slot);
+                let name = expand(&template, &context).unwrap_or_default();
+                let is_earlier = |it: &&TaskEntry| {
+                    has_ended(it)
+                        && !was_stopped(it)
+                        && it.task.template_version == task.template_version
+                };
+                let earlier = tasks[at + 1..].iter().copied().filter(is_earlier).collect();
+                // A task and its replacement may have the same name.
+                pods.entry(name.clone()).or_insert(Self { record, name, task: entry, earlier });
+            }
         }
         pods.into_values().collect()
+    }
+
+    /// The object that controls it.
+    pub(super) fn owner(&self, snapshot: &Snapshot) -> Owner {
+        let (record, task) = (self.record, &self.task.task);
+        match (record.kind(), task.slot.run()) {
+            ("Deployment", _) => {
+                Owner::below(record, "ReplicaSet", &snapshot.rollout(record).of_task(task).hash)
+            }
+            ("CronJob", Some(run)) => Owner::below(record, "Job", run),
+            _ => Owner::of(record),
+        }
     }
 
     /// Its address in the network of pods.
@@ -70,23 +107,21 @@ impl<'a> Pod<'a> {
     }
 
     /// The pod of a workload.
-    pub(super) fn json(&self) -> Value {
-        let (workload, task) = (&self.record.object.json, &self.task.task);
-        let template = workload
-            .pointer("/spec/jobTemplate/spec/template")
-            .unwrap_or(&workload["spec"]["template"]);
-        let mut metadata = metadata(task.id, &task.meta);
+    fn json(&self, snapshot: &Snapshot) -> Value {
+        let (task, owner) = (&self.task.task, self.owner(snapshot));
+        let revision = snapshot.rollout(self.record).of_task(task);
+        let (template, mut metadata) = (&revision.template, metadata(task.id, &task.meta));
         (metadata["name"], metadata["namespace"]) =
             (self.name.as_str().into(), self.record.namespace().into());
-        let mut labels =
-            task.template.runtime.container().map(|it| it.labels.clone()).unwrap_or_default();
-        labels.retain(|name, _| !name.starts_with("io.kubernetes.pod."));
-        (metadata["labels"], metadata["annotations"]) =
-            (json!(labels), template["metadata"]["annotations"].clone());
-        metadata["ownerReferences"] = json!([{
-            "apiVersion": workload["apiVersion"], "kind": workload["kind"], "name": self.record.name(),
-            "uid": self.record.id, "controller": true,
-        }]);
+        for field in ["labels", "annotations"] {
+            metadata[field] = template["metadata"][field].clone();
+        }
+        if let Some(label) = revisions::hash_label(self.record.kind()) {
+            metadata["labels"][label] = revision.hash.as_str().into();
+        } else if owner.kind == "Job" {
+            metadata["labels"][jobs::NAME_LABEL] = owner.name.as_str().into();
+        }
+        metadata["ownerReferences"] = owner.references();
         let mut object = json!({
             "kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"],
         });
@@ -137,8 +172,10 @@ impl<'a> Pod<'a> {
             ],
         });
         object["spec"]["nodeName"] = self.task.node_hostname.as_str().into();
-        let version = task.meta.version.max(self.record.meta.version);
-        object["metadata"]["resourceVersion"] = version.0.to_string().into();
+        if self.record.kind() == "Pod" {
+            let version = task.meta.version.max(self.record.meta.version);
+            object["metadata"]["resourceVersion"] = version.0.to_string().into();
+        }
         if task.desired > DesiredState::Running && !status.state.is_terminal() {
             object["metadata"]["deletionTimestamp"] = task.meta.updated_at.to_string().into();
         }

@@ -9,9 +9,9 @@ use swarm_node::clock::SystemClock;
 fn columns(kind: &str) -> &'static str {
     match kind {
         "Pod" => "Name Ready Status Restarts Age IP Node",
-        "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet" | "ReplicationController" => {
-            "Name Ready Up-to-date Available Age Images"
-        }
+        "Deployment" | "StatefulSet" | "DaemonSet" => "Name Ready Up-to-date Available Age Images",
+        "ReplicaSet" | "ReplicationController" => "Name Desired Current Ready Age Images",
+        "ControllerRevision" => "Name Controller Revision Age",
         "Service" => "Name Type Port(s) Age Selector",
         "Job" => "Name Status Completions Age Images",
         "CronJob" => "Name Schedule Age",
@@ -70,6 +70,9 @@ fn cell(kind: &str, column: &str, object: &Value) -> String {
             let ready = items("/status/containerStatuses").filter(|it| it["ready"] == true);
             format!("{}/{}", ready.count(), items("/spec/containers").count())
         }
+        ("Ready", "ReplicaSet" | "ReplicationController") => {
+            number("/status/readyReplicas").to_string()
+        }
         ("Ready", _) => {
             let ready = number("/status/readyReplicas /status/numberReady");
             format!("{ready}/{}", number("/spec/replicas /status/desiredNumberScheduled"))
@@ -119,9 +122,23 @@ fn cell(kind: &str, column: &str, object: &Value) -> String {
                 })
                 .collect(),
         ),
-        _ => text(field("/status/nodeInfo/kubeletVersion")),
+        _ => plain_cell(column, object),
     };
     if shown.is_empty() { "<none>".to_owned() } else { shown }
+}
+
+/// The value of a column that means the same for all kinds.
+fn plain_cell(column: &str, object: &Value) -> String {
+    let field = |pointer| text(object.pointer(pointer).unwrap_or(&Value::Null));
+    let reference =
+        |it: &Value| format!("{}/{}", text(&it["kind"]).to_lowercase(), text(&it["name"]));
+    match column {
+        "Desired" => field("/spec/replicas"),
+        "Current" => field("/status/replicas"),
+        "Controller" => reference(&object["metadata"]["ownerReferences"][0]),
+        "Revision" => field("/revision"),
+        _ => field("/status/nodeInfo/kubeletVersion"),
+    }
 }
 
 fn node_status(node: &Value) -> String {

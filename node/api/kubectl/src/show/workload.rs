@@ -1,19 +1,28 @@
 //! The status of workloads, from their services and tasks.
 
 use serde_json::{Value, json};
-use swarm_model::task_state::DesiredState;
 use swarm_node::api::types::ServiceEntry;
 
 use super::cluster::condition;
+use super::jobs;
 use crate::snapshot::{Record, Snapshot};
 
 /// Adds the status to a workload, and returns the defaults that clients need; `None` if its service was removed.
 pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value) -> Option<Value> {
-    let rolling = json!({"type": "RollingUpdate"});
+    let rolling = |field: &str, limits: Value| match object["spec"][field]["type"].as_str() {
+        None | Some("RollingUpdate") => json!({"type": "RollingUpdate", "rollingUpdate": limits}),
+        Some(_) => json!({}),
+    };
     let defaults = match record.kind() {
-        "Deployment" => json!({"replicas": 1, "strategy": rolling}),
-        "StatefulSet" => json!({"replicas": 1, "updateStrategy": rolling}),
-        "DaemonSet" => json!({"updateStrategy": rolling}),
+        "Deployment" => {
+            let limits = json!({"maxSurge": "25%", "maxUnavailable": "25%"});
+            json!({"replicas": 1, "strategy": rolling("strategy", limits)})
+        }
+        "StatefulSet" => json!({"replicas": 1, "updateStrategy": {"type": "RollingUpdate"}}),
+        "DaemonSet" => {
+            let limits = json!({"maxSurge": 0, "maxUnavailable": 1});
+            json!({"updateStrategy": rolling("updateStrategy", limits)})
+        }
         "Job" => {
             json!({"parallelism": 1, "selector": {"matchLabels": {"job-name": record.name()}}})
         }
@@ -24,30 +33,26 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value)
     let Some(entry) = snapshot.service(record) else {
         return record.object.waits.then_some(defaults);
     };
-    let tasks =
-        snapshot.tasks.iter().map(|it| &it.task).filter(|it| it.service == entry.service.id);
-    let versions =
-        tasks.map(|it| it.meta.version).chain([record.meta.version, entry.service.meta.version]);
-    object["metadata"]["resourceVersion"] = versions.max()?.0.to_string().into();
-    object["status"] = match entry.service.spec.mode.is_job() {
-        true => of_job(entry),
-        false => of_service(snapshot, record, entry),
+    let tasks = snapshot.tasks_of(record).iter().map(|it| it.task.meta.version.0);
+    let runs = jobs::runs(snapshot, record).into_iter().map(|it| it.ended.unwrap_or(it.began).0);
+    let versions = tasks.chain(runs).chain([record.meta.version.0, entry.service.meta.version.0]);
+    object["metadata"]["resourceVersion"] = versions.max()?.to_string().into();
+    object["status"] = match (record.kind(), snapshot.view.current_run(entry.service.id)) {
+        ("CronJob", _) => jobs::of_schedule(snapshot, record),
+        ("Job", run) => run.map_or(json!({}), |run| jobs::status(snapshot, record, run)),
+        _ => of_service(snapshot, record, entry),
     };
     Some(defaults)
 }
 
 fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Value {
     let (service, desired) = (&entry.service, entry.service_status.desired_tasks as usize);
-    let tasks = snapshot.tasks.iter().map(|it| &it.task).filter(|it| it.service == service.id);
-    let tasks: Vec<_> = tasks
-        .filter(|it| it.desired <= DesiredState::Running && !it.status.state.is_terminal())
-        .collect();
+    let tasks = snapshot.tasks_of(record).iter().map(|it| &it.task);
+    let tasks: Vec<_> = tasks.filter(|it| it.is_active()).collect();
     let updated = tasks.iter().filter(|it| it.template_version == service.template_version).count();
     let (all, ready) = (tasks.len(), tasks.iter().filter(|it| it.takes_work()).count());
-    // While a workload waits for missing objects, its service is older than its record.
-    let is_behind = record.object.waits && service.meta.version < record.meta.version;
-    let (generation, since) =
-        (record.meta.version.0 - u64::from(is_behind), service.meta.updated_at);
+    let generation = record.meta.version.0 - u64::from(snapshot.is_behind(record));
+    let since = service.meta.updated_at;
     if record.kind() == "DaemonSet" {
         return json!({
             "observedGeneration": generation, "desiredNumberScheduled": desired, "currentNumberScheduled": all,
@@ -76,21 +81,4 @@ fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Val
         status["currentReplicas"] = all.into();
     }
     status
-}
-
-fn of_job(entry: &ServiceEntry) -> Value {
-    let Some(run) = &entry.run_status else { return json!({}) };
-    if entry.service.spec.schedule.is_some() {
-        return json!({"lastScheduleTime": run.started_at.to_string()});
-    }
-    let is_complete = run.succeeded >= run.completions;
-    let end = run
-        .ended_at
-        .map(|at| condition(if is_complete { "Complete" } else { "Failed" }, true, "", at));
-    json!({
-        "active": run.running, "succeeded": run.succeeded, "failed": run.failures,
-        "startTime": run.started_at.to_string(),
-        "completionTime": run.ended_at.filter(|_| is_complete).map(|at| at.to_string()),
-        "conditions": end.into_iter().collect::<Value>(),
-    })
 }

@@ -1,0 +1,136 @@
+//! Drift: writes the changes of `swarm service update` into the first container of a pod template.
+
+use serde_json::{Value as Json, json};
+use swarm_model::config::ConfigSpec;
+use swarm_model::kind::{Declaration as _, ObjectSpec};
+use swarm_model::service::ServiceMode;
+use swarm_model::task_template::TaskTemplate;
+
+use crate::cursor::Cursor;
+use crate::fingerprint::{Settings, set_template};
+use crate::names::{DEFAULT, RECORD_LABEL};
+use crate::object::{self, Object};
+use crate::pod::Pod;
+use crate::quantity::thousandths;
+use crate::record;
+use crate::state::State;
+use crate::world::World;
+
+/// Changes a pod template of `workload` so that it describes `task`. `objects` has the records of the ConfigMaps
+/// and Secrets that the template may use.
+pub(crate) fn add(
+    template: &mut Json,
+    workload: &Json,
+    task: &TaskTemplate,
+    objects: &[ObjectSpec],
+) {
+    let mut workload = workload.clone();
+    set_template(&mut workload, template);
+    if let Some(declared) = translated(&workload, objects) {
+        write(template, &declared, &Settings::of(task));
+    }
+}
+
+fn translated(workload: &Json, objects: &[ObjectSpec]) -> Option<Settings> {
+    let own = object::read("", &workload.to_string(), DEFAULT).ok()?.pop()?;
+    let has_data = |config: &&ConfigSpec| {
+        let title = config.labels.get(RECORD_LABEL);
+        title.is_some_and(|it| it.starts_with("ConfigMap/") || it.starts_with("Secret/"))
+    };
+    let configs = objects.iter().filter_map(ConfigSpec::of).filter(has_data);
+    let (data, state): (Vec<Object>, _) =
+        (configs.filter_map(record::read).collect(), State::default());
+    let world = World::new(&data.iter().collect::<Vec<_>>(), &state);
+    let root = Cursor::root(&own, &world.findings);
+    let (task, _configs) = Pod::translate(&world, &root, ServiceMode::Global {})?;
+    Some(Settings::of(&task))
+}
+
+/// Writes the settings in which `live` differs from `declared`.
+pub(crate) fn write(template: &mut Json, declared: &Settings, live: &Settings) {
+    let containers = template.pointer_mut("/spec/containers").and_then(Json::as_array_mut);
+    let Some((first, others)) = containers.and_then(|it| it.split_first_mut()) else { return };
+    if !first.is_object() {
+        return;
+    }
+    if live.short_image() != declared.short_image() {
+        first["image"] = live.image.as_str().into();
+    }
+    for (field, old, new) in
+        [("command", &declared.command, &live.command), ("args", &declared.args, &live.args)]
+    {
+        if old != new {
+            set(first, field, new.iter().map(|it| escaped(it)).collect());
+        }
+    }
+    if live.workdir != declared.workdir {
+        set(first, "workingDir", json!(live.workdir));
+    }
+    if live.env != declared.env {
+        variables(first, declared, live);
+    }
+    for (name, old, new) in
+        [("cpu", declared.cpu, live.cpu), ("memory", declared.memory, live.memory)]
+    {
+        if old != new {
+            resource(first, others, name, new);
+        }
+    }
+}
+
+/// Sets a field, or removes it if the value is empty.
+fn set(object: &mut Json, field: &str, value: Json) {
+    let is_empty = value.is_null() || value == json!([]) || value == json!({});
+    match object.as_object_mut() {
+        Some(fields) if is_empty => drop(fields.remove(field)),
+        _ if is_empty => {}
+        _ => object[field] = value,
+    }
+}
+
+/// In Kubernetes, `$$` stands for `$`.
+fn escaped(text: &str) -> String {
+    if text.contains("$$") { text.replace('$', "$$") } else { text.to_owned() }
+}
+
+fn variables(container: &mut Json, declared: &Settings, live: &Settings) {
+    let mut all = container["env"].as_array().cloned().unwrap_or_default();
+    let was_removed = |name: &str| declared.env.contains_key(name) && !live.env.contains_key(name);
+    all.retain(|it| !it["name"].as_str().is_some_and(was_removed));
+    for (name, value) in live.env.iter().filter(|(name, it)| declared.env.get(*name) != Some(it)) {
+        let variable = json!({"name": name, "value": escaped(value)});
+        match all.iter_mut().rfind(|it| it["name"] == *name) {
+            Some(old) => *old = variable,
+            None => all.push(variable),
+        }
+    }
+    set(container, "env", all.into());
+}
+
+/// Gives the first container the part of the pod's limit and request that the other containers do not have.
+fn resource(first: &mut Json, others: &[Json], name: &str, totals: [u64; 2]) {
+    let unit = if name == "cpu" { 1 } else { 1000 };
+    // A request defaults to the limit.
+    let amount = |container: &Json, list: &str| {
+        let given = |list| thousandths(container["resources"][list][name].as_str()?);
+        given(list).or(given("limits")).unwrap_or_default().div_ceil(unit)
+    };
+    for (list, total) in ["limits", "requests"].into_iter().zip(totals) {
+        let rest = others
+            .iter()
+            .fold(total.into(), |rest: u128, it| rest.saturating_sub(amount(it, list)));
+        if amount(first, list) == rest {
+            continue;
+        }
+        let text = match rest {
+            0 if list == "limits" || amount(first, "limits") == 0 => Json::Null,
+            0 => "0".into(),
+            _ if name == "cpu" => format!("{rest}m").into(),
+            _ if rest.is_multiple_of(1 << 20) => format!("{}Mi", rest >> 20).into(),
+            _ => rest.to_string().into(),
+        };
+        let mut amounts = first["resources"][list].take();
+        set(&mut amounts, name, text);
+        set(&mut first["resources"], list, amounts);
+    }
+}

@@ -1,0 +1,149 @@
+//! The revisions of a workload: its pod templates, numbered as `kubectl rollout history` shows them.
+//!
+//! The record has the newest template from a manifest. A second config has the earlier ones, from the first change
+//! on. If `swarm service` has changed the template since, the result counts as one more revision.
+
+use serde_json::{Value as Json, json};
+use swarm_model::config::ConfigSpec;
+use swarm_model::history::HISTORY_MAX;
+use swarm_model::kind::{Declaration as _, ObjectSpec};
+use swarm_model::task_template::TaskTemplate;
+
+use crate::cursor::Cursor;
+use crate::fingerprint::{Fingerprint, template, template_hash};
+use crate::names::{Key, OWNER_LABEL, REVISION_ANNOTATION};
+use crate::native::Native;
+use crate::world::{WORKLOADS, World};
+use crate::{drift, record};
+
+/// Size limit of the earlier templates of a workload. The newest one is always kept.
+const BYTES_MAX: usize = 256 * 1024;
+const CAUSE: &str = "kubernetes.io/change-cause";
+
+/// One pod template of a workload.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Revision {
+    /// Its number, from 1; 0 if it is not in the history.
+    pub number: u64,
+    /// The value of the label `pod-template-hash`.
+    pub hash: String,
+    /// The template.
+    pub template: Json,
+    /// The annotations that the workload had; a JSON object.
+    pub annotations: Json,
+}
+
+impl Revision {
+    /// A revision without annotations.
+    pub fn new(number: u64, template: Json) -> Self {
+        Self { number, hash: template_hash(&template), template, annotations: json!({}) }
+    }
+
+    fn read(stored: &Json) -> Option<Self> {
+        let annotations = stored["annotations"].as_object()?.clone().into();
+        let template = stored["template"].as_object()?.clone().into();
+        Some(Self { annotations, ..Self::new(stored["number"].as_u64()?, template) })
+    }
+
+    fn stored(&self) -> Json {
+        json!({"number": self.number, "template": self.template, "annotations": self.annotations})
+    }
+}
+
+/// The pod templates that manifests have given to a workload.
+#[derive(Debug)]
+pub struct History<'a> {
+    workload: &'a Json,
+    objects: &'a [ObjectSpec],
+    /// The oldest first.
+    earlier: Vec<Revision>,
+    recorded: Revision,
+}
+
+impl<'a> History<'a> {
+    /// The history of a recorded workload. `objects` are those of [`State`](crate::State).
+    pub fn of(workload: &'a Json, objects: &'a [ObjectSpec]) -> Self {
+        let metadata = &workload["metadata"];
+        let [kind, namespace, name] =
+            [&workload["kind"], &metadata["namespace"], &metadata["name"]]
+                .map(|it| it.as_str().unwrap_or_default().to_owned());
+        let name = Key { kind, namespace, name }.history();
+        let config = objects.iter().filter_map(ConfigSpec::of).find(|it| it.name == name);
+        let stored =
+            config.and_then(|it| serde_json::from_slice::<Vec<Json>>(it.data.as_slice()).ok());
+        let earlier: Vec<Revision> = stored.iter().flatten().filter_map(Revision::read).collect();
+        let mut annotations = metadata["annotations"].as_object().cloned().unwrap_or_default();
+        annotations.retain(|name, _| name != REVISION_ANNOTATION && !name.starts_with("kubectl."));
+        let number = earlier.last().map_or(1, |it| it.number.saturating_add(1));
+        let recorded = Revision {
+            annotations: annotations.into(),
+            ..Revision::new(number, template(workload))
+        };
+        Self { workload, objects, earlier, recorded }
+    }
+
+    /// The pod template that describes the tasks of `task`.
+    pub fn describe(&self, task: &TaskTemplate) -> Revision {
+        let fingerprint = Fingerprint::of(task);
+        let is_origin =
+            |it: &&Revision| fingerprint.as_ref().is_some_and(|own| own.hash == it.hash);
+        let origin = self.earlier.iter().chain([&self.recorded]).rfind(is_origin);
+        if let Some(origin) = origin.filter(|_| fingerprint.iter().all(|it| it.matches(task))) {
+            return origin.clone();
+        }
+        let mut template = origin.unwrap_or(&self.recorded).template.clone();
+        drift::add(&mut template, self.workload, task, self.objects);
+        let mut annotations = self.recorded.annotations.clone();
+        annotations[CAUSE] = "swarm service update".into();
+        Revision { annotations, ..Revision::new(0, template) }
+    }
+
+    /// All revisions, the current one last. `live` is the template of the workload's service, unless the service
+    /// is older than the record.
+    pub fn revisions(&self, live: Option<&TaskTemplate>) -> Vec<Revision> {
+        let mut all: Vec<Revision> = self.earlier.iter().chain([&self.recorded]).cloned().collect();
+        if let Some(live) =
+            live.map(|it| self.describe(it)).filter(|it| it.hash != self.recorded.hash)
+        {
+            all.retain(|it| it.hash != live.hash);
+            all.push(Revision { number: self.recorded.number.saturating_add(1), ..live });
+        }
+        all
+    }
+}
+
+/// The config with the earlier templates of a workload that is applied again; `None` if there are none. `natives`
+/// is the translation of the new object.
+pub(crate) fn config(
+    before: &World<'_>,
+    root: &Cursor<'_>,
+    natives: &mut [Native],
+) -> Option<Native> {
+    let key = root.key();
+    let old = before.objects.get(key).filter(|_| WORKLOADS.contains(&key.kind.as_str()))?;
+    let old = record::json(&Cursor::root(old, &before.findings), &key.kind);
+    let title = key.title();
+    let waited =
+        before.findings.borrow().iter().any(|it| it.is_about_missing() && it.object == title);
+    let live = before.live(key).filter(|_| !waited).map(|it| &it.task_template);
+    let mut all = History::of(&old, &before.state.objects).revisions(live);
+    let hash = template_hash(&template(&record::json(root, &key.kind)));
+    // A manifest that only repeats the changes of `swarm service update` must not replace the pods.
+    if all.last().is_some_and(|it| it.hash == hash)
+        && let Some(kept) =
+            live.and_then(|live| Fingerprint::of(live).filter(|it| !it.matches(live)))
+        && let Some(Native::Service(service)) = natives.last_mut()
+    {
+        kept.put_on(&mut service.task_template);
+    }
+    all.retain(|it| it.hash != hash);
+    let mut texts: Vec<String> = all.iter().map(|it| it.stored().to_string()).collect();
+    let is_too_large = |texts: &[String]| texts.iter().map(String::len).sum::<usize>() > BYTES_MAX;
+    while texts.len() >= HISTORY_MAX || texts.len() > 1 && is_too_large(&texts) {
+        texts.remove(0);
+    }
+    let labels = [(OWNER_LABEL.to_owned(), key.owner())].into();
+    let data = format!("[{}]", texts.join(",")).into_bytes().into();
+    let config = ConfigSpec { name: key.history(), labels, data };
+    (!texts.is_empty()).then(|| Native::Object(config.into()))
+}

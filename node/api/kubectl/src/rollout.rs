@@ -1,0 +1,76 @@
+//! The pod templates of one workload: its revisions, and the templates of its tasks.
+
+use std::collections::BTreeMap;
+
+use swarm_kube::{History, Revision};
+use swarm_model::meta::Version;
+use swarm_model::service::Service;
+use swarm_model::task::Task;
+use swarm_model::task_template::TaskTemplate;
+use swarm_model::units::Timestamp;
+use swarm_model::view::View;
+
+/// The revisions of a workload.
+#[derive(Debug)]
+pub(crate) struct Rollout {
+    /// The current one is last. Never empty.
+    revisions: Vec<Revision>,
+    /// By the template versions of the tasks.
+    of_tasks: BTreeMap<Version, Revision>,
+    /// When the service first had a template, by its hash, as far as the history of the service reaches back.
+    created: BTreeMap<String, Timestamp>,
+}
+
+impl Rollout {
+    /// The revisions of a workload from a manifest. With `is_behind`, its service is older than its record.
+    pub(crate) fn recorded(
+        history: &History<'_>,
+        view: &View,
+        service: Option<&Service>,
+        is_behind: bool,
+    ) -> Self {
+        let live = service.filter(|_| !is_behind).map(|it| &*it.template);
+        Self::new(history.revisions(live), view, service, |task| history.describe(task))
+    }
+
+    fn new(
+        revisions: Vec<Revision>,
+        view: &View,
+        service: Option<&Service>,
+        describe: impl Fn(&TaskTemplate) -> Revision,
+    ) -> Self {
+        let (mut of_tasks, mut created) = (BTreeMap::new(), BTreeMap::new());
+        let history = service.and_then(|it| view.histories.get(&it.id));
+        for spec in history.iter().flat_map(|it| it.records()) {
+            let known = of_tasks.entry(spec.template_version);
+            let revision = known.or_insert_with(|| describe(&spec.spec.task_template));
+            created.entry(revision.hash.clone()).or_insert(spec.at);
+        }
+        for task in service.iter().flat_map(|it| view.tasks_of(it.id)) {
+            of_tasks.entry(task.template_version).or_insert_with(|| describe(&task.template));
+        }
+        Self { revisions, of_tasks, created }
+    }
+
+    pub(crate) fn created_at(&self, revision: &Revision) -> Option<Timestamp> {
+        self.created.get(&revision.hash).copied()
+    }
+
+    pub(crate) fn current(&self) -> &Revision {
+        self.revisions.last().expect("a workload has a template")
+    }
+
+    /// The revision of one of the workload's tasks.
+    pub(crate) fn of_task(&self, task: &Task) -> &Revision {
+        self.of_tasks.get(&task.template_version).unwrap_or(self.current())
+    }
+
+    /// The revisions of the history, and those of `tasks`.
+    pub(crate) fn with_those_of<'a>(
+        &self,
+        tasks: impl Iterator<Item = &'a Task>,
+    ) -> Vec<&Revision> {
+        let all = tasks.map(|it| self.of_task(it)).chain(&self.revisions);
+        all.map(|it| (&it.hash, it)).collect::<BTreeMap<_, _>>().into_values().collect()
+    }
+}

@@ -1,0 +1,49 @@
+//! The objects between a workload and its pods: their names, and the references to them.
+
+use serde_json::{Value, json};
+
+use crate::snapshot::Record;
+
+/// An object that controls others.
+#[derive(Debug, Clone)]
+pub(super) struct Owner {
+    pub(super) version: String,
+    pub(super) kind: String,
+    pub(super) name: String,
+    pub(super) uid: String,
+}
+
+impl Owner {
+    /// A workload itself.
+    pub(super) fn of(record: &Record) -> Self {
+        let (version, kind) = (record.text("/apiVersion").to_owned(), record.kind().to_owned());
+        Self { version, kind, name: record.name().to_owned(), uid: record.id.to_string() }
+    }
+
+    /// The object of `kind` that is derived from a workload. `suffix` is the hash of a template, or the number of
+    /// a run.
+    pub(super) fn below(record: &Record, kind: &str, suffix: impl std::fmt::Display) -> Self {
+        let own = Self::of(record);
+        let (name, uid) = (format!("{}-{suffix}", own.name), format!("{}-{suffix}", own.uid));
+        Self { kind: kind.to_owned(), name, uid, ..own }
+    }
+
+    /// The `ownerReferences` of the objects that it controls.
+    pub(super) fn references(&self) -> Value {
+        json!([{
+            "apiVersion": self.version, "kind": self.kind, "name": self.name, "uid": self.uid, "controller": true,
+        }])
+    }
+
+    /// The beginning of the derived object itself.
+    pub(super) fn object(&self, workload: &Record, created: impl ToString, version: u64) -> Value {
+        json!({
+            "kind": self.kind, "apiVersion": self.version,
+            "metadata": {
+                "name": self.name, "namespace": workload.namespace(), "uid": self.uid,
+                "creationTimestamp": created.to_string(), "resourceVersion": version.to_string(),
+                "ownerReferences": Self::of(workload).references(),
+            },
+        })
+    }
+}
