@@ -6,6 +6,8 @@ use crate::call::Call;
 use crate::reply::Error;
 use crate::resource::Target;
 
+const LABELS: &str = "/metadata/labels/";
+
 /// One condition of a selector.
 #[derive(Debug)]
 struct Rule {
@@ -26,7 +28,7 @@ impl Filter {
     /// # Errors
     /// When a selector cannot be read.
     pub(crate) fn of(call: &Call, target: &Target) -> Result<Self, Error> {
-        let label = |key: &str| format!("/metadata/labels/{}", key.replace('/', "~1"));
+        let label = |key: &str| format!("{LABELS}{}", key.replace('/', "~1"));
         let mut rules = parse(call.get("labelSelector"), &label)?;
         rules.extend(parse(call.get("fieldSelector"), &|key| {
             format!("/{}", key.replace('.', "/"))
@@ -46,12 +48,21 @@ impl Filter {
 
     pub(crate) fn allows(&self, object: &Value) -> bool {
         self.0.iter().all(|rule| {
-            let value = object.pointer(&rule.pointer).and_then(Value::as_str);
-            let is_in = |value: &str| {
-                rule.values.as_ref().is_none_or(|all| all.iter().any(|it| it == value))
-            };
-            value.is_some_and(is_in) != rule.is_negated
+            match object.pointer(&rule.pointer) {
+                Some(Value::String(text)) => rule.allows(Some(text)),
+                Some(Value::Null) | None if rule.pointer.starts_with(LABELS) => rule.allows(None),
+                // Unlike a label, a missing field counts as empty.
+                Some(Value::Null) | None => rule.allows(Some("").filter(|_| rule.values.is_some())),
+                Some(other) => rule.allows(Some(&other.to_string())),
+            }
         })
+    }
+}
+
+impl Rule {
+    fn allows(&self, value: Option<&str>) -> bool {
+        let is_in = |value| self.values.as_ref().is_none_or(|all| all.iter().any(|it| it == value));
+        value.is_some_and(is_in) != self.is_negated
     }
 }
 
@@ -89,10 +100,10 @@ mod tests {
 
     #[test]
     fn selectors_compare_with_values_and_lists() {
-        let object = serde_json::json!({"a": "1", "b": "2"});
+        let object = serde_json::json!({"a": "1", "b": "2", "d": false});
         let allows =
             |text| parse(text, &|key| format!("/{key}")).map(|it| Filter(it).allows(&object)).ok();
-        for text in ["", "a=1,b==2", "a in (0, 1),b notin (1,3)", "a,!c", "c!=1"] {
+        for text in ["", "a=1,b==2", "a in (0, 1),b notin (1,3)", "a,!c", "c!=1", "c=", "d=false"] {
             assert_eq!(allows(text), Some(true), "{text}");
         }
         for text in ["a=2", "a=1,c", "!a", "b notin (2)", "c in (1)"] {

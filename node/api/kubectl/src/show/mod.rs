@@ -3,6 +3,7 @@
 mod cluster;
 mod draft;
 mod endpoints;
+mod events;
 mod jobs;
 mod owner;
 mod pod;
@@ -31,6 +32,7 @@ pub(crate) fn drafts<'a>(snapshot: &'a Snapshot, kind: &str) -> Vec<Draft<'a>> {
         "ReplicaSet" => revisions::replica_sets(snapshot),
         "ControllerRevision" => revisions::controller_revisions(snapshot),
         "Job" => jobs::of_cron_jobs(snapshot),
+        "Event" => events::drafts(snapshot),
         "Node" => snapshot.nodes.iter().map(cluster::node).map(Draft::of).collect(),
         "Namespace" => cluster::implied_namespaces(snapshot).into_iter().map(Draft::of).collect(),
         "Endpoints" | "EndpointSlice" => endpoints::drafts(snapshot, kind == "Endpoints"),

@@ -41,14 +41,27 @@ impl<'a> Pod<'a> {
         snapshot.workloads().flat_map(|record| Self::of(snapshot, record)).collect()
     }
 
+    /// The pod of a task, without the earlier tasks of its slot.
+    pub(super) fn new(record: &'a Record, entry: &'a TaskEntry) -> Self {
+        let (task, template) = (&entry.task, stored(&pod_name(record.kind(), record.name())));
+        let name = expand(&template, &Context::of(task.service, "", task.id, task.slot));
+        Self { record, name: name.unwrap_or_default(), task: entry, earlier: Vec::new() }
+    }
+
+    pub(super) fn uid(&self) -> String {
+        match self.record.kind() {
+            "Pod" => self.record.id.to_string(),
+            _ => self.task.task.id.to_string(),
+        }
+    }
+
     /// The pods of a workload.
     pub(crate) fn of(snapshot: &'a Snapshot, record: &'a Record) -> Vec<Self> {
         let Some(service) = snapshot.service(record).map(|it| &it.service) else {
             return Vec::new();
         };
         let run = snapshot.view.current_run(service.id).map(|it| it.number);
-        let (template, mut pods) =
-            (stored(&pod_name(record.kind(), record.name())), BTreeMap::new());
+        let mut pods = BTreeMap::new();
         let has_ended = |it: &TaskEntry| it.task.status.state.is_terminal();
         let was_stopped = |it: &TaskEntry| it.task.status.state == ObservedState::Shutdown;
         for slot in snapshot.tasks_of(record).chunk_by(|one, next| one.task.slot == next.task.slot)
@@ -65,16 +78,15 @@ impl<'a> Pod<'a> {
                 if has_ended(entry) && (!is_kept || task.desired == DesiredState::Remove) {
                     continue;
                 }
-                let context = Context::of(service.id, "", task.id, task.slot);
-                let name = expand(&template, &context).unwrap_or_default();
                 let is_earlier = |it: &&TaskEntry| {
                     has_ended(it)
                         && !was_stopped(it)
                         && it.task.template_version == task.template_version
                 };
                 let earlier = tasks[at + 1..].iter().copied().filter(is_earlier).collect();
+                let pod = Self { earlier, ..Self::new(record, entry) };
                 // A task and its replacement may have the same name.
-                pods.entry(name.clone()).or_insert(Self { record, name, task: entry, earlier });
+                pods.entry(pod.name.clone()).or_insert(pod);
             }
         }
         pods.into_values().collect()

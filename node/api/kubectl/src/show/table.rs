@@ -6,13 +6,16 @@ use swarm_model::units::Timestamp;
 use swarm_node::clock::SystemClock;
 
 /// The column names of a kind; [`cell`] computes their values. Columns after `Age` are only for `-o wide`.
+/// An underscore stands for a space.
 fn columns(kind: &str) -> &'static str {
     match kind {
         "Pod" => "Name Ready Status Restarts Age IP Node",
         "Deployment" | "StatefulSet" | "DaemonSet" => "Name Ready Up-to-date Available Age Images",
         "ReplicaSet" | "ReplicationController" => "Name Desired Current Ready Age Images",
         "ControllerRevision" => "Name Controller Revision Age",
-        "Service" => "Name Type Port(s) Age Selector",
+        "Service" => "Name Type Cluster-IP External-IP Port(s) Age Selector",
+        "Endpoints" => "Name Endpoints Age",
+        "Event" => "Last_Seen Type Reason Object Message",
         "Job" => "Name Status Completions Age Images",
         "CronJob" => "Name Schedule Age",
         "ConfigMap" => "Name Data Age",
@@ -28,10 +31,10 @@ pub(crate) fn table(kind: &str, objects: Vec<Value>, metadata: Value) -> Value {
     let names: Vec<&str> = columns(kind).split(' ').collect();
     let age = names.iter().position(|name| *name == "Age");
     let column = |(at, name): (usize, &&str)| {
-        let format = if at == 0 { "name" } else { "" };
+        let format = if *name == "Name" { "name" } else { "" };
         json!({
-            "name": name, "type": "string", "format": format, "description": "",
-            "priority": u8::from(Some(at) > age),
+            "name": name.replace('_', " "), "type": "string", "format": format, "description": "",
+            "priority": u8::from(age.is_some_and(|age| at > age)),
         })
     };
     let row = |object: Value| {
@@ -132,11 +135,26 @@ fn plain_cell(column: &str, object: &Value) -> String {
     let field = |pointer| text(object.pointer(pointer).unwrap_or(&Value::Null));
     let reference =
         |it: &Value| format!("{}/{}", text(&it["kind"]).to_lowercase(), text(&it["name"]));
+    let addresses = |pointer| {
+        let all = object.pointer(pointer).and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+        let first: Vec<String> = all.iter().take(3).map(|it| text(&it["ip"])).collect();
+        match all.len() - first.len() {
+            0 => first.join(","),
+            more => format!("{} + {more} more...", first.join(",")),
+        }
+    };
     match column {
         "Desired" => field("/spec/replicas"),
         "Current" => field("/status/replicas"),
         "Controller" => reference(&object["metadata"]["ownerReferences"][0]),
         "Revision" => field("/revision"),
+        "Cluster-IP" => field("/spec/clusterIP"),
+        "External-IP" => addresses("/status/loadBalancer/ingress"),
+        "Endpoints" => addresses("/subsets/0/addresses"),
+        "Last_Seen" => age(&object["lastTimestamp"]),
+        "Reason" => field("/reason"),
+        "Object" => reference(&object["involvedObject"]),
+        "Message" => field("/message"),
         _ => field("/status/nodeInfo/kubeletVersion"),
     }
 }
