@@ -29,6 +29,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod translate;
+mod unmanaged;
 mod workload;
 mod world;
 
@@ -42,3 +43,4 @@ pub use record::{HIDDEN, Recorded};
 pub use state::{Changes, Request, State};
 pub use table::matrix;
 pub use translate::translate;
+pub use unmanaged::{template_of, workload_of};

@@ -1,31 +1,88 @@
-//! Changes of workloads that have no record: the ReplicaSets of Deployments, and the Jobs of CronJobs.
+//! Changes of workloads that have no record: native services, the ReplicaSets of Deployments, and the Jobs of
+//! CronJobs. Native services can be scaled. All other changes are refused.
 
-use http::Method;
+use http::{Method, StatusCode};
+use serde_json::Value;
+use swarm_model::service::{ServiceMode, ServiceSpec};
+use swarm_node::api::types::{ServiceEntry, Written};
 
 use crate::call::Call;
-use crate::reply::{Error, Reply};
+use crate::node::{bytes, parse};
+use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::show;
-use crate::snapshot::Snapshot;
+use crate::snapshot::{Record, Snapshot};
 
 /// Answers a request that changes such an object; `None` for all other objects.
 ///
 /// # Errors
 /// When the change is not possible. The message names the command to use.
 pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>, Error> {
-    let kind = target.resource.kind;
-    if call.method == Method::POST || !matches!(kind, "ReplicaSet" | "Job") {
+    let (kind, name) = (target.resource.kind, &target.name);
+    let may_be_derived =
+        matches!(kind, "Deployment" | "DaemonSet" | "CronJob" | "ReplicaSet" | "Job");
+    if call.method == Method::POST || !may_be_derived {
         return Ok(None);
     }
     let snapshot = Snapshot::read(&call.node).await?;
     let Some(object) = show::find(&snapshot, target) else { return Ok(None) };
-    let owner = &object["metadata"]["ownerReferences"][0];
-    let Some(name) = owner["name"].as_str() else { return Ok(None) };
-    let advice = match kind {
-        "Job" => {
-            format!("is a run of the CronJob {name}: change that, or use `swarm service stop-run`")
+    let is_meant = |it: &&Record| it.name() == name && it.namespace() == target.namespace;
+    let owner = object["metadata"]["ownerReferences"][0]["name"].as_str().unwrap_or_default();
+    let advice = match snapshot.of_kind(kind).find(is_meant) {
+        Some(record) if !record.is_native() => return Ok(None),
+        Some(_) if call.method == Method::DELETE => {
+            format!("is a native service: use `swarm service rm {name}`")
         }
-        _ => format!("is a revision of the Deployment {name}: change that"),
+        Some(record) if target.part == "scale" => {
+            return scale(call, target, record, &object).await.map(Some);
+        }
+        Some(_) => format!(
+            "is a native service: use `swarm service update {name}`, with `--force` for a restart, or \
+             `swarm service rollback {name}`"
+        ),
+        None if kind == "Job" => {
+            format!("is a run of the CronJob {owner}: change that, or use `swarm service stop-run`")
+        }
+        None => format!("is a revision of the Deployment {owner}: change that"),
     };
-    Err(target.error(http::StatusCode::FORBIDDEN, &advice))
+    Err(target.error(StatusCode::FORBIDDEN, &advice))
+}
+
+/// Sets the number of tasks of a native service.
+async fn scale(
+    call: &Call,
+    target: &Target,
+    record: &Record,
+    shown: &Value,
+) -> Result<Reply, Error> {
+    let body: Value = serde_json::from_slice(&call.body).unwrap_or_default();
+    let replicas = match &body["spec"]["replicas"] {
+        // Clients omit `replicas` when it is 0.
+        Value::Null if body["kind"] == "Scale" => Some(0),
+        given => given.as_u64().and_then(|it| u32::try_from(it).ok()),
+    };
+    let replicas = replicas
+        .ok_or_else(|| Error::bad("a Scale or a merge patch must set spec.replicas to a number"))?;
+    let known = body["metadata"]["resourceVersion"].as_str().filter(|it| !it.is_empty());
+    if known.is_some_and(|it| shown["metadata"]["resourceVersion"] != it) {
+        let what = "has been modified: apply your changes to the latest version and try again";
+        return Err(target.error(StatusCode::CONFLICT, what));
+    }
+    let mut scale = show::scale(shown);
+    scale["spec"]["replicas"] = replicas.into();
+    if !call.get("dryRun").is_empty() {
+        return Ok(reply::ok(&scale));
+    }
+    let path = format!("/v1/services/{}", record.id);
+    let ServiceEntry { service, .. } = parse(&call.node.get(&path).await?)?;
+    let spec = ServiceSpec {
+        mode: ServiceMode::Replicated { replicas },
+        ..ServiceSpec::clone(&service.spec)
+    };
+    let body = serde_json::to_vec(&spec).map_err(Error::internal)?;
+    let path = format!("{path}/update?version={}", service.meta.version);
+    let written: Written =
+        parse(&bytes(call.node.send(Method::POST, &path, body.into()).await?).await?)?;
+    scale["metadata"]["resourceVersion"] = written.version.to_string().into();
+    Ok(reply::warned(reply::ok(&scale), &written.warnings))
 }

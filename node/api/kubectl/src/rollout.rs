@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use swarm_kube::{History, Revision};
+use swarm_kube::{History, Revision, template_of};
 use swarm_model::meta::Version;
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -31,6 +31,22 @@ impl Rollout {
     ) -> Self {
         let live = service.filter(|_| !is_behind).map(|it| &*it.template);
         Self::new(history.revisions(live), view, service, |task| history.describe(task))
+    }
+
+    /// The revisions of a native service. Their numbers are the versions in `swarm service history`.
+    pub(crate) fn native(view: &View, service: &Service) -> Self {
+        let describe = |task: &TaskTemplate| Revision::new(0, template_of(&service.spec, task));
+        let specs = view.histories.get(&service.id).into_iter().flat_map(|it| it.records());
+        let specs = specs.map(|it| (it.version, &it.spec.task_template));
+        let mut revisions: Vec<Revision> = Vec::new();
+        for (version, task) in specs.chain([(service.template_version, &*service.template)]) {
+            let revision = Revision { number: version.0, ..describe(task) };
+            if revisions.last().is_none_or(|it| it.hash != revision.hash) {
+                revisions.retain(|it| it.hash != revision.hash);
+                revisions.push(revision);
+            }
+        }
+        Self::new(revisions, view, Some(service), describe)
     }
 
     fn new(

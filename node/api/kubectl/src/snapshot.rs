@@ -1,10 +1,10 @@
 //! Snapshots: the state of the cluster at one revision, with its records parsed. They never change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-use swarm_kube::{History, OWNER_LABEL, Recorded, State};
+use swarm_kube::{History, OWNER_LABEL, Recorded, State, workload_of};
 use swarm_model::balancer::BalancerSpec;
 use swarm_model::config::{ConfigSpec, Data};
 use swarm_model::id::ObjectId;
@@ -20,7 +20,8 @@ use crate::node::Node;
 use crate::reply::Error;
 use crate::rollout::Rollout;
 
-/// An applied object, with the id and the version of its record.
+/// An applied object, with the id and the version of its record. A native service has a made-up record with its
+/// own id and version.
 #[derive(Debug)]
 pub(crate) struct Record {
     pub(crate) object: Arc<Recorded>,
@@ -28,9 +29,15 @@ pub(crate) struct Record {
     pub(crate) meta: Meta,
     /// The position of a workload's service in its snapshot.
     service: Option<usize>,
-    /// Whether it is only the result of a dry run.
-    is_planned: bool,
+    origin: Origin,
     rollout: OnceLock<Rollout>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Manifest,
+    DryRun,
+    Native,
 }
 
 /// The records and native objects of one revision. Cheap to clone.
@@ -44,6 +51,8 @@ pub(crate) struct Contents {
     pub(crate) view: Arc<View>,
     /// By id.
     pub(crate) records: Vec<Record>,
+    /// The services that do not come from manifests, by name.
+    natives: Vec<Record>,
     pub(crate) objects: Vec<ObjectSpec>,
     pub(crate) services: Vec<ServiceEntry>,
     /// By the id of their service, and by slot.
@@ -84,10 +93,33 @@ impl Snapshot {
             let service = owners.get(config.labels.get(OWNER_LABEL)?).copied();
             Some(Record::new(Arc::new(Recorded::of(config)?), it.id, it.meta, service))
         };
-        let records = view.objects.values().filter_map(record).collect();
+        let records: Vec<Record> = view.objects.values().filter_map(record).collect();
+        let recorded: BTreeSet<usize> = records.iter().filter_map(|it| it.service).collect();
+        let native = |(at, entry): (usize, &ServiceEntry)| {
+            let service = &entry.service;
+            // Standalone containers are not services to their users.
+            if recorded.contains(&at) || service.template.standalone().is_some() {
+                return None;
+            }
+            let (json, native) = (workload_of(&service.spec), service.spec.name.clone());
+            let object = Arc::new(Recorded { json, native, waits: false });
+            let record =
+                Record::new(object, ObjectId::from_raw(service.id.raw()), service.meta, Some(at));
+            Some(Record { origin: Origin::Native, ..record })
+        };
+        let natives = services.iter().enumerate().filter_map(native).collect();
         let objects = view.objects.values().filter_map(|it| for_translation(&it.spec)).collect();
         let (revision, tasks, nodes) = (view.revision.0, reading.tasks(), reading.nodes());
-        Self(Arc::new(Contents { revision, view, records, objects, services, tasks, nodes }))
+        Self(Arc::new(Contents {
+            revision,
+            view,
+            records,
+            natives,
+            objects,
+            services,
+            tasks,
+            nodes,
+        }))
     }
 
     /// The state for a translation.
@@ -98,12 +130,12 @@ impl Snapshot {
 
     /// The objects of a kind.
     pub(crate) fn of_kind<'a>(&'a self, kind: &str) -> impl Iterator<Item = &'a Record> {
-        self.records.iter().filter(move |it| it.kind() == kind)
+        self.records.iter().chain(&self.natives).filter(move |it| it.kind() == kind)
     }
 
     /// The objects that have a service.
     pub(crate) fn workloads(&self) -> impl Iterator<Item = &Record> {
-        self.records.iter().filter(|it| it.service.is_some())
+        self.records.iter().filter(|it| it.service.is_some()).chain(&self.natives)
     }
 
     /// The service of a workload.
@@ -128,8 +160,11 @@ impl Snapshot {
     pub(crate) fn rollout<'a>(&self, record: &'a Record) -> &'a Rollout {
         record.rollout.get_or_init(|| {
             let service = self.service(record).map(|it| &it.service);
+            if let Some(service) = service.filter(|_| record.is_native()) {
+                return Rollout::native(&self.view, service);
+            }
             let history = History::of(&record.object.json, &self.objects);
-            let is_behind = record.is_planned || self.is_behind(record);
+            let is_behind = record.origin == Origin::DryRun || self.is_behind(record);
             Rollout::recorded(&history, &self.view, service, is_behind)
         })
     }
@@ -142,13 +177,18 @@ impl Snapshot {
 
 impl Record {
     fn new(object: Arc<Recorded>, id: ObjectId, meta: Meta, service: Option<usize>) -> Self {
-        Self { object, id, meta, service, is_planned: false, rollout: OnceLock::new() }
+        Self { object, id, meta, service, origin: Origin::Manifest, rollout: OnceLock::new() }
     }
 
     /// This record as a dry run would change it.
     pub(crate) fn planned(&self, json: serde_json::Value) -> Self {
         let object = Arc::new(Recorded { json, ..Recorded::clone(&self.object) });
-        Self { is_planned: true, ..Self::new(object, self.id, self.meta, self.service) }
+        Self { origin: Origin::DryRun, ..Self::new(object, self.id, self.meta, self.service) }
+    }
+
+    /// Whether it stands for a service that does not come from a manifest.
+    pub(crate) fn is_native(&self) -> bool {
+        self.origin == Origin::Native
     }
 
     /// The text at a JSON pointer; empty if there is none.
