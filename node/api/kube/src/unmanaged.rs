@@ -85,7 +85,7 @@ pub fn template_of(service: &ServiceSpec, task: &TaskTemplate) -> Json {
     let mut template = json!({
         "metadata": {"labels": labels},
         "spec": {
-            "containers": [first].into_iter().chain(companions(false)).collect::<Json>(),
+            "containers": std::iter::once(first).chain(companions(false)).collect::<Json>(),
             "initContainers": companions(true).collect::<Json>(),
             "restartPolicy": restart, "terminationGracePeriodSeconds": task.stop_grace_ms.div_ceil(1000),
         },

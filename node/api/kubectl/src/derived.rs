@@ -28,7 +28,8 @@ pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>,
     let Some(object) = show::find(&snapshot, target) else { return Ok(None) };
     let is_meant = |it: &&Record| it.name() == name && it.namespace() == target.namespace;
     let owner = object["metadata"]["ownerReferences"][0]["name"].as_str().unwrap_or_default();
-    let advice = match snapshot.of_kind(kind).find(is_meant) {
+    let record = snapshot.of_kind(kind).find(is_meant);
+    let advice = match record {
         Some(record) if !record.is_native() => return Ok(None),
         Some(_) if call.method == Method::DELETE => {
             format!("is a native service: use `swarm service rm {name}`")

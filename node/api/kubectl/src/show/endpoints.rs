@@ -73,7 +73,7 @@ pub(super) fn drafts<'a>(snapshot: &'a Snapshot, is_legacy: bool) -> Vec<Draft<'
 
 fn endpoints(snapshot: &Snapshot, record: &Record, is_legacy: bool) -> Option<Value> {
     let balancer = snapshot.balancer(record)?;
-    let (mut pods, mut version) = (Vec::new(), record.meta.version);
+    let (mut pods, mut version) = (Vec::<Pod<'_>>::new(), record.meta.version);
     for workload in snapshot.workloads().filter(|it| it.namespace() == record.namespace()) {
         let tasks = snapshot.tasks_of(workload).iter().map(|it| &it.task);
         let selected = tasks.filter(|it| balancer.selects(&it.template));
@@ -112,7 +112,7 @@ fn endpoints(snapshot: &Snapshot, record: &Record, is_legacy: bool) -> Option<Va
             "addressType": "IPv4", "endpoints": pods.iter().filter_map(endpoint).collect::<Value>(),
         }));
     }
-    let those = |ready| {
+    let those = |ready: bool| {
         pods.iter().filter(|it| is_ready(it) == ready).filter_map(endpoint).collect::<Value>()
     };
     let subset =
