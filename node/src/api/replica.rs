@@ -38,15 +38,19 @@ impl Replica {
         self.reading(None).await
     }
 
-    /// Waits until the local state is newer than `revision`, and returns it; `None` when the daemon ends.
+    /// The state as this node has it now. Newer changes may be missing.
+    pub async fn read_local(&self) -> Reading {
+        self.reading(Some(true)).await
+    }
+
+    /// Waits until the local state is newer than `revision`; false when the daemon ends.
     ///
     /// # Cancel safety
     /// Cancel-safe.
-    pub async fn after(&self, revision: Revision) -> Option<Reading> {
+    pub async fn wait(&self, revision: Revision) -> bool {
         let mut views = self.api.backend.views();
         let newer = async { views.wait_for(|view| view.revision > revision).await.is_ok() };
-        self.api.ending.run_until_cancelled(newer).await.filter(|is_newer| *is_newer)?;
-        Some(self.reading(Some(true)).await)
+        self.api.ending.run_until_cancelled(newer).await.unwrap_or(false)
     }
 
     async fn reading(&self, stale: Option<bool>) -> Reading {

@@ -1,11 +1,14 @@
 //! Selects the objects of a request by namespace, name, label selector and field selector.
 
 use serde_json::Value;
+use swarm_kube::has_namespace;
 
 use crate::call::Call;
 use crate::reply::Error;
 use crate::resource::Target;
 
+const NAMESPACE: &str = "/metadata/namespace";
+const NAME: &str = "/metadata/name";
 const LABELS: &str = "/metadata/labels/";
 
 /// One condition of a selector.
@@ -20,7 +23,11 @@ struct Rule {
 
 /// The conditions that an object has to meet.
 #[derive(Debug)]
-pub(crate) struct Filter(Vec<Rule>);
+pub(crate) struct Filter {
+    rules: Vec<Rule>,
+    /// Whether the request is not for all namespaces.
+    is_placed: bool,
+}
 
 impl Filter {
     /// The filter of a request.
@@ -33,9 +40,7 @@ impl Filter {
         rules.extend(parse(call.get("fieldSelector"), &|key| {
             format!("/{}", key.replace('.', "/"))
         })?);
-        for (pointer, value) in
-            [("/metadata/namespace", &target.namespace), ("/metadata/name", &target.name)]
-        {
+        for (pointer, value) in [(NAMESPACE, &target.namespace), (NAME, &target.name)] {
             let values = Some(vec![value.clone()]);
             rules.extend((!value.is_empty()).then(|| Rule {
                 pointer: pointer.to_owned(),
@@ -43,11 +48,41 @@ impl Filter {
                 is_negated: false,
             }));
         }
-        Ok(Self(rules))
+        let is_placed = !target.namespace.is_empty() || !has_namespace(target.resource.kind);
+        Ok(Self { rules, is_placed })
+    }
+
+    /// Whether it asks for one name in one namespace, or for one name of a kind without namespaces.
+    pub(crate) fn has_one_name(&self) -> bool {
+        self.is_placed
+            && self.rules.iter().any(|it| {
+                it.pointer == NAME
+                    && !it.is_negated
+                    && it.values.as_ref().is_some_and(|all| all.len() == 1)
+            })
+    }
+
+    /// The same as [`Self::allows`], but only calls `object` if the namespace and the name do not decide.
+    pub(crate) fn allows_named(
+        &self,
+        namespace: &str,
+        name: &str,
+        object: impl FnOnce() -> Value,
+    ) -> bool {
+        let mut needs_object = false;
+        for rule in &self.rules {
+            match rule.pointer.as_str() {
+                NAMESPACE if !rule.allows(Some(namespace)) => return false,
+                NAME if !rule.allows(Some(name)) => return false,
+                NAMESPACE | NAME => {}
+                _ => needs_object = true,
+            }
+        }
+        !needs_object || self.allows(&object())
     }
 
     pub(crate) fn allows(&self, object: &Value) -> bool {
-        self.0.iter().all(|rule| {
+        self.rules.iter().all(|rule| {
             match object.pointer(&rule.pointer) {
                 Some(Value::String(text)) => rule.allows(Some(text)),
                 Some(Value::Null) | None if rule.pointer.starts_with(LABELS) => rule.allows(None),
@@ -61,7 +96,8 @@ impl Filter {
 
 impl Rule {
     fn allows(&self, value: Option<&str>) -> bool {
-        let is_in = |value| self.values.as_ref().is_none_or(|all| all.iter().any(|it| it == value));
+        let is_in =
+            |value: &str| self.values.as_ref().is_none_or(|all| all.iter().any(|it| it == value));
         value.is_some_and(is_in) != self.is_negated
     }
 }
@@ -101,8 +137,11 @@ mod tests {
     #[test]
     fn selectors_compare_with_values_and_lists() {
         let object = serde_json::json!({"a": "1", "b": "2", "d": false});
-        let allows =
-            |text| parse(text, &|key| format!("/{key}")).map(|it| Filter(it).allows(&object)).ok();
+        let allows = |text| {
+            parse(text, &|key| format!("/{key}"))
+                .map(|rules| Filter { rules, is_placed: false }.allows(&object))
+                .ok()
+        };
         for text in ["", "a=1,b==2", "a in (0, 1),b notin (1,3)", "a,!c", "c!=1", "c=", "d=false"] {
             assert_eq!(allows(text), Some(true), "{text}");
         }

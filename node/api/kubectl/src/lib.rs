@@ -3,9 +3,11 @@
 //! Only translates: `swarm_kube` turns objects into changes, and the native API makes them. The API is on a socket
 //! beside the native one. kubectl needs a TCP port, which `listener` opens when an administrator asks for it.
 
+mod cache;
 mod call;
 mod derived;
 mod discovery;
+mod feed;
 mod filter;
 mod listener;
 mod logs;
@@ -19,6 +21,7 @@ mod rollout;
 mod routes;
 mod show;
 mod snapshot;
+mod watch;
 mod write;
 
 use std::sync::Arc;

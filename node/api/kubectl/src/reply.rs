@@ -8,6 +8,9 @@ use hyper::body::Frame;
 use serde_json::{Value, json};
 use swarm_node::api::Body;
 
+/// The size of the pieces of a long answer. A connection buffers several of them for a slow client.
+pub(crate) const PIECE_BYTES: usize = 8 * 1024;
+
 /// The answer to a request.
 pub(crate) type Reply = Response<Body>;
 

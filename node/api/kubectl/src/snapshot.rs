@@ -1,4 +1,5 @@
-//! Snapshots: the state of the cluster at one revision, with its records parsed. They never change.
+//! Snapshots: the state of the cluster at one revision, with its records parsed. They never change,
+//! and all requests at a revision share one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -9,13 +10,14 @@ use swarm_model::balancer::BalancerSpec;
 use swarm_model::config::{ConfigSpec, Data};
 use swarm_model::id::ObjectId;
 use swarm_model::kind::{Declaration, Kind, ObjectSpec};
-use swarm_model::meta::Meta;
+use swarm_model::meta::{Meta, Revision};
 use swarm_model::object::Object;
 use swarm_model::secret::SecretSpec;
 use swarm_model::view::View;
 use swarm_node::api::Reading;
 use swarm_node::api::types::{NodeEntry, ServiceEntry, TaskEntry};
 
+use crate::cache::Shared;
 use crate::node::Node;
 use crate::reply::Error;
 use crate::rollout::Rollout;
@@ -79,10 +81,41 @@ impl Snapshot {
             let message = "this node does not have the state of the cluster yet: try again";
             return Err(Error::new(http::StatusCode::SERVICE_UNAVAILABLE, message));
         }
-        Ok(Self::new(&reading))
+        Ok(Self::shared(node, &reading))
     }
 
-    fn new(reading: &Reading) -> Self {
+    /// The state as this node has it now.
+    pub(crate) async fn local(node: &Node) -> Self {
+        Self::shared(node, &node.0.replica().read_local().await)
+    }
+
+    /// Waits until this node's state is newer than `revision`; false when the daemon ends.
+    ///
+    /// # Cancel safety
+    /// Cancel-safe.
+    pub(crate) async fn wait(node: &Node, revision: u64) -> bool {
+        node.0.replica().wait(Revision(revision)).await
+    }
+
+    fn shared(node: &Node, reading: &Reading) -> Self {
+        let shared = Shared::<Option<Self>>::of(node, "snapshot");
+        let mut last = shared.lock();
+        if let Some(same) = last.as_ref().filter(|it| Arc::ptr_eq(&it.view, reading.view())) {
+            return same.clone();
+        }
+        let new = Self::new(reading, last.as_ref());
+        if last.as_ref().is_none_or(|it| it.revision <= new.revision) {
+            *last = Some(new.clone());
+        }
+        new
+    }
+
+    /// Only parses the records that differ from those of `previous`.
+    fn new(reading: &Reading, previous: Option<&Self>) -> Self {
+        let known = previous.into_iter().flat_map(|it| it.records.iter().chain(&it.natives));
+        let known: BTreeMap<_, _> =
+            known.map(|it| ((it.id, it.meta.version), &it.object)).collect();
+        let known = |id, meta: Meta| known.get(&(id, meta.version)).map(|it| Arc::clone(it));
         let (view, services) = (reading.view().clone(), reading.services());
         let owners = services.iter().enumerate();
         let owners =
@@ -91,7 +124,8 @@ impl Snapshot {
         let record = |it: &Arc<Object>| {
             let config = ConfigSpec::of(&it.spec)?;
             let service = owners.get(config.labels.get(OWNER_LABEL)?).copied();
-            Some(Record::new(Arc::new(Recorded::of(config)?), it.id, it.meta, service))
+            let object = known(it.id, it.meta).or_else(|| Recorded::of(config).map(Arc::new))?;
+            Some(Record::new(object, it.id, it.meta, service))
         };
         let records: Vec<Record> = view.objects.values().filter_map(record).collect();
         let recorded: BTreeSet<usize> = records.iter().filter_map(|it| it.service).collect();
@@ -101,11 +135,15 @@ impl Snapshot {
             if recorded.contains(&at) || service.template.standalone().is_some() {
                 return None;
             }
-            let (json, native) = (workload_of(&service.spec), service.spec.name.clone());
-            let object = Arc::new(Recorded { json, native, waits: false });
-            let record =
-                Record::new(object, ObjectId::from_raw(service.id.raw()), service.meta, Some(at));
-            Some(Record { origin: Origin::Native, ..record })
+            let id = ObjectId::from_raw(service.id.raw());
+            let object = known(id, service.meta).unwrap_or_else(|| {
+                let (json, native) = (workload_of(&service.spec), service.spec.name.clone());
+                Arc::new(Recorded { json, native, waits: false })
+            });
+            Some(Record {
+                origin: Origin::Native,
+                ..Record::new(object, id, service.meta, Some(at))
+            })
         };
         let natives = services.iter().enumerate().filter_map(native).collect();
         let objects = view.objects.values().filter_map(|it| for_translation(&it.spec)).collect();

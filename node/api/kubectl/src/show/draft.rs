@@ -23,7 +23,7 @@ impl<'a> Draft<'a> {
     }
 
     /// The draft of an object without a namespace that is rendered already.
-    pub(super) fn of(object: Value) -> Self {
+    pub(crate) fn of(object: Value) -> Self {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         Self::new("", name, || Some(object))
     }

@@ -21,7 +21,7 @@ use crate::snapshot::{Record, Snapshot};
 
 pub(crate) use draft::Draft;
 pub(crate) use pod::Pod;
-pub(crate) use table::table;
+pub(crate) use table::{table, table_head, table_row};
 
 /// The drafts of all objects of a kind, in the order of their namespaces and names.
 pub(crate) fn drafts<'a>(snapshot: &'a Snapshot, kind: &str) -> Vec<Draft<'a>> {

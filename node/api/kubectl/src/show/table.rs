@@ -28,6 +28,21 @@ fn columns(kind: &str) -> &'static str {
 
 /// The table of some objects of a kind.
 pub(crate) fn table(kind: &str, objects: Vec<Value>, metadata: Value) -> Value {
+    let mut table = table_head(kind, metadata);
+    table["rows"] = objects.into_iter().map(|it| table_row(kind, it)).collect();
+    table
+}
+
+/// The row of an object.
+pub(crate) fn table_row(kind: &str, object: Value) -> Value {
+    let cells: Value = columns(kind).split(' ').map(|name| cell(kind, name, &object)).collect();
+    let mut row = json!({"cells": cells});
+    row["object"] = object;
+    row
+}
+
+/// A table without its rows.
+pub(crate) fn table_head(kind: &str, metadata: Value) -> Value {
     let names: Vec<&str> = columns(kind).split(' ').collect();
     let age = names.iter().position(|name| *name == "Age");
     let column = |(at, name): (usize, &&str)| {
@@ -37,15 +52,9 @@ pub(crate) fn table(kind: &str, objects: Vec<Value>, metadata: Value) -> Value {
             "priority": u8::from(age.is_some_and(|age| at > age)),
         })
     };
-    let row = |object: Value| {
-        let cells: Value = names.iter().map(|name| cell(kind, name, &object)).collect();
-        json!({"cells": cells, "object": object})
-    };
-    let (columns, rows): (Value, Value) =
-        (names.iter().enumerate().map(column).collect(), objects.into_iter().map(row).collect());
-    let mut table = json!({
-        "kind": "Table", "apiVersion": "meta.k8s.io/v1", "columnDefinitions": columns, "rows": rows,
-    });
+    let columns: Value = names.iter().enumerate().map(column).collect();
+    let mut table =
+        json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1", "columnDefinitions": columns});
     table["metadata"] = metadata;
     table
 }

@@ -1,0 +1,231 @@
+//! Feeds: the objects of one kind as JSON text, and their recent changes. All lists and watches of the kind share
+//! one feed, so each version of an object is rendered once.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Weak};
+
+use serde_json::Value;
+use swarm_model::view::View;
+
+use crate::show::{self, Draft};
+use crate::snapshot::Snapshot;
+
+/// Size limit for the objects in the changes of a feed. The changes of the last step are always kept.
+const CHANGES_BYTES_MAX: usize = 4 << 20;
+
+/// One version of an object.
+#[derive(Debug)]
+pub(crate) struct Item {
+    pub(crate) namespace: Box<str>,
+    pub(crate) name: Box<str>,
+    uid: Box<str>,
+    /// Its `resourceVersion`.
+    pub(crate) version: u64,
+    stamp: Option<u64>,
+    pub(crate) json: Box<str>,
+}
+
+/// The difference in one object between two steps of a feed.
+#[derive(Debug, Clone)]
+pub(crate) struct Change {
+    pub(crate) old: Option<Arc<Item>>,
+    pub(crate) new: Option<Arc<Item>>,
+    /// The `resourceVersion` for clients. It is above the revision of the previous step.
+    pub(crate) version: u64,
+    /// The revision of its step.
+    revision: u64,
+}
+
+/// The objects of a kind at one revision. A feed advances in steps, and one step can cover many revisions.
+#[derive(Debug, Default)]
+pub(crate) struct Feed {
+    view: Weak<View>,
+    /// The revision of `items`; `None` before the first step.
+    revision: Option<u64>,
+    items: Arc<[Arc<Item>]>,
+    /// All changes after the revision `oldest`.
+    changes: VecDeque<Change>,
+    oldest: u64,
+}
+
+impl Item {
+    fn new(draft: Draft<'_>) -> Option<Self> {
+        let (namespace, name, stamp) =
+            (draft.namespace.into(), draft.name.as_str().into(), draft.stamp);
+        let object = draft.render()?;
+        let metadata = |field| object["metadata"][field].as_str().unwrap_or_default();
+        let (uid, version) = (metadata("uid").into(), metadata("resourceVersion").parse().ok()?);
+        Some(Self { namespace, name, uid, version, stamp, json: object.to_string().into() })
+    }
+
+    pub(crate) fn value(&self) -> Value {
+        serde_json::from_str(&self.json).unwrap_or_default()
+    }
+
+    /// The object with another `resourceVersion`.
+    pub(crate) fn value_at(&self, version: u64) -> Value {
+        let mut object = self.value();
+        object["metadata"]["resourceVersion"] = version.to_string().into();
+        object
+    }
+}
+
+impl Change {
+    /// The change that tells a new client about an existing object.
+    pub(crate) fn initial(item: Arc<Item>) -> Self {
+        Self { old: None, version: item.version, revision: item.version, new: Some(item) }
+    }
+
+    fn bytes(&self) -> usize {
+        self.old.iter().chain(&self.new).map(|it| it.json.len()).sum()
+    }
+}
+
+impl Feed {
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision.unwrap_or_default()
+    }
+
+    /// The objects, in the order of their namespaces and names.
+    pub(crate) fn items(&self) -> Arc<[Arc<Item>]> {
+        self.items.clone()
+    }
+
+    /// The changes after a revision; `None` if they are not known. If the revision is inside a step, the result
+    /// has the whole step: a client may see a change twice, but never misses one.
+    pub(crate) fn since(&self, revision: u64) -> Option<impl Iterator<Item = &Change>> {
+        let first = self.changes.partition_point(|it| it.revision <= revision);
+        (self.oldest..=self.revision()).contains(&revision).then(|| self.changes.range(first..))
+    }
+
+    /// Advances to a snapshot, unless the feed is there already or is newer.
+    pub(crate) fn advance(&mut self, snapshot: &Snapshot, kind: &str) {
+        // Without a quorum, views of the same revision can differ in the reachability of nodes.
+        let view = Arc::downgrade(&snapshot.view);
+        if snapshot.revision >= self.revision() && !self.view.ptr_eq(&view) {
+            self.view = view;
+            self.step(snapshot.revision, show::drafts(snapshot, kind));
+        }
+    }
+
+    fn step(&mut self, revision: u64, drafts: Vec<Draft<'_>>) {
+        let before = std::mem::take(&mut self.items);
+        let item = |draft: Draft<'_>| {
+            let found = before.binary_search_by(|it| {
+                (&*it.namespace, &*it.name).cmp(&(draft.namespace, draft.name.as_str()))
+            });
+            let old = found.ok().map(|at| &before[at]);
+            if let Some(old) = old.filter(|it| it.stamp.is_some() && it.stamp == draft.stamp) {
+                return Some(old.clone());
+            }
+            let new = Item::new(draft)?;
+            let same = old.filter(|it| it.json == new.json && it.stamp == new.stamp);
+            Some(same.cloned().unwrap_or_else(|| Arc::new(new)))
+        };
+        self.items = drafts.into_iter().filter_map(item).collect();
+        match self.revision.replace(revision) {
+            Some(previous) => {
+                self.changes.extend(changes(&before, &self.items, previous, revision))
+            }
+            None => self.oldest = revision,
+        }
+        let mut bytes: usize = self.changes.iter().map(Change::bytes).sum();
+        let newest = self.changes.back().map(|it| it.revision);
+        while let Some(first) = self.changes.front()
+            && (first.revision <= self.oldest
+                || bytes > CHANGES_BYTES_MAX && Some(first.revision) != newest)
+        {
+            (bytes, self.oldest) = (bytes - first.bytes(), first.revision.max(self.oldest));
+            self.changes.pop_front();
+        }
+    }
+}
+
+/// The changes of a step from the revision `previous` to `revision`, in the order of their versions.
+fn changes(before: &[Arc<Item>], after: &[Arc<Item>], previous: u64, revision: u64) -> Vec<Change> {
+    let mut gone: BTreeMap<&str, &Arc<Item>> = before.iter().map(|it| (&*it.uid, it)).collect();
+    let mut all = Vec::new();
+    for new in after {
+        let old = gone.remove(&*new.uid);
+        // The version of a derived object is the highest one of its parts. It does not rise when a part is
+        // removed, but clients ignore a change without a new version.
+        let has_risen = new.version > previous;
+        let is_same = |old: &Arc<Item>| {
+            old.json == new.json || !has_risen && old.value_at(0) == new.value_at(0)
+        };
+        if !old.is_some_and(|old| Arc::ptr_eq(old, new) || is_same(old)) {
+            let version = if has_risen { new.version } else { revision };
+            all.push(Change { old: old.cloned(), new: Some(new.clone()), version, revision });
+        }
+    }
+    // Removals come first, because a new object can have the name of a removed one.
+    let version = revision.min(previous + 1);
+    all.extend(gone.into_values().map(|old| Change {
+        old: Some(old.clone()),
+        new: None,
+        version,
+        revision,
+    }));
+    all.sort_by_key(|it| (it.version, it.new.is_some()));
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Takes a step to objects with these names, uids, versions and contents.
+    fn step(feed: &mut Feed, revision: u64, objects: &[(&str, &str, u64, &str)]) {
+        let draft = |(name, uid, version, data): &(&str, &str, u64, &str)| {
+            let metadata =
+                json!({"name": name, "uid": uid, "resourceVersion": version.to_string()});
+            Draft::of(json!({"metadata": metadata, "data": data}))
+        };
+        feed.step(revision, objects.iter().map(draft).collect());
+    }
+
+    fn since(feed: &Feed, revision: u64) -> Option<String> {
+        let uid = |item: &Option<Arc<Item>>| item.as_ref().map_or("-".into(), |it| it.uid.clone());
+        let line = |it: &Change| format!("{}>{}@{}", uid(&it.old), uid(&it.new), it.version);
+        Some(feed.since(revision)?.map(line).collect::<Vec<_>>().join(" "))
+    }
+
+    #[test]
+    fn every_change_after_a_known_revision_is_kept_in_order() {
+        let mut feed = Feed::default();
+        step(&mut feed, 10, &[("a", "a1", 3, ""), ("b", "b1", 4, ""), ("c", "c1", 5, "")]);
+        step(&mut feed, 20, &[("a", "a1", 15, "x"), ("b", "b2", 11, ""), ("c", "c1", 5, "")]);
+        step(&mut feed, 30, &[("a", "a1", 15, "x"), ("b", "b2", 11, "")]);
+        let all = "b1>-@11 ->b2@11 a1>a1@15 c1>-@21";
+        for (revision, want) in [
+            (9, None),
+            (10, Some(all)),
+            (15, Some(all)),
+            (20, Some("c1>-@21")),
+            (30, Some("")),
+            (31, None),
+        ] {
+            assert_eq!(since(&feed, revision).as_deref(), want, "{revision}");
+        }
+    }
+
+    #[test]
+    fn a_version_that_falls_is_no_change_and_does_not_hide_one() {
+        let mut feed = Feed::default();
+        step(&mut feed, 10, &[("a", "a", 9, ""), ("b", "b", 9, "")]);
+        step(&mut feed, 20, &[("a", "a", 5, ""), ("b", "b", 5, "x")]);
+        assert_eq!(since(&feed, 10).as_deref(), Some("b>b@20"));
+    }
+
+    #[test]
+    fn old_steps_are_dropped_as_a_whole_and_the_last_one_stays() {
+        let (mut feed, large) = (Feed::default(), "x".repeat(CHANGES_BYTES_MAX));
+        step(&mut feed, 10, &[]);
+        step(&mut feed, 20, &[("a", "a", 20, ""), ("b", "b", 20, "")]);
+        step(&mut feed, 30, &[("a", "a", 30, &large), ("b", "b", 20, "")]);
+        step(&mut feed, 40, &[("a", "a", 30, &large), ("b", "b", 20, "")]);
+        assert_eq!((since(&feed, 19), since(&feed, 20).as_deref()), (None, Some("a>a@30")));
+    }
+}
