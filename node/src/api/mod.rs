@@ -52,6 +52,7 @@ mod rebalance;
 mod recovery;
 mod registries;
 mod registry_access;
+mod replace;
 mod replica;
 mod request;
 mod resolve;

@@ -85,6 +85,7 @@ use super::{
         containers::access::files,
         tasks::list,
         tasks::inspect,
+        super::replace::replace,
         objects::list,
         objects::create,
         objects::inspect,

@@ -109,6 +109,7 @@ pub(super) fn all() -> Vec<Route> {
         route("get", "/v1/services/{ref}/top", get(top::of_service)),
         route("get", "/v1/tasks/{ref}/top", get(top::of_task)),
         route("get", "/v1/tasks/{ref}/logs", get(logs::of_task)),
+        route("post", "/v1/tasks/{ref}/replace", post(super::replace::replace)),
         route("post", "/v1/tasks/{ref}/exec", post(exec::exec)),
         route("post", "/v1/services/{ref}/forward", post(forward::to_service)),
         route("post", "/v1/tasks/{ref}/forward", post(forward::to_task)),

@@ -3,6 +3,7 @@
 use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::Op;
 use swarm_model::node::Role;
+use swarm_model::plan::Change;
 use swarm_net::rpc::{Refusal, RefusalCode};
 use swarm_net::transport::Peer;
 
@@ -21,6 +22,10 @@ enum Askers {
 
 fn askers(op: &Op) -> Askers {
     match op {
+        // A user replaces one task. All other plans are decisions of the leader.
+        Op::ApplyPlan { changes, .. } if matches!(changes[..], [Change::Yield { .. }]) => {
+            Askers::Members
+        }
         Op::CreateService { .. }
         | Op::UpdateService { .. }
         | Op::RemoveService { .. }
@@ -142,6 +147,17 @@ mod tests {
         // A worker may not change its own role or availability.
         check(&update(1, Role::Manager, Availability::Active), false, true);
         check(&update(1, Role::Worker, Availability::Drain), false, true);
+    }
+
+    #[test]
+    fn the_only_plan_of_users_stops_one_task() {
+        use swarm_model::meta::{Revision, Term, Version};
+        let (task, version) = (swarm_model::id::TaskId::from_raw(1), Version(1));
+        let plan = |changes| Op::ApplyPlan { term: Term(1), base: Revision(1), changes };
+        let (stop, other) = (Change::Yield { task, version }, Change::RemoveTask { task, version });
+        check(&plan(vec![stop.clone()]), true, true);
+        check(&plan(vec![stop, other.clone()]), false, false);
+        check(&plan(vec![other]), false, false);
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod plan;
 mod progress;
 mod quorum;
 mod rebalance;
+mod replace;
 mod runs;
 mod services;
 mod updates;

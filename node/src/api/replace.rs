@@ -1,0 +1,100 @@
+//! `/v1/tasks/{ref}/replace`: stops one task. The leader then starts another one in its slot.
+
+use std::collections::BTreeSet;
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use http::StatusCode;
+
+use swarm_model::command::Op;
+use swarm_model::id::RequestId;
+use swarm_model::node::Reachability;
+use swarm_model::outcome::{Done, Rejection};
+use swarm_model::plan::Change;
+use swarm_model::service::ServiceMode;
+use swarm_model::task::Task;
+use swarm_model::view::View;
+
+use super::errors::ApiError;
+use super::request::{Params, Write};
+use super::state::Api;
+use super::types::ErrorBody;
+use super::{answer, resolve};
+use crate::api::backend::{Applied, ProposeError};
+
+/// How many times the request is decided if the service or its tasks change in the meantime.
+const ATTEMPTS: u128 = 16;
+
+/// Stops a task, so that a new one takes its slot. This does not count as a restart. The answer is sent before the
+/// task has ended.
+#[utoipa::path(post, path = "/v1/tasks/{ref}/replace", tag = "tasks",
+    params(("ref" = String, Path, description = "id, unique prefix of the id, or name like web.1"),
+        ("keep-available" = Option<bool>, Query,
+            description = "answer 409 if fewer ready tasks than MinAvailable would be left"),
+        ("dry-run" = Option<bool>, Query, description = "only check the request")),
+    responses((status = 200, description = "false if it was stopping already, or has ended", body = bool),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn replace(
+    State(api): State<Api>,
+    Path(reference): Path<String>,
+    params: Params,
+    write: Write,
+) -> Result<Response, ApiError> {
+    let params = params.allow(&["dry-run", "keep-available"])?;
+    let is_dry = params.switch("dry-run")?.unwrap_or(false);
+    let keeps_available = params.switch("keep-available")?.unwrap_or(false);
+    let id = api.settle(&reference, |view| Ok(resolve::task(view, &reference)?.id)).await?;
+    let changed = |is_changed: bool| Ok(answer::json(StatusCode::OK, &is_changed));
+    for attempt in 0..ATTEMPTS {
+        // If there is no majority, the change itself will report that.
+        api.barrier().await.ok();
+        let view = api.backend.view();
+        let Some(task) = view.tasks.get(&id).filter(|task| task.is_active()) else {
+            return changed(false);
+        };
+        if keeps_available {
+            check_minimum(&view, task)?;
+        }
+        if is_dry {
+            return changed(true);
+        }
+        // The change is refused if any task of the service has changed since `base`. So two concurrent requests
+        // cannot both use the last task that the service can spare.
+        let changes = vec![Change::Yield { task: id, version: task.meta.version }];
+        let op = Op::ApplyPlan { term: api.backend.consensus().term, base: view.revision, changes };
+        // The cluster remembers the result of a request id, so each attempt has its own id.
+        let request = RequestId::from_raw(write.request.raw().wrapping_add(attempt));
+        match api.try_propose(&write, request, op).await {
+            Ok(Applied { done: Done::Plan { applied: 1.., .. }, .. }) => return changed(true),
+            Ok(_) | Err(ProposeError::Rejected(Rejection::StaleTerm { .. })) => {}
+            Err(error) => return Err(api.refused(error)),
+        }
+    }
+    Err(ApiError::unavailable("the tasks of the service keep changing: try again"))
+}
+
+/// Checks that the service keeps its `MinAvailable` without `task`. Only ready tasks count.
+fn check_minimum(view: &View, task: &Task) -> Result<(), ApiError> {
+    let Some(spec) = view.services.get(&task.service).map(|it| &it.spec) else { return Ok(()) };
+    let serves = |it: &Task| {
+        let node = it.node.and_then(|node| view.nodes.get(&node));
+        it.takes_work() && node.is_some_and(|node| node.status.reachability != Reachability::Down)
+    };
+    let slots = |counts: &dyn Fn(&Task) -> bool| {
+        let tasks = view.tasks_of(task.service).filter(|it| counts(it));
+        tasks.map(|it| it.slot).collect::<BTreeSet<_>>().len()
+    };
+    let wanted = match spec.mode {
+        ServiceMode::Replicated { replicas } => usize::try_from(replicas).unwrap_or(usize::MAX),
+        ServiceMode::Global {} => slots(&Task::takes_slot),
+        ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob {} => return Ok(()),
+    };
+    let least = spec.min_available.map_or(0, |share| share.of(wanted));
+    let left = slots(&|it| it.id != task.id && serves(it));
+    if serves(task) && left < least {
+        let name = &spec.name;
+        let message = format!("service {name} needs {least} ready tasks, and would have {left}");
+        return Err(ApiError::conflict(message));
+    }
+    Ok(())
+}
