@@ -56,6 +56,7 @@ pub(super) fn run(
 ) -> Result<io::Result<()>, StartError> {
     let SupervisedTask { mut launch, log, exit_file } = task;
     let names = launch.sidecars.iter().map(|sidecar| sidecar.name.as_str());
+    let names = names.chain(launch.inits.iter().map(init_name));
     let on_terminal = launch.inside.as_ref().is_some_and(|inside| inside.spec.tty);
     let output =
         Output::open(&launch, log, on_terminal, names).map_err(|error| Step::Log.failed(&error))?;
@@ -71,13 +72,19 @@ pub(super) fn run(
     Ok(task.end(end, exit_file))
 }
 
+/// The name of an init container, which marks its lines in the log.
+fn init_name(init: &HookRecord) -> &str {
+    init.apart.as_ref().and_then(|it| it.dir.strip_prefix("sidecar-")).unwrap_or("init")
+}
+
 impl Staged<'_> {
     fn live(&mut self) -> Result<Exit, NotStarted> {
         for (place, init) in self.launch.inits.clone().iter().enumerate() {
-            self.before(init).map_err(|why| why.of_init(place))?;
+            let pipes = self.launch.sidecars.len() + place;
+            self.before(init, Some(pipes)).map_err(|why| why.of_init(place))?;
         }
         if let Some(pre) = self.launch.pre.clone() {
-            self.before(&pre)?;
+            self.before(&pre, None)?;
         }
         self.add_sidecars()?;
         let program = self.start()?;
@@ -93,11 +100,12 @@ impl Staged<'_> {
         Ok(Exit { post, ..exit })
     }
 
-    /// Runs the pre hook.
-    fn before(&mut self, hook: &HookRecord) -> Result<(), NotStarted> {
+    /// Runs the pre hook, or an init container, which writes to the marked pipes at the position `pipes`.
+    fn before(&mut self, hook: &HookRecord, pipes: Option<usize>) -> Result<(), NotStarted> {
         self.check_wanted()?;
         let launch = self.launch.with(&hook.program, &hook.arguments, hook.apart.as_ref(), &[]);
-        let child = self.spawn(&launch, self.output.own()).map_err(NotStarted::PreHook)?;
+        let ends = pipes.and_then(|it| self.output.beside(it)).unwrap_or(self.output.own());
+        let child = self.spawn(&launch, ends).map_err(NotStarted::PreHook)?;
         self.record(child, Stage::Pre)?;
         self.tell(&Report::Starting);
         // The daemon may be stopping the task at this moment. Either the daemon has seen the hook's record, or
@@ -105,6 +113,9 @@ impl Staged<'_> {
         self.check_wanted()?;
         let ended = self.finish(child, hook);
         self.foremost = None;
+        if let Some(ends) = pipes.and_then(|it| self.output.beside(it)) {
+            ends.end_lines();
+        }
         // The hook may have ended successfully in spite of its stop signal.
         self.check_wanted()?;
         ended.map_err(NotStarted::PreFailed)?;

@@ -50,7 +50,7 @@ pub(super) struct Ends {
 /// The supervisor's ends of the pipes.
 #[derive(Debug)]
 pub(super) struct Output {
-    /// For the task's own program, then for the sidecars in their order.
+    /// For the task's own program, then for the sidecars and the init containers in their order.
     to: Vec<Ends>,
     /// For messages of the supervisor.
     notes: Option<File>,
