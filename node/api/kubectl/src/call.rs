@@ -26,6 +26,8 @@ pub(crate) struct Call {
     /// Whether the client asks for the columns of `kubectl get`.
     pub(crate) wants_table: bool,
     pub(crate) body: Bytes,
+    /// The head as it was sent.
+    pub(crate) head: http::request::Parts,
 }
 
 impl Call {
@@ -54,14 +56,22 @@ impl Call {
                 .collect(),
             media: text(header::CONTENT_TYPE).split(';').next().unwrap_or_default().to_owned(),
             wants_table: text(header::ACCEPT).contains("as=Table"),
-            method: head.method,
+            method: head.method.clone(),
             body,
+            head,
         })
     }
 
     /// A parameter of the query; empty if it is missing.
     pub(crate) fn get(&self, name: &str) -> &str {
         self.query.get(name).map_or("", String::as_str)
+    }
+
+    /// All values of a parameter that may be repeated.
+    pub(crate) fn all(&self, name: &str) -> Vec<String> {
+        let pairs = self.head.uri.query().unwrap_or_default().split('&');
+        let values = pairs.filter_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+        values.map(|it| decode(&it.replace('+', " "))).collect()
     }
 
     pub(crate) fn is(&self, name: &str) -> bool {

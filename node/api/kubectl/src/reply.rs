@@ -78,9 +78,9 @@ pub(crate) fn ok(value: &Value) -> Reply {
 /// A body that arrives piece by piece.
 pub(crate) fn stream(
     kind: &'static str,
-    pieces: impl Stream<Item = String> + Send + 'static,
+    pieces: impl Stream<Item = impl Into<Bytes>> + Send + 'static,
 ) -> Reply {
-    let frames = pieces.map(|piece| Ok(Frame::data(Bytes::from(piece))));
+    let frames = pieces.map(|piece| Ok(Frame::data(piece.into())));
     typed(kind, StreamBody::new(frames).boxed_unsync())
 }
 

@@ -13,7 +13,7 @@ use crate::call::Call;
 use crate::node::Node;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
-use crate::{discovery, logs, read, write};
+use crate::{discovery, eviction, logs, node_change, read, streams, virtual_groups, write};
 
 /// Answers a request. A change holds `write_lock` while it runs.
 pub(crate) fn answer(
@@ -28,7 +28,10 @@ pub(crate) fn answer(
 async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
     let path: Vec<&str> = call.path.iter().map(String::as_str).collect();
     if let Some(document) = discovery::document(&path).filter(|_| call.method == Method::GET) {
-        return Ok(reply::ok(&document));
+        return Ok(reply::ok(&virtual_groups::announce(&path, document)));
+    }
+    if let Some(answer) = virtual_groups::answer(&call, &path).await {
+        return answer;
     }
     let target = match &path[..] {
         ["api", version, rest @ ..] => Target::of(version, rest),
@@ -41,12 +44,20 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
     let is_read = call.method == Method::GET;
     match (target.resource.kind, target.part.as_str()) {
         ("Pod", "log") if is_read => return logs::of_pod(&call, &target).boxed().await,
-        ("Pod", "exec" | "attach") => {
-            return Err(Error::unsupported(
-                "use `swarm exec` or `swarm cp` with the id at the end of the pod's name",
-            ));
+        ("Pod", "exec") => return streams::exec(&call, &target).boxed().await,
+        ("Pod", "attach") => return streams::attach(&call, &target).boxed().await,
+        ("Pod", "portforward") => return streams::forward(&call, &target).boxed().await,
+        ("Pod", "eviction") if call.method == Method::POST => {
+            return eviction::evict(call, target, write_lock).boxed().await;
         }
-        ("Pod", "portforward") => return Err(Error::unsupported("use `swarm forward`")),
+        ("Pod", "") if call.method == Method::DELETE => {
+            if let Some(reply) = eviction::delete(&call, &target).boxed().await? {
+                return Ok(reply);
+            }
+        }
+        ("Node", "") if matches!(call.method, Method::PATCH | Method::PUT) => {
+            return node_change::answer(&call, &target).boxed().await;
+        }
         (_, "scale") if target.resource.has_replicas() => {}
         (_, "") => {}
         _ => return Err(unknown()),

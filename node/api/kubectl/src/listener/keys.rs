@@ -74,7 +74,7 @@ impl Keys {
         };
         let (server_certificate, server_key) =
             issue(SERVER_NAME, ExtendedKeyUsagePurpose::ServerAuth)?;
-        let (certificate, key) = issue("admin", ExtendedKeyUsagePurpose::ClientAuth)?;
+        let (certificate, key) = issue(crate::reviews::ADMIN, ExtendedKeyUsagePurpose::ClientAuth)?;
         let access =
             Access { listen, server_name: SERVER_NAME.to_owned(), authority, certificate, key };
         Ok(Self { cluster, access, server_certificate, server_key })

@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use crate::lease::Lease;
 use crate::reply::Reply;
 use crate::routes;
 
@@ -64,22 +65,27 @@ async fn connection(
         }
         Err(_elapsed) => return,
     };
-    if let Err(error) = requests(stream, native.clone(), write_lock.clone()).await {
+    let (lease, returned) = Lease::new();
+    if let Err(error) = requests(stream, lease, native.clone(), write_lock.clone()).await {
         tracing::debug!(%error, "a connection to a kubectl client failed");
     }
+    // After an upgrade, the connection continues in a task of its own.
+    returned.await;
 }
 
 fn requests(
     stream: TlsStream<TcpStream>,
+    lease: Lease,
     native: Native,
     write_lock: Arc<Semaphore>,
 ) -> BoxFuture<'static, hyper::Result<()>> {
-    let answer = move |request: Request<Incoming>| {
+    let answer = move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(lease.clone());
         routes::answer(native.clone(), write_lock.clone(), request)
             .map(Ok::<Reply, Infallible>)
             .boxed()
     };
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(IDLE);
-    server.serve_connection(TokioIo::new(stream), service_fn(answer)).boxed()
+    server.serve_connection(TokioIo::new(stream), service_fn(answer)).with_upgrades().boxed()
 }

@@ -72,6 +72,8 @@ impl<'a> Pod<'a> {
                 let task = &entry.task;
                 // Jobs keep their ended pods. Other workloads keep one only if nothing has replaced it.
                 let is_kept = match task.slot.run() {
+                    // A pod that was deleted or evicted is gone as soon as its task has stopped.
+                    Some(_) if was_stopped(entry) && record.kind() != "Pod" => false,
                     Some(own) => service.spec.schedule.is_some() || Some(own) == run,
                     None => at == 0 && entry.current && !was_stopped(entry),
                 };

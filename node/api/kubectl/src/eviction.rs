@@ -1,0 +1,102 @@
+//! Evicts and deletes pods. The task of a workload's pod is stopped, and a new one takes its slot.
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use http::{Method, StatusCode};
+use serde_json::json;
+use tokio::sync::Semaphore;
+
+use crate::call::Call;
+use crate::pods::Located;
+use crate::reply::{self, Error, Reply};
+use crate::resource::Target;
+use crate::sent::Sent;
+use crate::write;
+
+/// What a client's `DeleteOptions` mean for one pod.
+struct Options {
+    is_dry: bool,
+    warnings: Vec<String>,
+}
+
+impl Options {
+    /// Reads the options, and checks their preconditions.
+    fn of(call: &Call, sent: &Sent<'_>, target: &Target, pod: &Located) -> Result<Self, Error> {
+        let preconditions = sent.part("preconditions", 2)?;
+        for (name, number) in [("uid", 1), ("resourceVersion", 2)] {
+            let expected = preconditions.text(name, number)?;
+            if !expected.is_empty() && pod.object["metadata"][name] != expected {
+                let what = format!("does not have the {name} of the precondition");
+                return Err(target.error(StatusCode::CONFLICT, &what));
+            }
+        }
+        let is_set = |name, number| {
+            Ok::<_, Error>(!sent.text(name, number)?.is_empty() || !call.get(name).is_empty())
+        };
+        let ignored =
+            "gracePeriodSeconds has no effect: terminationGracePeriodSeconds of the pod applies";
+        let warnings = Vec::from_iter(is_set("gracePeriodSeconds", 1)?.then(|| ignored.to_owned()));
+        Ok(Self { is_dry: is_set("dryRun", 5)?, warnings })
+    }
+}
+
+/// Deletes a pod of a workload, regardless of its budget; `None` if the path names no such pod.
+///
+/// # Errors
+/// When the pod has ended, or the node refuses.
+pub(crate) async fn delete(call: &Call, target: &Target) -> Result<Option<Reply>, Error> {
+    let Some(pod) = Located::read(&call.node, target).await?.filter(|it| !it.is_bare()) else {
+        return Ok(None);
+    };
+    let options = Options::of(call, &Sent::of(call)?, target, &pod)?;
+    if pod.task.status.state.is_terminal() {
+        let what = "has ended: it is part of the history of its workload, and is deleted with that";
+        return Err(target.error(StatusCode::METHOD_NOT_ALLOWED, what));
+    }
+    replace(call, &pod, &format!("dry-run={}", options.is_dry)).await?;
+    Ok(Some(reply::warned(reply::ok(&pod.object), &options.warnings)))
+}
+
+/// Evicts a pod. A pod without a workload is deleted.
+///
+/// # Errors
+/// 429 if the budget of the pod forbids it at the moment; 404 if the pod does not exist, or has ended.
+pub(crate) async fn evict(
+    mut call: Call,
+    target: Target,
+    write_lock: &Semaphore,
+) -> Result<Reply, Error> {
+    // A drain sends all its evictions at once, and concurrent ones for the same workload would conflict.
+    let _permit = write_lock.acquire().await.map_err(Error::internal)?;
+    let pod = Located::read(&call.node, &target).await?.ok_or_else(|| target.not_found())?;
+    let options = Options::of(&call, &Sent::of(&call)?.part("deleteOptions", 2)?, &target, &pod)?;
+    if pod.task.status.state.is_terminal() && !pod.is_bare() {
+        // After any other answer, a drain would wait for the pod to disappear from the history of its workload.
+        return Err(target.error(StatusCode::NOT_FOUND, "has ended: there is nothing to evict"));
+    }
+    let query = format!("keep-available=true&dry-run={}", options.is_dry || pod.is_bare());
+    replace(&call, &pod, &query).await.map_err(|error| match error.code {
+        StatusCode::CONFLICT => Error {
+            details: json!({"causes": [{"reason": "DisruptionBudget", "message": error.message}]}),
+            ..Error::new(
+                StatusCode::TOO_MANY_REQUESTS,
+                "Cannot evict pod as it would violate the pod's disruption budget.",
+            )
+        },
+        _ => error,
+    })?;
+    if pod.is_bare() {
+        let body = if options.is_dry { r#"{"dryRun":["All"]}"# } else { "" };
+        (call.method, call.media, call.body) =
+            (Method::DELETE, "application/json".to_owned(), body.into());
+        write::answer(&call, Target { part: String::new(), ..target }).boxed().await?;
+    }
+    let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
+    Ok(reply::warned(reply::json(StatusCode::CREATED, &status), &options.warnings))
+}
+
+/// Stops the task of a pod, unless it is stopping already.
+async fn replace(call: &Call, pod: &Located, query: &str) -> Result<(), Error> {
+    let path = format!("/v1/tasks/{}/replace?{query}", pod.task.id);
+    call.node.send(Method::POST, &path, Bytes::new()).await.map(drop)
+}

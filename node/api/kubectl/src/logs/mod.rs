@@ -1,0 +1,176 @@
+//! The output of a pod's container.
+//!
+//! A task has one log for all its containers, so the native API cannot count the lines of only one. For such a
+//! pod, a first pass over the log finds the position at which the answer begins.
+
+mod index;
+
+use std::future::ready;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _};
+use http::StatusCode;
+use swarm_model::clock::Clock as _;
+use swarm_model::id::TaskId;
+use swarm_model::task_state::ObservedState;
+use swarm_model::units::Timestamp;
+use swarm_node::api::types::{LogEntry, TaskEntry};
+use swarm_node::clock::SystemClock;
+use tokio::time::sleep;
+
+use self::index::{Index, Marks, Window};
+use crate::call::Call;
+use crate::node::{Node, lines, parse};
+use crate::pods::{Container, Located};
+use crate::reply::{self, Error, Reply};
+use crate::resource::Target;
+
+/// How often a follower of an init container checks whether the pod runs. The last lines get the same time.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The lines that a client asks for.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Query {
+    pub(crate) follow: bool,
+    /// Whether it asks for the run before the current one.
+    pub(crate) previous: bool,
+    pub(crate) since: Option<Timestamp>,
+    pub(crate) tail: Option<usize>,
+}
+
+/// A line of a container.
+#[derive(Debug)]
+pub(crate) struct Line {
+    at: Timestamp,
+    pub(crate) is_stderr: bool,
+    /// Ends with a line feed.
+    pub(crate) text: Vec<u8>,
+}
+
+pub(crate) type Lines = BoxStream<'static, Line>;
+
+/// Streams the lines of one container.
+///
+/// # Errors
+/// When the pod or the container does not exist, or a parameter is invalid.
+pub(crate) async fn of_pod(call: &Call, target: &Target) -> Result<Reply, Error> {
+    let pod = Located::read(&call.node, target).await?.ok_or_else(|| target.not_found())?;
+    let container = pod.container(call.get("container"))?;
+    let number = |it: &str| it.parse::<usize>().ok();
+    let ago = |it: &str| {
+        let millis = it.parse::<u64>().ok()?.saturating_mul(1000);
+        Some(Timestamp::from_millis(SystemClock.now().as_millis().saturating_sub(millis)))
+    };
+    let time = parameter(call, "sinceTime", |it| Timestamp::parse_rfc3339(it).ok())?;
+    let query = Query {
+        follow: call.is("follow"),
+        previous: call.is("previous"),
+        since: parameter(call, "sinceSeconds", ago)?.or(time),
+        tail: parameter(call, "tailLines", number)?,
+    };
+    let (limit, has_times) = (parameter(call, "limitBytes", number)?, call.is("timestamps"));
+    let state = (read(&call.node, &pod, &container, query).await?, limit.unwrap_or(usize::MAX));
+    let pieces = futures::stream::unfold(state, move |(mut lines, left)| async move {
+        let line = if left > 0 { lines.next().await? } else { return None };
+        let mut text = if has_times { format!("{} ", line.at).into_bytes() } else { Vec::new() };
+        text.extend(line.text);
+        text.truncate(left);
+        let left = left - text.len();
+        Some((Bytes::from(text), (lines, left)))
+    });
+    Ok(reply::stream("text/plain", pieces))
+}
+
+fn parameter<T>(
+    call: &Call,
+    name: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<Option<T>, Error> {
+    let text = Some(call.get(name)).filter(|it| !it.is_empty());
+    let invalid = |text| Error::bad(format!("{text:?} is not a valid value of {name}"));
+    text.map(|text| parse(text).ok_or_else(|| invalid(text))).transpose()
+}
+
+/// The lines of one container.
+///
+/// # Errors
+/// When the container has no previous run, or the node refuses.
+pub(crate) async fn read(
+    node: &Node,
+    pod: &Located,
+    container: &Container,
+    mut query: Query,
+) -> Result<Lines, Error> {
+    let (marks, state) = (Marks::new(container, &pod.others()), pod.task.status.state);
+    // While a pod waits for its restart, its log is that of the run that has failed.
+    let mut task = pod.previous.filter(|_| state < ObservedState::Starting).unwrap_or(pod.task.id);
+    let is_init = matches!(container, Container::Init(_));
+    query.follow &= !(query.previous || is_init && state >= ObservedState::Running);
+    // A sidecar is also restarted within its task.
+    let mut index = None;
+    if query.previous && matches!(container, Container::Sidecar(_)) {
+        index = Some(scan(node, task, &marks).await?).filter(Index::has_restarts);
+    }
+    if query.previous && index.is_none() {
+        task = pod.previous.ok_or_else(|| Error::bad("the container has no previous run"))?;
+        query.previous = false;
+    }
+    if index.is_none() && !marks.is_alone() {
+        index = Some(scan(node, task, &marks).await?);
+    }
+    let mut window = Window { since: query.since, skip: 0, count: usize::MAX };
+    let mut path = format!("/v1/tasks/{task}/logs?follow={}", query.follow);
+    match index {
+        Some(index) => window = index.window(query.previous, query.since, query.tail),
+        None => path.extend(query.tail.map(|tail| format!("&tail={tail}"))),
+    }
+    path.extend(window.since.map(|since| format!("&since={since}")));
+    let own = entries(node, &path).await?.filter_map(move |it| ready(line(&marks, it)));
+    let own = own.skip(window.skip).take(if query.follow { usize::MAX } else { window.count });
+    Ok(match is_init && query.follow {
+        true => own.take_until(has_started(node.clone(), task).boxed()).boxed(),
+        false => own.boxed(),
+    })
+}
+
+async fn entries(node: &Node, path: &str) -> Result<BoxStream<'static, LogEntry>, Error> {
+    let lines = lines(node.open(path).await?.into_body());
+    Ok(lines.filter_map(|line| ready(parse(&line).ok())).boxed())
+}
+
+/// The line of an entry; `None` if it belongs to another container.
+fn line(marks: &Marks, entry: LogEntry) -> Option<Line> {
+    if let Some(error) = entry.error {
+        let text = format!("[swarm] {error}\n").into_bytes();
+        return Some(Line { at: entry.at, is_stderr: true, text });
+    }
+    let whole = entry.raw.as_ref().map_or(entry.line.as_bytes(), |raw| raw.as_slice());
+    let text = [marks.own(whole)?, b"\n"].concat();
+    Some(Line { at: entry.at, is_stderr: entry.stream == "stderr", text })
+}
+
+async fn scan(node: &Node, task: TaskId, marks: &Marks) -> Result<Index, Error> {
+    let mut entries = entries(node, &format!("/v1/tasks/{task}/logs")).await?;
+    let mut index = Index::default();
+    while let Some(entry) = entries.next().await {
+        if let Some(error) = entry.error {
+            return Err(Error::new(StatusCode::SERVICE_UNAVAILABLE, error));
+        }
+        index.push(marks, entry.at, entry.line.as_bytes());
+    }
+    Ok(index)
+}
+
+/// Waits until the init containers of a task have ended, and their lines have arrived.
+async fn has_started(node: Node, task: TaskId) {
+    loop {
+        let answer = node.get(&format!("/v1/tasks/{task}")).await;
+        let entry = answer.and_then(|body| parse::<TaskEntry>(&body)).ok();
+        sleep(POLL_INTERVAL).await;
+        if entry.is_none_or(|it| it.task.status.state >= ObservedState::Running) {
+            return;
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Changes of a Node: its labels, and whether it takes new pods.
+
+use std::collections::BTreeMap;
+
+use http::{Method, StatusCode};
+use serde_json::Value;
+use swarm_model::node::Availability;
+use swarm_node::api::types::NodeUpdate;
+
+use crate::call::Call;
+use crate::reply::{self, Error, Reply};
+use crate::resource::Target;
+use crate::snapshot::Snapshot;
+use crate::{patch, show};
+
+/// The labels that are derived from the machine and its role.
+const DERIVED: [&str; 4] = [
+    "kubernetes.io/hostname",
+    "kubernetes.io/os",
+    "kubernetes.io/arch",
+    "node-role.kubernetes.io/control-plane",
+];
+
+/// Answers a PUT or PATCH of a Node.
+///
+/// # Errors
+/// When the node is missing or has changed meanwhile, or the request changes another field.
+pub(crate) async fn answer(call: &Call, target: &Target) -> Result<Reply, Error> {
+    let snapshot = Snapshot::read(&call.node).await?;
+    let old = show::find(&snapshot, target).ok_or_else(|| target.not_found())?;
+    let namesakes = snapshot.nodes.iter().filter(|it| it.node.description.hostname == target.name);
+    if namesakes.count() > 1 {
+        let what = "is the host name of several nodes: use `swarm node update` with an id";
+        return Err(target.error(StatusCode::CONFLICT, what));
+    }
+    let new = changed(call, old.clone())?;
+    let version = &new["metadata"]["resourceVersion"];
+    if !version.is_null() && *version != old["metadata"]["resourceVersion"] {
+        let what = "has been modified: apply your changes to the latest version and try again";
+        return Err(target.error(StatusCode::CONFLICT, what));
+    }
+    let update = update(&old, &new).map_err(Error::bad)?;
+    if !call.get("dryRun").is_empty() || update == NodeUpdate::default() {
+        return Ok(reply::ok(&new));
+    }
+    let path = format!("/v1/nodes/{}/update", old["metadata"]["uid"].as_str().unwrap_or_default());
+    let body = serde_json::to_vec(&update).map_err(Error::internal)?;
+    call.node.send(Method::POST, &path, body.into()).await?;
+    let after = show::find(&Snapshot::read(&call.node).await?, target);
+    Ok(reply::ok(&after.ok_or_else(|| target.not_found())?))
+}
+
+/// The object that the client wants.
+fn changed(call: &Call, mut object: Value) -> Result<Value, Error> {
+    let unsupported = |why: String| Error::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why);
+    let body = serde_json::from_slice(&call.body)
+        .map_err(|error| Error::bad(format!("the body is not JSON: {error}")))?;
+    match call.media.as_str() {
+        _ if call.method == Method::PUT => object = body,
+        "application/merge-patch+json" => patch::merge(&mut object, &body, false),
+        "application/strategic-merge-patch+json" => patch::merge(&mut object, &body, true),
+        "application/json-patch+json" => {
+            patch::operations(&mut object, &body).map_err(Error::bad)?
+        }
+        other => return Err(unsupported(format!("a Node cannot be patched with {other}"))),
+    }
+    Ok(object)
+}
+
+/// The native change that turns `old` into `new`. As in Kubernetes, changes of the status are ignored.
+fn update(old: &Value, new: &Value) -> Result<NodeUpdate, String> {
+    let known = ["labels", "resourceVersion", "uid", "creationTimestamp", "unschedulable"];
+    for part in ["metadata", "spec"] {
+        let names =
+            [old, new].into_iter().filter_map(|it| it[part].as_object()).flat_map(|it| it.keys());
+        let mut names = names.filter(|name| !known.contains(&name.as_str()));
+        if let Some(name) = names.find(|name| old[part][name] != new[part][name]) {
+            return Err(format!(
+                "{part}.{name}: not supported: only labels and spec.unschedulable of a Node can be changed"
+            ));
+        }
+    }
+    let labels = |it: &Value| {
+        let labels = serde_json::from_value::<Option<BTreeMap<String, String>>>(
+            it["metadata"]["labels"].clone(),
+        );
+        labels.map(Option::unwrap_or_default).map_err(|error| format!("metadata.labels: {error}"))
+    };
+    let (before, mut after) = (labels(old)?, labels(new)?);
+    if let Some(name) = DERIVED.iter().find(|name| before.get(**name) != after.get(**name)) {
+        return Err(format!(
+            "the label {name} follows the machine and its role, and cannot be changed"
+        ));
+    }
+    let labels_remove = before.keys().filter(|name| !after.contains_key(*name)).cloned().collect();
+    after.retain(|name, value| before.get(name) != Some(value));
+    let is_cordoned = |it: &Value| match it["spec"]["unschedulable"] {
+        Value::Null => Ok(false),
+        Value::Bool(is) => Ok(is),
+        _ => Err("spec.unschedulable: must be true or false".to_owned()),
+    };
+    let availability = match (is_cordoned(old)?, is_cordoned(new)?) {
+        (false, true) => Some(Availability::Pause),
+        (true, false) => Some(Availability::Active),
+        _ => None,
+    };
+    Ok(NodeUpdate { availability, labels_add: after, labels_remove, ..NodeUpdate::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_own_labels_and_the_cordon_can_be_changed() {
+        let labels = json!({"a": "1", "b": "2", "c": "3", "kubernetes.io/os": "linux"});
+        let old =
+            json!({"metadata": {"name": "n", "labels": labels}, "spec": {"unschedulable": true}});
+        let patched = |change: Value| {
+            let mut new = old.clone();
+            patch::merge(&mut new, &change, false);
+            update(&old, &new)
+        };
+        let labelled = patched(json!({"metadata": {"labels": {"a": null, "b": "4"}}})).unwrap();
+        assert_eq!(labelled.labels_remove, ["a"]);
+        assert_eq!((json!(labelled.labels_add), labelled.availability), (json!({"b": "4"}), None));
+        let uncordoned = patched(json!({"spec": {"unschedulable": null}})).unwrap();
+        assert_eq!(uncordoned.availability, Some(Availability::Active));
+        for (change, word) in [
+            (json!({"spec": {"taints": [{"key": "a"}]}}), "spec.taints"),
+            (json!({"spec": {"unschedulable": "yes"}}), "true or false"),
+            (json!({"metadata": {"name": null}}), "metadata.name"),
+            (json!({"metadata": {"labels": {"kubernetes.io/os": null}}}), "kubernetes.io/os"),
+        ] {
+            assert!(patched(change).unwrap_err().contains(word), "{word}");
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Finds the task and the containers behind the name of a pod.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use swarm_model::id::TaskId;
+use swarm_model::task::Task;
+use swarm_model::task_state::ObservedState;
+
+use crate::node::Node;
+use crate::reply::Error;
+use crate::resource::Target;
+use crate::show::{self, Pod};
+use crate::snapshot::Snapshot;
+
+/// A pod that has a task.
+#[derive(Debug)]
+pub(crate) struct Located {
+    /// The pod as clients see it.
+    pub(crate) object: Value,
+    pub(crate) task: Task,
+    /// The newest task that has ended in the same slot.
+    pub(crate) previous: Option<TaskId>,
+}
+
+/// A container of a pod.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Container {
+    /// The task's own program.
+    First,
+    /// Runs beside the first container.
+    Sidecar(String),
+    /// Ends before the first container starts.
+    Init(String),
+}
+
+/// The task of each pod, by namespace and name.
+pub(crate) fn tasks(snapshot: &Snapshot) -> BTreeMap<(String, String), TaskId> {
+    let entry = |it: Pod<'_>| ((it.record.namespace().to_owned(), it.name), it.task.task.id);
+    Pod::all(snapshot).into_iter().map(entry).collect()
+}
+
+impl Located {
+    /// Finds the pod of a path; `None` if it does not exist, or has no task.
+    ///
+    /// # Errors
+    /// When the node refuses.
+    pub(crate) async fn read(node: &Node, target: &Target) -> Result<Option<Self>, Error> {
+        let snapshot = Snapshot::read(node).await?;
+        let is_meant =
+            |it: &Pod<'_>| it.name == target.name && it.record.namespace() == target.namespace;
+        let pod = Pod::all(&snapshot).into_iter().find(is_meant);
+        Ok(pod.zip(show::find(&snapshot, target)).map(|(pod, object)| Self {
+            object,
+            task: pod.task.task.clone(),
+            previous: pod.earlier.first().map(|it| it.task.id),
+        }))
+    }
+
+    fn name(&self) -> &str {
+        self.object["metadata"]["name"].as_str().unwrap_or_default()
+    }
+
+    /// The name of its first container.
+    pub(crate) fn first_name(&self) -> &str {
+        self.object["spec"]["containers"][0]["name"].as_str().unwrap_or_default()
+    }
+
+    /// Whether it was declared as a Pod, rather than by a workload.
+    pub(crate) fn is_bare(&self) -> bool {
+        self.object["metadata"]["ownerReferences"][0]["controller"] != true
+    }
+
+    /// Its containers other than the first one.
+    pub(crate) fn others(&self) -> Vec<Container> {
+        let runtime = &self.task.template.runtime;
+        let companions = runtime.container().into_iter().flat_map(|it| &it.companions);
+        let companions = companions.map(|it| match it.runs_first {
+            true => Container::Init(it.name.to_string()),
+            false => Container::Sidecar(it.name.to_string()),
+        });
+        let sidecars = runtime.program().sidecars.iter();
+        companions.chain(sidecars.map(|it| Container::Sidecar(it.name.to_string()))).collect()
+    }
+
+    /// The container with this name. An empty name means the first one.
+    ///
+    /// # Errors
+    /// When there is none.
+    pub(crate) fn container(&self, name: &str) -> Result<Container, Error> {
+        if name.is_empty() || name == self.first_name() {
+            return Ok(Container::First);
+        }
+        let found = self.others().into_iter().find(|it| it.name() == Some(name));
+        found.ok_or_else(|| {
+            Error::bad(format!("container {name} is not valid for pod {}", self.name()))
+        })
+    }
+
+    /// Its task, if that has been started and has not ended.
+    ///
+    /// # Errors
+    /// When it does not run.
+    pub(crate) fn running(&self) -> Result<TaskId, Error> {
+        match self.task.status.state {
+            ObservedState::Starting | ObservedState::Running => Ok(self.task.id),
+            state => Err(Error::bad(format!("pod {} does not run: it is {state}", self.name()))),
+        }
+    }
+}
+
+impl Container {
+    /// Its name in the task. The first container has none.
+    pub(crate) fn name(&self) -> Option<&str> {
+        match self {
+            Self::First => None,
+            Self::Sidecar(name) | Self::Init(name) => Some(name),
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Agrees on a protocol with the client, and upgrades its connection.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, pending};
+use http::{HeaderMap, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Empty};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+
+use super::link::{self, Reader, Transport};
+use crate::call::Call;
+use crate::lease::Lease;
+use crate::reply::{Error, Reply};
+
+/// The suffix of the client's key in the digest that accepts a WebSocket (RFC 6455, section 1.3).
+const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
+
+/// A transport, and the name of a protocol on it.
+pub(super) type Protocol = (Transport, &'static str);
+
+/// The value of `Upgrade` for a transport, and the header with the protocols on it.
+fn names(transport: Transport) -> (&'static str, &'static str) {
+    match transport {
+        Transport::WebSocket => ("websocket", "sec-websocket-protocol"),
+        Transport::Spdy => ("SPDY/3.1", "x-stream-protocol-version"),
+    }
+}
+
+/// Whether a header with a list contains `wanted`.
+fn lists(headers: &HeaderMap, name: &str, wanted: &str) -> bool {
+    let values = headers.get_all(name).iter().filter_map(|it| it.to_str().ok());
+    values.flat_map(|it| it.split(',')).any(|it| it.trim().eq_ignore_ascii_case(wanted))
+}
+
+/// The first of the `known` protocols that the client offers.
+///
+/// # Errors
+/// When it offers none of them.
+pub(super) fn choose(call: &Call, known: &[Protocol]) -> Result<Protocol, Error> {
+    let headers = &call.head.headers;
+    let is_offered = |(transport, protocol): &Protocol| {
+        let (upgrade, header) = names(*transport);
+        lists(headers, "upgrade", upgrade) && lists(headers, header, protocol)
+    };
+    known.iter().copied().find(is_offered).ok_or_else(|| {
+        let all: Vec<_> =
+            known.iter().map(|it| format!("{} over {}", it.1, names(it.0).0)).collect();
+        Error::bad(format!("the request has to upgrade to one of: {}", all.join(", ")))
+    })
+}
+
+/// Answers 101, and then runs `session` on the connection until it ends, or until the port is closed.
+///
+/// # Errors
+/// When the request lacks a part of the handshake.
+pub(super) fn accept(
+    call: &Call,
+    (transport, protocol): Protocol,
+    session: impl FnOnce(&mut Reader) -> BoxFuture<'_, ()> + Send + 'static,
+) -> Result<Reply, Error> {
+    let (headers, (upgrade, header)) = (&call.head.headers, names(transport));
+    let mut reply = Response::builder()
+        .status(StatusCode::SWITCHING_PROTOCOLS)
+        .header(header::CONNECTION, "Upgrade")
+        .header(header::UPGRADE, upgrade)
+        .header(header, protocol);
+    if transport == Transport::WebSocket {
+        let key = headers.get(header::SEC_WEBSOCKET_KEY);
+        let key = key.filter(|_| lists(headers, "sec-websocket-version", "13"));
+        let key = key.ok_or_else(|| Error::bad("a WebSocket needs a key, and the version 13"))?;
+        let signed = [key.as_bytes(), KEY_SUFFIX.as_bytes()].concat();
+        let proof = STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &signed));
+        reply = reply.header(header::SEC_WEBSOCKET_ACCEPT, proof);
+    }
+    let upgraded = call.head.extensions.get::<OnUpgrade>().cloned();
+    let upgraded = upgraded.ok_or_else(|| Error::bad("only HTTP/1.1 can be upgraded"))?;
+    let serve = async move {
+        if let Ok(io) = upgraded.await {
+            link::serve(TokioIo::new(io), transport, session).await;
+        }
+    };
+    let lease = call.head.extensions.get::<Lease>().cloned();
+    let revoked = async move {
+        match lease {
+            Some(lease) => lease.revoked().await,
+            None => pending().await,
+        }
+    };
+    let task = futures::future::select(serve.boxed(), revoked.boxed()).map(drop);
+    call.node.0.spawn("kubectl stream", task);
+    reply.body(Empty::new().map_err(|never| match never {}).boxed_unsync()).map_err(Error::internal)
+}

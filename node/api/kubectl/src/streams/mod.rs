@@ -1,0 +1,19 @@
+//! `exec`, `attach` and `portforward`: requests that upgrade their connection to a WebSocket or to SPDY.
+//!
+//! All queues are bounded. If one side does not read, the other side has to wait.
+
+mod console;
+mod exec;
+mod forward;
+mod handshake;
+mod link;
+mod session;
+mod spdy;
+mod spdy_headers;
+mod spdy_link;
+#[cfg(test)]
+mod tests;
+mod websocket;
+
+pub(crate) use exec::{attach, exec};
+pub(crate) use forward::forward;

@@ -1,0 +1,127 @@
+//! The frames of a WebSocket (RFC 6455), as a server reads and writes them. No I/O, and no extensions.
+//!
+//! The payload of a data frame is passed on as it arrives, so a long frame needs no more memory than a short one.
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use swarm_runtime::chunk::DATA_MAX;
+
+const CONTINUATION: u8 = 0;
+const TEXT: u8 = 1;
+pub(super) const BINARY: u8 = 2;
+pub(super) const CLOSE: u8 = 8;
+const PING: u8 = 9;
+pub(super) const PONG: u8 = 10;
+/// The bit of the last frame of a message.
+const FIN: u8 = 0x80;
+const MASKED: u8 = 0x80;
+/// The longest payload whose length fits into the second byte. Control frames are not longer.
+const SHORT_MAX: u8 = 125;
+
+/// What a client has sent.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Event {
+    /// From 1 to [`DATA_MAX`] bytes of a message.
+    Data {
+        bytes: Bytes,
+        is_first: bool,
+    },
+    Ping(Bytes),
+    Close,
+}
+
+/// Reads the frames of a client.
+#[derive(Debug, Default)]
+pub(super) struct Decoder {
+    /// Number of payload bytes that are missing of the current data frame.
+    left: u64,
+    /// The mask, beginning with the byte for the next payload byte.
+    mask: [u8; 4],
+    /// Whether the current message has further frames.
+    is_continued: bool,
+    /// Whether the next payload byte begins a message.
+    is_first: bool,
+}
+
+impl Decoder {
+    /// Takes the next event from `buffer`; `None` if more bytes are needed.
+    ///
+    /// # Errors
+    /// When the client violates the protocol. The connection is then unusable.
+    pub(super) fn take(&mut self, buffer: &mut BytesMut) -> Result<Option<Event>, &'static str> {
+        while self.left == 0 {
+            let Some((first, length, head)) = head(buffer)? else { return Ok(None) };
+            let (kind, is_last) = (first & !FIN, first & FIN != 0);
+            let payload = match kind {
+                CONTINUATION | TEXT | BINARY if self.is_continued == (kind == CONTINUATION) => None,
+                CLOSE | PING | PONG if is_last && length <= SHORT_MAX.into() => {
+                    usize::try_from(length).ok()
+                }
+                _ => return Err("a WebSocket frame is unknown, too long, or out of order"),
+            };
+            if buffer.len() < head + 4 + payload.unwrap_or_default() {
+                return Ok(None);
+            }
+            buffer.advance(head);
+            buffer.copy_to_slice(&mut self.mask);
+            match payload.map(|length| self.unmask(buffer.split_to(length))) {
+                Some(_) if kind == CLOSE => return Ok(Some(Event::Close)),
+                Some(payload) if kind == PING => return Ok(Some(Event::Ping(payload))),
+                Some(_pong) => {}
+                None => {
+                    self.is_first |= kind != CONTINUATION;
+                    (self.left, self.is_continued) = (length, !is_last);
+                }
+            }
+        }
+        let count = buffer.len().min(DATA_MAX).min(self.left.try_into().unwrap_or(usize::MAX));
+        if count == 0 {
+            return Ok(None);
+        }
+        self.left -= count as u64;
+        let bytes = self.unmask(buffer.split_to(count));
+        Ok(Some(Event::Data { bytes, is_first: std::mem::take(&mut self.is_first) }))
+    }
+
+    fn unmask(&mut self, mut payload: BytesMut) -> Bytes {
+        let (words, rest) = payload.as_chunks_mut::<4>();
+        for word in words {
+            *word = (u32::from_ne_bytes(*word) ^ u32::from_ne_bytes(self.mask)).to_ne_bytes();
+        }
+        rest.iter_mut().zip(self.mask).for_each(|(byte, mask)| *byte ^= mask);
+        self.mask.rotate_left(rest.len());
+        payload.freeze()
+    }
+}
+
+/// The first byte of a frame, the length of its payload, and the number of bytes before its mask.
+fn head(buffer: &[u8]) -> Result<Option<(u8, u64, usize)>, &'static str> {
+    let [first, second, rest @ ..] = buffer else { return Ok(None) };
+    if second & MASKED == 0 {
+        return Err("a WebSocket frame is not masked");
+    }
+    Ok(match second & !MASKED {
+        126 => rest.first_chunk().map(|it| (*first, u16::from_be_bytes(*it).into(), 4)),
+        127 => rest.first_chunk().map(|it| (*first, u64::from_be_bytes(*it), 10)),
+        length => Some((*first, length.into(), 2)),
+    })
+}
+
+/// A message in one frame, whose payload consists of `parts`.
+pub(super) fn frame(kind: u8, parts: &[&[u8]]) -> Bytes {
+    let length: usize = parts.iter().map(|part| part.len()).sum();
+    let mut frame = BytesMut::with_capacity(10 + length);
+    frame.put_u8(FIN | kind);
+    match (u8::try_from(length), u16::try_from(length)) {
+        (Ok(short @ ..=SHORT_MAX), _) => frame.put_u8(short),
+        (_, Ok(length)) => {
+            frame.put_u8(126);
+            frame.put_u16(length);
+        }
+        _ => {
+            frame.put_u8(127);
+            frame.put_u64(length as u64);
+        }
+    }
+    parts.iter().for_each(|part| frame.put_slice(part));
+    frame.freeze()
+}
