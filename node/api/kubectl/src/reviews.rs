@@ -1,4 +1,4 @@
-//! `kubectl auth can-i` and `whoami`. There are no roles: the rights of a client are those of the node that answers.
+//! `kubectl auth can-i` and `whoami`. There are no roles: a client has the rights of the node that answers.
 
 use http::StatusCode;
 use serde::Deserialize;
@@ -91,13 +91,16 @@ pub(crate) async fn access(call: &Call) -> Result<Reply, Error> {
     Ok(review(AUTHORIZATION, "SelfSubjectAccessReview", &status))
 }
 
+fn rule(verbs: &[&str], group: &str, resource: &str) -> Value {
+    json!({"verbs": verbs, "apiGroups": [group], "resources": [resource]})
+}
+
 /// Lists the rights of the client.
 ///
 /// # Errors
 /// When the node refuses.
 pub(crate) async fn rules(call: &Call) -> Result<Reply, Error> {
     let rights = Rights::read(&call.node).await?;
-    let rule = |verbs: &[&str], group: &str, resource: &str| json!({"verbs": verbs, "apiGroups": [group], "resources": [resource]});
     let mut rules = vec![rule(&["*"], "*", "*")];
     if rights != Rights::Everything {
         let changed = Resource::all().into_iter().filter(|it| rights.may_change(&it.plural()));

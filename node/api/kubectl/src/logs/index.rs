@@ -23,8 +23,8 @@ pub(super) struct Index {
     restarts: Vec<usize>,
 }
 
-/// Some of a container's lines: of the lines that are not older than `since`, `count` lines after the first `skip`.
-/// Unlike a position, this stays valid if the log drops its oldest lines.
+/// Some of a container's lines: of the lines that are not older than `since`, `count` lines after the first
+/// `skip`. Unlike a position, this stays valid if the log drops its oldest lines.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Window {
     pub(super) since: Option<Timestamp>,

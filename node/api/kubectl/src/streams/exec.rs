@@ -28,8 +28,8 @@ const PROTOCOLS: [Protocol; 3] = [
 ];
 /// How long the start of a program waits for the size of the client's terminal.
 const FIRST_SIZE: Duration = Duration::from_millis(500);
-const NO_INPUT: &str = "the containers of a pod take no input: start the pod with a command like `sleep infinity`, \
-    and use `kubectl exec -it`";
+const NO_INPUT: &str = "the containers of a pod take no input: start the pod with a command like \
+    `sleep infinity`, and use `kubectl exec -it`";
 
 /// Runs a program in the first container of a pod.
 ///
@@ -114,13 +114,15 @@ async fn run(
 pub(crate) async fn attach(call: &Call, target: &Target) -> Result<Reply, Error> {
     let pod = Located::read(&call.node, target).await?.ok_or_else(|| target.not_found())?;
     let (container, wanted) = (pod.container(call.get("container"))?, Wanted::of(call)?);
-    if wanted.stdin && wanted.tty {
+    let is_set = |name: &str| {
+        container == Container::First && pod.object["spec"]["containers"][0][name] == true
+    };
+    if wanted.stdin && (wanted.tty || is_set("tty")) {
         return Err(Error::bad(NO_INPUT));
     }
     let protocol = handshake::choose(call, &PROTOCOLS)?;
     // `kubectl run -i` sets `stdinOnce`, and attaches when the program has already started.
-    let is_whole = container == Container::First
-        && pod.object["spec"]["containers"][0]["stdinOnce"].as_bool() == Some(true);
+    let is_whole = is_set("stdinOnce");
     let query = logs::Query { follow: true, tail: (!is_whole).then_some(0), ..Default::default() };
     let lines = logs::read(&call.node, &pod, &container, query).await?;
     handshake::accept(call, protocol, move |from| {

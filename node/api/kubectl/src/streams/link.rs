@@ -1,6 +1,8 @@
 //! An upgraded connection: reads the client's messages, and writes those of many senders in turn.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -15,9 +17,12 @@ use super::websocket::{self, Event};
 
 /// Maximum number of frames that wait for the client.
 const FRAMES_MAX: usize = 8;
-/// The interval of keep-alives. While a program does not read its input, the client's pings are not read either.
-/// Without keep-alives, kubectl would then give up after a minute, and a lost client would not be noticed.
+/// The interval of keep-alives while a program does not read its input. The client's pings are not read either
+/// then, and kubectl gives up after a minute without a pong.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// At other times, only one of this many keep-alives is sent, so that a lost client is noticed. With more of them,
+/// a kubectl that can no longer write would never give up.
+const SPARSE: u32 = 18;
 /// After the end of a session, how long a silent client has to close the connection.
 const LINGER: Duration = Duration::from_secs(30);
 /// The status code of a WebSocket that is closed normally.
@@ -37,6 +42,8 @@ pub(super) struct Reader {
     decoder: websocket::Decoder,
     /// The channel of the current message.
     channel: u8,
+    /// Whether everything that the client has sent is read.
+    is_idle: Arc<AtomicBool>,
     pub(super) writer: Writer,
 }
 
@@ -65,7 +72,9 @@ pub(super) async fn serve(
     let ((from, to), (frames, queue)) = (split(io), mpsc::channel(FRAMES_MAX));
     let (buffer, decoder) = Default::default();
     let writer = Writer { frames, transport };
-    let mut reader = Reader { io: Box::new(from), buffer, decoder, channel: 0, writer };
+    let is_idle = Arc::<AtomicBool>::default();
+    let write = write(Box::new(to), transport, queue, is_idle.clone());
+    let mut reader = Reader { io: Box::new(from), buffer, decoder, channel: 0, is_idle, writer };
     let read = async move {
         protocol(&mut reader).await;
         let Reader { mut io, writer, .. } = reader;
@@ -75,7 +84,7 @@ pub(super) async fn serve(
         while let Ok(Ok(1..)) = timeout(LINGER, io.read(&mut ignored)).await {}
         Ok(())
     };
-    if let Err(error) = tokio::try_join!(read, write(Box::new(to), transport, queue)) {
+    if let Err(error) = tokio::try_join!(read, write) {
         tracing::debug!(%error, "a stream to a kubectl client broke");
     }
 }
@@ -85,6 +94,7 @@ async fn write(
     mut io: Box<dyn AsyncWrite + Send + Unpin>,
     transport: Transport,
     mut queue: mpsc::Receiver<Bytes>,
+    is_idle: Arc<AtomicBool>,
 ) -> io::Result<()> {
     let keep_alive = match transport {
         Transport::WebSocket => websocket::frame(websocket::PONG, &[]),
@@ -94,10 +104,17 @@ async fn write(
     let mut ticks = interval(KEEP_ALIVE);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks.reset();
+    let mut skipped = 0;
     loop {
         let frame = tokio::select! {
             frame = queue.recv() => frame,
-            _tick = ticks.tick() => Some(keep_alive.clone()),
+            _tick = ticks.tick() => {
+                skipped = if is_idle.load(Relaxed) { (skipped + 1) % SPARSE } else { 0 };
+                if skipped > 0 {
+                    continue;
+                }
+                Some(keep_alive.clone())
+            }
         };
         let Some(frame) = frame else { break };
         io.write_all(&frame).await?;
@@ -132,7 +149,9 @@ impl Reader {
                 Some(Event::Close) => return None,
                 None => {
                     self.buffer.reserve(DATA_MAX);
+                    self.is_idle.store(true, Relaxed);
                     self.io.read_buf(&mut self.buffer).await.ok().filter(|count| *count > 0)?;
+                    self.is_idle.store(false, Relaxed);
                 }
             }
         }

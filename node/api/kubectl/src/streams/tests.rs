@@ -221,3 +221,22 @@ async fn both_directions_wait_for_their_reader() {
     // `serve` ends because the client is dropped.
     tokio::join!(serve, flood);
 }
+
+#[tokio::test(start_paused = true)]
+async fn keep_alives_are_frequent_only_while_the_client_is_not_read() {
+    for (reads, seconds) in [(false, 5), (true, 90)] {
+        let (mut client, server) = duplex(DATA_MAX);
+        let serve = link::serve(server, Transport::WebSocket, move |from| {
+            Box::pin(async move {
+                while reads && from.next().await.is_some() {}
+                std::future::pending().await
+            })
+        });
+        let wait = async move {
+            let begun = tokio::time::Instant::now();
+            assert_eq!(client.read_u16().await.unwrap(), 0x8a00, "an empty pong");
+            assert_eq!(begun.elapsed().as_secs(), seconds);
+        };
+        tokio::join!(serve, wait);
+    }
+}
