@@ -56,9 +56,9 @@ impl Change {
     /// The change from `old` to `new`; `None` if they differ in their networks, nodes or ports, or in the number
     /// of services.
     pub fn between(old: &Topology, new: &Topology) -> Option<Self> {
-        let Topology { networks, tasks, remote, peers, ports, forwards, closed } = new;
+        let Topology { networks, tasks, remote, peers, ports, forwards, closed, ipv6 } = new;
         let on_host = |it: &PublishedPort| (it.protocol, it.published, it.is_reserved);
-        let is_alike = (peers, closed) == (&old.peers, &old.closed)
+        let is_alike = (peers, closed, ipv6) == (&old.peers, &old.closed, &old.ipv6)
             && networks.keys().eq(old.networks.keys())
             && ports.iter().map(on_host).eq(old.ports.iter().map(on_host));
         let of_network = |(old, (id, new)): (&Network, (&ObjectId, &Network))| {
@@ -121,6 +121,7 @@ impl Change {
             tasks: self.tasks.iter().filter_map(task).collect(),
             ports: picked(&of.ports, &self.ports),
             forwards: picked(&of.forwards, &self.forwards),
+            ipv6: of.ipv6.clone(),
             ..Topology::default()
         }
     }

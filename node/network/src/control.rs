@@ -26,6 +26,9 @@ const SOCKET: &str = "socket";
 const MESSAGE_MAX: u32 = 64 << 20;
 /// How often a task waits for the socket. With the time for the answer, that is within the 10 s of a task's start.
 const PAUSES_MAX: u32 = 150;
+/// Why a node cannot run the containers of networks with IPv6.
+pub(crate) const NO_IPV6: &str =
+    "the kernel has no IPv6: it needs CONFIG_IPV6, and must not be started with ipv6.disable=1";
 
 /// A request.
 #[derive(Debug, Serialize, Deserialize)]
@@ -155,6 +158,9 @@ impl From<Error> for io::Error {
     fn from(error: Error) -> Self {
         match error {
             Error::Unavailable(error) => error,
+            Error::Refused(why) if why.contains(NO_IPV6) => {
+                Self::from_raw_os_error(libc::EAFNOSUPPORT)
+            }
             Error::Refused(_) => Self::from_raw_os_error(libc::ENETUNREACH),
         }
     }

@@ -5,5 +5,10 @@ use swarm_model::fuzz::Target;
 use crate::{dns, frames};
 
 /// The decoders of this crate.
-pub const TARGETS: &[Target] =
-    &[dns::fuzz::QUESTION, dns::fuzz::ANSWER, frames::fuzz::FRAME, frames::fuzz::CONTENTS];
+pub const TARGETS: &[Target] = &[
+    dns::fuzz::QUESTION,
+    dns::fuzz::ANSWER,
+    frames::fuzz::FRAME,
+    frames::fuzz::CONTENTS,
+    frames::fuzz::PACKET,
+];

@@ -9,6 +9,7 @@ pub mod control;
 mod dns;
 mod frames;
 pub mod fuzz;
+pub mod ipv6;
 mod kernel;
 mod plane;
 pub mod requirements;

@@ -10,6 +10,8 @@ use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
 use swarm_model::subnet::Subnet;
 
+use crate::ipv6::{Ipv6, Prefix};
+
 /// Everything that the data plane of a node needs to know.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -28,6 +30,8 @@ pub struct Topology {
     pub forwards: Vec<(Ipv4Addr, PublishedPort)>,
     /// Ports that containers cannot reach.
     pub closed: Closed,
+    /// The networks that also have IPv6; `None` if there are none.
+    pub ipv6: Option<Ipv6>,
 }
 
 /// UDP ports of nodes.
@@ -45,6 +49,24 @@ impl Topology {
     pub(crate) fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
         let local = self.tasks.values().flat_map(|task| task.addresses.values());
         local.chain(self.remote.keys()).copied()
+    }
+
+    /// The IPv6 prefix of a network; `None` if it has no IPv6.
+    pub(crate) fn prefix(&self, network: ObjectId) -> Option<Prefix> {
+        self.ipv6.as_ref().filter(|it| it.networks.contains(&network)).map(|it| it.prefix)
+    }
+
+    /// A copy with only the networks that have IPv6, and the addresses in them. It has no published ports.
+    pub(crate) fn with_ipv6(&self) -> Self {
+        let networks = self.networks.iter().filter(|(id, _)| self.prefix(**id).is_some());
+        let networks: BTreeMap<_, _> = networks.map(|(id, it)| (*id, it.clone())).collect();
+        let is_inside = |address: Ipv4Addr| networks.values().any(|it| it.subnet.contains(address));
+        let mut tasks = self.tasks.clone();
+        tasks.values_mut().for_each(|it| it.addresses.retain(|id, _| networks.contains_key(id)));
+        let remote = self.remote.iter().filter(|(address, _)| is_inside(**address));
+        let remote = remote.map(|(address, node)| (*address, *node)).collect();
+        let forwards = self.forwards.iter().filter(|it| is_inside(it.0)).cloned().collect();
+        Self { networks, tasks, remote, forwards, ..Self::default() }
     }
 
     /// A copy in which the tasks on `nodes` are not ready. A port only leads to such tasks if it has no others.

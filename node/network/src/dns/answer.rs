@@ -3,10 +3,10 @@
 //! Rules that resolvers need (glibc, musl, busybox, Go, Java): a name that exists has an empty answer for other
 //! types and is never reported as missing. A truncated answer has the TC flag, and is complete over TCP.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::message::{
-    CLASS_INTERNET, Question, TYPE_A, TYPE_OPTIONS, TYPE_POINTER, TYPE_SERVICE, encoded,
+    CLASS_INTERNET, Question, TYPE_A, TYPE_AAAA, TYPE_OPTIONS, TYPE_POINTER, TYPE_SERVICE, encoded,
 };
 
 /// TTLs in seconds of positive and of negative answers. Both are short, because a task may start at any moment.
@@ -34,6 +34,7 @@ pub(super) enum Answer {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Record {
     Address(Ipv4Addr),
+    Ipv6Address(Ipv6Addr),
     /// The name of an address.
     Name(String),
     /// A port, and the name of its host.
@@ -45,6 +46,7 @@ impl Record {
     fn encode(&self) -> (u16, Vec<u8>) {
         match self {
             Self::Address(address) => (TYPE_A, address.octets().to_vec()),
+            Self::Ipv6Address(address) => (TYPE_AAAA, address.octets().to_vec()),
             Self::Name(name) => (TYPE_POINTER, encoded(name)),
             Self::Service(port, host) => {
                 // All records are equal.

@@ -28,9 +28,10 @@ fn read(message: &[u8]) -> bool {
         let Some(question) = Question::read(message, transport) else { continue };
         is_question = true;
         assert!(question.name.len() <= message.len() * 3, "a name is longer than its message");
-        let records = (0..2000).map(|number| match number % 3 {
+        let records = (0..2000).map(|number| match number % 4 {
             0 => Record::Address(Ipv4Addr::from(number)),
             1 => Record::Name("web.1.shop.swarm.internal".to_owned()),
+            2 => Record::Ipv6Address(u128::from(number).into()),
             _ => Record::Service(80, "web.1.shop.swarm.internal".to_owned()),
         });
         for answer in [Answer::Found(records.collect()), Answer::Missing, Answer::Failed] {

@@ -11,6 +11,7 @@ pub(super) const STREAM: usize = 65_535;
 /// Numbers of record types and classes.
 pub(super) const TYPE_A: u16 = 1;
 pub(super) const TYPE_POINTER: u16 = 12;
+pub(super) const TYPE_AAAA: u16 = 28;
 pub(super) const TYPE_SERVICE: u16 = 33;
 pub(super) const TYPE_OPTIONS: u16 = 41;
 const TYPE_ANY: u16 = 255;
@@ -32,11 +33,13 @@ pub(super) enum Transport {
 pub(super) enum Wanted {
     /// IPv4 addresses.
     Addresses,
+    /// IPv6 addresses.
+    Ipv6Addresses,
     /// The name of an address.
     Pointer,
     /// Ports with the names of their hosts.
     Services,
-    /// Anything else, like IPv6 addresses.
+    /// Anything else.
     Other,
 }
 
@@ -83,6 +86,7 @@ impl Question {
         };
         let wanted = match kind {
             TYPE_A | TYPE_ANY => Wanted::Addresses,
+            TYPE_AAAA => Wanted::Ipv6Addresses,
             TYPE_POINTER => Wanted::Pointer,
             TYPE_SERVICE => Wanted::Services,
             _ => Wanted::Other,

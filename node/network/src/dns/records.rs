@@ -10,6 +10,7 @@ use swarm_model::port::Protocol;
 
 use super::answer::Record;
 use super::message::Wanted;
+use crate::ipv6::Prefix;
 use crate::topology::{Network, Service, hostname as hostname_of};
 
 /// The domain of all names, which may be left out.
@@ -22,6 +23,8 @@ type Addresses = BTreeMap<(String, usize), BTreeSet<Ipv4Addr>>;
 /// The forward and reverse records of one network.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Names {
+    /// `None` if the network has no IPv6.
+    pub(super) prefix: Option<Prefix>,
     addresses: Addresses,
     /// The addresses by the host names of tasks. A service with the same name takes precedence.
     hostnames: Addresses,
@@ -86,7 +89,13 @@ impl Names {
             Wanted::Addresses if port.is_none() => {
                 addresses.iter().copied().map(Record::Address).collect()
             }
-            Wanted::Addresses | Wanted::Pointer | Wanted::Other => Vec::new(),
+            Wanted::Ipv6Addresses if port.is_none() => {
+                let ipv6 = addresses.iter().filter_map(|it| Some(self.prefix?.address(*it)));
+                ipv6.map(Record::Ipv6Address).collect()
+            }
+            Wanted::Addresses | Wanted::Ipv6Addresses | Wanted::Pointer | Wanted::Other => {
+                Vec::new()
+            }
         })
     }
 }

@@ -1,15 +1,16 @@
 //! Which names a container can look up, and their records. Pure.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use swarm_model::id::ObjectId;
 use swarm_model::subnet::Subnet;
 
 use super::answer::{Answer, Record};
 use super::message::{Question, Wanted};
-use super::records::{DOMAIN, Names};
+use super::records::{DOMAIN, Host, Names};
 use crate::Change;
+use crate::ipv6::Prefix;
 use crate::topology::{Network, Topology};
 
 /// All names that a node knows.
@@ -18,6 +19,8 @@ pub(crate) struct Zone {
     /// The lower-case name and the records of each network. Several networks may have the same lower-case name.
     networks: BTreeMap<ObjectId, (String, Names)>,
     subnets: Vec<Subnet>,
+    /// `None` if no network has IPv6.
+    prefix: Option<Prefix>,
     /// The local containers, by their addresses.
     members: BTreeMap<Ipv4Addr, Member>,
 }
@@ -43,10 +46,15 @@ pub(super) enum Source {
 
 impl Zone {
     pub(crate) fn new(topology: &Topology) -> Self {
-        let names = |it: &Network| (it.name.to_ascii_lowercase(), Names::new(it, 0..));
+        let names = |id: ObjectId, network: &Network| {
+            let mut names = Names::new(network, 0..);
+            names.prefix = topology.prefix(id);
+            (network.name.to_ascii_lowercase(), names)
+        };
         Self {
+            prefix: topology.ipv6.as_ref().map(|ipv6| ipv6.prefix),
             subnets: topology.networks.values().map(|it| it.subnet).collect(),
-            networks: topology.networks.iter().map(|(id, it)| (*id, names(it))).collect(),
+            networks: topology.networks.iter().map(|(id, it)| (*id, names(*id, it))).collect(),
             members: members(topology),
         }
     }
@@ -73,9 +81,11 @@ impl Zone {
     /// carry data there.
     pub(super) fn answer(&self, asker: Ipv4Addr, question: &Question) -> Source {
         let Some(member) = self.members.get(&asker) else { return Source::Unknown };
-        let own = match reversed(&question.name) {
-            Some(address) => self.reverse(member, address, question.wanted),
-            None => self.forward(member, &question.name, question.wanted),
+        let ipv6 = self.prefix.and_then(|prefix| prefix.ipv4(reversed_ipv6(&question.name)?));
+        let own = match (reversed(&question.name), ipv6) {
+            (Some(address), _) => self.reverse(member, address, question.wanted),
+            (None, Some(address)) => Some(self.reverse_ipv6(member, address, question.wanted)),
+            (None, None) => self.forward(member, &question.name, question.wanted),
         };
         match own {
             Some(answer) => Source::Own(answer),
@@ -122,14 +132,26 @@ impl Zone {
     fn reverse(&self, member: &Member, address: Ipv4Addr, wanted: Wanted) -> Option<Answer> {
         let host = self.networks_of(member).find_map(|(_, names)| names.host(address));
         if let Some(host) = host {
-            let name = (wanted == Wanted::Pointer).then(|| Record::Name(host.name.clone()));
-            return Some(Answer::Found(name.into_iter().collect()));
+            return Some(pointer(host, wanted));
         }
         let is_own = address.is_link_local()
             || address.is_loopback()
             || self.subnets.iter().any(|subnet| subnet.contains(address));
         is_own.then_some(Answer::Missing)
     }
+
+    /// The answer about the name of the IPv6 address that belongs to `address`.
+    fn reverse_ipv6(&self, member: &Member, address: Ipv4Addr, wanted: Wanted) -> Answer {
+        let mut networks = self.networks_of(member).filter(|(_, names)| names.prefix.is_some());
+        let host = networks.find_map(|(_, names)| names.host(address));
+        host.map_or(Answer::Missing, |host| pointer(host, wanted))
+    }
+}
+
+/// The answer about the name of an address that has an owner.
+fn pointer(host: &Host, wanted: Wanted) -> Answer {
+    let name = (wanted == Wanted::Pointer).then(|| Record::Name(host.name.clone()));
+    Answer::Found(name.into_iter().collect())
 }
 
 /// The local containers, by their addresses.
@@ -152,14 +174,27 @@ fn reversed(name: &str) -> Option<Ipv4Addr> {
     Some(u32::from(address).swap_bytes().into())
 }
 
+/// The address in a name below `ip6.arpa`, which has a label for each of its 32 digits, the last one first.
+fn reversed_ipv6(name: &str) -> Option<Ipv6Addr> {
+    let digits = name.strip_suffix(".ip6.arpa").filter(|digits| digits.len() == 2 * 32 - 1)?;
+    let add = |address: u128, label: &str| {
+        let digit = label.parse::<char>().ok()?.to_digit(16)?;
+        Some(address << 4 | u128::from(digit))
+    };
+    digits.rsplit('.').try_fold(0, add).map(Ipv6Addr::from)
+}
+
 #[cfg(test)]
 mod tests {
     use swarm_model::endpoint::Balance;
-    use swarm_model::id::TaskId;
+    use swarm_model::id::{ClusterId, TaskId};
     use swarm_model::port::Protocol;
 
-    use super::super::message::{TYPE_A, TYPE_POINTER, TYPE_SERVICE, Transport, question};
+    use super::super::message::{
+        TYPE_A, TYPE_AAAA, TYPE_POINTER, TYPE_SERVICE, Transport, question,
+    };
     use super::*;
+    use crate::ipv6::Ipv6;
     use crate::topology::{Endpoint, LocalTask, Service};
 
     const INSIDE: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 250);
@@ -228,13 +263,18 @@ mod tests {
 
     /// The answer in words.
     fn ask(asker: Ipv4Addr, name: &str, kind: u16) -> String {
+        ask_in(&zone(), asker, name, kind)
+    }
+
+    fn ask_in(zone: &Zone, asker: Ipv4Addr, name: &str, kind: u16) -> String {
         let question = Question::read(&question(name, kind, None), Transport::Udp).unwrap();
         let words = |record: &Record| match record {
             Record::Address(address) => address.to_string(),
+            Record::Ipv6Address(address) => address.to_string(),
             Record::Name(name) => name.clone(),
             Record::Service(port, host) => format!("{host}:{port}"),
         };
-        match zone().answer(asker, &question) {
+        match zone.answer(asker, &question) {
             Source::Own(Answer::Found(records)) => {
                 records.iter().map(words).collect::<Vec<_>>().join(" ")
             }
@@ -291,6 +331,34 @@ mod tests {
             assert_eq!(ask(OUTSIDE, name, TYPE_POINTER), expect, "{name}");
         }
         assert_eq!(ask(OUTSIDE, "1.2.0.10.in-addr.arpa", TYPE_A), "");
+    }
+
+    #[test]
+    fn only_networks_with_ipv6_have_its_records() {
+        let prefix = Prefix::of(ClusterId::from_raw(1));
+        let with = |network| {
+            let networks = [ObjectId::from_raw(network)].into();
+            Zone::new(&Topology { ipv6: Some(Ipv6 { prefix, networks }), ..topology() })
+        };
+        let address = |last| prefix.address([10, 0, 2, last].into());
+        let reversed = |address: Ipv6Addr| {
+            let digits = format!("{:032x}", u128::from(address));
+            digits.chars().rev().flat_map(|it| [it, '.']).collect::<String>() + "ip6.arpa"
+        };
+        for (name, kind, with_ipv6, without) in [
+            ("web", TYPE_AAAA, &*address(1).to_string(), ""),
+            ("tasks.web", TYPE_AAAA, &format!("{} {}", address(2), address(4)), ""),
+            ("_80._tcp.web", TYPE_AAAA, "", ""),
+            ("web", TYPE_A, "10.0.2.1", "10.0.2.1"),
+            (&reversed(address(3)), TYPE_POINTER, "web.2.shop.swarm.internal", "missing"),
+            (&reversed(address(99)), TYPE_POINTER, "missing", "missing"),
+            (&reversed(address(3))[2..], TYPE_POINTER, "others", "others"),
+            (&reversed([0x20; 16].into()), TYPE_POINTER, "others", "others"),
+        ] {
+            assert_eq!(ask_in(&with(2), OUTSIDE, name, kind), with_ipv6, "{name}");
+            assert_eq!(ask_in(&with(1), OUTSIDE, name, kind), without, "{name}");
+        }
+        assert_eq!(ask_in(&with(2), INSIDE, &reversed(address(3)), TYPE_POINTER), "missing");
     }
 
     #[test]

@@ -3,7 +3,8 @@
 use swarm_model::fuzz::Target;
 
 use super::{
-    Cipher, Joined, Message, OFFLOAD_LENGTH, Opener, Sealer, Start, Ticket, addresses, cut,
+    Cipher, Joined, Message, OFFLOAD_LENGTH, Opener, Oversized, Sealer, Start, Ticket, addresses,
+    cut, ipv6_addresses, oversized,
 };
 use crate::kernel::TUN_HEADER;
 
@@ -17,13 +18,57 @@ pub(crate) const FRAME: Target = Target::new("network.frame", open, || vec![seal
 pub(crate) const CONTENTS: Target = Target::new("network.contents", join, || {
     let with_length =
         |content: &[u8]| [&[u8::try_from(content.len()).unwrap_or_default()][..], content].concat();
-    let mut packet = vec![0; 400];
-    // IPv4, TCP, and the length of its header.
-    (packet[0], packet[9], packet[32]) = (0x45, 6, 0x50);
-    let mut segments = Vec::new();
-    cut([0; TUN_HEADER], &packet, 140, |parts| segments.extend(with_length(&parts.concat())));
-    vec![segments, with_length(&Message::Answer(1, 2).encode())]
+    let segments = |packet: Vec<u8>| {
+        let mut all = Vec::new();
+        cut([0; TUN_HEADER], &packet, 140, |parts| all.extend(with_length(&parts.concat())));
+        all
+    };
+    let answer = with_length(&Message::Answer(1, 2).encode());
+    packets(6, 400).map(segments).into_iter().chain([answer]).collect()
 });
+
+/// Packets of containers, after the header of the TUN device.
+pub(crate) const PACKET: Target = Target::new("network.packet", split, || {
+    let all = [(6, 400), (17, 400), (17, 1400), (44, 400), (58, 1400)].into_iter();
+    let all = all.flat_map(|(protocol, length)| packets(protocol, length));
+    all.map(|packet| [&[0; TUN_HEADER][..], &packet].concat()).collect()
+});
+
+/// An IPv4 packet, an IPv6 packet, and one with options. Each has the length of a TCP header in its place.
+fn packets(protocol: u8, length: usize) -> [Vec<u8>; 3] {
+    let [mut ipv4, mut ipv6, mut with_options] = [(); 3].map(|()| vec![0; length]);
+    (ipv4[0], ipv4[9], ipv4[32]) = (0x45, protocol, 0x50);
+    (ipv6[0], ipv6[6], ipv6[52]) = (0x60, protocol, 0x50);
+    (with_options[0], with_options[40], with_options[60]) = (0x60, protocol, 0x50);
+    [ipv4, ipv6, with_options]
+}
+
+/// The bytes of the source and the destination.
+fn both(packet: &[u8]) -> Option<&[u8]> {
+    let ipv4 = addresses(packet).map(|_| &packet[12..20]);
+    ipv4.or_else(|| ipv6_addresses(packet).map(|_| &packet[8..40]))
+}
+
+fn split(input: &[u8]) -> bool {
+    const MOST: usize = 140;
+    let Some((header, packet)) = input.split_first_chunk() else { return false };
+    if both(packet).is_none() {
+        return false;
+    }
+    match (packet.len() > MOST).then(|| oversized(*header, packet, MOST, 1)).flatten() {
+        Some(Oversized::Fragments(all)) => {
+            assert!(all.iter().all(|it| it.len() <= MOST), "a fragment is too large");
+        }
+        Some(Oversized::Refusal(answer)) => {
+            assert!(both(&answer).is_some() && answer.len() <= 1280, "the error is invalid");
+        }
+        None => cut(*header, packet, MOST, |parts| {
+            let content = parts.concat();
+            assert_eq!(both(&content[OFFLOAD_LENGTH..]), both(packet), "the addresses differ");
+        }),
+    }
+    true
+}
 
 fn sealed() -> Vec<u8> {
     let mut frame = Vec::new();
@@ -43,7 +88,9 @@ fn join(mut all: &[u8]) -> bool {
     let mut give = |header: [u8; TUN_HEADER], packet: &[u8]| {
         let sum = usize::from(header[6]) + usize::from(header[8]);
         assert!(header[0] == 0 || sum + 2 <= packet.len(), "the checksum is outside");
-        assert!(addresses(packet).is_some(), "it is no packet");
+        assert!(both(packet).is_some(), "it is no packet");
+        let fixed = if addresses(packet).is_some() { 20 } else { 40 };
+        assert!(header[0] == 0 || sum >= fixed, "the checksum would change the addresses");
         packets += 1;
     };
     while let Some((length, rest)) = all.split_first()
@@ -51,7 +98,7 @@ fn join(mut all: &[u8]) -> bool {
     {
         if Message::decode(content).is_some() {
             messages += 1;
-        } else if content.get(OFFLOAD_LENGTH..).and_then(addresses).is_some() {
+        } else if content.get(OFFLOAD_LENGTH..).and_then(both).is_some() {
             joined.add((TICKET.number, counter), content, &mut give);
         }
         (all, counter) = (rest, counter + 1);

@@ -4,6 +4,7 @@
 
 mod checksum;
 pub(crate) mod fuzz;
+mod ipv6;
 mod key;
 mod message;
 mod oversized;
@@ -11,6 +12,7 @@ mod packet;
 mod replay;
 mod seal;
 
+pub(crate) use ipv6::ipv6_addresses;
 pub(crate) use message::Message;
 pub(crate) use oversized::{Oversized, oversized};
 pub(crate) use packet::{Joined, OFFLOAD_LENGTH, addresses, cut};

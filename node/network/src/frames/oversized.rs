@@ -2,8 +2,8 @@
 //!
 //! TCP data does not need this: it is cut to any size.
 
-use super::checksum;
-use super::packet::{NEEDS_SUM, TCP, word};
+use super::packet::{NEEDS_SUM, TCP, transport, word};
+use super::{checksum, ipv6};
 use crate::kernel::TUN_HEADER;
 
 const HEADER: usize = 20;
@@ -23,8 +23,21 @@ pub(crate) enum Oversized {
     Fragments(Vec<Vec<u8>>),
 }
 
-/// Decides about a packet of more than `most` bytes; `None` if it is TCP or invalid.
-pub(crate) fn oversized(header: [u8; TUN_HEADER], packet: &[u8], most: usize) -> Option<Oversized> {
+/// Decides about a packet of more than `most` bytes; `None` if it is TCP or invalid. `id` is for the fragments
+/// of an IPv6 packet, which has none of its own.
+pub(crate) fn oversized(
+    header: [u8; TUN_HEADER],
+    packet: &[u8],
+    most: usize,
+    id: u32,
+) -> Option<Oversized> {
+    if ipv6::is_ipv6(packet) {
+        transport(packet).filter(|(_, protocol)| *protocol != TCP)?;
+        // IPv6 routers do not fragment, but a link has to carry 1,280 bytes on any path.
+        let split =
+            || ipv6::fragments(&summed(header, packet)?, most, id).map(Oversized::Fragments);
+        return ipv6::too_big(packet, most).map(Oversized::Refusal).or_else(split);
+    }
     let start = usize::from(packet.first()? & 15) * 4;
     let content = packet.get(start..).filter(|_| start >= HEADER)?;
     let offset = u16::from_be_bytes([packet[6], packet[7]]);
@@ -59,18 +72,24 @@ fn refusal(packet: &[u8], most: usize) -> Vec<u8> {
     answer
 }
 
-fn fragments(
-    header: [u8; TUN_HEADER],
-    packet: &[u8],
-    start: usize,
-    most: usize,
-) -> Option<Vec<Vec<u8>>> {
+/// The packet with the checksum that the kernel has left to the device.
+fn summed(header: [u8; TUN_HEADER], packet: &[u8]) -> Option<Vec<u8>> {
     let mut whole = packet.to_vec();
     if header[0] & NEEDS_SUM != 0 {
         let (from, at) = (word(&header, 6), word(&header, 8));
         let summed = whole.get_mut(from..).filter(|rest| rest.len() >= at + 2)?;
         checksum::write(summed, at);
     }
+    Some(whole)
+}
+
+fn fragments(
+    header: [u8; TUN_HEADER],
+    packet: &[u8],
+    start: usize,
+    most: usize,
+) -> Option<Vec<Vec<u8>>> {
+    let whole = summed(header, packet)?;
     // Fragment offsets are multiples of 8.
     let each = (most - HEADER) / 8 * 8;
     let offset = u16::from_be_bytes([packet[6], packet[7]]);
@@ -124,7 +143,7 @@ mod tests {
             let mut header = [0; TUN_HEADER];
             (header[0], header[6], header[8]) = (NEEDS_SUM, 20, 6);
             let whole = packet(UDP, start, &content);
-            let Some(Oversized::Fragments(all)) = oversized(header, &whole, most) else { panic!() };
+            let Some(Oversized::Fragments(all)) = oversized(header, &whole, most, 0) else { panic!() };
             let mut joined = Vec::new();
             for (number, one) in all.iter().enumerate() {
                 prop_assert!(one.len() <= most && is_summed(&one[..HEADER]));
@@ -143,16 +162,16 @@ mod tests {
         #[test]
         fn any_packet_is_treated(header: [u8; TUN_HEADER], mut packet in prop::collection::vec(any::<u8>(), 0..200)) {
             if let Some(first) = packet.first_mut() {
-                *first = 0x40 | *first & 15;
+                *first = 0x40 | *first & 0x2f;
             }
-            oversized(header, &packet, 68);
+            oversized(header, &packet, 68, 0);
         }
     }
 
     #[test]
     fn a_packet_that_must_stay_whole_is_refused_with_the_right_size() {
         let large = packet(UDP, DONT_FRAGMENT, &[7; 1400]);
-        let Some(Oversized::Refusal(answer)) = oversized([0; TUN_HEADER], &large, 1200) else {
+        let Some(Oversized::Refusal(answer)) = oversized([0; TUN_HEADER], &large, 1200, 0) else {
             panic!()
         };
         assert!(is_summed(&answer[..HEADER]) && is_summed(&answer[HEADER..]));
@@ -160,7 +179,10 @@ mod tests {
         assert_eq!((answer[20], answer[21], &answer[26..28]), (3, 4, &1200_u16.to_be_bytes()[..]));
         assert_eq!(answer[28..], large[..68]);
         let error = packet(ICMP, DONT_FRAGMENT, &[3; 1400]);
-        assert_eq!(oversized([0; TUN_HEADER], &error, 1200), None);
-        assert_eq!(oversized([0; TUN_HEADER], &packet(TCP, DONT_FRAGMENT, &[0; 1400]), 1200), None);
+        assert_eq!(oversized([0; TUN_HEADER], &error, 1200, 0), None);
+        assert_eq!(
+            oversized([0; TUN_HEADER], &packet(TCP, DONT_FRAGMENT, &[0; 1400]), 1200, 0),
+            None
+        );
     }
 }

@@ -7,7 +7,7 @@
 
 use std::net::Ipv4Addr;
 
-use super::checksum;
+use super::{checksum, ipv6};
 use crate::kernel::TUN_HEADER;
 
 /// Length of the [`Offload`] before each packet.
@@ -19,9 +19,10 @@ const JOINED_MAX: usize = 65_500;
 /// The shortest header of IPv4, and of TCP.
 const SHORTEST: usize = 20;
 pub(super) const TCP: u8 = 6;
-/// `VIRTIO_NET_HDR_F_NEEDS_CSUM` and `VIRTIO_NET_HDR_GSO_TCPV4`.
+/// `VIRTIO_NET_HDR_F_NEEDS_CSUM`, `VIRTIO_NET_HDR_GSO_TCPV4` and `VIRTIO_NET_HDR_GSO_TCPV6`.
 pub(super) const NEEDS_SUM: u8 = 1;
 const TCP_SEGMENTS: u8 = 1;
+const IPV6_TCP_SEGMENTS: u8 = 4;
 /// In [`Offload::flags`]: this frame continues the packet of the frame before it.
 const CONTINUES: u8 = 0x80;
 /// TCP's flags, and those that only the last segment has: FIN and PSH.
@@ -35,6 +36,21 @@ pub(crate) fn addresses(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
         Ipv4Addr::new(header[place], header[place + 1], header[place + 2], header[place + 3])
     };
     (header[0] >> 4 == 4).then(|| (at(12), at(16)))
+}
+
+/// The length of the IP header with its options, and the protocol after them; `None` if the header is invalid.
+pub(super) fn transport(packet: &[u8]) -> Option<(usize, u8)> {
+    if ipv6::is_ipv6(packet) {
+        return ipv6::after_options(packet).map(|(start, next)| (start, packet[next]));
+    }
+    let first = *packet.first()?;
+    let start = usize::from(first & 15) * 4;
+    (first >> 4 == 4 && (SHORTEST..=packet.len()).contains(&start)).then(|| (start, packet[9]))
+}
+
+/// The kind of segmentation offload for a TCP packet.
+fn segments(packet: &[u8]) -> u8 {
+    if ipv6::is_ipv6(packet) { IPV6_TCP_SEGMENTS } else { TCP_SEGMENTS }
 }
 
 /// The four bytes before the packet in a frame: the state of checksum and segmentation offload.
@@ -58,24 +74,20 @@ impl Offload {
         let (&[flags, headers, sum_start, sum_offset], packet) = content.split_first_chunk()?;
         let offload = Self { flags, headers, sum_start, sum_offset };
         let (start, offset) = (usize::from(sum_start), usize::from(sum_offset));
-        let address_part = usize::from(packet.first()? & 15) * 4;
-        let is_ip =
-            addresses(packet).is_some() && (SHORTEST..=packet.len()).contains(&address_part);
+        let (address_part, _) = transport(packet)?;
         let has_sum =
             flags & NEEDS_SUM == 0 || start >= address_part && start + offset + 2 <= packet.len();
-        let is_valid = is_ip && has_sum && (headers == 0 || offload.fit_segment(packet));
+        let is_valid = has_sum && (headers == 0 || offload.fit_segment(packet));
         is_valid.then_some((offload, packet))
     }
 
     /// Whether this packet is a TCP segment with data, and these are its headers and the place of its checksum.
     fn fit_segment(self, packet: &[u8]) -> bool {
-        let Some((ip, _)) = packet.split_first_chunk::<SHORTEST>() else { return false };
         let start = usize::from(self.sum_start);
         let data = packet.get(start + 12).map_or(0, |byte| usize::from(byte >> 4) * 4);
         self.flags & NEEDS_SUM != 0
-            && ip[9] == TCP
-            && start >= SHORTEST
-            && (start, self.sum_offset) == (usize::from(ip[0] & 15) * 4, 16)
+            && transport(packet) == Some((start, TCP))
+            && self.sum_offset == 16
             && data >= SHORTEST
             && usize::from(self.headers) == start + data
             && packet.len() > usize::from(self.headers)
@@ -97,14 +109,12 @@ pub(crate) fn cut(
     mut send: impl FnMut([&[u8]; 2]),
 ) {
     let byte = |value: usize| u8::try_from(value).unwrap_or_default();
-    let is_tcp = packet.get(9) == Some(&TCP);
-    if header[1] == 0 && (packet.len() <= most || !is_tcp) {
+    let Some((start, protocol)) = transport(packet) else { return };
+    if header[1] == 0 && (packet.len() <= most || protocol != TCP) {
         let (sum_start, sum_offset) = (byte(word(&header, 6)), byte(word(&header, 8)));
         let offload = Offload { flags: header[0] & NEEDS_SUM, headers: 0, sum_start, sum_offset };
         return send([&offload.to_bytes(), packet]);
     }
-    let Some(&first) = packet.first() else { return };
-    let start = usize::from(first & 15) * 4;
     let Some(&length) = packet.get(start + 12) else { return };
     let headers = start + usize::from(length >> 4) * 4;
     let offload = Offload {
@@ -114,7 +124,7 @@ pub(crate) fn cut(
         sum_offset: 16,
     };
     let size = most.saturating_sub(headers);
-    if header[1] & !TCP_SEGMENTS != 0 || size == 0 || !offload.fit_segment(packet) {
+    if header[1] & !segments(packet) != 0 || size == 0 || !offload.fit_segment(packet) {
         return;
     }
     let (head, payload) = packet.split_at(headers);
@@ -195,7 +205,7 @@ impl Joined {
             if self.packet.len() > usize::from(headers) + size {
                 let size = u16::try_from(size).unwrap_or_default().to_le_bytes();
                 (header[1], header[2], header[4], header[5]) =
-                    (TCP_SEGMENTS, headers, size[0], size[1]);
+                    (segments(&self.packet), headers, size[0], size[1]);
             }
             complete(&mut self.packet, usize::from(sum_start), usize::from(sum_offset));
         }
@@ -207,6 +217,11 @@ impl Joined {
 /// Sets the length and the checksum of the IP header. Writes the sum of the pseudo-header to the TCP checksum,
 /// which the kernel completes.
 fn complete(packet: &mut [u8], start: usize, offset: usize) {
+    if ipv6::is_ipv6(packet) {
+        ipv6::set_length(packet);
+        let sum = ipv6::pseudo_header(packet, start, TCP);
+        return packet[start + offset..start + offset + 2].copy_from_slice(&sum.to_be_bytes());
+    }
     let length = u16::try_from(packet.len()).unwrap_or_default();
     packet[2..4].copy_from_slice(&length.to_be_bytes());
     packet[10..12].fill(0);
@@ -307,6 +322,22 @@ mod tests {
             for frame in frames(header, &forged, 150) {
                 prop_assert!(Offload::split(&frame).is_some(), "the receiver accepts it");
             }
+        }
+    }
+
+    #[test]
+    fn a_large_ipv6_packet_arrives_as_it_was_with_and_without_options() {
+        for (next, options) in [(TCP, &[][..]), (60, &[TCP, 0, 1, 4, 0, 0, 0, 0])] {
+            let (_, ipv4) = tcp(&[7; 5000], 1000);
+            let fixed = [0x60, 0, 0, 0, 0, 0, next, 64];
+            let mut packet = [&fixed[..], &[1; 16], &[2; 16], options, &ipv4[20..]].concat();
+            let start = 40 + u8::try_from(options.len()).unwrap();
+            complete(&mut packet, start.into(), 16);
+            let [low, high] = (1200 - u16::from(start) - 20).to_le_bytes();
+            let header = [NEEDS_SUM, IPV6_TCP_SEGMENTS, start + 20, 0, low, high, start, 0, 16, 0];
+            let numbered: Vec<_> = (0..).zip(frames(header, &packet, 1200)).collect();
+            assert_eq!(numbered.len(), 5);
+            assert_eq!(joined(&numbered), [(header, packet)]);
         }
     }
 

@@ -4,6 +4,7 @@
 use std::io;
 use std::net::SocketAddrV4;
 
+use super::family::Family;
 use super::netlink::{Attributes, Netlink, Request, attribute};
 
 /// Kinds of messages, from `include/uapi/linux/netfilter/nfnetlink_conntrack.h`.
@@ -16,23 +17,30 @@ const HEADER: [u8; 4] = [2, 0, 0, 0];
 
 /// The connections of the network namespace in which this value was created.
 #[derive(Debug)]
-pub(crate) struct Connections(Netlink);
+pub(crate) struct Connections(Netlink, Family);
 
 impl Connections {
+    /// The connections of IPv4.
     pub(crate) fn here() -> io::Result<Self> {
-        Ok(Self(Netlink::firewall()?))
+        Self::of(Family::Ipv4)
     }
 
-    /// Deletes the UDP entries whose reply source `is_gone` selects.
+    pub(crate) fn of(family: Family) -> io::Result<Self> {
+        Ok(Self(Netlink::firewall()?, family))
+    }
+
+    /// Deletes the UDP entries whose reply source `is_gone` selects. It gets the last four bytes of IPv6 addresses.
     pub(crate) fn forget(&mut self, is_gone: &dyn Fn(SocketAddrV4) -> bool) -> io::Result<()> {
-        let request = Request::new(LIST, 0, &HEADER, &Attributes::default());
+        let mut header = HEADER;
+        header[0] = self.1.number();
+        let request = Request::new(LIST, 0, &header, &Attributes::default());
         for connection in self.0.list(request)? {
             let Some(tuple) = to_delete(&connection, is_gone) else { continue };
             let mut attributes = Attributes::default();
             attributes.nest(ORIGINAL, |inner| {
                 inner.raw(tuple);
             });
-            match self.0.one(Request::new(DELETE, 0, &HEADER, &attributes)) {
+            match self.0.one(Request::new(DELETE, 0, &header, &attributes)) {
                 // It has just ended.
                 Err(error) if error.raw_os_error() == Some(libc::ENOENT) => {}
                 done => done?,
@@ -51,11 +59,14 @@ const PROTOCOL: u16 = 2;
 /// The original tuple of a connection, if it uses UDP and its reply source is gone.
 fn to_delete(connection: &[u8], is_gone: impl Fn(SocketAddrV4) -> bool) -> Option<&[u8]> {
     const SOURCE: u16 = 1;
+    const IPV6_SOURCE: u16 = 3;
     const NUMBER: u16 = 1;
     const SOURCE_PORT: u16 = 2;
     let attributes = connection.get(HEADER.len()..)?;
     let (original, reply) = (attribute(attributes, ORIGINAL)?, attribute(attributes, REPLY)?);
-    let from: [u8; 4] = attribute(attribute(reply, ADDRESSES)?, SOURCE)?.try_into().ok()?;
+    let addresses = attribute(reply, ADDRESSES)?;
+    let from = attribute(addresses, SOURCE).or_else(|| attribute(addresses, IPV6_SOURCE))?;
+    let from: [u8; 4] = *from.last_chunk()?;
     let protocol = attribute(reply, PROTOCOL)?;
     let port = u16::from_be_bytes(attribute(protocol, SOURCE_PORT)?.try_into().ok()?);
     let is_udp = attribute(protocol, NUMBER)? == [UDP];

@@ -5,6 +5,7 @@
 
 use std::net::Ipv4Addr;
 
+use super::family::Family;
 use super::netlink::Attributes;
 
 /// The first register of four bytes. The first four of them share their memory with register 1, which has 16
@@ -19,10 +20,16 @@ const CONNECTION_MARK: u32 = 3;
 /// A field of a packet, of its metadata or of its conntrack entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Field {
-    /// The source address.
+    /// The source address; for IPv6, its last four bytes.
     Source,
-    /// The destination address.
+    /// The destination address; for IPv6, its last four bytes.
     Destination,
+    /// The first twelve bytes of the IPv6 source address.
+    SourcePrefix,
+    /// The first twelve bytes of the IPv6 destination address.
+    DestinationPrefix,
+    /// The index of the input interface if the route to the source leads through it, and otherwise 0.
+    ReversePath,
     /// The destination port of TCP and UDP.
     Port,
     /// The protocol above IP.
@@ -63,6 +70,8 @@ pub(crate) enum Expression {
     Read { what: Field, at: u32 },
     /// Loads a constant of four bytes.
     Load { value: [u8; 4], at: u32 },
+    /// Loads the first twelve bytes of an IPv6 address into three registers.
+    LoadPrefix { value: [u8; 12], at: u32 },
     /// Marks the packet, so that another routing table is used.
     Mark { at: u32 },
     /// Marks its connection.
@@ -82,13 +91,15 @@ pub(crate) enum Expression {
     NotIn { set: String, at: u32 },
     /// Replaces the key at `at` by its value in a map.
     Find { map: String, at: u32 },
+    /// Loads the value that a map has for the key at `at` into the registers from `to`.
+    FindInto { map: String, at: u32, to: u32 },
     /// Continues in the chain that a map has for the key at `at`, if it has one.
     Goto { map: String, at: u32 },
     /// A random number below `below`.
     Random { below: u32, at: u32 },
     /// A hash of the value at `from`, modulo `below`. It is the same on every node.
     Hash { from: u32, below: u32, at: u32 },
-    /// Sends the connection to the address at `at`, and to the port in the next register if `has_port`.
+    /// Sends the connection to the address at `at`, and to the port in the register after it if `has_port`.
     Dnat { at: u32, has_port: bool },
     /// Replaces the source address by that of the outgoing interface.
     Masquerade,
@@ -102,12 +113,12 @@ pub(crate) enum Expression {
 
 impl Expression {
     /// Adds this expression to the list of a rule.
-    pub(super) fn add_to(&self, list: &mut Attributes) {
+    pub(super) fn add_to(&self, family: Family, list: &mut Attributes) {
         const ELEMENT: u16 = 1;
         const NAME: u16 = 1;
         const DATA: u16 = 2;
         list.nest(ELEMENT, |element| {
-            let (name, data) = self.encoded();
+            let (name, data) = self.encoded(family);
             element.text(NAME, name).nest(DATA, |inner| {
                 inner.raw(data.as_slice());
             });
@@ -115,7 +126,7 @@ impl Expression {
     }
 
     /// Its name in the kernel, and its attributes.
-    fn encoded(&self) -> (&'static str, Attributes) {
+    fn encoded(&self, family: Family) -> (&'static str, Attributes) {
         let mut data = Attributes::default();
         let register = |at: &u32| FIRST_REGISTER + at;
         let value = |data: &mut Attributes, kind: u16, bytes: &[u8]| {
@@ -125,12 +136,9 @@ impl Expression {
             });
         };
         let name = match self {
-            Self::Read { what, at } => return read(*what, register(at)),
-            Self::Load { value: constant, at } => {
-                data.word(1, register(at));
-                value(&mut data, 2, constant);
-                "immediate"
-            }
+            Self::Read { what, at } => return read(*what, family, register(at)),
+            Self::Load { value, at } => return load(value, register(at)),
+            Self::LoadPrefix { value, at } => return load(value, register(at)),
             Self::Mark { at } => {
                 data.word(2, MARK).word(3, register(at));
                 "meta"
@@ -159,22 +167,22 @@ impl Expression {
             Self::In { set: name, at }
             | Self::NotIn { set: name, at }
             | Self::Find { map: name, at }
+            | Self::FindInto { map: name, at, .. }
             | Self::Goto { map: name, at } => return self.lookup(name, register(at)),
             Self::Random { below, at } => return random(*below, register(at)),
             Self::Hash { from, below, at } => return hash(register(from), *below, register(at)),
             Self::Dnat { at, has_port } => {
                 const DESTINATION: u32 = 1;
-                const IPV4: u32 = 2;
-                data.word(1, DESTINATION).word(2, IPV4).word(3, register(at));
+                data.word(1, DESTINATION).word(2, family.number().into()).word(3, register(at));
                 if *has_port {
-                    data.word(5, register(at) + 1);
+                    data.word(5, register(at) + if family == Family::Ipv6 { 4 } else { 1 });
                 }
                 "nat"
             }
             Self::Masquerade => "masq",
             Self::Accept => return verdict(1),
             Self::Drop => return verdict(0),
-            Self::Reject(reply) => return refuse(*reply),
+            Self::Reject(reply) => return refuse(*reply, family),
         };
         (name, data)
     }
@@ -187,11 +195,20 @@ impl Expression {
         match self {
             Self::NotIn { .. } => data.word(5, INVERTED),
             Self::Find { .. } => data.word(3, from),
+            Self::FindInto { to, .. } => data.word(3, FIRST_REGISTER + to),
             Self::Goto { .. } => data.word(3, VERDICT),
             _ => &mut data,
         };
         ("lookup", data)
     }
+}
+
+fn load(constant: &[u8], to: u32) -> (&'static str, Attributes) {
+    let mut data = Attributes::default();
+    data.word(1, to).nest(2, |inner| {
+        inner.bytes(1, constant);
+    });
+    ("immediate", data)
 }
 
 fn random(below: u32, to: u32) -> (&'static str, Attributes) {
@@ -220,19 +237,21 @@ fn verdict(code: u32) -> (&'static str, Attributes) {
     ("immediate", data)
 }
 
-fn refuse(reply: Reply) -> (&'static str, Attributes) {
+fn refuse(reply: Reply, family: Family) -> (&'static str, Attributes) {
     // ICMP's codes for a destination that cannot be reached.
-    let (kind, code) = match reply {
-        Reply::Reset => (1, 0),
-        Reply::Unreachable => (0, 1),
-        Reply::Prohibited => (0, 13),
+    let (kind, code) = match (reply, family) {
+        (Reply::Reset, _) => (1, 0),
+        (Reply::Unreachable, Family::Ipv4) => (0, 1),
+        (Reply::Unreachable, Family::Ipv6) => (0, 3),
+        (Reply::Prohibited, Family::Ipv4) => (0, 13),
+        (Reply::Prohibited, Family::Ipv6) => (0, 1),
     };
     let mut data = Attributes::default();
     data.word(1, kind).bytes(2, &[code]);
     ("reject", data)
 }
 
-fn read(what: Field, to: u32) -> (&'static str, Attributes) {
+fn read(what: Field, family: Family, to: u32) -> (&'static str, Attributes) {
     const LINK: u32 = 0;
     const NETWORK: u32 = 1;
     const TRANSPORT: u32 = 2;
@@ -240,6 +259,10 @@ fn read(what: Field, to: u32) -> (&'static str, Attributes) {
     data.word(1, to);
     let payload = |base: u32, offset: u32, length: u32| ("payload", vec![base, offset, length]);
     let (name, rest) = match what {
+        Field::SourcePrefix => payload(NETWORK, 8, 12),
+        Field::DestinationPrefix => payload(NETWORK, 24, 12),
+        Field::Source if family == Family::Ipv6 => payload(NETWORK, 20, 4),
+        Field::Destination if family == Family::Ipv6 => payload(NETWORK, 36, 4),
         Field::Source => payload(NETWORK, 12, 4),
         Field::Destination => payload(NETWORK, 16, 4),
         Field::Port => payload(TRANSPORT, 2, 2),
@@ -251,6 +274,11 @@ fn read(what: Field, to: u32) -> (&'static str, Attributes) {
         Field::Direction => ("ct", vec![1]),
         Field::Status => ("ct", vec![2]),
         Field::ConnectionMark => ("ct", vec![CONNECTION_MARK]),
+        Field::ReversePath => {
+            const INTERFACE: u32 = 1;
+            const OF_SOURCE_AND_INPUT: u32 = 1 | 8;
+            ("fib", vec![INTERFACE, OF_SOURCE_AND_INPUT])
+        }
         Field::AddressType => {
             const TYPE: u32 = 3;
             const OF_DESTINATION: u32 = 2;

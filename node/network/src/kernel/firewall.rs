@@ -6,12 +6,15 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::expression::Expression;
+use super::family::Family;
 use super::netlink::Netlink;
 use super::transaction::{DELETE_ELEMENT, NEW_ELEMENT, Transaction};
 
 /// The netfilter hook of a base chain, together with its type and priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hook {
+    /// Prerouting, before fragments are reassembled.
+    BeforeReassembly,
     /// Prerouting, before connection tracking.
     Raw,
     /// Prerouting: destination NAT.
@@ -80,6 +83,7 @@ pub(crate) struct Firewall {
 #[derive(Debug)]
 pub(crate) struct Table {
     netlink: Netlink,
+    family: Family,
     name: String,
     /// `None` until the table was written once: an earlier process may have left another one.
     content: Option<Firewall>,
@@ -88,14 +92,20 @@ pub(crate) struct Table {
 }
 
 impl Table {
+    /// A table for IPv4.
     pub(crate) fn here(name: String) -> io::Result<Self> {
-        Ok(Self { netlink: Netlink::firewall()?, name, content: None, capacities: Vec::new() })
+        Self::of(Family::Ipv4, name)
+    }
+
+    pub(crate) fn of(family: Family, name: String) -> io::Result<Self> {
+        let netlink = Netlink::firewall()?;
+        Ok(Self { netlink, family, name, content: None, capacities: Vec::new() })
     }
 
     /// Sets the content of the table. After an error the content is unknown, so the next call replaces the whole
     /// table.
     pub(crate) fn set(&mut self, new: Firewall) -> io::Result<()> {
-        let mut all = Transaction::new(&self.name);
+        let mut all = Transaction::new(self.family, &self.name);
         let fits = new
             .maps
             .values()
@@ -123,7 +133,7 @@ impl Table {
     /// Chains that are no longer used remain until the next [`Table::set`]. It fails if a map is full.
     pub(crate) fn patch(&mut self, before: &Firewall, after: &Firewall) -> io::Result<()> {
         let mut content = self.content.take().ok_or(io::ErrorKind::NotFound)?;
-        let mut all = Transaction::new(&self.name);
+        let mut all = Transaction::new(self.family, &self.name);
         content.exchange(before, after, &mut all);
         all.commit(&mut self.netlink)?;
         content.follow(before, after);
@@ -154,7 +164,7 @@ impl Table {
     /// Removes the table, if it exists.
     pub(crate) fn remove(&mut self) -> io::Result<()> {
         self.content = None;
-        let mut all = Transaction::new(&self.name);
+        let mut all = Transaction::new(self.family, &self.name);
         all.delete();
         all.commit(&mut self.netlink)
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use super::family::Family;
 use super::firewall::{Chain, Hook, Map, Value};
 use super::netlink::{Attributes, Netlink, Request};
 
@@ -26,13 +27,14 @@ const ELEMENTS_BYTES: usize = 60_000;
 
 /// The messages of one transaction about one table.
 pub(super) struct Transaction<'a> {
+    family: Family,
     table: &'a str,
     requests: Vec<Request>,
 }
 
 impl<'a> Transaction<'a> {
-    pub(super) fn new(table: &'a str) -> Self {
-        Self { table, requests: vec![mark(BEGIN)] }
+    pub(super) fn new(family: Family, table: &'a str) -> Self {
+        Self { family, table, requests: vec![mark(BEGIN)] }
     }
 
     /// Creates the table, if it does not exist.
@@ -63,7 +65,9 @@ impl<'a> Transaction<'a> {
             NEW_RULE => CREATE | APPEND,
             _ => CREATE,
         };
-        self.requests.push(Request::new(NFTABLES << 8 | kind, flags, &family(0), &attributes));
+        // `struct nfgenmsg`.
+        let header = [self.family.number(), 0, 0, 0];
+        self.requests.push(Request::new(NFTABLES << 8 | kind, flags, &header, &attributes));
     }
 
     pub(super) fn map(&mut self, name: &str, map: &Map, number: u32) {
@@ -95,6 +99,7 @@ impl<'a> Transaction<'a> {
             // other programs that translate addresses.
             let (kind, number, priority) = match chain.hook {
                 None => return,
+                Some(Hook::BeforeReassembly) => ("filter", 0, -450),
                 Some(Hook::Raw) => ("filter", 0, -300),
                 Some(Hook::PreroutingNat) => ("nat", 0, -101),
                 Some(Hook::PreroutingFilter) => ("filter", 0, 0),
@@ -113,10 +118,11 @@ impl<'a> Transaction<'a> {
     }
 
     pub(super) fn rules(&mut self, chain: &Chain) {
+        let family = self.family;
         for rule in &chain.rules {
             self.add(NEW_RULE, |it| {
                 it.text(2, &chain.name);
-                it.nest(4, |list| rule.iter().for_each(|part| part.add_to(list)));
+                it.nest(4, |list| rule.iter().for_each(|part| part.add_to(family, list)));
             });
         }
     }
@@ -169,12 +175,6 @@ fn encode(element: &mut Attributes, key: &[u8], value: &Value, has_value: bool) 
             });
         }
     }
-}
-
-/// `struct nfgenmsg` for IPv4.
-fn family(subsystem: u16) -> Vec<u8> {
-    const IPV4: u8 = 2;
-    [&[IPV4, 0][..], &subsystem.to_be_bytes()].concat()
 }
 
 /// The message that begins or ends a transaction.

@@ -109,7 +109,7 @@ fn set_up(file: &File, name: &str, kind: libc::c_int) -> io::Result<()> {
     }
     let kind = kind | libc::IFF_NO_PI | libc::IFF_VNET_HDR;
     request.ifr_ifru.ifru_flags = i16::try_from(kind).unwrap_or_default();
-    let offloads = libc::TUN_F_CSUM | libc::TUN_F_TSO4;
+    let offloads = libc::TUN_F_CSUM | libc::TUN_F_TSO4 | libc::TUN_F_TSO6;
     let device = file.as_raw_fd();
     // SAFETY: the request lives through the calls and has the expected type; the others take a number.
     unsafe {

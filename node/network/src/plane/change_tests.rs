@@ -5,15 +5,20 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 
 use proptest::prelude::*;
 use swarm_model::endpoint::Balance;
-use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::id::{ClusterId, NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
 
-use super::rules::{Interfaces, inside};
+use super::rules::{Interfaces, inside, ipv6};
 use crate::Change;
 use crate::dns::Zone;
+use crate::ipv6::{Ipv6, Prefix};
 use crate::topology::{Endpoint, LocalTask, Network, PublishedPort, Service, Topology};
 
 const NETWORK: ObjectId = ObjectId::from_raw(1);
+
+fn prefix() -> Prefix {
+    Prefix::of(ClusterId::from_raw(1))
+}
 
 /// Each task has a node (0: this one; 3: it does not exist), a bit for each service that it serves, and readiness.
 fn topology(tasks: &[(u8, u8, bool)]) -> Topology {
@@ -55,6 +60,7 @@ fn topology(tasks: &[(u8, u8, bool)]) -> Topology {
     let (name, subnet) = ("shop".to_owned(), "10.0.0.0/24".parse().unwrap());
     let network = Network { name, subnet, is_internal: false, is_isolated: false, services };
     topology.networks.insert(NETWORK, network);
+    topology.ipv6 = Some(Ipv6 { prefix: prefix(), networks: [NETWORK].into() });
     topology
 }
 
@@ -64,6 +70,7 @@ proptest! {
         mut tasks in prop::collection::vec((0..4_u8, 0..8_u8, any::<bool>()), 6),
         (at, node, services, is_ready) in (0..6_usize, 0..4_u8, 0..8_u8, any::<bool>()),
         silent in prop::collection::btree_set(1..3_u128, 0..2),
+        is_ipv6: bool,
     ) {
         let mut now = topology(&tasks);
         // A task stays on its node.
@@ -71,7 +78,10 @@ proptest! {
         tasks[at] = (node, services, is_ready);
         let next = topology(&tasks);
         let silent: BTreeSet<_> = silent.into_iter().map(NodeId::from_raw).collect();
-        let rules = |of: &Topology| inside(&of.avoiding(&silent), Interfaces::default());
+        let rules = |of: &Topology| match is_ipv6 {
+            true => ipv6(&of.avoiding(&silent), prefix(), Interfaces::default()),
+            false => inside(&of.avoiding(&silent), Interfaces::default()),
+        };
         let (mut table, mut zone) = (rules(&now), Zone::new(&now.avoiding(&silent)));
         let change = Change::between(&now, &next).unwrap();
         let [before, after] = change.apply(&mut now);
@@ -88,7 +98,8 @@ proptest! {
 #[test]
 fn other_networks_ports_and_services_need_the_whole_topology() {
     let old = topology(&[]);
-    let edits: [fn(&mut Topology); 4] = [
+    let edits: [fn(&mut Topology); 5] = [
+        |it| it.ipv6 = None,
         |it| it.networks.values_mut().for_each(|network| network.is_internal = true),
         |it| it.networks.values_mut().for_each(|network| drop(network.services.pop())),
         |it| it.ports[0].published = 99,

@@ -16,9 +16,7 @@ use super::path::Probe;
 use super::paths::Paths;
 use super::peer::Peer;
 use super::peers::{Destination, Peers};
-use crate::frames::{
-    Joined, Message, OFFLOAD_LENGTH, OVERHEAD, Opener, Oversized, addresses, cut, oversized,
-};
+use crate::frames::{Joined, Message, OFFLOAD_LENGTH, OVERHEAD, Opener, Oversized, cut, oversized};
 use crate::kernel::{TUN_HEADER, allow_fragments, forbid_fragments};
 
 /// The most bytes that the kernel sends in one call.
@@ -90,8 +88,12 @@ impl Forwarder {
             let packet = buffer[..length].split_first_chunk::<TUN_HEADER>();
             let routes = self.peers.routes();
             let sent = packet.and_then(|(header, packet)| {
-                let (_, to) = addresses(packet)?;
-                self.send((routes.to(to)?, Destination::Containers), *header, packet, &mut frames)
+                self.send(
+                    (routes.to(packet)?, Destination::Containers),
+                    *header,
+                    packet,
+                    &mut frames,
+                )
             });
             self.count_lost(sent);
         }
@@ -130,8 +132,11 @@ impl Forwarder {
         self.paths.note_packet();
         let (limit, is_certain) = peer.limit();
         let most = limit - OVERHEAD - OFFLOAD_LENGTH;
-        let oversized =
-            (packet.len() > most && is_certain).then(|| oversized(header, packet, most));
+        let oversized = (packet.len() > most && is_certain).then(|| {
+            // The counter of frames differs for each packet.
+            let [.., a, b, c, d] = peer.counter.load(Ordering::Relaxed).to_be_bytes();
+            oversized(header, packet, most, u32::from_be_bytes([a, b, c, d]))
+        });
         match oversized.flatten() {
             Some(Oversized::Refusal(answer)) => {
                 self.give(place, &[0; TUN_HEADER], &answer);
@@ -274,8 +279,7 @@ impl Forwarder {
                 }
             }
             let placed = opened.and_then(|(counter, content)| {
-                let both = content.get(OFFLOAD_LENGTH..).and_then(addresses)?;
-                Some((counter, content, routes.place(peer, both)?))
+                Some((counter, content, routes.admit(peer, content.get(OFFLOAD_LENGTH..)?)?))
             });
             match placed {
                 Some((counter, content, next)) => {

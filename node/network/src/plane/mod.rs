@@ -8,6 +8,7 @@ mod fatal;
 mod forward;
 mod host_forwarding;
 mod host_ports;
+mod ipv6;
 mod network;
 mod path;
 mod paths;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::AsFd as _;
 
 use swarm_model::id::{ObjectId, TaskId};
@@ -14,11 +14,13 @@ use swarm_model::subnet::Subnet;
 
 use super::entry;
 use super::host_ports::HostPorts;
+use super::ipv6::{Ipv6Network, Link};
 use super::rules::{self, Interfaces};
 use crate::control::TakenPort;
 use crate::dns::DNS_SERVER;
 use crate::kernel::{
-    Connections, Links, Namespace, Route, Table, Tap, Tun, VethPair, disable_ipv6, set, within,
+    Connections, Links, Namespace, Route, Table, Tap, Tun, VethPair, disable_ipv6, ipv6_setting,
+    set, within,
 };
 use crate::topology::Topology;
 
@@ -64,6 +66,7 @@ pub(super) struct ContainerNetwork {
     links: Links,
     table: Table,
     connections: Connections,
+    ipv6: Ipv6Network,
     /// The addresses that UDP conntrack entries may point to; `None` while entries of an earlier process may
     /// exist.
     tasks: Option<BTreeSet<Ipv4Addr>>,
@@ -103,8 +106,10 @@ fn set_up_forwarding() -> io::Result<()> {
     set("conf/default/rp_filter", "1")?;
     // The address of the DNS server is one of the loopback network. Nothing else listens there.
     set("conf/default/route_localnet", "1")?;
-    // The rules only know IPv4.
-    disable_ipv6("all")?;
+    // IPv6 is turned on for single interfaces. Writing this setting again would turn it off for them.
+    if ipv6_setting("all", "disable_ipv6").as_deref() != Some("1") {
+        disable_ipv6("all")?;
+    }
     disable_ipv6("default")
 }
 
@@ -135,6 +140,7 @@ impl ContainerNetwork {
             }
             Ok((devices, links, Table::here(TABLE.to_owned())?, Connections::here()?))
         })?;
+        let ipv6 = within(&namespace, || Ipv6Network::here(TABLE, OVERLAY, GATEWAY))?;
         let host_links = Links::here()?;
         let host_table = Table::here(device.clone())?;
         let mut network = Self {
@@ -143,6 +149,7 @@ impl ContainerNetwork {
             links,
             table,
             connections,
+            ipv6,
             tasks: None,
             policy_routes: BTreeSet::new(),
             host_links,
@@ -192,6 +199,7 @@ impl ContainerNetwork {
         note("set the return routes to other nodes", self.set_policy_routes(topology));
         let inside = rules::inside(topology, self.interfaces);
         note("set the firewall rules of containers", self.table.set(inside));
+        note("set up IPv6", self.ipv6.set(&self.namespace, topology, self.interfaces));
         self.tasks.iter_mut().for_each(|tasks| tasks.extend(topology.addresses()));
     }
 
@@ -212,6 +220,7 @@ impl ContainerNetwork {
     /// Changes the rules from one part of the topology to another. [`Self::forget_ended`] has to follow.
     pub(super) fn change(&mut self, [before, after]: [&Topology; 2]) -> io::Result<()> {
         self.tasks.iter_mut().for_each(|tasks| tasks.extend(after.addresses()));
+        self.ipv6.change([before, after], self.interfaces)?;
         let [before, after] = [before, after].map(|part| rules::inside(part, self.interfaces));
         self.table.patch(&before, &after)
     }
@@ -219,6 +228,11 @@ impl ContainerNetwork {
     /// Whether the kernel has the rules that keep containers apart, and away from the ports of nodes.
     pub(super) fn has_rules(&self) -> bool {
         self.table.is_known() && self.host_table.is_known()
+    }
+
+    /// Whether containers can get IPv6 addresses.
+    pub(super) fn has_ipv6(&self) -> bool {
+        self.ipv6.is_ready()
     }
 
     /// The published ports that other programs of this host have.
@@ -244,9 +258,11 @@ impl ContainerNetwork {
             return Ok(());
         }
         let subnets: Vec<Subnet> = topology.networks.values().map(|it| it.subnet).collect();
-        self.connections.forget(&|from| {
+        let is_gone = |from: SocketAddrV4| {
             !tasks.contains(from.ip()) && subnets.iter().any(|subnet| subnet.contains(*from.ip()))
-        })?;
+        };
+        self.connections.forget(&is_gone)?;
+        self.ipv6.forget(&is_gone)?;
         self.tasks = Some(tasks);
         Ok(())
     }
@@ -318,6 +334,18 @@ impl ContainerNetwork {
             self.links.add_route(&Route::new(Subnet::one(*address), &name).from(GATEWAY))?;
         }
         Ok(())
+    }
+
+    /// Adds IPv6 to the interface of a container that has these addresses in networks with IPv6.
+    pub(super) fn attach_ipv6(
+        &mut self,
+        task: TaskId,
+        addresses: &[(Ipv4Addr, Subnet)],
+        inside: &File,
+    ) -> io::Result<()> {
+        let name = task_device(task);
+        let link = Link { inside: (inside, INSIDE), outside: (&self.namespace, &name) };
+        self.ipv6.attach(&link, addresses)
     }
 
     /// The name of its interface, namespace and table on the host.

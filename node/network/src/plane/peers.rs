@@ -12,7 +12,8 @@ use swarm_model::subnet::Subnet;
 use super::entry;
 use super::peer::Peer;
 use crate::control::{Hello, PeerStatus};
-use crate::frames::{Cipher, Opener, Sealer, Start, Ticket};
+use crate::frames::{Cipher, Opener, Sealer, Start, Ticket, addresses, ipv6_addresses};
+use crate::ipv6::Prefix;
 use crate::time::now;
 use crate::topology::Topology;
 
@@ -41,6 +42,8 @@ pub(super) struct Routes {
     remote: HashMap<Ipv4Addr, Arc<Peer>>,
     local: HashSet<Ipv4Addr>,
     subnets: Vec<Subnet>,
+    /// `None` if no network has IPv6.
+    prefix: Option<Prefix>,
     /// The tickets by their numbers.
     issued: HashMap<u32, Issued>,
     /// The numbers of `issued`, the oldest first.
@@ -60,9 +63,16 @@ impl Routes {
         self.peers.values()
     }
 
-    /// The node of a container.
-    pub(super) fn to(&self, address: Ipv4Addr) -> Option<&Arc<Peer>> {
-        self.remote.get(&address)
+    /// The node of the container to which a packet goes.
+    pub(super) fn to(&self, packet: &[u8]) -> Option<&Arc<Peer>> {
+        let (_, to) = addresses(packet).or_else(|| self.ipv4_of(packet))?;
+        self.remote.get(&to)
+    }
+
+    /// The IPv4 addresses of the source and destination of an IPv6 packet; `None` unless both have the prefix.
+    fn ipv4_of(&self, packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
+        let (prefix, (from, to)) = (self.prefix?, ipv6_addresses(packet)?);
+        prefix.ipv4(from).zip(prefix.ipv4(to))
     }
 
     /// The node with this number, through which clients have connected.
@@ -76,12 +86,19 @@ impl Routes {
         Some((&issued.peer, issued.opener.as_ref()?))
     }
 
-    /// The destination of a packet from `peer`; `None` if the peer may not use these addresses.
-    pub(super) fn place(
-        &self,
-        peer: &Peer,
-        (from, to): (Ipv4Addr, Ipv4Addr),
-    ) -> Option<Destination> {
+    /// The destination of a packet from `peer`; `None` if the peer may not use its addresses.
+    pub(super) fn admit(&self, peer: &Peer, packet: &[u8]) -> Option<Destination> {
+        if let Some(both) = addresses(packet) {
+            return self.place(peer, both);
+        }
+        // IPv6 has no clients outside: it only leads from a container of the peer to a local one.
+        let (from, to) = self.ipv4_of(packet)?;
+        let is_allowed = self.remote.get(&from)?.node == peer.node && self.local.contains(&to);
+        is_allowed.then_some(Destination::Containers)
+    }
+
+    /// The same for the addresses of an IPv4 packet.
+    fn place(&self, peer: &Peer, (from, to): (Ipv4Addr, Ipv4Addr)) -> Option<Destination> {
         let is_container =
             |address| self.local.contains(&address) || self.remote.contains_key(&address);
         let is_answer = || !is_container(to);
@@ -153,6 +170,7 @@ impl Peers {
             routes.local.clear();
             routes.add_tasks(topology);
             routes.subnets = topology.networks.values().map(|network| network.subnet).collect();
+            routes.prefix = topology.ipv6.as_ref().map(|ipv6| ipv6.prefix);
         });
     }
 
@@ -288,8 +306,9 @@ fn random<const LENGTH: usize>() -> Result<[u8; LENGTH], String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ipv6::Ipv6;
     use crate::topology::LocalTask;
-    use swarm_model::id::{ObjectId, TaskId};
+    use swarm_model::id::{ClusterId, ObjectId, TaskId};
 
     fn knowing(other: NodeId) -> Peers {
         let peers = Peers::new().unwrap();
@@ -344,6 +363,7 @@ mod tests {
         let [a, b] = [1, 2].map(NodeId::from_raw);
         let [local, of_a, of_b, outside, other] =
             [1, 2, 3, 4, 5].map(|last| Ipv4Addr::new(10, 0, 0, last));
+        let [prefix, foreign] = [1, 2].map(|id| Prefix::of(ClusterId::from_raw(id)));
         let peers = Peers::new().unwrap();
         let task = LocalTask {
             addresses: BTreeMap::from([(ObjectId::from_raw(1), local)]),
@@ -351,6 +371,7 @@ mod tests {
         };
         peers.set(&Topology {
             tasks: BTreeMap::from([(TaskId::from_raw(1), task)]),
+            ipv6: Some(Ipv6 { prefix, networks: BTreeSet::new() }),
             remote: BTreeMap::from([(of_a, a), (of_b, b)]),
             peers: [a, b].map(|node| (node, "127.0.0.1:1".parse().unwrap())).into(),
             ..Topology::default()
@@ -365,6 +386,14 @@ mod tests {
             [(of_b, local), (of_a, of_b), (local, local), (outside, other), (outside, of_b)]
         {
             assert_eq!(place(from, to), None, "{from} {to}");
+        }
+        let all = [local, of_a, of_b, outside].into_iter();
+        let all: Vec<_> = all.flat_map(|it| [prefix.address(it), foreign.address(it)]).collect();
+        for (from, to) in all.iter().flat_map(|from| all.iter().map(move |to| (*from, *to))) {
+            let packet = [&[0x60; 8][..], &from.octets(), &to.octets()].concat();
+            let is_allowed = (from, to) == (prefix.address(of_a), prefix.address(local));
+            let expected = is_allowed.then_some(Destination::Containers);
+            assert_eq!(routes.admit(&routes.peers[&a], &packet), expected, "{from} {to}");
         }
     }
 

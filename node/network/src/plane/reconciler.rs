@@ -227,7 +227,17 @@ impl Reconciler {
         }
         let networks = wanted.iter().flat_map(|topology| &topology.networks);
         let subnets = networks.map(|(id, network)| (*id, network.subnet)).collect();
-        network.attach(task, addresses, &subnets, inside)
+        let with_ipv6 = |(id, address): (&ObjectId, &Ipv4Addr)| {
+            let topology = wanted.as_ref().filter(|it| it.prefix(*id).is_some())?;
+            Some((*address, topology.networks.get(id)?.subnet))
+        };
+        let with_ipv6: Vec<_> = addresses.iter().filter_map(with_ipv6).collect();
+        if !with_ipv6.is_empty() && !network.has_ipv6() {
+            let problems = problems.join("; ");
+            return Err(io::Error::other(format!("this node cannot provide IPv6: {problems}")));
+        }
+        network.attach(task, addresses, &subnets, inside)?;
+        network.attach_ipv6(task, &with_ipv6, inside)
     }
 
     /// Removes everything that this node has created on its host.

@@ -38,7 +38,7 @@ fn names(rule: &[u8], interface: &str) -> bool {
 
 /// The firewall that drops packets with this table. Pure.
 fn judge(family: u8, name: &str, table: &Contents) -> Option<HostFirewall> {
-    // The numbers come from `include/uapi/linux/netfilter.h`. Containers have only IPv4.
+    // The numbers come from `include/uapi/linux/netfilter.h`. Only IPv4 leaves the networks.
     let family = match family {
         1 => "inet",
         2 => "ip",

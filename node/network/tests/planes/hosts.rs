@@ -109,7 +109,7 @@ impl Host {
         }
     }
 
-    /// Runs a program as a container with this address.
+    /// Runs a program as a container with this address. Its second byte is the id of the network.
     pub(crate) fn container(&self, task: TaskId, address: Ipv4Addr, program: &[&str]) -> Command {
         let mut command = on(&self.name, Path::new("unshare"));
         command
@@ -119,7 +119,8 @@ impl Host {
             .arg("run")
             .arg(&self.dir)
             .arg(task.to_string());
-        command.arg(format!("{}={address}", network())).arg("--").args(program);
+        let network = ObjectId::from_raw(address.octets()[1].into());
+        command.arg(format!("{network}={address}")).arg("--").args(program);
         command
     }
 

@@ -10,6 +10,7 @@
 mod containers;
 mod guards;
 mod hosts;
+mod ipv6;
 mod members;
 mod outsider;
 mod paths;

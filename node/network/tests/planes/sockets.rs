@@ -33,13 +33,18 @@ impl Place {
         Self(network)
     }
 
+    /// Runs `work` in this network. Sockets and processes that it creates stay there.
+    pub(crate) fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        let inside = || {
+            move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
+            work()
+        };
+        thread::scope(|scope| scope.spawn(inside).join().unwrap())
+    }
+
     /// A socket for datagrams.
     pub(crate) fn socket(&self, at: &str) -> UdpSocket {
-        let bind = || {
-            move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
-            UdpSocket::bind(at).unwrap()
-        };
-        let socket = thread::scope(|scope| scope.spawn(bind).join().unwrap());
+        let socket = self.run(|| UdpSocket::bind(at).unwrap());
         socket.set_read_timeout(Some(PATIENCE)).unwrap();
         socket
     }

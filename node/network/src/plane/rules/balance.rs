@@ -7,6 +7,7 @@ use std::net::SocketAddrV4;
 use swarm_model::endpoint::Balance;
 
 use super::{Interfaces, Maps, bytes, except, only, port, read, rule};
+use crate::ipv6::Prefix;
 use crate::kernel::{Chain, Expression, Field, Hook, Value};
 use crate::topology::Topology;
 
@@ -58,7 +59,7 @@ impl Origin {
     }
 
     /// The chain that makes this choice.
-    fn choose(self, choice: Choice) -> Chain {
+    fn choose(self, choice: Choice, prefix: Option<Prefix>) -> Chain {
         let mut rule = self.key();
         let at = u32::try_from(rule.len()).unwrap_or_default();
         match choice {
@@ -69,10 +70,15 @@ impl Origin {
                 rule.extend([read(Field::Source, from), Expression::Hash { from, below, at }]);
             }
         }
-        rule.extend([
-            Expression::Find { map: self.maps()[1].to_owned(), at: 0 },
-            Expression::Dnat { at: 0, has_port: self != Self::Address },
-        ]);
+        let map = self.maps()[1].to_owned();
+        match prefix {
+            None => rule.push(Expression::Find { map, at: 0 }),
+            Some(prefix) => rule.extend([
+                Expression::FindInto { map, at: 0, to: 3 },
+                Expression::LoadPrefix { value: prefix.octets(), at: 0 },
+            ]),
+        }
+        rule.push(Expression::Dnat { at: 0, has_port: self != Self::Address });
         Chain { name: self.chain(choice), hook: None, rules: vec![rule] }
     }
 
@@ -86,8 +92,13 @@ impl Origin {
     }
 }
 
-/// Fills the maps, and returns the chains.
-pub(super) fn balance(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Vec<Chain> {
+/// Fills the maps, and returns the chains. With a `prefix`, the chains lead to the IPv6 addresses of tasks.
+pub(super) fn balance(
+    topology: &Topology,
+    interfaces: Interfaces,
+    prefix: Option<Prefix>,
+    maps: &mut Maps,
+) -> Vec<Chain> {
     maps.add("services", 4, Some(0));
     maps.add("endpoints", 8, Some(4));
     maps.add("ports", 8, Some(0));
@@ -133,7 +144,7 @@ pub(super) fn balance(topology: &Topology, interfaces: Interfaces, maps: &mut Ma
         go(Origin::Address, except(Field::InputInterface, interfaces.host)),
         go(Origin::Forward, except(Field::InputInterface, interfaces.host)),
     ];
-    let chains = choices.into_iter().map(|(origin, choice)| origin.choose(choice));
+    let chains = choices.into_iter().map(|(origin, choice)| origin.choose(choice, prefix));
     chains.chain([super::chain("arriving", Hook::PreroutingNat, rules)]).collect()
 }
 

@@ -34,24 +34,27 @@ pub(in crate::plane) fn inside(topology: &Topology, interfaces: Interfaces) -> F
     for address in topology.remote.keys() {
         maps.put("tasks", bytes(*address), Value::None);
     }
-    let mut chains = balance(topology, interfaces, &mut maps);
-    // Hairpin NAT: when a task connects to itself, the reply has to pass through this namespace, too.
-    let to_itself = vec![
-        read(Field::Source, 0),
-        read(Field::Destination, 1),
-        Expression::In { set: "selves".to_owned(), at: 0 },
-        Expression::Masquerade,
-    ];
+    let mut chains = balance(topology, interfaces, None, &mut maps);
     let to_host = rule(only(Field::OutputInterface, interfaces.host), [Expression::Masquerade]);
-    chains.push(chain("leaving", Hook::PostroutingNat, vec![to_itself, to_host]));
+    chains.push(chain("leaving", Hook::PostroutingNat, vec![hairpin(), to_host]));
     chains.push(passing(topology, interfaces, &mut maps));
     chains.extend(returning(interfaces));
     chains.push(entering(interfaces));
     Firewall { maps: maps.0, chains }
 }
 
+/// Hairpin NAT: when a task connects to itself, the reply has to pass through this namespace, too.
+pub(super) fn hairpin() -> Vec<Expression> {
+    vec![
+        read(Field::Source, 0),
+        read(Field::Destination, 1),
+        Expression::In { set: "selves".to_owned(), at: 0 },
+        Expression::Masquerade,
+    ]
+}
+
 /// Every address of a container on this node.
-fn local(topology: &Topology) -> impl Iterator<Item = (Ipv4Addr, &LocalTask)> {
+pub(super) fn local(topology: &Topology) -> impl Iterator<Item = (Ipv4Addr, &LocalTask)> {
     let tasks = topology.tasks.values();
     tasks.flat_map(|task| task.addresses.values().map(move |address| (*address, task)))
 }

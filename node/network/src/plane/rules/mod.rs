@@ -6,6 +6,7 @@
 mod balance;
 mod closed;
 mod inside;
+mod ipv6;
 mod outside;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use crate::kernel::{Chain, Expression, Field, Hook, Map, Value};
 
 pub(super) use closed::close;
 pub(super) use inside::inside;
+pub(super) use ipv6::ipv6;
 pub(super) use outside::outside;
 
 const TCP: u8 = 6;

@@ -1,0 +1,184 @@
+//! IPv6 in the containers' network on this node: its rules, its routes, and the addresses of containers.
+//!
+//! IPv6 is off on every interface, except on the overlay device and on the links to containers in networks with
+//! IPv6. It is never on towards the host. No interface of this namespace has a link-local address.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
+
+use swarm_model::subnet::Subnet;
+
+use super::rules::{self, Interfaces};
+use crate::control::NO_IPV6;
+use crate::ipv6::Prefix;
+use crate::kernel::{
+    Connections, Ethernet, Family, Ipv6Route, Links, Namespace, Table, disable_ipv6, ipv6_setting,
+    set_ipv6, within,
+};
+use crate::topology::Topology;
+
+/// The next hop of containers. It only stands for a MAC address: no interface has it.
+const HOP: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
+
+/// The parts of the containers' network that IPv6 needs.
+#[derive(Debug)]
+pub(super) struct Ipv6Network {
+    links: Links,
+    table: Table,
+    connections: Connections,
+    /// The name of the overlay device.
+    overlay: &'static str,
+    /// With the prefix, this is the source of ICMPv6 errors and of hairpin NAT.
+    gateway: Ipv4Addr,
+    /// Whether IPv6 may be on. An earlier process may have turned it on.
+    is_on: bool,
+    /// `Some` while the kernel has all rules and routes.
+    prefix: Option<Prefix>,
+}
+
+/// The veth pair of a container.
+#[derive(Debug)]
+pub(super) struct Link<'a> {
+    /// The network namespace of the container, and the name of the interface there.
+    pub(super) inside: (&'a File, &'a str),
+    /// The same for the containers' network.
+    pub(super) outside: (&'a Namespace, &'a str),
+}
+
+/// Turns IPv6 on for an interface, without a link-local address.
+fn enable(interface: &str) -> io::Result<()> {
+    const NONE: &str = "1";
+    set_ipv6(interface, "addr_gen_mode", NONE)?;
+    set_ipv6(interface, "disable_ipv6", "0")
+}
+
+impl Ipv6Network {
+    /// Opens the sockets in the namespace of the calling thread. Changes nothing.
+    pub(super) fn here(table: &str, overlay: &'static str, gateway: Ipv4Addr) -> io::Result<Self> {
+        Ok(Self {
+            links: Links::here()?,
+            table: Table::of(Family::Ipv6, table.to_owned())?,
+            connections: Connections::of(Family::Ipv6)?,
+            overlay,
+            gateway,
+            is_on: ipv6_setting(overlay, "disable_ipv6").as_deref() == Some("0"),
+            prefix: None,
+        })
+    }
+
+    /// Applies a topology. IPv6 is only on while the kernel has rules for it.
+    pub(super) fn set(
+        &mut self,
+        namespace: &Namespace,
+        topology: &Topology,
+        interfaces: Interfaces,
+    ) -> io::Result<()> {
+        let before = self.prefix.take();
+        let Some(ipv6) = &topology.ipv6 else { return self.turn_off(namespace) };
+        let (prefix, overlay) = (ipv6.prefix, self.overlay);
+        if before.is_none()
+            && within(namespace, || Ok(ipv6_setting("all", "forwarding")))?.is_none()
+        {
+            return Err(io::Error::other(NO_IPV6));
+        }
+        self.table.set(rules::ipv6(topology, prefix, interfaces)).map_err(|error| {
+            let options = "NF_TABLES_IPV6, NFT_FIB_IPV6 and NFT_REJECT_IPV6";
+            io::Error::other(format!("the kernel refuses the rules, which need {options}: {error}"))
+        })?;
+        self.is_on = true;
+        if before != Some(prefix) {
+            within(namespace, || {
+                set_ipv6("all", "forwarding", "1")?;
+                [overlay, "lo"].into_iter().try_for_each(enable)
+            })?;
+            self.links.add_ipv6_address("lo", prefix.address(self.gateway))?;
+        }
+        let there: BTreeSet<_> = self.links.ipv6_routes(interfaces.overlay)?.into_iter().collect();
+        let networks = ipv6.networks.iter().filter_map(|id| topology.networks.get(id));
+        let wanted: BTreeSet<_> = networks.map(|it| prefix.subnet(it.subnet)).collect();
+        let route = |to: &_| Ipv6Route { to: *to, interface: overlay, via: None };
+        there.difference(&wanted).try_for_each(|old| self.links.remove_ipv6_route(&route(old)))?;
+        wanted.difference(&there).try_for_each(|new| self.links.add_ipv6_route(&route(new)))?;
+        self.prefix = Some(prefix);
+        Ok(())
+    }
+
+    /// Turns IPv6 off on all interfaces, which also removes their addresses and routes.
+    fn turn_off(&mut self, namespace: &Namespace) -> io::Result<()> {
+        if self.is_on {
+            within(namespace, || disable_ipv6("all"))?;
+            self.table.remove()?;
+            self.is_on = false;
+        }
+        Ok(())
+    }
+
+    /// Changes the rules from one part of the topology to another.
+    pub(super) fn change(
+        &mut self,
+        parts: [&Topology; 2],
+        interfaces: Interfaces,
+    ) -> io::Result<()> {
+        let Some(prefix) = self.prefix else { return Ok(()) };
+        let [before, after] = parts.map(|part| rules::ipv6(part, prefix, interfaces));
+        self.table.patch(&before, &after)
+    }
+
+    /// Deletes the UDP conntrack entries whose reply source `is_gone` selects by its IPv4 address.
+    pub(super) fn forget(&mut self, is_gone: &dyn Fn(SocketAddrV4) -> bool) -> io::Result<()> {
+        if self.prefix.is_some() { self.connections.forget(is_gone) } else { Ok(()) }
+    }
+
+    /// Whether containers can get IPv6 addresses.
+    pub(super) fn is_ready(&self) -> bool {
+        self.prefix.is_some()
+    }
+
+    /// Adds IPv6 to the link of a container that has these IPv4 addresses in networks with IPv6. The container gets
+    /// no default route, so its connections to other IPv6 addresses fail at once.
+    pub(super) fn attach(
+        &mut self,
+        link: &Link<'_>,
+        addresses: &[(Ipv4Addr, Subnet)],
+    ) -> io::Result<()> {
+        let Some(&(first, _)) = addresses.first() else { return Ok(()) };
+        let prefix = self.prefix.ok_or(io::ErrorKind::NetworkDown)?;
+        let Link { inside: (container, inside), outside: (namespace, outside) } = *link;
+        let (own, gateway) = (ethernet(first), self.gateway);
+        self.links.set_ethernet(outside, ethernet(gateway))?;
+        within(namespace, || enable(outside))?;
+        within(container, || {
+            let mut links = Links::here()?;
+            links.set_ethernet(inside, own)?;
+            set_ipv6(inside, "accept_ra", "0")?;
+            set_ipv6(inside, "disable_ipv6", "0")?;
+            links.add_ipv6_neighbour(inside, HOP, ethernet(gateway))?;
+            for (address, _) in addresses {
+                links.add_ipv6_address(inside, prefix.address(*address))?;
+            }
+            for (from, to) in addresses.iter().copied().chain([(first, Subnet::one(gateway))]) {
+                let via = Some((HOP, prefix.address(from)));
+                links.add_ipv6_route(&Ipv6Route {
+                    to: prefix.subnet(to),
+                    interface: inside,
+                    via,
+                })?;
+            }
+            Ok(())
+        })?;
+        for (address, _) in addresses {
+            self.links.add_ipv6_neighbour(outside, prefix.address(*address), own)?;
+            let to = prefix.subnet(Subnet::one(*address));
+            self.links.add_ipv6_route(&Ipv6Route { to, interface: outside, via: None })?;
+        }
+        Ok(())
+    }
+}
+
+/// The MAC address of the interface with this IPv4 address. It is locally administered.
+fn ethernet(address: Ipv4Addr) -> Ethernet {
+    let [a, b, c, d] = address.octets();
+    [2, 6, a, b, c, d]
+}
