@@ -116,11 +116,16 @@ struct Entry<'a, S: Clone> {
     /// Only for volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<VolumeStatus>,
+    /// Only for networks with IPv6.
+    #[serde(rename = "IPv6Subnet", skip_serializing_if = "Option::is_none")]
+    ipv6_subnet: Option<String>,
 }
 
 fn entry<'a, S: Declaration>(view: &View, object: &'a Object) -> Option<Entry<'a, S>> {
     let status = (S::KIND == Kind::Volume).then(|| volumes::status(view, object.id));
-    shown(&object.spec).map(|spec| Entry { id: object.id, meta: object.meta, spec, status })
+    let ipv6_subnet = crate::network::ipv6_subnet(view, object.id).map(|it| it.to_string());
+    let (id, meta) = (object.id, object.meta);
+    shown(&object.spec).map(|spec| Entry { id, meta, spec, status, ipv6_subnet })
 }
 
 /// Lists configs.

@@ -31,6 +31,7 @@ pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
         let interface = swarm_network::interface(&node);
         findings.push(firewall(closed_firewalls(&interface), &interface));
         findings.push(frames(&status));
+        findings.extend(problems(&status));
         let routes = fs::read_to_string("/proc/net/route").unwrap_or_default();
         findings.push(subnets(&status.networks, &read(&routes)));
     }
@@ -92,6 +93,13 @@ fn firewall(closed: io::Result<Vec<HostFirewall>>, interface: &str) -> Finding {
             Finding::warn(CHECK, found, "run doctor as the user of the daemon")
         }
     }
+}
+
+/// Reports the steps that the data plane cannot perform, like IPv6 on a kernel without it.
+fn problems(status: &Status) -> Option<Finding> {
+    let found = format!("cannot {}", status.problems.join("; cannot "));
+    let fix = "remove the cause; the data plane tries again every 2 s";
+    (!status.problems.is_empty()).then(|| Finding::warn("data plane", found, fix))
 }
 
 /// Checks that peers answer on the port for frames. Each peer has already exchanged keys over the mesh. If a peer

@@ -12,7 +12,7 @@ pub(super) fn of(view: &View, listen: SocketAddr) -> Closed {
     let both = |mesh: SocketAddr| [mesh, for_frames(mesh)];
     let addresses =
         view.nodes.values().filter_map(|node| node.status.addr.parse::<SocketAddr>().ok());
-    // Containers have no IPv6.
+    // Containers cannot reach any IPv6 address outside of their networks.
     let ipv4 = |at: SocketAddr| match at.ip().to_canonical() {
         IpAddr::V4(ip) => Some(SocketAddrV4::new(ip, at.port())),
         IpAddr::V6(_) => None,

@@ -6,6 +6,7 @@ mod balancers;
 mod closed;
 mod frames_port;
 mod hostname;
+mod ipv6;
 mod keys;
 mod ports;
 mod taken_ports;
@@ -32,6 +33,7 @@ use tokio::sync::watch;
 use self::frames_port::for_frames;
 use crate::core::Core;
 
+pub(crate) use ipv6::subnet as ipv6_subnet;
 pub(crate) use keys::serve;
 pub(crate) use taken_ports::of as taken_ports_of;
 

@@ -13,12 +13,12 @@ use swarm_model::view::View;
 use swarm_network::topology::{self, Endpoint, LocalTask, Network, Topology};
 
 use super::frames_port::for_frames;
-use super::{balancers, hostname, ports};
+use super::{balancers, hostname, ipv6, ports};
 
 /// The networks as node `own` needs them. `heard` are the other nodes that gossip can reach. Tasks on unreachable
 /// nodes get no connections, even if there is no leader to declare those nodes down.
 pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology {
-    let mut topology = Topology::default();
+    let mut topology = Topology { ipv6: ipv6::of(view), ..Topology::default() };
     for (id, spec) in view.networks() {
         let Some(subnet) = view.subnet(id) else { continue };
         // Containers that share this network only to publish ports are isolated from each other.

@@ -180,7 +180,10 @@ impl Scope<'_> {
             }
         }
         let subnet = section.item("ipam").and_then(|ipam| subnet(&section, ipam, notes));
-        let labels = self.labels(section.labels("labels", notes));
+        let mut labels = self.labels(section.labels("labels", notes));
+        if section.flag("enable_ipv6", notes) {
+            labels.insert(crate::docker::IPV6_LABEL.to_owned(), "true".to_owned());
+        }
         let internal = section.flag("internal", notes);
         let spec =
             NetworkSpec { name: name.clone(), labels, driver: String::new(), subnet, internal };
@@ -278,7 +281,8 @@ fn subnet(section: &Section<'_>, ipam: &Item, notes: &mut Notes) -> Option<Subne
     let ignored = |notes: &mut Notes, place: &Place, key: &str| {
         let reason = match key {
             "subnet" => {
-                "a network has only one IPv4 subnet: additional ones have no effect".to_owned()
+                "only the first IPv4 subnet has an effect: the cluster chooses the IPv6 subnet"
+                    .to_owned()
             }
             _ => format!("ipam.config.{key} has no effect: the cluster chooses the addresses"),
         };

@@ -328,7 +328,7 @@ services:
     secrets: [key, other]
 networks:
   front: {driver: bridge, ipam: {config: [{subnet: 10.9.0.0/24}]}, internal: true}
-  back: {name: shared-back}
+  back: {name: shared-back, enable_ipv6: true}
   own: {external: true, name: company}
   unused:
 volumes:
@@ -357,6 +357,8 @@ fn objects_have_the_names_of_docker_and_only_used_ones_are_created() {
     assert_eq!(names("volumes"), ["shop_data"]);
     assert_eq!(names("configs"), ["shop_app", "shop_text"]);
     assert_eq!(names("secrets"), ["shop_key"]);
+    let ipv6 = |at: usize| value["networks"][at]["Labels"]["swarm.ipv6"].as_str();
+    assert_eq!([ipv6(0), ipv6(1)], [Some("true"), None]);
     let front = &value["networks"][1];
     assert_eq!((&front["Subnet"], &front["Internal"]), (&json!("10.9.0.0/24"), &json!(true)));
     assert_eq!(value["configs"][1]["Data"], json!("dGFnIDEuMTA="));

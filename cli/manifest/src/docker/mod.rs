@@ -10,6 +10,9 @@ use swarm_model::mount::Propagation;
 pub const NOT_EVERYWHERE: &str =
     "the port is published on the nodes that run a task, not on every node";
 
+/// A network has IPv6 if this label has the value `true`.
+pub const IPV6_LABEL: &str = "swarm.ipv6";
+
 /// The name of a capability as it is stored.
 pub fn capability(text: &str) -> String {
     let name = text.trim().to_ascii_uppercase();

@@ -6,11 +6,12 @@
 use std::io::Read as _;
 
 use clap::builder::{BoolValueParser, StringValueParser, TypedValueParser as _};
-use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches};
 use serde_json::{Value, json};
 use swarm_model::config::{Data, TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use swarm_model::kind::Declaration;
 use swarm_model::outcome::Kind;
+use swarm_network::ipv6::LABEL as IPV6_LABEL;
 use swarm_node::api::json;
 use swarm_node::api::types::{Field, Form};
 
@@ -20,6 +21,8 @@ use crate::exit::Failure;
 const CONTENT: &str = "content";
 /// Id and name of the option that makes a config a template.
 const TEMPLATE: &str = "template-driver";
+/// Id and name of the option that gives a network IPv6.
+const IPV6: &str = "ipv6";
 /// Prefix of the ids of all other options. The field name follows it.
 const PREFIX: &str = "spec.";
 
@@ -28,6 +31,7 @@ const PREFIX: &str = "spec.";
 pub(super) struct Fields {
     file: Option<String>,
     template_driver: Option<String>,
+    has_ipv6: bool,
     values: Vec<(String, Value)>,
 }
 
@@ -52,6 +56,11 @@ impl Fields {
             .value_parser([TEMPLATE_DRIVER])
             .help("Replace fields like {{.Task.Slot}} in the content, for each task");
         let command = command.args((S::KIND == Kind::Config).then_some(template));
+        let ipv6 = Arg::new(IPV6)
+            .long(IPV6)
+            .action(ArgAction::SetTrue)
+            .help("Give services and tasks IPv6 addresses, too");
+        let command = command.args((is_new && S::KIND == Kind::Network).then_some(ipv6));
         command.args(Field::all(S::KIND).into_iter().map(|field| {
             let text = StringValueParser::new();
             let option = Arg::new(format!("{PREFIX}{}", field.name))
@@ -86,6 +95,9 @@ impl Fields {
         }
         if let Some(driver) = self.template_driver {
             spec["Labels"][TEMPLATE_LABEL] = driver.into();
+        }
+        if self.has_ipv6 {
+            spec["Labels"][IPV6_LABEL] = "true".into();
         }
         for (field, value) in self.values {
             spec[field] = value;
@@ -147,7 +159,13 @@ impl FromArgMatches for Fields {
             Some((field.to_owned(), matches.get_one::<Value>(id.as_str())?.clone()))
         });
         let text = |id| matches.try_get_one::<String>(id).ok().flatten().cloned();
-        Ok(Self { file: text(CONTENT), template_driver: text(TEMPLATE), values: given.collect() })
+        let has_ipv6 = matches!(matches.try_get_one::<bool>(IPV6), Ok(Some(true)));
+        Ok(Self {
+            file: text(CONTENT),
+            template_driver: text(TEMPLATE),
+            has_ipv6,
+            values: given.collect(),
+        })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
@@ -192,6 +210,19 @@ mod tests {
             let spec: NetworkSpec = fields.apply(json!({"Name": "x"})).expect("is valid");
             assert_eq!((spec.internal, spec.subnet.is_some()), (is_internal, true));
         }
+    }
+
+    #[test]
+    fn ipv6_is_the_label_that_compose_files_set() {
+        let command = Fields::add_options::<NetworkSpec>(Command::new("create"), true);
+        let label = |words: &[&str]| {
+            let matches = command.clone().try_get_matches_from(words).expect("are options");
+            let fields = Fields::from_arg_matches(&matches).expect("are fields");
+            let spec: NetworkSpec = fields.apply(json!({"Name": "x"})).expect("is valid");
+            spec.labels.get(swarm_manifest::docker::IPV6_LABEL).cloned()
+        };
+        assert_eq!(label(&["create", "--ipv6"]).as_deref(), Some("true"));
+        assert_eq!(label(&["create"]), None);
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use swarm_manifest::docker::IPV6_LABEL;
 use swarm_model::id::ObjectId;
 use swarm_node::api::types::{ContainerEntry, ServiceEntry, Written};
 use tokio::time::{Instant, sleep};
@@ -35,6 +36,8 @@ struct Spec {
     labels: BTreeMap<String, String>,
     driver: String,
     internal: bool,
+    #[serde(rename = "EnableIPv6")]
+    enable_ipv6: bool,
     #[serde(rename = "IPAM")]
     ipam: Ipam,
     // These fields make no difference here, so they are ignored without a warning.
@@ -90,6 +93,7 @@ fn to_docker(object: &Object) -> Value {
     shown["Created"] = json!(object.meta.created_at);
     shown["Labels"] = spec["Labels"].clone();
     shown["Internal"] = spec["Internal"].clone();
+    shown["EnableIPv6"] = json!(spec["Labels"][IPV6_LABEL] == "true");
     if let Some(subnet) = spec["Subnet"].as_str() {
         shown["IPAM"]["Config"] = json!([{ "Subnet": subnet }]);
     }
@@ -169,7 +173,10 @@ pub(crate) async fn find(node: &Node, network: &str) -> Result<(ObjectId, String
 
 /// Creates a network.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
-    let Parsed { value: spec, mut warnings } = call.body::<Spec>().await?;
+    let Parsed { value: mut spec, mut warnings } = call.body::<Spec>().await?;
+    if spec.enable_ipv6 {
+        spec.labels.insert(IPV6_LABEL.to_owned(), "true".to_owned());
+    }
     if !matches!(&*spec.driver, "" | "default" | "bridge" | "overlay") {
         let driver = format!("the network driver {}", spec.driver);
         return Err(Error::unsupported(&driver, ": networks connect the containers of all nodes"));
@@ -179,7 +186,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         subnets.filter(|subnet| !subnet.is_empty()).partition(|subnet| !subnet.contains(':'));
     let ignored = first.iter().skip(1).chain(&others);
     let ignored =
-        ignored.map(|it| format!("subnet {it} has no effect: a network has one IPv4 subnet"));
+        ignored.map(|it| format!("subnet {it} has no effect: only the first IPv4 subnet is used"));
     warnings.extend(ignored);
     let native = json!({
         "Name": spec.name,
