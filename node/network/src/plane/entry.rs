@@ -4,6 +4,7 @@
 //! Each node has a number, which is part of the source MAC address of its packets. The kernel stores the number as
 //! the connection mark, and routes replies by that mark. So this process keeps no state for connections.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use swarm_model::id::NodeId;
@@ -18,8 +19,27 @@ pub(super) const OWN: Ethernet = [2, 0, 0, 0, 0, 1];
 const FIRST: u32 = u32::from_be_bytes([240, 0, 0, 0]);
 const BITS: u32 = 27;
 
-/// The number of a node: 27 bits of its random id, so a collision is unlikely.
-pub(super) fn number(node: NodeId) -> u32 {
+/// These bits of a number are the conntrack zone of its connections. Zone 0 is that of all other connections.
+const ZONE: u32 = 0xffff;
+
+/// The numbers of the other nodes, each with a zone of its own. Only this node uses them.
+///
+/// Open connections depend on the numbers, so they follow from the ids alone and survive a restart. If several
+/// nodes prefer one zone, the smallest id gets it, and the others get zones that no node prefers.
+pub(super) fn numbers<T>(nodes: &BTreeMap<NodeId, T>) -> BTreeMap<NodeId, u32> {
+    let mut zones = BTreeSet::from([0]);
+    let all = nodes.keys().map(|node| (*node, preferred(*node)));
+    let (mut numbers, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        all.partition(|(_, number)| zones.insert(number & ZONE));
+    for (node, number) in others {
+        let free = (1..=ZONE).map(|step| (number + step) & ZONE).find(|zone| zones.insert(*zone));
+        numbers.extend(free.map(|zone| (node, number & !ZONE | zone)));
+    }
+    numbers
+}
+
+/// The number that a node has unless its zone is taken: 27 bits of its random id.
+fn preferred(node: NodeId) -> u32 {
     let raw = node.raw();
     let mixed = (0..4).fold(0, |mixed, part| mixed ^ raw >> (part * 32));
     let all = (1_u128 << BITS) - 1;
@@ -50,11 +70,20 @@ mod tests {
     #[test]
     fn numbers_are_addresses_without_another_use() {
         for raw in [0, 1, 1 << 96, u128::MAX, 0x1234_5678 << 64] {
-            let number = number(NodeId::from_raw(raw));
+            let number = preferred(NodeId::from_raw(raw));
             assert_eq!(number_in(ethernet(number)), number);
             let hop = policy_route(number).hop;
             assert!((240..248).contains(&hop.octets()[0]), "{hop}");
         }
-        assert_ne!(number(NodeId::from_raw(1 << 96)), number(NodeId::from_raw(2 << 96)));
+        assert_ne!(preferred(NodeId::from_raw(1 << 96)), preferred(NodeId::from_raw(2 << 96)));
+    }
+
+    #[test]
+    fn nodes_that_prefer_one_zone_get_different_ones_and_displace_nobody() {
+        // The same number, the same zone, the next zone, the default zone, and the last zone twice.
+        let ids = [5, 5 << 32, 0x1_0005, 6 << 64, 0x2_0000, 0xffff, 0xffff << 32];
+        let all = numbers(&ids.map(|id| (NodeId::from_raw(id), ())).into());
+        let found = ids.map(|id| all[&NodeId::from_raw(id)] - FIRST);
+        assert_eq!(found, [5, 8, 0x1_0007, 6, 0x2_0001, 0xffff, 2]);
     }
 }

@@ -284,8 +284,8 @@ impl ContainerNetwork {
     /// Routes replies to outside clients through the nodes at which their connections entered.
     fn set_policy_routes(&mut self, topology: &Topology) -> io::Result<()> {
         let there: BTreeSet<u32> = self.links.policy_routes()?.into_iter().collect();
-        let nodes = topology.peers.keys().filter(|_node| !topology.ports.is_empty());
-        let wanted: BTreeSet<u32> = nodes.map(|node| entry::number(*node)).collect();
+        let numbers = entry::numbers(&topology.peers).into_values();
+        let wanted: BTreeSet<u32> = numbers.filter(|_number| !topology.ports.is_empty()).collect();
         for old in there.difference(&wanted) {
             self.links.remove_policy_route(&entry::policy_route(*old))?;
         }

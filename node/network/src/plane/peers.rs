@@ -37,8 +37,9 @@ struct Issued {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Routes {
     peers: BTreeMap<NodeId, Arc<Peer>>,
-    /// The peers by their [`entry::number`].
-    numbers: HashMap<u32, Arc<Peer>>,
+    /// The [`entry::numbers`] of the peers, and the peers by these numbers.
+    numbers: BTreeMap<NodeId, u32>,
+    entries: HashMap<u32, Arc<Peer>>,
     remote: HashMap<Ipv4Addr, Arc<Peer>>,
     local: HashSet<Ipv4Addr>,
     subnets: Vec<Subnet>,
@@ -77,7 +78,7 @@ impl Routes {
 
     /// The node with this number, through which clients have connected.
     pub(super) fn entered(&self, number: u32) -> Option<&Arc<Peer>> {
-        self.numbers.get(&number)
+        self.entries.get(&number)
     }
 
     /// The sender of frames with this ticket, and the key for them.
@@ -106,7 +107,7 @@ impl Routes {
             Some(owner) if owner.node != peer.node => None,
             Some(_) => (self.local.contains(&to) || is_answer()).then_some(Destination::Containers),
             None if !self.local.contains(&to) || !self.may_be_outside(from) => None,
-            None => Some(Destination::Entered(entry::number(peer.node))),
+            None => self.numbers.get(&peer.node).copied().map(Destination::Entered),
         }
     }
 
@@ -161,9 +162,9 @@ impl Peers {
                 let new = || Arc::new(Peer::new(*node, *place));
                 routes.peers.entry(*node).or_insert_with(new).expect_at(*place);
             }
-            let Routes { peers, numbers, issued, order, .. } = routes;
-            let number = |(node, peer): (&NodeId, &Arc<Peer>)| (entry::number(*node), peer.clone());
-            *numbers = peers.iter().map(number).collect();
+            let Routes { peers, numbers, entries, issued, order, .. } = routes;
+            *numbers = entry::numbers(peers);
+            *entries = numbers.iter().map(|(node, it)| (*it, peers[node].clone())).collect();
             issued.retain(|_, issued| peers.contains_key(&issued.peer.node));
             order.retain(|number| issued.contains_key(number));
             routes.remote.clear();
@@ -360,7 +361,8 @@ mod tests {
 
     #[test]
     fn packets_of_other_nodes_have_their_places() {
-        let [a, b] = [1, 2].map(NodeId::from_raw);
+        // Both prefer the same number.
+        let [a, b] = [1, 1 << 32].map(NodeId::from_raw);
         let [local, of_a, of_b, outside, other] =
             [1, 2, 3, 4, 5].map(|last| Ipv4Addr::new(10, 0, 0, last));
         let [prefix, foreign] = [1, 2].map(|id| Prefix::of(ClusterId::from_raw(id)));
@@ -380,8 +382,11 @@ mod tests {
         let place = |from, to| routes.place(&routes.peers[&a], (from, to));
         assert_eq!(place(of_a, local), Some(Destination::Containers));
         assert_eq!(place(of_a, outside), Some(Destination::Containers), "the answer to a client");
-        assert_eq!(place(outside, local), Some(Destination::Entered(entry::number(a))));
-        assert!(routes.entered(entry::number(b)).is_some_and(|peer| peer.node == b));
+        for node in [a, b] {
+            let place = routes.place(&routes.peers[&node], (outside, local));
+            let Some(Destination::Entered(number)) = place else { panic!("{place:?}") };
+            assert_eq!(routes.entered(number).map(|peer| peer.node), Some(node));
+        }
         for (from, to) in
             [(of_b, local), (of_a, of_b), (local, local), (outside, other), (outside, of_b)]
         {
