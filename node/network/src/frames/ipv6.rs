@@ -124,19 +124,23 @@ mod tests {
             content in prop::collection::vec(any::<u8>(), 1..3000),
             first in 64..1500_usize, second in 64..1500_usize, has_options: bool,
         ) {
+            let options = [UDP, 0, 1, 4, 0, 0, 0, 0];
             let (whole, start) = match has_options {
-                true => (packet(HOP_OPTIONS, &[&[UDP, 0, 1, 4, 0, 0, 0, 0], &content[..]].concat()), 48),
+                true => (packet(HOP_OPTIONS, &[&options, &content[..]].concat()), 48),
                 false => (packet(UDP, &content), HEADER),
             };
             let large = fragments(&whole, first, 7).unwrap();
-            let all: Vec<_> = large.iter().flat_map(|it| fragments(it, second, 8).unwrap()).collect();
+            let all = large.iter().flat_map(|it| fragments(it, second, 8).unwrap());
+            let all: Vec<_> = all.collect();
             let mut joined: Vec<u8> = Vec::new();
             for (number, one) in all.iter().enumerate() {
                 prop_assert!(one.len() <= first.min(second));
-                prop_assert_eq!(usize::from(u16::from_be_bytes([one[4], one[5]])), one.len() - HEADER);
-                prop_assert_eq!(after_options(one).map(|(at, next)| (at, one[next])), Some((start, FRAGMENT)));
-                let offset = u16::try_from(joined.len()).unwrap() | u16::from(number + 1 < all.len());
-                let [high, low] = offset.to_be_bytes();
+                let length = u16::from_be_bytes([one[4], one[5]]);
+                prop_assert_eq!(usize::from(length), one.len() - HEADER);
+                let (at, next) = after_options(one).unwrap();
+                prop_assert_eq!((at, one[next]), (start, FRAGMENT));
+                let more = u16::from(number + 1 < all.len());
+                let [high, low] = (u16::try_from(joined.len()).unwrap() | more).to_be_bytes();
                 prop_assert_eq!(&one[start..start + 8], &[UDP, 0, high, low, 0, 0, 0, 7]);
                 joined.extend(&one[start + 8..]);
             }

@@ -143,7 +143,8 @@ mod tests {
             let mut header = [0; TUN_HEADER];
             (header[0], header[6], header[8]) = (NEEDS_SUM, 20, 6);
             let whole = packet(UDP, start, &content);
-            let Some(Oversized::Fragments(all)) = oversized(header, &whole, most, 0) else { panic!() };
+            let decided = oversized(header, &whole, most, 0);
+            let Some(Oversized::Fragments(all)) = decided else { panic!() };
             let mut joined = Vec::new();
             for (number, one) in all.iter().enumerate() {
                 prop_assert!(one.len() <= most && is_summed(&one[..HEADER]));

@@ -29,7 +29,8 @@ impl Connections {
         Ok(Self(Netlink::firewall()?, family))
     }
 
-    /// Deletes the UDP entries whose reply source `is_gone` selects. It gets the last four bytes of IPv6 addresses.
+    /// Deletes the UDP entries whose reply source `is_gone` selects. Of IPv6 addresses, it gets the last
+    /// four bytes.
     pub(crate) fn forget(&mut self, is_gone: &dyn Fn(SocketAddrV4) -> bool) -> io::Result<()> {
         let mut header = HEADER;
         header[0] = self.1.number();

@@ -136,8 +136,8 @@ impl Ipv6Network {
         self.prefix.is_some()
     }
 
-    /// Adds IPv6 to the link of a container that has these IPv4 addresses in networks with IPv6. The container gets
-    /// no default route, so its connections to other IPv6 addresses fail at once.
+    /// Adds IPv6 to the link of a container that has these IPv4 addresses in networks with IPv6. The container
+    /// gets no default route, so its connections to other IPv6 addresses fail at once.
     pub(super) fn attach(
         &mut self,
         link: &Link<'_>,

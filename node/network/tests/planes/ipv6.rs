@@ -253,8 +253,9 @@ fn large_ipv6_packets_pass_a_path_with_an_mtu_of_1280() {
     });
     let client = Place::container(&mut a, task(SHOP, 1));
     let server = Place::container(&mut b, task(SHOP, 3));
-    let fragmented = || prints(&Place::named(&a.name), "nstat -asz IpFragCreates");
+    let fragmented = || prints(&Place::named(&a.name), "grep ^Ip: /proc/net/snmp | cut -d' ' -f20");
     let before = fragmented();
+    assert!(before.starts_with("FragCreates\n"), "{before}");
     let (sender, receiver) = (client.socket("[::]:0"), server.socket("[::]:80"));
     let arrives = |sender: &UdpSocket, to: Ipv6Addr, length: usize| {
         let (sent, mut received): (Vec<u8>, _) =

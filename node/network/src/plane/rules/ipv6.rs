@@ -35,8 +35,8 @@ pub(in crate::plane) fn ipv6(
     Firewall { maps: maps.0, chains }
 }
 
-/// Drops packets with link-local, multicast, outside or forged addresses. IPv6 has no `rp_filter`, so a rule checks
-/// the reverse path. The chain sees each fragment, so a forged one cannot become part of another packet.
+/// Drops packets with link-local, multicast, outside or forged addresses. IPv6 has no `rp_filter`, so a rule
+/// checks the reverse path. The chain sees each fragment, so a forged one cannot become part of another packet.
 fn addresses(prefix: Prefix) -> Chain {
     let foreign = |field| {
         let is_foreign = Expression::IsNot { at: 0, value: prefix.octets().to_vec() };
