@@ -8,6 +8,7 @@ use swarm_runtime::process::KeptFiles;
 
 use crate::core::Core;
 use crate::propose;
+use crate::standalone_options::StandaloneOptions;
 
 /// Pause before a failed deletion is repeated.
 const RETRY: Duration = Duration::from_secs(2);
@@ -32,12 +33,18 @@ pub(crate) async fn run(core: Arc<Core>) {
     let _stopped = core.tasks.token().run_until_cancelled(follow).await;
 }
 
-/// Deletes the files of containers that do not exist. Returns whether none are left.
+/// Deletes the files of containers that do not exist, unless another container uses their volumes. Returns whether
+/// none are left.
 async fn sweep(core: &Core) -> bool {
     let files = KeptFiles::of(&core.data_dir);
     let listing = files.clone();
     let mut gone = core.work.run(move || listing.list()).await;
-    let is_gone = |id: &ServiceId| !core.consensus.view().services.contains_key(id);
+    let is_gone = |id: &ServiceId| {
+        let view = core.consensus.view();
+        let borrowed =
+            view.services.values().map(|it| StandaloneOptions::of(&it.template).borrowed);
+        !view.services.contains_key(id) && borrowed.flatten().all(|volume| volume.owner != *id)
+    };
     gone.retain(is_gone);
     if gone.is_empty() {
         return true;

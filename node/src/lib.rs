@@ -26,4 +26,5 @@ mod router;
 mod session;
 pub mod setup;
 pub mod standalone;
+pub mod standalone_options;
 mod volumes;

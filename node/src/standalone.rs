@@ -2,6 +2,7 @@
 //!
 //! The cluster's state says which containers exist and run; `api/containers` changes it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,9 +10,10 @@ use swarm_model::id::{ServiceId, TaskId};
 use swarm_model::port::HostPort;
 use swarm_model::runtime::Signal;
 use swarm_model::service::Service;
+use swarm_model::task_template::TaskTemplate;
 use swarm_net::transport::MessageStream;
 use swarm_runtime::chunk::Ended;
-use swarm_runtime::process::KeptFiles;
+use swarm_runtime::process::{KeptFiles, WritableLayer};
 use swarm_runtime::{ExecRequest, Failure, TaskRuntime};
 
 use crate::agent::board::Stop;
@@ -19,6 +21,7 @@ use crate::agent::container::VolumeDisk;
 use crate::agent::idle;
 use crate::core::Core;
 use crate::reach::exec::{refuse, relay};
+use crate::standalone_options::StandaloneOptions;
 
 /// Maximum number of queued messages of a session.
 const MESSAGES: usize = 4;
@@ -42,6 +45,39 @@ impl LocalContainers {
     /// Sends a signal to the program of `task`.
     pub(crate) async fn signal(&self, task: TaskId, signal: Signal) -> Result<(), String> {
         self.runtime()?.signal(task, signal).await.map_err(|failure| failure.to_line())
+    }
+
+    /// Pauses `task`, or lets it continue. Returns whether that changed anything.
+    pub(crate) async fn set_paused(&self, task: TaskId, is_paused: bool) -> Result<bool, String> {
+        self.runtime()?.set_paused(task, is_paused).await.map_err(|failure| failure.to_line())
+    }
+
+    /// Those of `tasks` that are paused.
+    pub(crate) async fn paused(&self, tasks: Vec<TaskId>) -> BTreeSet<TaskId> {
+        match self.runtime() {
+            Ok(runtime) if !tasks.is_empty() => runtime.paused(tasks).await,
+            Ok(_) | Err(_) => BTreeSet::new(),
+        }
+    }
+
+    /// Gives the running `task` the limits of `template`. Returns `false` if the task has just ended.
+    pub(crate) async fn limit(
+        &self,
+        task: TaskId,
+        template: &TaskTemplate,
+    ) -> Result<bool, String> {
+        let (limits, cpu) = (template.resources.limits, StandaloneOptions::of(template).cpu);
+        match self.runtime()?.limit(task, limits, cpu).await {
+            Ok(()) => Ok(true),
+            Err(Failure::NotRunning { .. } | Failure::UnknownTask { .. }) => Ok(false),
+            Err(failure) => Err(failure.to_line()),
+        }
+    }
+
+    /// The writable layer of a container; `None` if it has never started. Blocks on the disk.
+    pub(crate) fn layer(&self, service: ServiceId) -> Result<Option<WritableLayer>, String> {
+        let layer = KeptFiles::of(&self.0.data_dir).layer(service);
+        layer.map_err(|error| format!("cannot read the files of the container: {error}"))
     }
 
     /// Whether `port` is free on this node.

@@ -5,6 +5,7 @@
 //! reasons.
 
 mod builder;
+mod container;
 mod dockerfile;
 mod error;
 mod event;
@@ -17,10 +18,11 @@ mod pattern;
 mod plan;
 
 pub use builder::{Builder, Received};
+pub use container::{Commit, ContainerFiles};
 pub use dockerfile::{Dockerfile, TEXT_MAX, decode, decode_ignore};
 pub use error::Error;
 pub use event::Event;
 pub use execute::{Caller, Supply};
-pub use files::pack_context;
+pub use files::{ChangeKind, pack_context};
 pub use ignore::Ignore;
 pub use options::{Options, SECRET_MAX, Secret};

@@ -57,7 +57,8 @@ impl Change {
     /// of services.
     pub fn between(old: &Topology, new: &Topology) -> Option<Self> {
         let Topology { networks, tasks, remote, peers, ports, forwards, closed, ipv6 } = new;
-        let on_host = |it: &PublishedPort| (it.protocol, it.published, it.is_reserved);
+        let on_host =
+            |it: &PublishedPort| (it.protocol, it.published, it.is_reserved, it.addresses.clone());
         let is_alike = (peers, closed, ipv6) == (&old.peers, &old.closed, &old.ipv6)
             && networks.keys().eq(old.networks.keys())
             && ports.iter().map(on_host).eq(old.ports.iter().map(on_host));

@@ -48,6 +48,8 @@ pub enum Request {
         /// Its addresses by network.
         addresses: BTreeMap<ObjectId, Ipv4Addr>,
     },
+    /// Removes the interface of an ended task, whose network namespace is still in use.
+    Detach(TaskId),
     /// Issues a ticket to a node.
     Offer(NodeId),
     /// Accepts the ticket in a node's offer, and issues one in return.
@@ -228,6 +230,15 @@ impl Client {
         const TIMEOUT: Duration = Duration::from_secs(6);
         let request = Request::Attach { task, addresses };
         self.ask_when_up(&request, TIMEOUT, pause_before_connect).map(drop)
+    }
+
+    /// Removes the interface of `task`, if it exists. Waits like [`Client::attach`].
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn detach(&self, task: TaskId) -> Result<(), Error> {
+        const TIMEOUT: Duration = Duration::from_secs(6);
+        self.ask_when_up(&Request::Detach(task), TIMEOUT, pause_before_connect).map(drop)
     }
 
     /// Performs a request. While no process listens on the socket, tries again after each `pause`.

@@ -162,6 +162,8 @@ pub struct LocalTask {
     pub ports: Vec<(Protocol, u16)>,
     /// The servers for names outside of the cluster; those of the host if empty.
     pub resolvers: Vec<IpAddr>,
+    /// The names that only this container knows, each with the name that it stands for. Both are in lower case.
+    pub links: BTreeMap<String, String>,
 }
 
 /// A port of this node that leads to containers.
@@ -171,6 +173,9 @@ pub struct PublishedPort {
     pub protocol: Protocol,
     /// The port of the node.
     pub published: u16,
+    /// The addresses of the node at which it answers; all of them if this is empty.
+    #[serde(default)]
+    pub addresses: Vec<Ipv4Addr>,
     /// Whether other programs of the node must not take the port.
     #[serde(default)]
     pub is_reserved: bool,

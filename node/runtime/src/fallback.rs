@@ -11,13 +11,14 @@ use futures::future::BoxFuture;
 use swarm_model::id::TaskId;
 use swarm_model::port::HostPort;
 use swarm_model::probe::Check;
+use swarm_model::resources::Limits;
 use swarm_model::runtime::Signal;
 use swarm_model::units::Bytes;
 use tokio::net::TcpStream;
 
 use super::{
-    Adopted, AdoptedState, Answer, CpuTimes, ExecRequest, ExecSession, Exit, Failure, FileDirs,
-    Launch, Samples, Started, TaskRuntime,
+    Adopted, AdoptedState, Answer, Cpu, CpuTimes, ExecRequest, ExecSession, Exit, Failure,
+    FileDirs, Launch, Samples, Started, TaskRuntime,
 };
 use crate::logs::LogLimits;
 
@@ -139,6 +140,28 @@ impl TaskRuntime for Fallback {
 
     fn signal(&self, task: TaskId, signal: Signal) -> BoxFuture<'static, Result<(), Failure>> {
         self.of(task).signal(task, signal)
+    }
+
+    fn set_paused(
+        &self,
+        task: TaskId,
+        is_paused: bool,
+    ) -> BoxFuture<'static, Result<bool, Failure>> {
+        self.of(task).set_paused(task, is_paused)
+    }
+
+    fn paused(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {
+        // Standalone containers never run from memory.
+        self.0.disk.paused(tasks)
+    }
+
+    fn limit(
+        &self,
+        task: TaskId,
+        limits: Limits,
+        cpu: Cpu,
+    ) -> BoxFuture<'static, Result<(), Failure>> {
+        self.of(task).limit(task, limits, cpu)
     }
 
     fn probe(

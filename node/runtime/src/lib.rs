@@ -25,6 +25,7 @@ pub mod process;
 mod registry;
 mod sample;
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -34,13 +35,14 @@ use futures::future::BoxFuture;
 use swarm_model::id::TaskId;
 use swarm_model::port::HostPort;
 use swarm_model::probe::Check;
+use swarm_model::resources::Limits;
 use swarm_model::runtime::Signal;
 use tokio::net::TcpStream;
 
 pub use container::{
-    Access, Capabilities, Container, Content, Device, Dns, Kept, Mount, Network, Propagation,
-    SHARED, Seccomp, Source, Ulimit, check_names, check_user, is_half_filled,
-    remove as remove_tree,
+    Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Kept, Mount, Network,
+    Owner, Propagation, SHARED, Seccomp, Sharing, Source, Ulimit, check_names, check_user,
+    is_half_filled, remove as remove_tree,
 };
 pub use exec::{Errand, ExecInput, ExecOutput, ExecRequest, ExecSession};
 pub use failure::Failure;
@@ -140,6 +142,40 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// # Errors
     /// When the task is unknown or the system refuses.
     fn signal(&self, task: TaskId, signal: Signal) -> BoxFuture<'static, Result<(), Failure>>;
+
+    /// Freezes all processes of a running standalone container, or thaws them. Returns whether that changed
+    /// anything. `stop` thaws them, too.
+    ///
+    /// # Errors
+    /// When the task does not run, or this node has no freezer.
+    fn set_paused(
+        &self,
+        task: TaskId,
+        is_paused: bool,
+    ) -> BoxFuture<'static, Result<bool, Failure>> {
+        let (_wanted, runtime) = ((task, is_paused), self.name());
+        Box::pin(async move { Err(Failure::Unsupported { what: "pause", runtime }) })
+    }
+
+    /// Those of `tasks` that are paused.
+    fn paused(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {
+        let _running = tasks;
+        Box::pin(async { BTreeSet::new() })
+    }
+
+    /// Changes the limits of a running task.
+    ///
+    /// # Errors
+    /// When the task does not run, or the kernel refuses a limit. Other limits may already have changed.
+    fn limit(
+        &self,
+        task: TaskId,
+        limits: Limits,
+        cpu: Cpu,
+    ) -> BoxFuture<'static, Result<(), Failure>> {
+        let (_wanted, runtime) = ((task, limits, cpu), self.name());
+        Box::pin(async move { Err(Failure::Unsupported { what: "new limits", runtime }) })
+    }
 
     /// Probes the running task. Returns an answer `within` that time, or soon after it.
     ///

@@ -12,13 +12,14 @@ use swarm_model::lifecycle::{Hook, Sidecar};
 use swarm_model::mount::MountSource;
 use swarm_model::probe::{Check, Probe};
 use swarm_model::runtime::SecretReference;
+use swarm_model::task_template::TaskTemplate;
 use swarm_model::template::{self, Context};
 
 use super::container::isolation;
 use super::devices;
 use super::probe::Probes;
 use super::record::Record;
-use swarm_runtime::logs::LogLimits;
+use crate::standalone_options::StandaloneOptions;
 use swarm_runtime::{ConfigFile, FileDirs, Interface, Launch, Source, TaskRuntime};
 use swarm_state::store::SecretVersion;
 
@@ -73,6 +74,7 @@ pub(super) fn context(
 fn hostname(assignment: &Assignment, context: &Context) -> Result<Option<String>, template::Error> {
     let program = assignment.template.runtime.program();
     match &program.hostname {
+        _ if StandaloneOptions::of(&assignment.template).sharing.host_uts => Ok(None),
         Some(text) => template::expand(text, context).map(Some),
         None if program.networks.is_empty() => Ok(None),
         None => {
@@ -90,7 +92,8 @@ fn environment(
 ) -> Result<BTreeMap<String, String>, template::Error> {
     let Record { assignment, devices, .. } = record;
     let process = assignment.template.runtime.program();
-    let mut env: BTreeMap<String, String> = BTreeMap::new();
+    let links = StandaloneOptions::of(&assignment.template).links.into_values();
+    let mut env: BTreeMap<String, String> = links.flat_map(|link| link.variables).collect();
     for (name, value) in &process.env {
         env.insert(name.clone(), template::expand(value, context)?);
     }
@@ -120,6 +123,18 @@ fn environment(
         env.entry("PORT".to_owned()).or_insert_with(|| first.published.to_string());
     }
     Ok(env)
+}
+
+/// Checks the settings of a standalone container that the cluster does not validate.
+///
+/// # Errors
+/// The reason why the container cannot run, for users.
+pub(super) fn check_options(template: &TaskTemplate) -> Result<(), String> {
+    let options = StandaloneOptions::read(template.standalone())?;
+    if options.sharing.network.is_some() && !template.runtime.program().networks.is_empty() {
+        return Err("a container with the network of another one cannot join networks".to_owned());
+    }
+    Ok(())
 }
 
 /// The launch for the runtime.
@@ -179,7 +194,7 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
         sidecars: process.sidecars.iter().map(sidecar).collect::<Result<_, _>>()?,
         stop_signal: assignment.template.stop_signal,
         stop_grace: Duration::from_millis(assignment.template.stop_grace_ms),
-        log: LogLimits::default(),
+        log: StandaloneOptions::of(&assignment.template).log.unwrap_or_default(),
         container: container.transpose()?,
         companions: BTreeMap::new(),
     })
@@ -200,10 +215,15 @@ pub(super) fn expanded(
             *path = template::expand(&path.to_string_lossy(), context)?.into();
         }
     }
+    let StandaloneOptions { sharing, cpu, borrowed, .. } =
+        StandaloneOptions::read(spec.standalone.as_ref()).unwrap_or_default();
     container.kept = spec.standalone.as_ref().map(|standalone| swarm_runtime::Kept {
         service,
         input: standalone.input,
         is_volatile: standalone.auto_remove,
+        sharing,
+        cpu,
+        borrowed,
         ..swarm_runtime::Kept::default()
     });
     Ok(container)

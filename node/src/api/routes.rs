@@ -39,7 +39,7 @@ fn of_images() -> Vec<Route> {
 
 /// The routes for the containers of this node.
 fn of_containers() -> Vec<Route> {
-    use containers::{access, lifecycle};
+    use containers::{access, cgroups, layer, lifecycle};
     vec![
         route("get", "/v1/containers", get(containers::list)),
         route("post", "/v1/containers/create", post(containers::create)),
@@ -52,6 +52,13 @@ fn of_containers() -> Vec<Route> {
         route("get", "/v1/containers/{ref}/logs", get(access::output)),
         route("post", "/v1/containers/{ref}/attach", post(access::attach)),
         route("post", "/v1/containers/{ref}/files", post(access::files)),
+        route("post", "/v1/containers/{ref}/pause", post(cgroups::pause)),
+        route("post", "/v1/containers/{ref}/unpause", post(cgroups::unpause)),
+        route("post", "/v1/containers/{ref}/limit", post(cgroups::limit)),
+        route("get", "/v1/containers/{ref}/changes", get(layer::changes)),
+        route("get", "/v1/containers/{ref}/size", get(layer::size)),
+        route("get", "/v1/containers/{ref}/export", get(layer::export)),
+        route("post", "/v1/containers/{ref}/commit", post(layer::commit)),
     ]
 }
 

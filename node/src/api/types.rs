@@ -33,7 +33,9 @@ use swarm_model::units::Timestamp;
 
 pub use apply::{AppliedObject, ApplyAnswer, ApplyRequest, ObjectChange};
 pub use ca::{CaNode, CaStatus};
-pub use containers::{ContainerEnd, ContainerEntry, ContainerRequest, ContainerState};
+pub use containers::{
+    CommitRequest, ContainerEnd, ContainerEntry, ContainerRequest, ContainerState, FileChange,
+};
 pub use endpoints::EndpointEntry;
 pub use events::{EventEntry, EventLine};
 pub use fields::{Field, Form};
@@ -45,6 +47,7 @@ pub use plan::{PlanRequest, Planned, Rebalanced};
 pub use progress::{ProgressEntry, ProgressReason, ProgressState};
 pub use recovery::{BackupAnswer, RecoverRequest, RecoveryMember, RecoveryReport};
 pub use runs::RunEntry;
+pub use swarm_build::ChangeKind;
 pub use swarm_build::{Event as BuildEvent, Options as BuildOptions};
 pub use swarm_model::forecast::{Forecast, Move, RunForecast, ServiceForecast, Step, StepKind};
 pub use swarm_model::place::Place;

@@ -25,7 +25,14 @@ pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task)
         let lead = |protocol, published, target| {
             let tasks = members.iter().filter(|(_, task)| task.is_ready || !has_ready);
             let targets = tasks.map(|(_, task)| SocketAddrV4::new(task.address, target)).collect();
-            PublishedPort { protocol, published, is_reserved: true, balance: spec.balance, targets }
+            PublishedPort {
+                protocol,
+                published,
+                addresses: Vec::new(),
+                is_reserved: true,
+                balance: spec.balance,
+                targets,
+            }
         };
         let address = view.addresses.get(&(network, Holder::Balancer(id))).copied();
         let address = address.filter(|_address| spec.mode == EndpointMode::Vip);

@@ -1,7 +1,7 @@
 //! The published ports of a node's containers, computed from the replica. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use swarm_model::endpoint::Balance;
 use swarm_model::id::NodeId;
@@ -12,6 +12,7 @@ use swarm_model::view::View;
 use swarm_network::topology::PublishedPort;
 
 use super::topology::{addresses, takes_connections};
+use crate::standalone_options::StandaloneOptions;
 
 /// A port of a node.
 type Key = (Protocol, u16);
@@ -27,6 +28,8 @@ struct Targets {
     /// gets a new one.
     is_reserved: bool,
     balance: Balance,
+    /// The addresses of the node at which the port answers; all of them if this is empty.
+    addresses: Vec<Ipv4Addr>,
     ready: Vec<SocketAddrV4>,
     all: Vec<SocketAddrV4>,
 }
@@ -55,7 +58,9 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
     };
     for task in view.tasks.values().filter(|task| task.holds_node() && !task.ports().is_empty()) {
         let Some((_, address)) = addresses(view, task).next() else { continue };
-        for port in task.ports().iter().filter(|port| !port.is_free()) {
+        let Ok(options) = StandaloneOptions::read(task.template.standalone()) else { continue };
+        // The ports that a node has chosen are at the positions of the declared ones.
+        for (at, port) in task.ports().iter().enumerate().filter(|(_, port)| !port.is_free()) {
             let (leads_there, is_ready) = match port.mode {
                 PublishMode::Host => (task.node == Some(own), true),
                 PublishMode::Ingress => (
@@ -66,6 +71,8 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
             if leads_there {
                 let targets = found.entry(key(port)).or_default();
                 targets.is_reserved |= task.template.ports.contains(port);
+                let declared = task.template.ports.get(at).unwrap_or(port);
+                targets.addresses.extend(options.addresses(declared));
                 let target = SocketAddrV4::new(address, port.target);
                 targets.all.push(target);
                 targets.ready.extend(is_ready.then_some(target));
@@ -73,9 +80,9 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
         }
     }
     let port = |((protocol, published), targets): (Key, Targets)| {
-        let Targets { is_reserved, balance, ready, all } = targets;
+        let Targets { is_reserved, balance, addresses, ready, all } = targets;
         let targets = if ready.is_empty() { all } else { ready };
-        PublishedPort { protocol, published, is_reserved, balance, targets }
+        PublishedPort { protocol, published, addresses, is_reserved, balance, targets }
     };
     found.into_iter().map(port).collect()
 }

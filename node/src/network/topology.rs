@@ -14,6 +14,7 @@ use swarm_network::topology::{self, Endpoint, LocalTask, Network, Topology};
 
 use super::frames_port::for_frames;
 use super::{balancers, hostname, ipv6, ports};
+use crate::standalone_options::StandaloneOptions;
 
 /// The networks as node `own` needs them. `heard` are the other nodes that gossip can reach. Tasks on unreachable
 /// nodes get no connections, even if there is no leader to declare those nodes down.
@@ -39,7 +40,7 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
         match task.node {
             _ if addresses.is_empty() => {}
             Some(node) if node == own => {
-                drop(topology.tasks.insert(task.id, local(task, addresses)))
+                drop(topology.tasks.insert(task.id, local(view, task, addresses)))
             }
             Some(node) => topology.remote.extend(addresses.into_values().map(|it| (it, node))),
             None => {}
@@ -62,11 +63,20 @@ pub(super) fn addresses<'a>(
     view.addresses_of(Holder::Task(task.id), networks)
 }
 
-fn local(task: &Task, addresses: BTreeMap<ObjectId, core::net::Ipv4Addr>) -> LocalTask {
+fn local(
+    view: &View,
+    task: &Task,
+    addresses: BTreeMap<ObjectId, core::net::Ipv4Addr>,
+) -> LocalTask {
     let container = task.template.runtime.container();
     let dns = container.and_then(|container| container.dns.clone()).unwrap_or_default();
     let ports = task.ports().iter().map(|port| (port.protocol, port.target)).collect();
-    LocalTask { addresses, ports, resolvers: dns.servers }
+    // Links come from the service, so that removing one affects the running container.
+    let links =
+        view.services.get(&task.service).map(|it| StandaloneOptions::of(&it.template).links);
+    let links = links.into_iter().flatten();
+    let links = links.map(|(alias, link)| (alias.to_lowercase(), link.name.to_lowercase()));
+    LocalTask { addresses, ports, resolvers: dns.servers, links: links.collect() }
 }
 
 /// Whether a task can serve, as far as node `own` knows.

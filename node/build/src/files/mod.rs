@@ -6,6 +6,7 @@
 mod archive;
 mod changes;
 mod context;
+mod diff;
 mod entry;
 mod owner;
 mod resolve;
@@ -19,6 +20,8 @@ mod walk;
 pub(crate) use archive::Archive;
 pub(crate) use changes::Changes;
 pub use context::pack_context;
+pub use diff::ChangeKind;
+pub(crate) use diff::{diff, pack_tree};
 pub(crate) use entry::{Entry, Kind};
 pub(crate) use owner::owner;
 pub(crate) use selection::{Selection, find, matching, text};

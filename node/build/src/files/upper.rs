@@ -17,11 +17,11 @@ use crate::ignore::Ignore;
 /// The changes that a program has made.
 #[derive(Debug)]
 pub(crate) struct Upper {
-    root: TreeNode,
+    pub(super) root: TreeNode,
     /// The entry for `/`, if the program has changed its owner or mode.
     top: Option<Entry>,
     /// The files and directories that exist only because something was mounted on them.
-    stubs: BTreeSet<PathBuf>,
+    pub(super) stubs: BTreeSet<PathBuf>,
 }
 
 impl Upper {

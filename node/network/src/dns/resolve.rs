@@ -31,6 +31,7 @@ struct Member {
     networks: Vec<ObjectId>,
     /// Whether it can connect to the outside, and so may use the upstream servers.
     is_outward: bool,
+    links: BTreeMap<String, String>,
 }
 
 /// The source of the answer to a query.
@@ -85,7 +86,10 @@ impl Zone {
         let own = match (reversed(&question.name), ipv6) {
             (Some(address), _) => self.reverse(member, address, question.wanted),
             (None, Some(address)) => Some(self.reverse_ipv6(member, address, question.wanted)),
-            (None, None) => self.forward(member, &question.name, question.wanted),
+            (None, None) => {
+                let name = member.links.get(&question.name).unwrap_or(&question.name);
+                self.forward(member, name, question.wanted)
+            }
         };
         match own {
             Some(answer) => Source::Own(answer),
@@ -162,6 +166,7 @@ fn members(topology: &Topology) -> BTreeMap<Ipv4Addr, Member> {
         let member = Member {
             networks: task.addresses.keys().copied().collect(),
             is_outward: networks.any(|it| !it.is_internal),
+            links: task.links.clone(),
         };
         members.extend(task.addresses.values().map(|address| (*address, member.clone())));
     }
@@ -259,6 +264,17 @@ mod tests {
         topology.networks.get_mut(&ObjectId::from_raw(1)).unwrap().name = "shop".to_owned();
         let question = Question::read(&question("web", TYPE_A, None), Transport::Udp).unwrap();
         assert_eq!(Zone::new(&topology).answer(INSIDE, &question), Source::Own(Answer::Missing));
+    }
+
+    #[test]
+    fn a_link_is_a_name_for_one_container() {
+        let mut topology = topology();
+        let question = Question::read(&question("store", TYPE_A, None), Transport::Udp).unwrap();
+        assert_eq!(Zone::new(&topology).answer(OUTSIDE, &question), Source::Upstream);
+        let task = topology.tasks.get_mut(&TaskId::from_raw(2)).unwrap();
+        task.links.insert("store".to_owned(), "db".to_owned());
+        let found = Answer::Found(vec![Record::Address([10, 0, 2, 5].into())]);
+        assert_eq!(Zone::new(&topology).answer(OUTSIDE, &question), Source::Own(found));
     }
 
     /// The answer in words.

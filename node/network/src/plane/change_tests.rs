@@ -27,7 +27,8 @@ fn topology(tasks: &[(u8, u8, bool)]) -> Topology {
     let address = |number: u8| Ipv4Addr::new(10, 0, 0, number);
     for (number, &(node, ..)) in existing() {
         let addresses = BTreeMap::from([(NETWORK, address(number))]);
-        let task = LocalTask { addresses, ports: vec![(Protocol::Tcp, 80)], resolvers: Vec::new() };
+        let task =
+            LocalTask { addresses, ports: vec![(Protocol::Tcp, 80)], ..LocalTask::default() };
         match node {
             0 => drop(topology.tasks.insert(TaskId::from_raw(number.into()), task)),
             _ => drop(topology.remote.insert(address(number), NodeId::from_raw(node.into()))),
@@ -52,7 +53,14 @@ fn topology(tasks: &[(u8, u8, bool)]) -> Topology {
         };
         let targets = service.ready().map(|task| SocketAddrV4::new(task, 80)).collect();
         let (protocol, published) = (Protocol::Tcp, at.into());
-        let port = PublishedPort { protocol, published, is_reserved: true, balance, targets };
+        let port = PublishedPort {
+            protocol,
+            published,
+            addresses: Vec::new(),
+            is_reserved: true,
+            balance,
+            targets,
+        };
         topology.forwards.push((address(200), port.clone()));
         topology.ports.push(port);
         services.push(service);

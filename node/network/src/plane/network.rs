@@ -348,6 +348,11 @@ impl ContainerNetwork {
         self.ipv6.attach(&link, addresses)
     }
 
+    /// Removes the interface of a container, with its routes.
+    pub(super) fn detach(&mut self, task: TaskId) -> io::Result<()> {
+        self.links.remove(&task_device(task))
+    }
+
     /// The name of its interface, namespace and table on the host.
     pub(super) fn name(&self) -> &str {
         &self.device

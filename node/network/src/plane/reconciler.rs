@@ -240,6 +240,11 @@ impl Reconciler {
         network.attach_ipv6(task, &with_ipv6, inside)
     }
 
+    /// Removes the interface of a container.
+    pub(super) fn detach(&self, task: TaskId) -> io::Result<()> {
+        self.lock().network.detach(task)
+    }
+
     /// Removes everything that this node has created on its host.
     pub(super) fn remove(&self) -> io::Result<()> {
         let mut state = self.lock();

@@ -119,6 +119,9 @@ impl Plane {
                 self.reconciler.attach(task, &addresses, &namespace).map_err(why)?;
                 Ok(Response::Done(Vec::new()))
             }
+            Request::Detach(task) => {
+                self.reconciler.detach(task).map(|()| Response::Done(Vec::new())).map_err(why)
+            }
             Request::Offer(node) => self.peers.offer(node).map(Response::Hello),
             Request::Answer(node, hello) => self.peers.answer(node, &hello).map(Response::Hello),
             Request::Accept(node, hello) => {

@@ -243,7 +243,7 @@ impl Plan {
             if (at < 2) == is_first {
                 let addresses = BTreeMap::from([(network(), *address)]);
                 let ports = vec![(Protocol::Tcp, 80), (Protocol::Udp, 80)];
-                tasks.insert(*task, LocalTask { addresses, ports, resolvers: Vec::new() });
+                tasks.insert(*task, LocalTask { addresses, ports, ..LocalTask::default() });
             } else {
                 remote.insert(*address, other.node);
             }
@@ -273,6 +273,7 @@ impl Plan {
         let port = |protocol, published, to: &[usize]| PublishedPort {
             protocol,
             published,
+            addresses: Vec::new(),
             is_reserved: true,
             balance: self.balance,
             targets: to.iter().map(|at| SocketAddrV4::new(self.tasks[*at].1, 80)).collect(),

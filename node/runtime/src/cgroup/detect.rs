@@ -21,6 +21,7 @@ pub(crate) struct Hierarchy {
 pub(crate) struct Hierarchies {
     pub(crate) unified: Option<Hierarchy>,
     pub(crate) cpu: Option<Hierarchy>,
+    pub(crate) cpuset: Option<Hierarchy>,
     pub(crate) memory: Option<Hierarchy>,
     pub(crate) pids: Option<Hierarchy>,
     pub(crate) freezer: Option<Hierarchy>,
@@ -49,6 +50,7 @@ pub(crate) fn detect(mounts: &[u8], own: &[u8]) -> Hierarchies {
             b"cgroup" => {
                 for (name, slot) in [
                     ("cpu", &mut found.cpu),
+                    ("cpuset", &mut found.cpuset),
                     ("memory", &mut found.memory),
                     ("pids", &mut found.pids),
                     ("freezer", &mut found.freezer),

@@ -5,14 +5,18 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use rustix::event::{Timespec, poll};
+use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
-use super::{make, v1, v2};
+use super::{make, v1, v2, write};
 use crate::path_text;
 
 /// Maximum number of passes that kill the listed processes: programs may fork in the meantime.
 const KILL_ROUNDS: usize = 100;
+/// The number of checks whether all processes are frozen, and the pause between them.
+const FREEZE_CHECKS: (u32, Timespec) = (1000, Timespec { tv_sec: 0, tv_nsec: 5_000_000 });
 
 /// The directories of one task's groups. Part of the launch record: its fields are a disk format.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -65,6 +69,57 @@ impl Group {
         let killed = kill_listed(unified);
         v2::freeze(unified, false).ok();
         killed
+    }
+
+    /// Whether the groups are to be frozen, and whether all processes are frozen.
+    fn frozen(&self) -> (bool, bool) {
+        let unified = self.unified.as_deref().map(v2::frozen);
+        unified.or_else(|| self.freezer.as_deref().map(v1::frozen)).unwrap_or_default()
+    }
+
+    /// Whether the processes of the task are frozen, or are being frozen.
+    pub(crate) fn is_frozen(&self) -> bool {
+        self.frozen().0
+    }
+
+    /// Freezes all processes of the task and waits for that, or thaws them. If a process does not freeze in time,
+    /// all are thawed again.
+    pub(crate) fn set_frozen(&self, is_frozen: bool) -> io::Result<()> {
+        let set = |is_frozen| match (&self.unified, &self.freezer) {
+            (Some(unified), _) => v2::freeze(unified, is_frozen),
+            (None, Some(freezer)) => v1::freeze(freezer, is_frozen),
+            (None, None) => Err(Errno::OPNOTSUPP.into()),
+        };
+        set(is_frozen)?;
+        let (checks, pause) = FREEZE_CHECKS;
+        for _check in 0..checks {
+            // A stop may have thawed the task in the meantime.
+            if self.frozen() != (true, false) {
+                return Ok(());
+            }
+            poll(&mut [], Some(&pause)).ok();
+        }
+        set(false).and(Err(Errno::TIMEDOUT.into()))
+    }
+
+    /// Moves the processes of the task into the v1 groups that it did not have `before`.
+    pub(crate) fn gather(&self, before: &Self) -> io::Result<()> {
+        for dir in self.joined.iter().filter(|dir| !before.joined.contains(dir)) {
+            // A program may fork before it is moved, so several passes are needed.
+            for _round in 0..KILL_ROUNDS {
+                let left = &before.members().ok_or(Errno::OPNOTSUPP)? - &listed(dir)?;
+                if left.is_empty() {
+                    break;
+                }
+                for pid in left {
+                    match write(&dir.join("cgroup.procs"), &pid.to_string()) {
+                        Err(error) if Errno::from_io_error(&error) == Some(Errno::SRCH) => {}
+                        moved => moved?,
+                    }
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The processes of the task, including its sidecars; `None` if there is no group.

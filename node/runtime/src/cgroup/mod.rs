@@ -18,7 +18,7 @@ use swarm_model::resources::Limits;
 
 use self::detect::Hierarchy;
 use self::files::{CPU_PERIOD_US, Refused, counter, make, write};
-use super::{Failure, ports};
+use super::{Cpu, Failure, ports};
 pub(crate) use group::{Group, Part};
 
 /// The kernel refuses a lower CPU quota (1 ms of 100 ms).
@@ -29,6 +29,9 @@ const MIN_MILLI_CPU: u64 = 10;
 pub struct Cgroups {
     unified: Option<PathBuf>,
     cpu: Option<PathBuf>,
+    /// The v1 hierarchy for sets of CPUs, and the name of the parent group. Few tasks need that group, so it is
+    /// created on demand.
+    cpuset: Option<(Hierarchy, String)>,
     memory: Option<PathBuf>,
     pids: Option<PathBuf>,
     freezer: Option<PathBuf>,
@@ -75,6 +78,7 @@ impl Cgroups {
         Self {
             refuge: refuge.filter(|group| make(group).is_ok()).collect(),
             cpu: usable(&found.cpu),
+            cpuset: found.cpuset.clone().map(|at| (at, name.to_owned())),
             memory: usable(&found.memory),
             pids: usable(&found.pids),
             freezer: usable(&found.freezer),
@@ -140,11 +144,65 @@ impl Cgroups {
     /// Creates the task's groups with its limits. Without a writable hierarchy, a task without limits gets an
     /// empty [`Group`].
     pub(crate) fn create(&self, task: TaskId, limits: &Limits) -> Result<Group, Failure> {
-        let mut group = Group::default();
-        self.fill(&mut group, &task.to_string(), limits).inspect_err(|_failed| {
+        self.create_with(task, limits, &Cpu::default())
+    }
+
+    /// The same as `create`, with a share of the CPUs.
+    pub(crate) fn create_with(
+        &self,
+        task: TaskId,
+        limits: &Limits,
+        cpu: &Cpu,
+    ) -> Result<Group, Failure> {
+        let (mut group, name) = (Group::default(), task.to_string());
+        let filled = self.fill(&mut group, &name, limits);
+        filled.and_then(|()| self.share(&mut group, &name, cpu)).inspect_err(|_failed| {
             group.remove().ok();
         })?;
         Ok(group)
+    }
+
+    /// Sets the limits of an existing `group`. New v1 groups are added to it, even after an error; they have no
+    /// processes yet. Only the limit of processes can be removed.
+    pub(crate) fn change(
+        &self,
+        group: &mut Group,
+        task: TaskId,
+        limits: &Limits,
+        cpu: &Cpu,
+    ) -> Result<(), Failure> {
+        if limits.pids.is_none() {
+            for dir in group.unified.iter().chain(&group.joined) {
+                // Only one of the groups has this file, and only if the task had such a limit.
+                write(&dir.join("pids.max"), "max").ok();
+            }
+        }
+        let name = task.to_string();
+        self.fill(group, &name, limits).and_then(|()| self.share(group, &name, cpu))
+    }
+
+    /// Sets the weight and the CPUs of a task.
+    fn share(&self, group: &mut Group, name: &str, cpu: &Cpu) -> Result<(), Failure> {
+        let by_v2 = |group: &Group, controller: &str| {
+            group.unified.clone().filter(|_dir| self.controllers.iter().any(|it| it == controller))
+        };
+        if let Some(shares) = cpu.shares {
+            let set = match by_v2(group, "cpu") {
+                Some(dir) => v2::set_shares(&dir, shares),
+                None => v1::set_shares(join(group, self.cpu.as_ref(), name, "cpu")?, shares),
+            };
+            set.map_err(|source| unsupported(Refused { limit: "cpu", source }))?;
+        }
+        if let Some(cpus) = &cpu.set {
+            let set = if let Some(dir) = by_v2(group, "cpuset") {
+                v2::set_cpus(&dir, cpus)
+            } else {
+                let above = self.cpuset.as_ref().and_then(|(at, name)| parent(at, name));
+                v1::set_cpus(join(group, above.as_ref(), name, "cpuset")?, cpus)
+            };
+            set.map_err(|source| unsupported(Refused { limit: "cpuset", source }))?;
+        }
+        Ok(())
     }
 
     fn fill(&self, group: &mut Group, name: &str, limits: &Limits) -> Result<(), Failure> {
@@ -210,8 +268,10 @@ fn join<'a>(
     })?;
     let dir = parent.join(name);
     make(&dir).map_err(|source| Failure::at("make cgroup", &dir, source))?;
-    group.joined.push(dir);
-    Ok(group.joined.last().expect("pushed in the line before"))
+    if !group.joined.contains(&dir) {
+        group.joined.push(dir.clone());
+    }
+    Ok(group.joined.iter().find(|joined| **joined == dir).expect("pushed in the lines before"))
 }
 
 /// The name of the usable hierarchies, for users.

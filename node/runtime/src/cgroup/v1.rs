@@ -22,10 +22,31 @@ pub(super) fn limit_cpu(group: &Path, MilliCpu(milli): MilliCpu) -> Result<(), R
 /// Sets the memory limit of a group of the `memory` hierarchy; it includes swap if swap is accounted.
 pub(super) fn limit_memory(group: &Path, Bytes(bytes): Bytes) -> Result<(), Refused> {
     let text = bytes.to_string();
-    write(&group.join("memory.limit_in_bytes"), &text)
-        .map_err(|source| Refused { limit: "memory", source })?;
-    write(&group.join("memory.memsw.limit_in_bytes"), &text).ok();
+    let memory = || write(&group.join("memory.limit_in_bytes"), &text);
+    let with_swap = || write(&group.join("memory.memsw.limit_in_bytes"), &text);
+    // The limit cannot exceed the one that includes swap, so that one has to be raised first.
+    let set = memory().or_else(|error| with_swap().map_or(Err(error), |()| memory()));
+    set.map_err(|source| Refused { limit: "memory", source })?;
+    with_swap().ok();
     Ok(())
+}
+
+/// Sets the weight of a group of the `cpu` hierarchy.
+pub(super) fn set_shares(group: &Path, shares: u64) -> io::Result<()> {
+    write(&group.join("cpu.shares"), &shares.to_string())
+}
+
+/// Sets the CPUs of a group of the `cpuset` hierarchy. A new group has neither CPUs nor memory nodes, so the group
+/// and its parent first get those of the group above them.
+pub(super) fn set_cpus(group: &Path, cpus: &str) -> io::Result<()> {
+    for dir in group.parent().into_iter().chain([group]) {
+        for name in ["cpuset.cpus", "cpuset.mems"] {
+            if fs::read_to_string(dir.join(name))?.trim().is_empty() {
+                write(&dir.join(name), &fs::read_to_string(dir.with_file_name(name))?)?;
+            }
+        }
+    }
+    write(&group.join("cpuset.cpus"), cpus)
 }
 
 /// Sets the number of processes of a group of the `pids` hierarchy.
@@ -37,6 +58,12 @@ pub(super) fn limit_pids(group: &Path, pids: u64) -> Result<(), Refused> {
 /// Freezes every process in a group of the `freezer` hierarchy, or thaws them.
 pub(super) fn freeze(group: &Path, frozen: bool) -> io::Result<()> {
     write(&group.join("freezer.state"), if frozen { "FROZEN" } else { "THAWED" })
+}
+
+/// Whether a group of the `freezer` hierarchy is to be frozen, and whether all its processes are frozen.
+pub(super) fn frozen(group: &Path) -> (bool, bool) {
+    let state = fs::read_to_string(group.join("freezer.state")).unwrap_or_default();
+    (matches!(state.trim(), "FREEZING" | "FROZEN"), state.trim() == "FROZEN")
 }
 
 /// CPU time of all processes that were ever in the group, in microseconds. Only available if `cpuacct` shares its

@@ -96,6 +96,32 @@ pub(super) fn limit(group: &Path, limits: &Limits) -> Result<(), Refused> {
     Ok(())
 }
 
+/// Sets the weight of a task's group. 1024 shares of v1 are the default weight of 100.
+pub(super) fn set_shares(group: &Path, shares: u64) -> io::Result<()> {
+    let weight = (shares.saturating_mul(100) / 1024).clamp(1, 10_000);
+    provide(group, "cpu")?;
+    write(&group.join("cpu.weight"), &weight.to_string())
+}
+
+/// Sets the CPUs of a task's group.
+pub(super) fn set_cpus(group: &Path, cpus: &str) -> io::Result<()> {
+    provide(group, "cpuset")?;
+    write(&group.join("cpuset.cpus"), cpus)
+}
+
+/// Enables `controller` for a task's group, in the two groups above it.
+fn provide(group: &Path, controller: &str) -> io::Result<()> {
+    let mut above = [2, 1].into_iter().filter_map(|steps| group.ancestors().nth(steps));
+    above.try_for_each(|parent| hand_down(parent, controller))
+}
+
+/// Whether the group is to be frozen, and whether all its processes are frozen.
+pub(super) fn frozen(group: &Path) -> (bool, bool) {
+    let is_wanted =
+        fs::read_to_string(group.join("cgroup.freeze")).is_ok_and(|it| it.trim() == "1");
+    (is_wanted, is_wanted && super::counter(&group.join("cgroup.events"), "frozen") == 1)
+}
+
 /// Kills everything in the group at once (Linux 5.14).
 pub(super) fn kill(group: &Path) -> io::Result<()> {
     write(&group.join("cgroup.kill"), "1")

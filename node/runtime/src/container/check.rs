@@ -52,7 +52,22 @@ pub fn check_user() -> Result<(), String> {
 /// The first name that does not exist, and the reason.
 pub fn check_names(spec: &Container) -> Result<(), String> {
     capabilities::of(spec)?;
-    spec.sysctls.keys().try_for_each(|name| limits::check_sysctl(name, spec.network))
+    let sharing = spec.sharing();
+    spec.sysctls.keys().try_for_each(|name| {
+        limits::check_sysctl(name, spec.network)?;
+        // All other valid parameters belong to the IPC namespace.
+        let is_shared = if name.starts_with("net.") {
+            sharing.network.is_some()
+        } else {
+            sharing.ipc.is_some()
+        };
+        match is_shared {
+            true => Err(format!(
+                "sysctl {name} cannot be set for a container that shares its namespace"
+            )),
+            false => Ok(()),
+        }
+    })
 }
 
 fn layers(spec: &Container) -> Result<(), String> {

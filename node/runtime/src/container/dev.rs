@@ -14,7 +14,7 @@ use super::devices::{self, Node};
 use super::mounts::{PLAIN, again, attach, fresh};
 use super::place::{self, Kind};
 use super::setup_error::{Of as _, Part, Result, place as at};
-use super::spec::Container;
+use super::spec::{Container, Owner};
 
 /// Default size of `/dev/shm`.
 const SHARED_MEMORY: u64 = 64 << 20;
@@ -34,8 +34,14 @@ const LINKS: [(&str, &str); 5] = [
     ("pts/ptmx", "ptmx"),
 ];
 
-/// Mounts `/dev`. `terminal` is the program's terminal as a path on the host. The umask must be 0.
-pub(super) fn mount(root: &OwnedFd, spec: &Container, terminal: Option<&Path>) -> Result {
+/// Mounts `/dev`. `terminal` is the program's terminal as a path on the host. `shared_memory` is the
+/// `/dev/shm` of another container. The umask must be 0.
+pub(super) fn mount(
+    root: &OwnedFd,
+    spec: &Container,
+    terminal: Option<&Path>,
+    shared_memory: Option<&OwnedFd>,
+) -> Result {
     let dev = own(root).of(Part::Dev)?;
     if let Some(terminal) = terminal {
         console(&dev, terminal).of(Part::Dev)?;
@@ -52,8 +58,14 @@ pub(super) fn mount(root: &OwnedFd, spec: &Container, terminal: Option<&Path>) -
         }
     }
     let size = spec.shm_size.map_or(SHARED_MEMORY, |size| size.0).to_string();
-    let shm = fresh("tmpfs", &[("mode", "1777"), ("size", &size)], PLAIN).of(Part::Dev)?;
-    attach(shm, place::own(&dev, "shm").of(Part::Dev)?).of(Part::Dev)
+    let on = place::own(&dev, "shm").of(Part::Dev)?;
+    let shm = match shared_memory {
+        Some(shared) => return attach(shared, on).of(Part::Dev),
+        // The dot makes the kernel follow a link to `/run/shm`.
+        None if spec.sharing().ipc == Some(Owner::Host) => again(CWD, "/dev/shm/."),
+        None => fresh("tmpfs", &[("mode", "1777"), ("size", &size)], PLAIN),
+    };
+    attach(shm.of(Part::Dev)?, on).of(Part::Dev)
 }
 
 fn own(root: &OwnedFd) -> rustix::io::Result<OwnedFd> {

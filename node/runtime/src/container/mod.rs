@@ -54,16 +54,17 @@ pub(crate) use etc::of_program as file_of_program;
 pub use fill::is_half_filled;
 pub(crate) use kernel::fork_sibling;
 pub(crate) use mount_points::make as make_mount_points;
-pub(crate) use mounted::{Replacement, namespace_of, shared};
+pub(crate) use mounted::{Replacement, namespace_of, shared, shared_memory};
 pub(crate) use privileges::{Who, drop_all_privileges, drop_privileges, hide};
 pub use remove::remove;
-pub(crate) use root::{UPPER, prepare, prepare_anew, prepare_kept};
+pub(crate) use root::{UPPER, prepare, prepare_anew, prepare_kept, without_devices};
 pub(crate) use seccomp::compile_usual as compile_usual_filter;
 pub(crate) use setup_error::{Of, Part, Result, SetupError};
 pub use spec::{
-    Access, Capabilities, Container, Content, Device, Dns, Kept, Mount, Network, Propagation,
-    Seccomp, Source, Ulimit,
+    Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Kept, Mount, Network,
+    Owner, Propagation, Seccomp, Sharing, Source, Ulimit,
 };
+pub(crate) use volumes::own_path as volume_path;
 
 /// The base directory for relative config targets, as in Docker: `nginx.conf` is `/nginx.conf`.
 pub(crate) const CONFIGS: &str = "/";
@@ -87,6 +88,8 @@ pub(crate) struct Site<'a> {
     pub(crate) has_device_rules: bool,
     /// The task's interface in the networks of the cluster.
     pub(crate) interface: Option<&'a Interface>,
+    /// The `/dev/shm` of the container whose IPC namespace is shared.
+    pub(crate) shared_memory: Option<&'a OwnedFd>,
 }
 
 /// Builds the file system of a container, without `/proc`, and makes it the root of this process. The process must
@@ -115,7 +118,7 @@ pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedF
     let under_proc = place::own(&root, "proc").of(Part::Proc)?;
     let stage = Stage::open(under_proc, contents::size(&spec.mounts)).of(Part::Proc)?;
     masks::mount_sys(&root, &stage, site.groups, spec.privileged).of(Part::Sys)?;
-    dev::mount(&root, spec, site.terminal)?;
+    dev::mount(&root, spec, site.terminal, site.shared_memory)?;
     for (path, text) in etc::files(spec, site.interface, &host) {
         if !spec.mounts.iter().any(|mount| mount.target == path) {
             mount_text(&root, &stage, path, &text, spec.read_only).of(Part::Etc)?;

@@ -178,6 +178,15 @@ pub(crate) fn shared(program: &OwnedFd, mounts: &[Mount]) -> Result<Vec<Option<O
     mounts.iter().enumerate().map(one).collect()
 }
 
+/// The `/dev/shm` in a mount `namespace`, to be shared with another container. This process must have one thread.
+pub(crate) fn shared_memory(namespace: &OwnedFd) -> io::Result<OwnedFd> {
+    let home = Home::open()?;
+    home.away(namespace, || {
+        let found = home.find(&Spot::Directory("/dev/shm".into()))?;
+        Ok(again(found.ok_or(Errno::NOENT)?, "")?)
+    })
+}
+
 /// New configs and secrets for the running programs of a task. This process must have one thread, and a private
 /// mount namespace.
 #[derive(Debug)]

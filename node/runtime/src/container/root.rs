@@ -13,7 +13,8 @@ use rustix::process::{chdir, fchdir, pivot_root};
 
 use super::Site;
 use super::check::LAYERS_MAX;
-use super::mounts::{attach, fresh};
+use super::kernel::MountChange;
+use super::mounts::{again, attach, change_mount, fresh};
 use super::remove::remove;
 use super::spec::{Access, Container};
 
@@ -74,6 +75,15 @@ pub(crate) fn prepare_anew(dir: &Path, container: &Container) -> io::Result<()> 
     remove(dir)?;
     DirBuilder::new().mode(0o700).create(dir)?;
     prepare(dir, container)
+}
+
+/// A detached, read-only mount of a writable layer in which no device can be opened. A running program may replace
+/// a file with a device node just before a reader of the layer opens it.
+pub(crate) fn without_devices(layer: &Path) -> rustix::io::Result<OwnedFd> {
+    let mount = again(open(layer, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?, "")?;
+    let attributes = MountAttrFlags::MOUNT_ATTR_NODEV | MountAttrFlags::MOUNT_ATTR_RDONLY;
+    change_mount(&mount, MountChange::set(attributes), false)?;
+    Ok(mount)
 }
 
 /// Mounts the root on the task's run directory, where it stays until this process enters it.

@@ -78,6 +78,81 @@ pub struct Kept {
     pub is_volatile: bool,
     /// Whether no program is executed: the task only sleeps, so that files can be copied.
     pub is_idle: bool,
+    /// The namespaces that it shares with the host or with other containers.
+    #[serde(default)]
+    pub sharing: Sharing,
+    /// Its share of the CPUs.
+    #[serde(default)]
+    pub cpu: Cpu,
+    /// The unnamed volumes of other containers that it mounts.
+    #[serde(default)]
+    pub borrowed: Vec<Borrowed>,
+}
+
+/// The namespaces that a container shares. A container is named by the id of its task, or by the id of its service
+/// if it is a standalone one.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Sharing {
+    /// The container whose network, `/etc/hosts` and `/etc/resolv.conf` it uses.
+    pub network: Option<String>,
+    /// The owner of its pid namespace.
+    pub pid: Option<Owner>,
+    /// The owner of its IPC namespace and of its `/dev/shm`.
+    pub ipc: Option<Owner>,
+    /// Whether it is in the UTS namespace of the host.
+    pub host_uts: bool,
+}
+
+/// The owner of a shared namespace.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Owner {
+    /// The host.
+    Host,
+    /// Another container of this node.
+    Container(String),
+}
+
+impl Owner {
+    /// The id of the container; `None` for the host.
+    pub fn container(&self) -> Option<&str> {
+        match self {
+            Self::Host => None,
+            Self::Container(id) => Some(id),
+        }
+    }
+}
+
+impl Sharing {
+    /// The containers that own its network, its pid namespace and its IPC namespace.
+    pub fn containers(&self) -> [Option<&str>; 3] {
+        let [pid, ipc] = [&self.pid, &self.ipc].map(|it| it.as_ref().and_then(Owner::container));
+        [self.network.as_deref(), pid, ipc]
+    }
+}
+
+/// The CPUs of a container, and its weight when they are busy.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Cpu {
+    /// Its weight, from 2 to 262144. Other tasks have 1024.
+    pub shares: Option<u64>,
+    /// The CPUs on which it runs, like `0-2,5`.
+    pub set: Option<String>,
+}
+
+/// An unnamed volume of another standalone container.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Borrowed {
+    /// The container that owns it.
+    pub owner: ServiceId,
+    /// Its position among the mounts of the owner.
+    pub position: usize,
+    /// The target of the mount whose source it replaces.
+    pub target: String,
+    /// Whether it is read-only.
+    pub read_only: bool,
 }
 
 impl Container {
@@ -85,6 +160,12 @@ impl Container {
     pub fn new(layers: impl IntoIterator<Item = impl Into<PathBuf>>) -> Self {
         let layers = layers.into_iter().map(Into::into).collect();
         Self { layers, no_new_privileges: true, ..Self::default() }
+    }
+
+    /// The namespaces that it shares; only standalone containers share any.
+    pub(crate) fn sharing(&self) -> &Sharing {
+        static NONE: Sharing = Sharing { network: None, pid: None, ipc: None, host_uts: false };
+        self.kept.as_ref().map_or(&NONE, |kept| &kept.sharing)
     }
 }
 

@@ -43,12 +43,17 @@ pub(super) fn open(dir: &Path, mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>>
             bind(path, subpath.as_deref()).of(Part::Mount(at(index))).map(Some)
         }
         Source::Own {} => {
-            let path = dir.join(format!("volume-{index}"));
+            let path = own_path(dir, index);
             directory(&path, 0o755, None).of(Part::Mount(at(index))).map(Some)
         }
         Source::Tmpfs { .. } | Source::File { .. } => Ok(None),
     };
     mounts.iter().enumerate().map(open).collect()
+}
+
+/// The directory in `dir` for the [`Source::Own`] at a position among the mounts.
+pub(crate) fn own_path(dir: &Path, position: usize) -> PathBuf {
+    dir.join(format!("volume-{position}"))
 }
 
 /// Creates and opens a new directory for the task. On the host, only root can access its parent directory, since

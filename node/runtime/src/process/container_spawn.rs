@@ -21,13 +21,16 @@ use rustix::process::{
     setsid, umask, waitpid,
 };
 use rustix::system::sethostname;
-use rustix::thread::{ThreadNameSpaceType, UnshareFlags, move_into_thread_name_spaces};
+use rustix::thread::{
+    LinkNameSpaceType, ThreadNameSpaceType, UnshareFlags, move_into_link_name_space,
+    move_into_thread_name_spaces,
+};
 
 use super::account::{self, Found};
 use super::children::reset_signals;
 use super::fork::{Forked, SpawnOptions, fork_into_group, join, leave, limit_open_files};
 use super::launch_record::{Account, Inside, LaunchRecord, START_DEADLINE};
-use super::processes::now;
+use super::processes::{ProcessRef, now};
 use super::report::{StartError, Step};
 use super::{copy, descriptors, isolate, network, resolve};
 use crate::container::{self, Of as _, Part, Site, Who};
@@ -51,8 +54,7 @@ pub(super) fn spawn(
 ) -> Result<Pid, StartError> {
     let failed = |error: io::Error| Step::Fork.failed(&error);
     let (read, write) = pipe_with(PipeFlags::CLOEXEC).map_err(|error| failed(error.into()))?;
-    let namespaces = if options.first { libc::CLONE_NEWPID.unsigned_abs().into() } else { 0 };
-    let Forked { child, in_group } = fork_into_group(launch, namespaces).map_err(failed)?;
+    let Forked { child, in_group } = fork(launch, inside, options.first)?;
     let Some(child) = child else {
         // If the child kept a copy of this end, it would not notice that the supervisor is gone.
         drop(read);
@@ -67,6 +69,29 @@ pub(super) fn spawn(
     let patience = if options.beside.is_none() { launch.patience() } else { START_DEADLINE };
     drop((options, write));
     hear(read, child, now() + patience.saturating_sub(AHEAD))
+}
+
+/// Forks into the task's cgroup. The `first` process of a container also gets its pid namespace.
+fn fork(launch: &LaunchRecord, inside: &Inside, first: bool) -> Result<Forked, StartError> {
+    let is_new = first && inside.spec.sharing().pid.is_none();
+    let namespaces = if is_new { libc::CLONE_NEWPID.unsigned_abs().into() } else { 0 };
+    let peer = inside.peers.pid.filter(|_peer| first);
+    if let Some(peer) = peer {
+        join_peer(peer, "pid", LinkNameSpaceType::ProcessID)?;
+    }
+    let forked = fork_into_group(launch, namespaces);
+    if peer.is_some() && !matches!(forked, Ok(Forked { child: None, .. })) {
+        // If this fails, the supervisor cannot start its threads, and ends the program.
+        isolate::Init::let_go().ok();
+    }
+    forked.map_err(|error| Step::Fork.failed(&error))
+}
+
+/// Joins one namespace of another container. `name` is the namespace's file in `/proc`.
+fn join_peer(peer: ProcessRef, name: &str, kind: LinkNameSpaceType) -> Result<(), StartError> {
+    let failed = |error: io::Error| Step::Peers.failed(&error);
+    let namespace = peer.namespace(name).map_err(failed)?;
+    move_into_link_name_space(namespace.as_fd(), Some(kind)).map_err(|it| failed(it.into()))
 }
 
 /// Waits until the program is executed, or returns why it is not.
@@ -261,6 +286,9 @@ fn settle(
     terminal: Option<&Path>,
 ) -> Result<(), StartError> {
     umask(Mode::empty());
+    let shared_memory = |peer: ProcessRef| container::shared_memory(&peer.namespace("mnt")?);
+    let shared_memory = inside.peers.ipc.map(shared_memory).transpose();
+    let shared_memory = shared_memory.map_err(|error| Step::Peers.failed(&error))?;
     let (shared, _unchanged) = match beside {
         None => {
             found(launch, inside)?;
@@ -289,24 +317,34 @@ fn settle(
         terminal,
         has_device_rules: inside.has_device_rules,
         interface: launch.interface.as_ref(),
+        shared_memory: shared_memory.as_ref(),
     };
     Ok(container::build(&inside.spec, &site, shared)?)
 }
 
-/// Creates the namespaces of a task's container.
+/// Creates the namespaces of a task's container, and joins those that it shares.
 fn found(launch: &LaunchRecord, inside: &Inside) -> Result<(), StartError> {
-    let alone = inside.spec.network == Network::None;
-    let mut kinds = UnshareFlags::NEWNS | UnshareFlags::NEWIPC | UnshareFlags::NEWUTS;
+    let sharing = inside.spec.sharing();
+    let alone = inside.spec.network == Network::None && inside.peers.network.is_none();
+    let mut kinds = UnshareFlags::NEWNS;
+    kinds.set(UnshareFlags::NEWIPC, sharing.ipc.is_none());
+    kinds.set(UnshareFlags::NEWUTS, !sharing.host_uts);
     kinds.set(UnshareFlags::NEWNET, alone);
     isolate::unshare(kinds).of(Part::Namespaces)?;
-    if let Some(hostname) = &launch.hostname {
+    if let Some(peer) = inside.peers.ipc {
+        join_peer(peer, "ipc", LinkNameSpaceType::InterProcessCommunication)?;
+    }
+    if let Some(hostname) = launch.hostname.as_ref().filter(|_name| !sharing.host_uts) {
         let set = sethostname(hostname.as_bytes());
         set.map_err(|error| Step::Hostname.failed(&error.into()))?;
     }
     if alone {
         isolate::set_loopback_up().of(Part::Namespaces)?;
     }
-    Ok(network::connect(launch).of(Part::Interface)?)
+    match inside.peers.network {
+        Some(peer) => join_peer(peer, "net", LinkNameSpaceType::Network),
+        None => Ok(network::connect(launch).of(Part::Interface)?),
+    }
 }
 
 /// Joins the namespaces that the containers of a task share. The mount namespace is a copy of the host's, until

@@ -14,7 +14,7 @@ use super::launch_record::{LaunchRecord, StopRecord};
 use super::processes::{boot_id, send_to};
 use super::record::{RunDir, Stage, StartRecord};
 use super::watch::{self, State};
-use super::{Inner, blocking, files};
+use super::{Inner, blocking, files, network};
 use crate::container;
 use crate::{Adopted, AdoptedState, Container, Failure, Launch};
 
@@ -60,7 +60,12 @@ pub(super) async fn stop(
         // Set this mark before looking for the process. The supervisor records its process first and then checks
         // the mark, so one side always notices the other.
         dir.unwant().map_err(|source| Failure::at("stop a task in", dir.path(), source))?;
-        signal(&sending, task, polite)
+        signal(&sending, task, polite)?;
+        if let Some(paused) = dir.launch().ok().filter(LaunchRecord::is_paused) {
+            // If this fails, the task is killed after its grace period.
+            paused.group.set_frozen(false).ok();
+        }
+        Ok(())
     })
     .await?;
     let ended = watch::ended(Arc::clone(&inner), task);
@@ -99,6 +104,9 @@ pub(super) fn remove(inner: &Inner, task: TaskId) -> Result<(), Failure> {
     let failed = |source: io::Error| Failure::at("remove run directory", dir.path(), source);
     let mut secrets = inner.secrets_dir(task);
     if let Ok(launch) = dir.launch() {
+        if dir.is_shared() {
+            network::disconnect(&launch);
+        }
         // An earlier daemon may have used another directory.
         secrets = launch.secrets.map_or(secrets, |secrets| secrets.dir);
         let mut removed = launch.group.remove();

@@ -73,6 +73,9 @@ fn record(inner: &Inner, task: TaskId, request: ExecRequest) -> Result<ExecRecor
     let start = running(task, control::settled(&dir)?)?;
     let own =
         dir.launch().map_err(|error| Failure::at("read launch record in", dir.path(), error))?;
+    if own.is_paused() {
+        return Err(Failure::NotRunning { task, state: "is paused: unpause it first".to_owned() });
+    }
     let mut env = own.env.clone();
     let mut account = own.account.clone();
     if let Some(user) = request.user.as_ref().filter(|_user| own.inside.is_none()) {

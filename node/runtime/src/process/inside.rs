@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 use swarm_model::companion::{self, COMPANIONS};
 use swarm_model::lifecycle::{HOOK_TIME_MAX_MS, Hook, Sidecar};
 
-use super::launch_record::{Apart, HookRecord, Inside, LaunchRecord, SidecarRecord, StopRecord};
+use super::launch_record::{
+    Apart, HookRecord, Inside, LaunchRecord, Peers, SidecarRecord, StopRecord,
+};
 use super::record::RunDir;
 use super::{Inner, files, passage, prepare, resolve, secrets};
 use crate::container::{self, CONFIGS, Part, SECRETS};
@@ -33,7 +35,8 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
     let env = environment(launch.env.clone(), launch, &spec);
     let Others { inits, pre, post, sidecars } = others(launch, &spec, &env)?;
     let (program, arguments) = program(&launch.command, &env)?;
-    let group = inner.cgroups().create(launch.task, &launch.limits)?;
+    let cpu = spec.kept.as_ref().map(|kept| kept.cpu.clone()).unwrap_or_default();
+    let group = inner.cgroups().create_with(launch.task, &launch.limits, &cpu)?;
     let has_device_rules = container::rule_devices(&spec, group.unified.as_deref());
     if !has_device_rules && container::devices_need_rules(&spec) {
         group.remove().ok();
@@ -70,6 +73,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
             has_device_rules,
             is_beside: false,
             has_own_files: false,
+            peers: Peers::default(),
         }),
         secrets: None,
         interface: inner.interface(launch),

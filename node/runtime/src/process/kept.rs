@@ -5,7 +5,7 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::net;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use swarm_model::id::ServiceId;
 use tokio::net::{UnixListener, UnixStream};
 
 use crate::chunk::{ChunkReader, ChunkWriter};
-use crate::{Container, ExecSession, Failure, container};
+use crate::{Container, ExecSession, Failure, Source, container};
 
 /// The directory of all containers in a data directory.
 const CONTAINERS: &str = "containers";
@@ -24,7 +24,8 @@ pub(super) const CONSOLE: &str = "console";
 /// The directory with the sockets on which the daemon listens.
 pub(super) const WAITING: &str = "waiting";
 
-/// Sets the directory of a standalone container. `tasks` is the directory of the run directories.
+/// Sets the directories of a standalone container and of the volumes that it borrows. `tasks` is the directory of
+/// the run directories.
 pub(super) fn place(tasks: &Path, spec: &mut Container) -> Result<(), Failure> {
     let Some(kept) = &mut spec.kept else { return Ok(()) };
     if spec.memory.is_some() {
@@ -32,6 +33,19 @@ pub(super) fn place(tasks: &Path, spec: &mut Container) -> Result<(), Failure> {
         return Err(Failure::Container { why: why.to_owned() });
     }
     kept.dir = tasks.with_file_name(CONTAINERS).join(kept.service.to_string());
+    for borrowed in &kept.borrowed {
+        let owner = kept.dir.with_file_name(borrowed.owner.to_string());
+        let path = container::volume_path(&owner, borrowed.position);
+        // The owner may never have started.
+        let made = KeptDir::open(&owner)
+            .and_then(|_dir| DirBuilder::new().recursive(true).mode(0o755).create(&path));
+        made.map_err(|source| Failure::at("make volume", &path, source))?;
+        if let Some(mount) = spec.mounts.iter_mut().find(|it| it.target == borrowed.target) {
+            mount.source = Source::Volume { path, subpath: None, read_only: borrowed.read_only };
+        }
+    }
+    // The first process of the shared pid namespace already reaps orphans.
+    spec.init &= kept.sharing.pid.is_none();
     Ok(())
 }
 
@@ -79,6 +93,17 @@ impl KeptFiles {
         container::remove(&path)
     }
 
+    /// Opens the writable layer of a container for reading; `None` if the container has never started.
+    ///
+    /// # Errors
+    /// When the disk fails, or this process is not root.
+    pub fn layer(&self, service: ServiceId) -> io::Result<Option<WritableLayer>> {
+        match container::without_devices(&self.0.join(service.to_string()).join(container::UPPER)) {
+            Err(rustix::io::Errno::NOENT) => Ok(None),
+            opened => Ok(Some(WritableLayer(opened?))),
+        }
+    }
+
     /// Attaches to the program of a container. If no program is running, attaches to the next one that starts, so
     /// that none of its output is missed.
     ///
@@ -94,6 +119,17 @@ impl KeptFiles {
         // one of the two always notices the other.
         let waiting = net::UnixListener::bind(dir.path(&name))?;
         Ok(Attachment { dir, name, waiting })
+    }
+}
+
+/// The writable layer of a container, in overlayfs form. Its programs may change it at any time.
+#[derive(Debug)]
+pub struct WritableLayer(OwnedFd);
+
+impl WritableLayer {
+    /// Its directory. The path is valid in this process while this value exists.
+    pub fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
     }
 }
 

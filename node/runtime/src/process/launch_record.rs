@@ -11,6 +11,7 @@ use swarm_model::id::TaskId;
 use swarm_model::port::{Port, Protocol};
 use swarm_model::runtime::{Namespace, Signal};
 
+use super::processes::ProcessRef;
 use crate::cgroup::Group;
 use crate::launch::STOP_GRACE;
 use crate::logs::LogLimits;
@@ -97,6 +98,11 @@ impl LaunchRecord {
     /// What the task shares with the other tasks of its standalone container.
     pub(super) fn kept(&self) -> Option<&crate::Kept> {
         self.inside.as_ref()?.spec.kept.as_ref()
+    }
+
+    /// Whether a user has paused the task. Other tasks are only frozen while they are being killed.
+    pub(super) fn is_paused(&self) -> bool {
+        self.kept().is_some() && self.group.is_frozen()
     }
 
     /// Whether anything runs after the program's end.
@@ -253,6 +259,17 @@ pub(super) struct Inside {
     /// Whether it has configs and secrets of its own, instead of those of the task's container.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_own_files: bool,
+    /// Only known to the supervisor.
+    #[serde(skip)]
+    pub(super) peers: Peers,
+}
+
+/// The programs of the containers whose namespaces a container shares.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct Peers {
+    pub(super) network: Option<ProcessRef>,
+    pub(super) pid: Option<ProcessRef>,
+    pub(super) ipc: Option<ProcessRef>,
 }
 
 /// The container of a hook or sidecar that has its own image. It is part of the launch record.

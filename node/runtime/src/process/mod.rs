@@ -4,6 +4,7 @@
 //! if it had started the tasks itself. See docs/design/runtime.md.
 
 mod account;
+mod adjust;
 mod census;
 mod children;
 mod config;
@@ -27,6 +28,7 @@ mod launcher;
 mod listening;
 mod network;
 mod passage;
+mod peers;
 mod prepare;
 mod probe;
 mod prober;
@@ -50,6 +52,7 @@ mod usage;
 mod watch;
 mod zygote;
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -59,19 +62,20 @@ use futures::future::{BoxFuture, FutureExt};
 use swarm_model::id::TaskId;
 use swarm_model::port::HostPort;
 use swarm_model::probe::Check;
+use swarm_model::resources::Limits;
 use swarm_model::runtime::Signal;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 use self::inner::{Inner, blocking};
 use super::{
-    Adopted, Answer, CpuTimes, ExecRequest, ExecSession, Exit, Failure, FileDirs, Launch, Samples,
-    Started, TaskRuntime, free_ports,
+    Adopted, Answer, Cpu, CpuTimes, ExecRequest, ExecSession, Exit, Failure, FileDirs, Launch,
+    Samples, Started, TaskRuntime, free_ports,
 };
 pub use config::{DATA_PLANE, ProcessConfig};
 pub use control::containers;
 pub use descriptors::close_inherited;
-pub use kept::{Attachment, KeptFiles};
+pub use kept::{Attachment, KeptFiles, WritableLayer};
 pub use role::run_if_asked;
 
 /// Maximum number of concurrent starts: more would only queue in the kernel, and each needs a thread.
@@ -177,6 +181,32 @@ impl TaskRuntime for ProcessRuntime {
 
     fn signal(&self, task: TaskId, signal: Signal) -> BoxFuture<'static, Result<(), Failure>> {
         self.run(move |inner| control::signal(inner, task, signal))
+    }
+
+    fn set_paused(
+        &self,
+        task: TaskId,
+        is_paused: bool,
+    ) -> BoxFuture<'static, Result<bool, Failure>> {
+        self.run(move |inner| adjust::set_paused(inner, task, is_paused))
+    }
+
+    fn paused(&self, mut tasks: Vec<TaskId>) -> BoxFuture<'static, BTreeSet<TaskId>> {
+        let found = self.run(move |inner| {
+            tasks.retain(|task| adjust::is_paused(inner, *task));
+            Ok(tasks.into_iter().collect())
+        });
+        // The result is empty if the daemon is ending.
+        async move { found.await.unwrap_or_default() }.boxed()
+    }
+
+    fn limit(
+        &self,
+        task: TaskId,
+        limits: Limits,
+        cpu: Cpu,
+    ) -> BoxFuture<'static, Result<(), Failure>> {
+        self.run(move |inner| adjust::limit(inner, task, &limits, &cpu))
     }
 
     fn probe(

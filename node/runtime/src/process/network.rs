@@ -35,6 +35,15 @@ pub(super) fn connect(launch: &LaunchRecord) -> io::Result<()> {
     Ok(Client::new(data_plane).attach(launch.task, addresses.clone())?)
 }
 
+/// Removes the interface of an ended task. It usually disappears with the task's network namespace. If another
+/// container keeps that namespace, it would get the packets of the next task that has the address. Blocking.
+pub(super) fn disconnect(launch: &LaunchRecord) {
+    let Some(Interface { data_plane, .. }) = &launch.interface else { return };
+    if let Err(error) = Client::new(data_plane).detach(launch.task) {
+        tracing::warn!(task_id = %launch.task, %error, "cannot remove the interface of the task");
+    }
+}
+
 /// Runs in the child that becomes a host program: enters a new network namespace, if the task is in a cluster
 /// network.
 ///

@@ -17,7 +17,7 @@ use tokio::process::Command;
 use super::connect::Way;
 use super::listening::Hidden;
 use super::watch::State;
-use super::{Inner, blocking, connect, control, prober};
+use super::{Inner, adjust, blocking, connect, control, prober};
 use crate::probe;
 use crate::{Answer, Failure};
 
@@ -45,6 +45,10 @@ pub(super) async fn probe(
             Err(answer) => answer,
         },
         Check::Command(words) => {
+            let looking = Arc::clone(&inner);
+            if blocking(move || Ok(adjust::is_paused(&looking, task))).await.unwrap_or(false) {
+                return Answer::Unknown("it is paused".to_owned());
+            }
             let asked = ask(&inner, task, words, within);
             match tokio::time::timeout(within + MARGIN, asked).await {
                 Ok(Ok(answer)) => answer,

@@ -138,6 +138,7 @@ fn not_started(error: StartError, record: &LaunchRecord) -> Answer {
         | Step::Bond
         | Step::Record
         | Step::Kept
+        | Step::Peers
         | Step::Terminal
         | Step::Namespaces
         | Step::Container

@@ -49,6 +49,14 @@ impl ProcessRef {
         let stat = Stat::read(self.pid)?;
         (stat.start_ticks == self.start_ticks).then_some(fd)
     }
+
+    /// One of its namespaces, like `net`. Unlike `open`, this also works from a new pid namespace, as long as
+    /// `/proc` is the host's.
+    pub(super) fn namespace(self, kind: &str) -> io::Result<OwnedFd> {
+        let namespace = fs::File::open(format!("/proc/{}/ns/{kind}", self.pid))?;
+        let is_same = Stat::read(self.pid).is_some_and(|it| it.start_ticks == self.start_ticks);
+        if is_same { Ok(namespace.into()) } else { Err(Errno::SRCH.into()) }
+    }
 }
 
 /// The part of `/proc/<pid>/stat` that matters here.

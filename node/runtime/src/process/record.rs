@@ -162,6 +162,16 @@ impl RunDir {
         self.0.join("shutdown").exists()
     }
 
+    /// Records that another container joins the task's network namespace, which may therefore outlive the task.
+    pub(super) fn note_shared(&self) -> io::Result<()> {
+        create(&self.0.join("shared")).map(drop)
+    }
+
+    /// Whether another container has joined the task's network namespace.
+    pub(super) fn is_shared(&self) -> bool {
+        self.0.join("shared").exists()
+    }
+
     /// Whether the program was started, or is being started.
     pub(super) fn was_started(&self) -> bool {
         ["start", "exit"].iter().any(|name| self.0.join(name).exists())

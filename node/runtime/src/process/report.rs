@@ -102,11 +102,13 @@ pub(super) enum Step {
     Network,
     /// Locking the files and opening the console of a standalone container.
     Kept,
+    /// Finding the containers whose namespaces are shared.
+    Peers,
 }
 
 impl Step {
     /// All steps. A step is transmitted as its position in this list.
-    pub(super) const ALL: [Self; 19] = [
+    pub(super) const ALL: [Self; 20] = [
         Self::Launch,
         Self::Refuge,
         Self::Log,
@@ -126,6 +128,7 @@ impl Step {
         Self::Secrets,
         Self::Network,
         Self::Kept,
+        Self::Peers,
     ];
 
     /// An error at this step.
@@ -241,6 +244,9 @@ impl StartError {
             Step::Group => "join the task's cgroup".to_owned(),
             Step::Refuge => "join the supervisors' cgroup".to_owned(),
             Step::Log => format!("open log {}", launch.log_dir.display()),
+            Step::Peers => {
+                "join the container whose namespaces it shares (does it run?)".to_owned()
+            }
             Step::Kept => {
                 "lock the files of the container, which only one task at a time can use".to_owned()
             }

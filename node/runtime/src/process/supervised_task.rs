@@ -57,6 +57,7 @@ impl SupervisedTask {
         if let Some((inside, kept)) = launch.inside.as_ref().zip(launch.kept()) {
             lock_kept(&kept.dir, &inside.spec).map_err(at(Step::Kept))?;
         }
+        super::peers::resolve(&mut launch).map_err(at(Step::Peers))?;
         let log = open_log(&launch).map_err(at(Step::Log))?;
         let exit_file = dir.reserve_exit().map_err(at(Step::Record))?;
         Ok(Self { launch, log, exit_file })

@@ -1,5 +1,6 @@
 //! Proposes the start or the stop of a container, and waits until it takes effect.
 
+use std::net::UdpSocket;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +12,13 @@ use swarm_model::runtime::Signal;
 use swarm_model::service::ServiceSpec;
 use tokio::time::sleep;
 
+use super::find;
 use super::target::Target;
 use crate::agent::board::Stop;
 use crate::api::errors::ApiError;
 use crate::api::request::Write;
 use crate::api::state::write_deadline;
+use crate::standalone_options::StandaloneOptions;
 
 /// The number of checks of a port, and the pause between them. The data plane frees the port of an ended task with
 /// a short delay.
@@ -89,8 +92,32 @@ impl Target {
         Ok(())
     }
 
-    /// Refuses ports that another program on this node uses.
+    /// Refuses a start while a container whose namespaces are shared does not run.
+    pub(super) fn check_peers(&self) -> Result<(), ApiError> {
+        let sharing = StandaloneOptions::of(&self.found.service.template).sharing;
+        for id in sharing.containers().into_iter().flatten() {
+            let why = match find::one(&self.view, self.node, id) {
+                Ok(peer) if peer.running().is_some() => continue,
+                Ok(peer) => format!("{}: it is not running", peer.name()),
+                Err(_removed) => format!("{id}: it was removed"),
+            };
+            return Err(ApiError::conflict(format!(
+                "cannot join the namespaces of container {why}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Refuses ports that another program on this node uses, and addresses that this node does not have.
     pub(super) async fn check_ports(&self) -> Result<(), ApiError> {
+        for (port, address) in StandaloneOptions::of(&self.found.service.template).bound {
+            UdpSocket::bind((address, 0)).map_err(|error| {
+                ApiError::conflict(format!(
+                    "cannot publish port {} at {address}: {error}",
+                    port.target
+                ))
+            })?;
+        }
         let (local, (mut checks, pause)) = (self.local()?, PORT_CHECKS);
         let ports = self.found.service.template.ports.iter().filter(|port| !port.is_free());
         for port in ports.map(|port| port.host()).collect::<Vec<_>>() {

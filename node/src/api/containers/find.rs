@@ -145,6 +145,7 @@ impl Container {
         }
     }
 
+    /// The container for clients. Only the runtime knows whether it is paused, so the caller has to set that.
     pub(super) fn entry(&self, view: &View, node: NodeId) -> ContainerEntry {
         let running = self.running();
         let newest = running.or(self.tasks.last());
@@ -162,6 +163,7 @@ impl Container {
             created_at: self.of_service().map_or(self.service.meta, |task| task.meta).created_at,
             task_template: (**template).clone(),
             state: self.state(view),
+            paused: false,
             task: newest.map(|task| task.id),
             status: newest.map(|task| task.status.clone()),
             started_at: newest.map(|task| task.not_before.unwrap_or(task.meta.created_at)),

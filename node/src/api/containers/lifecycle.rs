@@ -56,9 +56,9 @@ pub(in crate::api) async fn start(
         return changed(false);
     }
     let ports = if is_active { Ok(()) } else { target.check_ports().await };
-    let refusal = match ports {
+    let refusal = match ports.and_then(|()| target.check_peers()) {
         Ok(()) => Box::pin(target.launch(&write, stop)).await?,
-        Err(taken) => Some(taken.message),
+        Err(obstacle) => Some(obstacle.message),
     };
     let Some(reason) = refusal else { return changed(true) };
     // Stop a container that failed to start, so that it is neither restarted nor left waiting.
@@ -96,10 +96,7 @@ pub(in crate::api) async fn stop(
 pub(in crate::api) async fn signal(params: Params, target: Target) -> Result<Response, ApiError> {
     let signal = signal_of(params.allow(&["signal"])?)?;
     let signal = signal.ok_or_else(|| ApiError::invalid("the parameter `signal` is missing"))?;
-    let stopped =
-        || ApiError::conflict(format!("container {} is not running", target.found.name()));
-    let task = target.found.running().ok_or_else(stopped)?;
-    target.local()?.signal(task.id, signal).await.map_err(ApiError::conflict)?;
+    target.local()?.signal(target.running()?, signal).await.map_err(ApiError::conflict)?;
     changed(true)
 }
 

@@ -2,11 +2,14 @@
 //! containers of its tasks.
 //!
 //! A standalone container is a job (see [`swarm_model::standalone`]), so `/v1/services` changes its spec.
-//! `lifecycle` starts and stops containers, and `access` has their output, input and files.
+//! `lifecycle` starts and stops containers, and `access` has their output, input and files. `cgroups` pauses and
+//! limits them, and `layer` reads their writable layers.
 
 pub(super) mod access;
+pub(super) mod cgroups;
 mod changes;
 mod find;
+pub(super) mod layer;
 pub(super) mod lifecycle;
 mod target;
 
@@ -26,7 +29,7 @@ use super::consistency::Read;
 use super::errors::ApiError;
 use super::request::{Json, Params, Write};
 use super::state::Api;
-use super::types::{ContainerEntry, ContainerRequest, ErrorBody, Written};
+use super::types::{ContainerEntry, ContainerRequest, ContainerState, ErrorBody, Written};
 use super::{answer, image_pins, services, written};
 
 /// Lists the containers of this node.
@@ -44,6 +47,7 @@ pub(super) async fn list(
     let mut all: Vec<_> =
         find::all(&read.view, node).map(|it| it.entry(&read.view, node)).collect();
     all.sort_by_key(|entry| std::cmp::Reverse(entry.created_at));
+    mark_paused(&api, &mut all).await;
     Ok(read.answer(&all))
 }
 
@@ -55,7 +59,22 @@ pub(super) async fn list(
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn inspect(params: Params, target: Target) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
-    Ok(answer::json(StatusCode::OK, &target.found.entry(&target.view, target.node)))
+    let mut entry = target.found.entry(&target.view, target.node);
+    mark_paused(&target.api, std::slice::from_mut(&mut entry)).await;
+    Ok(answer::json(StatusCode::OK, &entry))
+}
+
+/// Asks the runtime which containers are paused.
+async fn mark_paused(api: &Api, entries: &mut [ContainerEntry]) {
+    let Some(local) = api.backend.containers() else { return };
+    let mut running = Vec::new();
+    for entry in entries.iter().filter(|it| it.state == ContainerState::Running) {
+        running.extend(entry.task_template.standalone().and(entry.task));
+    }
+    let paused = local.paused(running).await;
+    for entry in entries {
+        entry.paused = entry.task.is_some_and(|task| paused.contains(&task));
+    }
 }
 
 /// The job of a standalone container.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::{FromRequestParts, Path};
 use http::request::Parts;
 use swarm_model::event::{Event, Subject};
-use swarm_model::id::NodeId;
+use swarm_model::id::{NodeId, TaskId};
 use swarm_model::view::View;
 
 use super::find::{self, Container};
@@ -50,6 +50,13 @@ impl Target {
             .backend
             .containers()
             .ok_or_else(|| ApiError::unavailable("this node runs no tasks"))
+    }
+
+    /// The task whose program runs.
+    pub(super) fn running(&self) -> Result<TaskId, ApiError> {
+        let stopped =
+            || ApiError::conflict(format!("container {} is not running", self.found.name()));
+        self.found.running().map(|task| task.id).ok_or_else(stopped)
     }
 
     /// Waits for a newer view. Returns the events of the container's tasks since the previous view, because a

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
+use swarm_build::ChangeKind;
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::name::Name;
 use swarm_model::task::TaskStatus;
@@ -34,6 +35,9 @@ pub struct ContainerEntry {
     pub task_template: TaskTemplate,
     /// Its state.
     pub state: ContainerState,
+    /// Whether its processes are frozen. Its state is `running` in that case.
+    #[serde(default)]
+    pub paused: bool,
     /// Its newest task.
     #[serde(rename = "TaskID")]
     pub task: Option<TaskId>,
@@ -93,4 +97,34 @@ pub struct ContainerRequest {
 pub struct ContainerEnd {
     /// The exit code, as a shell shows it.
     pub exit_code: i32,
+}
+
+/// A file of a container that differs from its image.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct FileChange {
+    /// Its absolute path.
+    pub path: String,
+    /// `added`, `modified` or `deleted`.
+    #[schema(value_type = String)]
+    pub kind: ChangeKind,
+}
+
+/// A new image with the files of a container.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct CommitRequest {
+    /// Its name; it has none when unset.
+    pub name: Option<String>,
+    /// Its `Cmd`, `Env` and so on; those of the container's image when unset.
+    #[schema(value_type = Option<Object>)]
+    pub config: Option<serde_json::Value>,
+    /// Instructions of a Dockerfile that change these settings, like `ENV A=1`.
+    pub changes: Vec<String>,
+    /// Its author.
+    pub author: Option<String>,
+    /// The text of its entry in the history.
+    pub comment: String,
+    /// Whether a running container is paused while its files are read.
+    pub pause: bool,
 }

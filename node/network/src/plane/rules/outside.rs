@@ -18,19 +18,21 @@ pub(in crate::plane) fn outside<'a>(
 ) -> Firewall {
     let mut maps = Maps::default();
     maps.add("published", 8, None);
+    // Ports that answer at one address. NAT comes before the kernel's check for loopback addresses, so neighbours
+    // of the host could reach those if they were in the chain for arriving packets.
+    maps.add("bound", 12, None);
+    maps.add("bound-loopback", 12, None);
     for it in ports {
-        maps.put("published", port(it.protocol, it.published), Value::None);
+        let key = port(it.protocol, it.published);
+        for address in &it.addresses {
+            let set = if address.is_loopback() { "bound-loopback" } else { "bound" };
+            maps.put(set, [key.clone(), bytes(*address)].concat(), Value::None);
+        }
+        if it.addresses.is_empty() {
+            maps.put("published", key, Value::None);
+        }
     }
-    let inward = rule(
-        only(Field::AddressType, LOCAL),
-        [
-            read(Field::Protocol, 0),
-            read(Field::Port, 1),
-            Expression::In { set: "published".to_owned(), at: 0 },
-            Expression::Load { value: behind.octets(), at: 0 },
-            Expression::Dnat { at: 0, has_port: false },
-        ],
-    );
+    let inward = |set| inward(set, behind);
     let from_loopback = [
         &only(Field::OutputInterface, device)[..],
         &loopback(Field::Source),
@@ -63,11 +65,27 @@ pub(in crate::plane) fn outside<'a>(
     let chains = vec![
         chain("loopback", Hook::Raw, local.into()),
         chain("direct", Hook::Forward, vec![direct]),
-        chain("arriving", Hook::PreroutingNat, vec![inward.clone()]),
-        chain("own", Hook::OutputNat, vec![inward]),
+        chain("arriving", Hook::PreroutingNat, ["published", "bound"].map(inward).into()),
+        chain("own", Hook::OutputNat, ["published", "bound", "bound-loopback"].map(inward).into()),
         chain("leaving", Hook::PostroutingNat, vec![from_loopback, from_containers]),
     ];
     Firewall { maps: maps.0, chains }
+}
+
+/// The rule that sends connections to the ports in `set` to the address `behind`. The keys of the set are a
+/// protocol, a port and, if they are long enough, an address.
+fn inward(set: &str, behind: Ipv4Addr) -> Vec<Expression> {
+    rule(
+        only(Field::AddressType, LOCAL),
+        [
+            read(Field::Protocol, 0),
+            read(Field::Port, 1),
+            read(Field::Destination, 2),
+            Expression::In { set: set.to_owned(), at: 0 },
+            Expression::Load { value: behind.octets(), at: 0 },
+            Expression::Dnat { at: 0, has_port: false },
+        ],
+    )
 }
 
 /// The part of a rule for packets in which this address is one of the loopback network.

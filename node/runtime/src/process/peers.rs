@@ -1,0 +1,60 @@
+//! Finds the containers whose namespaces a container shares. Runs in the supervisor, just before the start.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use rustix::event::{Timespec, poll};
+use rustix::io::Errno;
+
+use super::launch_record::{LaunchRecord, Peers};
+use super::processes::{ProcessRef, boot_id};
+use super::record::RunDir;
+
+/// The number of searches for a container, and the pause between them. After a reboot, all containers start at
+/// the same time.
+const SEARCHES: (u32, Timespec) = (50, Timespec { tv_sec: 0, tv_nsec: 100_000_000 });
+
+/// Sets the peers of a container. With the network of a peer, it also gets the peer's settings for name resolution.
+///
+/// # Errors
+/// `ESRCH` if a peer does not run.
+pub(super) fn resolve(launch: &mut LaunchRecord) -> io::Result<()> {
+    let Some(inside) = &mut launch.inside else { return Ok(()) };
+    let tasks = inside.dir.parent().unwrap_or(&inside.dir);
+    let (mut searches, pause) = SEARCHES;
+    let mut wait_for = |id: &str| loop {
+        if let Some(found) = find(tasks, id) {
+            return Ok(found);
+        }
+        searches = searches.checked_sub(1).ok_or(Errno::SRCH)?;
+        poll(&mut [], Some(&pause)).ok();
+    };
+    let [network, pid, ipc]: [Result<_, Errno>; 3] =
+        inside.spec.sharing().containers().map(|id| id.map(&mut wait_for).transpose());
+    let (network, pid, ipc) = (network?, pid?, ipc?);
+    let program = |peer: &Option<(ProcessRef, LaunchRecord)>| peer.as_ref().map(|it| it.0);
+    inside.peers = Peers { network: program(&network), pid: program(&pid), ipc: program(&ipc) };
+    if let Some((_, LaunchRecord { task, inside: Some(peer), interface, .. })) = network {
+        RunDir::new(tasks.join(task.to_string())).note_shared()?;
+        let own = &mut inside.spec;
+        (own.network, own.hosts, own.dns) = (peer.spec.network, peer.spec.hosts, peer.spec.dns);
+        launch.interface = interface;
+    }
+    Ok(())
+}
+
+/// The program and the record of the running container `id`. `tasks` is the directory of the run directories.
+fn find(tasks: &Path, id: &str) -> Option<(ProcessRef, LaunchRecord)> {
+    fs::read_dir(tasks).ok()?.flatten().find_map(|entry| {
+        let dir = RunDir::new(entry.path());
+        let launch = dir.launch().ok().filter(|launch| launch.inside.is_some())?;
+        let is_meant = match launch.kept() {
+            Some(kept) => !kept.is_idle && kept.service.to_string() == id,
+            None => launch.task.to_string() == id,
+        };
+        let start = is_meant.then(|| dir.start().ok())??;
+        let runs = start.boot_id == boot_id() && start.program.open().is_some();
+        runs.then_some((start.program, launch))
+    })
+}

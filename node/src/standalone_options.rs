@@ -1,0 +1,109 @@
+//! The settings of a standalone container that only its own node acts on. Pure.
+//!
+//! They are stored as JSON in one annotation. Other members only replicate that text, so they need no upgrade
+//! when a setting is added. A node that cannot read the text neither starts the container nor publishes its ports.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+use swarm_model::port::Port;
+use swarm_model::standalone::StandaloneSpec;
+use swarm_model::task_template::TaskTemplate;
+use swarm_runtime::logs::LogLimits;
+use swarm_runtime::{Borrowed, Cpu, Sharing};
+
+/// The key of the annotation.
+const KEY: &str = "swarm.options";
+
+/// The settings. Their fields are a stored format.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct StandaloneOptions {
+    /// The namespaces that it shares.
+    pub sharing: Sharing,
+    /// Its share of the CPUs.
+    pub cpu: Cpu,
+    /// The size of its log; the usual one when unset.
+    pub log: Option<LogLimits>,
+    /// The unnamed volumes of other containers that it mounts.
+    pub borrowed: Vec<Borrowed>,
+    /// The published ports that answer only at some addresses. A port occurs once for each of its addresses.
+    pub bound: Vec<(Port, Ipv4Addr)>,
+    /// Its own names for other containers, by alias.
+    pub links: BTreeMap<String, Link>,
+}
+
+/// The container behind an alias.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Link {
+    /// Its name in the networks.
+    pub name: String,
+    /// Variables that describe it. The container's own variables take precedence.
+    pub variables: BTreeMap<String, String>,
+}
+
+impl StandaloneOptions {
+    /// The settings of a container; the default ones for `None`.
+    ///
+    /// # Errors
+    /// When they were written by a newer version. The message is for users.
+    pub fn read(spec: Option<&StandaloneSpec>) -> Result<Self, String> {
+        let Some(text) = spec.and_then(|spec| spec.annotations.get(KEY)) else {
+            return Ok(Self::default());
+        };
+        serde_json::from_str(text).map_err(|error| {
+            format!("this version cannot read the annotation {KEY}: upgrade the node ({error})")
+        })
+    }
+
+    /// The settings in a template; the default ones if they cannot be read.
+    pub fn of(template: &TaskTemplate) -> Self {
+        Self::read(template.standalone()).unwrap_or_default()
+    }
+
+    /// Stores the settings in `spec`.
+    pub fn write(&self, spec: &mut StandaloneSpec) {
+        spec.annotations.remove(KEY);
+        if *self != Self::default() {
+            let text = serde_json::to_string(self).expect("the keys of all maps are texts");
+            spec.annotations.insert(KEY.to_owned(), text);
+        }
+    }
+
+    /// The addresses at which a `declared` port answers; empty if it answers at all addresses.
+    pub fn addresses(&self, declared: &Port) -> Vec<Ipv4Addr> {
+        self.bound
+            .iter()
+            .filter(|(port, _)| port == declared)
+            .map(|(_, address)| *address)
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_settings_stay_readable_and_unknown_ones_are_refused() {
+        let read = |text: &str| {
+            let annotations = [(KEY.to_owned(), text.to_owned())].into();
+            StandaloneOptions::read(Some(&StandaloneSpec { annotations, ..Default::default() }))
+        };
+        let stored = r#"{"sharing":{"network":"a","pid":"Host","ipc":{"Container":"b"},"host_uts":true},
+            "cpu":{"shares":2,"set":"0"},"log":{"max_file":1000000,"max_files":2},
+            "borrowed":[{"owner":"0000000000000000000000001","position":0,"target":"/v","read_only":true}],
+            "bound":[[{"TargetPort":80},"127.0.0.1"]],"links":{"db":{"name":"c","variables":{"A":"1"}}}}"#;
+        let options = read(stored).expect("is valid");
+        assert_eq!(options.sharing.containers(), [Some("a"), None, Some("b")]);
+        assert_eq!(options.addresses(&options.bound[0].0), [Ipv4Addr::LOCALHOST]);
+        let mut spec = StandaloneSpec::default();
+        options.write(&mut spec);
+        assert_eq!(StandaloneOptions::read(Some(&spec)), Ok(options));
+        StandaloneOptions::default().write(&mut spec);
+        assert!(spec.annotations.is_empty());
+        assert!(read(r#"{"sharing":{"time":true}}"#).is_err_and(|why| why.contains("upgrade")));
+    }
+}
