@@ -23,6 +23,10 @@ pub(crate) async fn create(call: &mut Call, container: &str) -> Result<Reply, Er
     let config = call.body::<Config>().await?.value;
     let entry = containers::find(&call.node, container).await?;
     let task = containers::running(&entry)?;
+    if entry.paused {
+        let message = format!("Container {container} is paused, unpause the container before exec");
+        return Err(Error::conflict(message));
+    }
     if config.cmd.is_empty() {
         return Err(Error::invalid("No exec command specified"));
     }

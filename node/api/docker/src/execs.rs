@@ -29,6 +29,8 @@ pub(crate) struct Config {
     pub(crate) cmd: Vec<String>,
     pub(crate) env: Vec<String>,
     pub(crate) user: String,
+    /// docker-py spells it with a small letter.
+    #[serde(alias = "detachKeys")]
     pub(crate) detach_keys: String,
     pub(crate) working_dir: String,
 }

@@ -7,7 +7,7 @@ use hyper::body::Incoming;
 use swarm_node::api::Native;
 
 use super::call::Call;
-use super::containers::{archive, create, lifecycle, list, streams, update, usage};
+use super::containers::{archive, create, layer, lifecycle, list, streams, update, usage};
 use super::error::Error;
 use super::execs::Execs;
 use super::reply::{self, Reply};
@@ -17,7 +17,6 @@ use super::{networks, nodes, objects, services, system, tasks, volumes};
 /// Hints for unsupported routes, by the first path segment.
 const HINTS: &[(&str, &str)] = &[
     ("auth", ": use `swarm registry login`, once for all nodes"),
-    ("commit", ": use `docker build`"),
     ("grpc", ": set DOCKER_BUILDKIT=0"),
     ("plugins", ": there are no plugins"),
     ("session", ": set DOCKER_BUILDKIT=0"),
@@ -78,7 +77,9 @@ async fn route(mut call: Call) -> Result<Reply, Error> {
         ("POST", ["volumes", "create"]) => volumes::create(call).await,
         ("GET", ["volumes", volume]) => volumes::inspect(call, volume).await,
         ("DELETE", ["volumes", volume]) => volumes::remove(call, volume).await,
-        (method, ["containers" | "exec", ..]) => container_route(call, method, &path)?.await,
+        (method, ["commit" | "containers" | "exec", ..]) => {
+            container_route(call, method, &path)?.await
+        }
         (method, path) => node_route(call, method, path)?.await,
     }
 }
@@ -99,12 +100,18 @@ fn container_route<'a>(
         ("POST", ["containers", "create"]) => create::create(call).boxed(),
         ("POST", ["containers", "prune"]) => list::prune(call).boxed(),
         ("DELETE", ["containers", name]) => lifecycle::remove(call, name).boxed(),
+        ("DELETE", ["containers", name, alias]) => update::unlink(call, name, alias).boxed(),
+        ("POST", ["commit"]) => layer::commit(call).boxed(),
         (_, ["containers", name, action]) => match (method, *action) {
             ("GET", "json") => list::inspect(call, name).boxed(),
             ("POST", "start") => lifecycle::start(call, name).boxed(),
             ("POST", "stop") => lifecycle::stop(call, name, false).boxed(),
             ("POST", "restart") => lifecycle::stop(call, name, true).boxed(),
             ("POST", "kill") => lifecycle::kill(call, name).boxed(),
+            ("POST", "pause") => lifecycle::pause(call, name, true).boxed(),
+            ("POST", "unpause") => lifecycle::pause(call, name, false).boxed(),
+            ("GET", "changes") => layer::changes(call, name).boxed(),
+            ("GET", "export") => layer::export(call, name).boxed(),
             ("POST", "wait") => lifecycle::wait(call, name).boxed(),
             ("POST", "rename") => update::rename(call, name).boxed(),
             ("POST", "update") => update::update(call, name).boxed(),

@@ -1,16 +1,18 @@
 //! `/containers/create`: looks up the image, the networks and the volumes of a new container.
 
 use http::StatusCode;
-use serde_json::json;
+use serde_json::{Value, json};
 use swarm_model::container::{ContainerSpec, Network};
 use swarm_model::mount::{Mount, MountSource, VolumeSource};
 use swarm_model::name::Name;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_node::api::types::{ContainerRequest, Written};
+use swarm_runtime::Borrowed;
 
 use super::request::{Endpoint, Request};
-use super::{find, template};
-use crate::body::Parsed;
+use super::sharing::{self, is_mounted};
+use super::{ignored, links, template};
+use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
 use crate::node::Node;
@@ -37,18 +39,31 @@ pub(super) fn name_conflict(name: &str) -> impl Fn(Error) -> Error {
 
 /// Creates a container.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
-    let Parsed { value: request, mut warnings } = call.body::<Box<Request>>().await?;
+    let mut body = call.body::<Value>().await?.value;
+    let mut links = links::take(&mut body);
+    let Parsed { value: request, mut warnings } =
+        body::parse::<Box<Request>>(body.to_string().as_bytes())?;
+    links.extend(request.host_config.links.iter().cloned());
     let (node, given_name) = (&call.node, call.query.text("name"));
     let name = given_name.map(name).transpose()?;
     let image = images::find(node, &request.image).await?;
-    let mut task_template = template::from_request(&request, &image, &mut warnings)?;
+    let (mut task_template, mut options) = template::from_request(&request, &image, &mut warnings)?;
     if let RuntimeSpec::Container(container) = &mut task_template.runtime {
-        inherit(node, &request.host_config.volumes_from, &mut container.program.mounts).await?;
-        add_volumes(container, request.volumes.keys().chain(&image.config.volumes));
+        let (others, mounts) = (&request.host_config.volumes_from, &mut container.program.mounts);
+        options.borrowed = sharing::inherit(node, others, mounts, &mut warnings).await?;
+        let targets = request.volumes.keys().chain(&image.config.volumes);
+        add_volumes(container, targets, &options.borrowed);
+        sharing::resolve(node, &mut options.sharing, container).await?;
         connect(node, &request, container).await?;
+        let own = (name.as_ref().map_or("container", Name::as_str), &**container);
+        options.links = links::resolve(node, &links, own, &mut warnings).await?;
         if container.network.is_some() && !std::mem::take(&mut task_template.ports).is_empty() {
             warnings.push("Published ports are discarded in the networks host and none".to_owned());
+            options.bound.clear();
         }
+        let standalone = container.standalone.get_or_insert_default();
+        ignored::keep(&body, &warnings, standalone);
+        options.write(standalone);
     }
     let wanted = ContainerRequest { name, task_template };
     let done = node.post::<Written>("/v1/containers/create", &[], &wanted).await;
@@ -57,37 +72,13 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     reply::json(StatusCode::CREATED, &json!({ "Id": done.id, "Warnings": warnings }))
 }
 
-fn is_mounted(mounts: &[Mount], target: &str) -> bool {
-    mounts.iter().any(|mount| mount.target.trim_end_matches('/') == target.trim_end_matches('/'))
-}
-
-/// Implements `VolumesFrom`: adds the named volumes and bind mounts of other containers, given as `NAME[:ro]`.
-async fn inherit(node: &Node, others: &[String], mounts: &mut Vec<Mount>) -> Result<(), Error> {
-    for text in others {
-        let (other, mode) = text.split_once(':').unwrap_or((text, "rw"));
-        let other = find(node, other).await?;
-        for mut mount in other.task_template.runtime.program().mounts.iter().cloned() {
-            match &mut mount.source {
-                MountSource::Bind(bind) => bind.read_only |= mode == "ro",
-                MountSource::Volume(volume) if !volume.name.is_empty() => {
-                    volume.read_only |= mode == "ro"
-                }
-                MountSource::Volume(_) | MountSource::Tmpfs(_) => continue,
-            }
-            if !is_mounted(mounts, &mount.target) {
-                mounts.push(mount);
-            }
-        }
-    }
-    Ok(())
-}
-
 /// Adds anonymous volumes at the `targets` that have no mount. They get random names, because they outlive the
 /// container and Compose passes them to its replacement. With `AutoRemove`, they stay unnamed and are removed with
-/// the container.
+/// the container. The `borrowed` ones belong to other containers.
 pub(super) fn add_volumes<'a>(
     container: &mut ContainerSpec,
     targets: impl Iterator<Item = &'a String>,
+    borrowed: &[Borrowed],
 ) {
     let mounts = &mut container.program.mounts;
     for target in targets {
@@ -102,6 +93,7 @@ pub(super) fn add_volumes<'a>(
     for mount in mounts {
         if let MountSource::Volume(volume) = &mut mount.source
             && volume.name.is_empty()
+            && borrowed.iter().all(|it| it.target != mount.target)
         {
             volume.name = format!("{:032x}", rand::random::<u128>());
             volume.labels.insert(ANONYMOUS.to_owned(), String::new());
@@ -139,15 +131,10 @@ async fn connect(
         "" | "default" => endpoints.keys().next().map_or("default", String::as_str),
         mode => mode,
     };
-    if first.starts_with("container:") {
-        return Err(Error::unsupported(
-            "the network of another container",
-            ": put both into one network",
-        ));
-    }
     container.network = match first {
         "host" => Some(Network::Host),
         "none" => Some(Network::None),
+        shared if shared.starts_with("container:") => Some(Network::None),
         _ => None,
     };
     if container.network.is_some() {

@@ -10,19 +10,28 @@ use swarm_model::standalone::Input;
 use swarm_model::template::plain;
 use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
+use swarm_node::standalone_options::StandaloneOptions;
 
+use super::ignored::DRIVER_OPTIONS;
 use super::summary::{
-    annotation, command, container, health, image, labels, mount, network_mode, networks,
-    published, state, words,
+    annotation, command, container, health, image, labels, mounts, network_mode, networks,
+    published, state, with_addresses, words,
 };
+use super::template::UNSET_VARIABLES;
 use crate::spec;
 
 /// Go's zero time, which means "not set".
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
-fn bindings(ports: &[Port], address: &str) -> BTreeMap<String, Option<Vec<Value>>> {
+/// The ports in Docker's form. `any` stands for all addresses.
+fn bindings(
+    entry: &ContainerEntry,
+    ports: &[Port],
+    any: &str,
+) -> BTreeMap<String, Option<Vec<Value>>> {
     let mut all: BTreeMap<_, Option<Vec<_>>> = BTreeMap::new();
-    for port in ports {
+    for (port, address) in with_addresses(entry, ports) {
+        let address = if address.is_unspecified() { any.to_owned() } else { address.to_string() };
         let number = if port.is_free() { String::new() } else { port.published.to_string() };
         let known = all.entry(format!("{}/{}", port.target, port.protocol)).or_default();
         known.get_or_insert_default().push(json!({ "HostIp": address, "HostPort": number }));
@@ -36,7 +45,7 @@ fn detailed_state(entry: &ContainerEntry) -> Value {
     let mut shown = json!({
         "Status": state(entry),
         "Running": matches!(entry.state, ContainerState::Running | ContainerState::Restarting),
-        "Paused": false,
+        "Paused": entry.paused,
         "Restarting": entry.state == ContainerState::Restarting,
         "OOMKilled": status.exit.is_some_and(|exit| exit.oom_killed),
         "Dead": false,
@@ -63,6 +72,10 @@ fn config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
     let (template, program) = (&entry.task_template, &container.program);
     let input = container.standalone.as_ref().map_or(Input::Closed, |it| it.input);
     let non_empty = |words: Vec<String>| Some(words).filter(|words| !words.is_empty());
+    let env = program.env.iter().map(|(name, value)| json!(format!("{name}={}", plain(value))));
+    let unset = annotation(entry, UNSET_VARIABLES).unwrap_or_default();
+    let unset = unset.as_array().into_iter().flatten();
+    let unset = unset.filter(|name| name.as_str().is_some_and(|it| !program.env.contains_key(it)));
     json!({
         "Hostname": program.hostname.as_deref().map(plain).unwrap_or_default(),
         "Domainname": "",
@@ -71,7 +84,7 @@ fn config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
         "Tty": container.tty,
         "OpenStdin": input != Input::Closed,
         "StdinOnce": input == Input::Once,
-        "Env": program.env.iter().map(|(name, value)| format!("{name}={}", plain(value))).collect::<Vec<_>>(),
+        "Env": env.chain(unset.cloned()).collect::<Vec<_>>(),
         "Cmd": non_empty(words(&program.command)),
         "Entrypoint": non_empty(words(container.entrypoint.as_deref().unwrap_or_default())),
         "Healthcheck": spec::template(template).container_spec.healthcheck,
@@ -101,10 +114,18 @@ fn host_config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
             "CgroupPermissions": it.permissions,
         })
     };
+    let StandaloneOptions { cpu, links, .. } = StandaloneOptions::of(template);
+    let links = links.iter().map(|(alias, link)| format!("/{}:/{}/{alias}", link.name, entry.name));
+    let links = Some(links.collect::<Vec<_>>()).filter(|links| !links.is_empty());
+    let memory = limits.memory.map_or(0, |it| it.0);
     json!({
-        "Binds": null,
+        "Binds": null, "VolumesFrom": null, "PublishAllPorts": false,
+        "PidMode": "", "IpcMode": "private", "UTSMode": "", "CgroupnsMode": "private",
+        "Links": links,
+        "CpuShares": cpu.shares.unwrap_or_default(),
+        "CpusetCpus": cpu.set.unwrap_or_default(),
         "NetworkMode": network_mode(entry),
-        "PortBindings": bindings(&template.ports, ""),
+        "PortBindings": bindings(entry, &template.ports, ""),
         "RestartPolicy": {
             "Name": restart,
             "MaximumRetryCount": policy.max_attempts.unwrap_or_default(),
@@ -124,7 +145,7 @@ fn host_config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
         "Dns": dns.servers, "DnsSearch": dns.search, "DnsOptions": dns.options,
         "ExtraHosts": container.hosts.iter().map(|it| format!("{}:{}", it.name, it.address)).collect::<Vec<_>>(),
         "ShmSize": container.shm_size.map_or(64 << 20, |size| size.0),
-        "Memory": limits.memory.map_or(0, |it| it.0),
+        "Memory": memory, "MemorySwap": memory,
         "MemoryReservation": template.resources.reservations.memory.0,
         "NanoCpus": limits.cpu.map_or(0, |it| it.0.saturating_mul(1_000_000)),
         "PidsLimit": limits.pids,
@@ -135,13 +156,18 @@ fn host_config(entry: &ContainerEntry, container: &ContainerSpec) -> Value {
 pub(super) fn to_docker(entry: &ContainerEntry) -> Value {
     let container = container(entry);
     let command = command(&container);
-    let mut ports = bindings(published(entry), "0.0.0.0");
+    let mut ports = bindings(entry, published(entry), "0.0.0.0");
     let exposed = annotation(entry, "Config.ExposedPorts")
         .filter(|_ports| entry.state == ContainerState::Running);
     for port in exposed.iter().filter_map(Value::as_object).flat_map(|ports| ports.keys()) {
         ports.entry(port.clone()).or_default();
     }
     let address = entry.addresses.get(crate::networks::BRIDGE).map(ToString::to_string);
+    let (mut networks, asked) =
+        (networks(entry), annotation(entry, DRIVER_OPTIONS).unwrap_or_default());
+    for (name, endpoint) in &mut networks {
+        endpoint[DRIVER_OPTIONS] = asked[name].clone();
+    }
     let mut shown = json!({
         "Id": entry.id,
         "Name": format!("/{}", entry.name),
@@ -158,9 +184,9 @@ pub(super) fn to_docker(entry: &ContainerEntry) -> Value {
         "NetworkSettings": {
             "Ports": ports,
             "IPAddress": address.unwrap_or_default(),
-            "Networks": networks(entry),
+            "Networks": networks,
         },
-        "Mounts": container.program.mounts.iter().map(mount).collect::<Vec<_>>(),
+        "Mounts": mounts(entry),
         "GraphDriver": { "Name": "swarm", "Data": null },
     });
     for key in container.standalone.iter().flat_map(|it| it.annotations.keys()) {

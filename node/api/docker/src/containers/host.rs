@@ -1,6 +1,7 @@
 //! Translates `HostConfig`: isolation, mounts, ports, limits and the restart policy. Pure.
 
 use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
 
 use swarm_manifest::docker::{capability, mounts};
 use swarm_model::container::{ContainerSpec, DeviceMapping, Dns, HostEntry, Seccomp};
@@ -41,16 +42,6 @@ pub(super) fn isolate(
             }
             _ => return Err(Error::invalid(format!("invalid --security-opt: \"{option}\""))),
         }
-    }
-    if host.memory_swappiness > 0 {
-        warnings.push("MemorySwappiness has no effect: swarm has no such setting".to_owned());
-    }
-    let is_usual = matches!(&*host.log_config.driver, "" | "json-file" | "local");
-    if !is_usual || !host.log_config.config.is_empty() {
-        warnings.push(
-            "LogConfig has no effect: the node keeps the last 30 MiB of output for `logs`"
-                .to_owned(),
-        );
     }
     container.init = host.init;
     container.privileged = host.privileged;
@@ -110,8 +101,13 @@ pub(super) fn with_protocol(port: &str) -> String {
     if port.contains('/') { port.to_owned() } else { format!("{port}/tcp") }
 }
 
-/// The published ports.
-pub(super) fn ports(host: &Host, exposed: &BTreeSet<String>) -> Result<Vec<Port>, Error> {
+/// The published ports. Those that answer only at some addresses are also added to `bound`.
+pub(super) fn ports(
+    host: &Host,
+    exposed: &BTreeSet<String>,
+    bound: &mut Vec<(Port, Ipv4Addr)>,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Port>, Error> {
     let any = Binding::default();
     let given = host
         .port_bindings
@@ -122,15 +118,21 @@ pub(super) fn ports(host: &Host, exposed: &BTreeSet<String>) -> Result<Vec<Port>
         |port: &&String| host.publish_all_ports && wanted.iter().all(|(own, _)| own != *port);
     let others: Vec<_> = exposed.iter().filter(is_open).map(|port| (port.clone(), &any)).collect();
     wanted.extend(others);
-    let mut ports = Vec::new();
+    let (mut ports, mut open) = (Vec::new(), Vec::new());
     for (port, Binding { host_ip, host_port }) in wanted {
         let refused = |reason: &str| Error::invalid(format!("port {port}: {reason}"));
-        // Falling back to all addresses would expose the port to the network.
-        if !matches!(host_ip.as_str(), "" | "0.0.0.0" | "::") {
-            return Err(refused(&format!(
-                "nodes publish ports at all their addresses, not at {host_ip} alone"
-            )));
-        }
+        let address = match host_ip.parse::<IpAddr>() {
+            _ if host_ip.is_empty() => None,
+            Ok(address) if address.is_unspecified() => None,
+            Ok(IpAddr::V4(address)) => Some(address),
+            Ok(IpAddr::V6(_)) => {
+                warnings.push(format!(
+                    "port {port} is not published at {host_ip}: containers have no IPv6"
+                ));
+                continue;
+            }
+            Err(_text) => return Err(refused(&format!("\"{host_ip}\" is not an address"))),
+        };
         let (target, protocol) = port.split_once('/').unwrap_or_default();
         let number = |text: &str| {
             text.parse().map_err(|_text| refused(&format!("\"{text}\" is not one port number")))
@@ -144,7 +146,13 @@ pub(super) fn ports(host: &Host, exposed: &BTreeSet<String>) -> Result<Vec<Port>
         if !ports.contains(&port) {
             ports.push(port);
         }
+        match address {
+            Some(address) if bound.contains(&(port, address)) => {}
+            Some(address) => bound.push((port, address)),
+            None => open.push(port),
+        }
     }
+    bound.retain(|(port, _)| !open.contains(port));
     Ok(ports)
 }
 

@@ -60,13 +60,20 @@ pub(crate) async fn kill(call: &Call, container: &str) -> Result<Reply, Error> {
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
+/// Pauses a container, or lets it continue.
+pub(crate) async fn pause(call: &Call, container: &str, is_paused: bool) -> Result<Reply, Error> {
+    let (action, unchanged) = if is_paused { ("pause", "already") } else { ("unpause", "not") };
+    let done = call.node.post::<bool>(&route(container, action), &[], &()).await;
+    match done.map_err(missing(container))? {
+        true => Ok(reply::empty(StatusCode::NO_CONTENT)),
+        false => Err(Error::conflict(format!("Container {container} is {unchanged} paused"))),
+    }
+}
+
 /// Removes a container, and on request its anonymous volumes.
 pub(crate) async fn remove(call: &Call, container: &str) -> Result<Reply, Error> {
     if call.query.flag("link") {
-        return Err(Error::unsupported(
-            "a link",
-            ": containers in one network find each other by name",
-        ));
+        return Err(Error::invalid(format!("{container} is not a link: write CONTAINER/ALIAS")));
     }
     let entry = find(&call.node, container).await?;
     let force = call.query.flag("force").to_string();

@@ -1,14 +1,21 @@
 //! Lists, shows and prunes containers.
 
+use std::cmp::Ordering;
+
 use serde_json::{Value, json};
+use swarm_manifest::duration;
 use swarm_model::clock::Clock as _;
+use swarm_model::port::Port;
+use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
 use swarm_node::clock::SystemClock;
 
-use super::{details, find, route, summary};
+use super::{details, find, layer, route, summary};
 use crate::call::Call;
 use crate::error::Error;
 use crate::filters::Filters;
+use crate::images;
+use crate::node::Node;
 use crate::reply::{self, Reply};
 
 /// Whether a name contains `pattern`. The only supported regex syntax is `^` and `$`.
@@ -47,19 +54,63 @@ pub(super) fn matches(entry: &ContainerEntry, key: &str, value: &str) -> Option<
         "volume" => mounts
             .iter()
             .any(|it| it.target == value || it.volume().is_some_and(|it| it.name == value)),
+        "publish" | "expose" => {
+            let (numbers, protocol) = value.split_once('/').unwrap_or((value, "tcp"));
+            let (first, last) = numbers.split_once('-').unwrap_or((numbers, numbers));
+            let range = first.parse::<u16>().ok()?..=last.parse().ok()?;
+            let number = |port: &Port| if key == "publish" { port.published } else { port.target };
+            let exposed = summary::annotation(entry, "Config.ExposedPorts").unwrap_or_default();
+            let is_exposed = |number| exposed.get(format!("{number}/{protocol}")).is_some();
+            let mut ports = summary::published(entry).iter();
+            ports.any(|it| it.protocol.to_string() == protocol && range.contains(&number(it)))
+                || key == "expose" && range.clone().any(is_exposed)
+        }
         _ => return None,
     })
 }
 
+/// Parses Unix seconds, RFC 3339, or a duration before `now`.
+pub(super) fn time(text: &str, now: Timestamp) -> Result<Timestamp, Error> {
+    let seconds = text.split('.').next().and_then(|seconds| seconds.parse::<u64>().ok());
+    let seconds = seconds.filter(|_| text.ends_with(|last: char| last.is_ascii_digit()));
+    let ago =
+        || Some(now.as_millis().saturating_sub(duration::millis(duration::parse(text).ok()?)));
+    match seconds.map(|seconds| seconds.saturating_mul(1000)).or_else(ago) {
+        Some(millis) => Ok(Timestamp::from_millis(millis)),
+        None => Timestamp::parse_rfc3339(text).map_err(|_text| {
+            Error::invalid(format!("invalid filter 'until={text}': use a time or a duration"))
+        }),
+    }
+}
+
+/// Adds the sizes of a container's files to `shown`, if they are known.
+async fn add_sizes(node: &Node, entry: &ContainerEntry, shown: &mut Value) {
+    let Some(own) = layer::size(node, entry).await else { return };
+    shown["SizeRw"] = json!(own);
+    if let Ok(details) = images::find(node, &summary::image(entry).1).await {
+        shown["SizeRootFs"] = json!(details.image.size.saturating_add(own));
+    }
+}
+
 /// The containers that match the filters of a request, newest first.
 async fn filtered(call: &Call) -> Result<Vec<ContainerEntry>, Error> {
-    let filters = Filters::of(&call.query)?;
+    let mut filters = Filters::of(&call.query)?;
     let known = [
-        "ancestor", "exited", "health", "id", "is-task", "label", "label!", "name", "network",
-        "status", "volume",
+        "ancestor", "before", "exited", "expose", "health", "id", "is-task", "label", "label!",
+        "name", "network", "publish", "since", "status", "until", "volume",
     ];
     filters.allow(&known)?;
     let mut all: Vec<ContainerEntry> = call.node.get("/v1/containers", &[]).await?;
+    for (key, order) in [("before", Ordering::Less), ("since", Ordering::Greater)] {
+        for other in filters.take(key) {
+            let created_at = find(&call.node, &other).await?.created_at;
+            all.retain(|entry| entry.created_at.cmp(&created_at) == order);
+        }
+    }
+    for text in filters.take("until") {
+        let until = time(&text, SystemClock.now())?;
+        all.retain(|entry| entry.created_at <= until);
+    }
     all.retain(|entry| filters.all(&|key, value| matches(entry, key, value) == Some(true)));
     Ok(all)
 }
@@ -74,29 +125,44 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let found = found.iter().filter(|it| {
         all || matches!(it.state, ContainerState::Running | ContainerState::Restarting)
     });
-    let found: Vec<Value> =
-        found.take(most.unwrap_or(usize::MAX)).map(|it| summary::to_docker(it, now)).collect();
-    reply::ok(&found)
+    let mut list = Vec::new();
+    for entry in found.take(most.unwrap_or(usize::MAX)).collect::<Vec<_>>() {
+        let mut shown = summary::to_docker(entry, now);
+        if call.query.flag("size") {
+            add_sizes(&call.node, entry, &mut shown).await;
+        }
+        list.push(shown);
+    }
+    reply::ok(&list)
 }
 
 /// Shows one container.
 pub(crate) async fn inspect(call: &Call, container: &str) -> Result<Reply, Error> {
-    reply::ok(&details::to_docker(&find(&call.node, container).await?))
+    let entry = find(&call.node, container).await?;
+    let mut shown = details::to_docker(&entry);
+    if call.query.flag("size") {
+        add_sizes(&call.node, &entry, &mut shown).await;
+    }
+    reply::ok(&shown)
 }
 
 /// Removes stopped standalone containers.
 pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
-    let mut removed = Vec::new();
+    let (mut removed, mut freed) = (Vec::new(), 0_u64);
     for entry in filtered(call).await? {
         if entry.state.is_active() || entry.task_template.standalone().is_none() {
             continue;
         }
+        let size = layer::size(&call.node, &entry).await.unwrap_or_default();
         match call.node.delete(&route(&entry.id, ""), &[]).await {
-            Ok(()) => removed.push(entry.id),
+            Ok(()) => {
+                removed.push(entry.id);
+                freed = freed.saturating_add(size);
+            }
             // It was removed or started in the meantime.
             Err(error) if error.is_not_found() || error.code == "conflict" => {}
             Err(error) => return Err(error),
         }
     }
-    reply::ok(&json!({ "ContainersDeleted": removed, "SpaceReclaimed": 0 }))
+    reply::ok(&json!({ "ContainersDeleted": removed, "SpaceReclaimed": freed }))
 }

@@ -72,7 +72,18 @@ pub(super) struct Host {
     pub(super) cpu_period: u64,
     pub(super) cpu_quota: i64,
     pub(super) pids_limit: i64,
-    pub(super) memory_swappiness: i64,
+    pub(super) cpu_shares: u64,
+    pub(super) cpuset_cpus: String,
+    /// The limit of memory and swap together.
+    pub(super) memory_swap: i64,
+    pub(super) memory_swappiness: Option<i64>,
+    pub(super) pid_mode: String,
+    pub(super) ipc_mode: String,
+    #[serde(rename = "UTSMode")]
+    pub(super) uts_mode: String,
+    pub(super) cgroupns_mode: String,
+    pub(super) isolation: String,
+    pub(super) links: Vec<String>,
     pub(super) log_config: Logging,
     /// Ignored without a warning: clients resize the terminal after the start.
     #[serde(rename = "ConsoleSize")]

@@ -1,6 +1,7 @@
 //! A container in Docker's form for lists, and the parts that `details` shares with it. Pure.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -11,6 +12,7 @@ use swarm_model::probe::HealthState;
 use swarm_model::template::plain;
 use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
+use swarm_node::standalone_options::StandaloneOptions;
 
 /// The units for ages, each with its length in seconds.
 const UNITS: [(&str, u64); 3] = [("days", 86_400), ("hours", 3600), ("minutes", 60)];
@@ -23,6 +25,7 @@ pub(super) fn container(entry: &ContainerEntry) -> ContainerSpec {
 pub(crate) fn state(entry: &ContainerEntry) -> &'static str {
     match entry.state {
         ContainerState::Created | ContainerState::Starting => "created",
+        ContainerState::Running if entry.paused => "paused",
         ContainerState::Running => "running",
         ContainerState::Restarting => "restarting",
         ContainerState::Exited => "exited",
@@ -56,6 +59,7 @@ fn status(entry: &ContainerEntry, now: Timestamp) -> String {
     let since = age(now.since(entry.status.as_ref().map_or(now, |status| status.since)));
     match (entry.state, health(entry)) {
         (ContainerState::Created | ContainerState::Starting, _) => "Created".to_owned(),
+        (ContainerState::Running, _) if entry.paused => format!("Up {since} (Paused)"),
         (ContainerState::Running, None) => format!("Up {since}"),
         (ContainerState::Running, Some("starting")) => format!("Up {since} (health: starting)"),
         (ContainerState::Running, Some(health)) => format!("Up {since} ({health})"),
@@ -111,6 +115,17 @@ pub(super) fn published(entry: &ContainerEntry) -> &[Port] {
     }
 }
 
+/// Each of `ports` with each address at which it answers. They are the container's declared or published ports.
+pub(super) fn with_addresses(entry: &ContainerEntry, ports: &[Port]) -> Vec<(Port, Ipv4Addr)> {
+    let options = StandaloneOptions::of(&entry.task_template);
+    let pairs = ports.iter().zip(&entry.task_template.ports).flat_map(|(port, declared)| {
+        let mut addresses = options.addresses(declared);
+        addresses.extend(addresses.is_empty().then_some(Ipv4Addr::UNSPECIFIED));
+        addresses.into_iter().map(|address| (*port, address))
+    });
+    pairs.collect()
+}
+
 /// The container's networks by name.
 pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
     let container = container(entry);
@@ -127,6 +142,11 @@ pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
     };
     let joined = &container.program.networks;
     match container.network {
+        Some(Network::None)
+            if StandaloneOptions::of(&entry.task_template).sharing.network.is_some() =>
+        {
+            BTreeMap::new()
+        }
         Some(Network::None) => [endpoint("none", "none".to_owned(), Value::Null)].into(),
         _ if joined.is_empty() => [endpoint("host", "host".to_owned(), Value::Null)].into(),
         _ => joined
@@ -147,7 +167,16 @@ pub(super) fn network_mode(entry: &ContainerEntry) -> Value {
         .unwrap_or_else(|| json!(networks(entry).keys().next()))
 }
 
-pub(super) fn mount(mount: &Mount) -> Value {
+/// The container's mounts.
+pub(super) fn mounts(entry: &ContainerEntry) -> Vec<Value> {
+    let borrowed = StandaloneOptions::of(&entry.task_template).borrowed;
+    let is_read_only =
+        |mount: &Mount| borrowed.iter().any(|it| it.read_only && it.target == mount.target);
+    let mounts = entry.task_template.runtime.program().mounts.iter();
+    mounts.map(|it| mount(it, is_read_only(it))).collect()
+}
+
+fn mount(mount: &Mount, is_read_only: bool) -> Value {
     let propagation = match &mount.source {
         MountSource::Bind(bind) => json!(bind.propagation.unwrap_or(Propagation::Rprivate)),
         MountSource::Volume(_) | MountSource::Tmpfs(_) => json!(""),
@@ -157,6 +186,7 @@ pub(super) fn mount(mount: &Mount) -> Value {
         MountSource::Volume(volume) => ("volume", &*volume.name, String::new(), volume.read_only),
         MountSource::Tmpfs(_) => ("tmpfs", "", String::new(), false),
     };
+    let read_only = read_only || is_read_only;
     json!({
         "Type": kind, "Name": name, "Source": source, "Destination": mount.target, "RW": !read_only,
         "Mode": if read_only { "ro" } else { "rw" },
@@ -168,9 +198,9 @@ pub(super) fn mount(mount: &Mount) -> Value {
 /// An entry of the container list.
 pub(crate) fn to_docker(entry: &ContainerEntry, now: Timestamp) -> Value {
     let (container, (image, image_id)) = (container(entry), image(entry));
-    let port = |port: &Port| {
+    let port = |(port, address): (Port, Ipv4Addr)| {
         json!({
-            "IP": "0.0.0.0",
+            "IP": address,
             "PrivatePort": port.target,
             "PublicPort": port.published,
             "Type": port.protocol,
@@ -183,12 +213,12 @@ pub(crate) fn to_docker(entry: &ContainerEntry, now: Timestamp) -> Value {
         "ImageID": image_id,
         "Command": command(&container).join(" "),
         "Created": entry.created_at.as_millis() / 1000,
-        "Ports": published(entry).iter().map(port).collect::<Vec<_>>(),
+        "Ports": with_addresses(entry, published(entry)).into_iter().map(port).collect::<Vec<_>>(),
         "Labels": labels(entry),
         "State": state(entry),
         "Status": status(entry, now),
         "HostConfig": { "NetworkMode": network_mode(entry) },
         "NetworkSettings": { "Networks": networks(entry) },
-        "Mounts": container.program.mounts.iter().map(mount).collect::<Vec<_>>(),
+        "Mounts": mounts(entry),
     })
 }

@@ -13,17 +13,20 @@ use swarm_model::standalone::{Input, StandaloneSpec};
 use swarm_model::task_template::{STOP_GRACE_MAX_MS, TaskTemplate};
 use swarm_model::template::literal;
 use swarm_node::api::types::ImageDetails;
+use swarm_node::standalone_options::StandaloneOptions;
 
-use super::host;
 use super::request::Request;
+use super::{host, options};
 use crate::error::Error;
 use crate::spec::types::Healthcheck;
 use crate::spec::{health_probe, millis, non_empty};
 
 /// Docker's default interval of health checks.
 const INTERVAL_MS: u64 = 30_000;
+/// The annotation with the variables that the client named without a value.
+pub(super) const UNSET_VARIABLES: &str = "UnsetEnv";
 
-/// The template for `request`.
+/// The template for `request`, and the options that the caller completes and stores in it.
 ///
 /// # Errors
 /// When a value is invalid, or is unsupported and cannot be ignored safely.
@@ -31,7 +34,8 @@ pub(super) fn from_request(
     request: &Request,
     image: &ImageDetails,
     warnings: &mut Vec<String>,
-) -> Result<TaskTemplate, Error> {
+) -> Result<(TaskTemplate, StandaloneOptions), Error> {
+    let mut options = options::from_request(request, warnings)?;
     let (config, host) = (&image.config, &request.host_config);
     let (entrypoint, command) = command(request, image)?;
     let exposed = request.exposed_ports.keys().chain(&config.exposed_ports);
@@ -63,7 +67,7 @@ pub(super) fn from_request(
         tty: request.tty,
         no_healthcheck,
         labels: labels.chain(request.labels.clone()).collect(),
-        standalone: Some(standalone(request, &exposed)),
+        standalone: Some(standalone(request, image, &exposed)),
         ..ContainerSpec::default()
     };
     host::isolate(&mut container, host, warnings)?;
@@ -74,12 +78,12 @@ pub(super) fn from_request(
         restart_policy: host::restart_policy(&host.restart_policy)?,
         stop_signal: signal.map_err(|error| Error::invalid(error.to_string()))?.unwrap_or_default(),
         health,
-        ports: host::ports(host, &exposed)?,
+        ports: host::ports(host, &exposed, &mut options.bound, warnings)?,
         ..TaskTemplate::default()
     };
     host::limit(&mut template.resources, host);
     template.stop_grace_ms = request.stop_timeout.map_or(template.stop_grace_ms, grace_ms);
-    Ok(template)
+    Ok((template, options))
 }
 
 /// Converts a grace period from seconds. A negative value means no limit, and becomes the maximum.
@@ -153,10 +157,27 @@ fn health(request: &Request, image: &ImageDetails) -> Option<Healthcheck> {
 }
 
 /// The standalone settings. Annotations store some fields as the client sent them, in JSON, for `inspect`.
-fn standalone(request: &Request, exposed: &BTreeSet<String>) -> StandaloneSpec {
+fn standalone(
+    request: &Request,
+    image: &ImageDetails,
+    exposed: &BTreeSet<String>,
+) -> StandaloneSpec {
     let host = &request.host_config;
     let exposed: BTreeMap<_, _> = exposed.iter().map(|port| (port, json!({}))).collect();
+    let volumes = request.volumes.keys().chain(&image.config.volumes);
+    let volumes: BTreeMap<_, _> = volumes.map(|path| (path, json!({}))).collect();
+    let unset: Vec<_> = request.env.iter().filter(|text| !text.contains('=')).collect();
     let annotations = [
+        ("Config.Volumes", json!(volumes)),
+        (UNSET_VARIABLES, json!(unset)),
+        ("HostConfig.PidMode", json!(host.pid_mode)),
+        ("HostConfig.IpcMode", json!(host.ipc_mode)),
+        ("HostConfig.UTSMode", json!(host.uts_mode)),
+        ("HostConfig.Isolation", json!(host.isolation)),
+        ("HostConfig.CpuQuota", json!(host.cpu_quota)),
+        ("HostConfig.CpuPeriod", json!(host.cpu_period)),
+        ("HostConfig.LogConfig.Type", json!(host.log_config.driver)),
+        ("HostConfig.LogConfig.Config", json!(host.log_config.config)),
         ("Config.Image", json!(request.image)),
         ("Config.ExposedPorts", json!(exposed)),
         ("Config.AttachStdin", json!(request.attach_stdin)),

@@ -1,12 +1,14 @@
 //! Tests the round trip from the body of `create` through a template to the response of `inspect`.
 
 use serde_json::{Value, json};
+use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
+use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ContainerEntry, ImageDetails};
 
 use super::request::Request;
-use super::{details, list, template};
-use crate::body;
+use super::{details, ignored, layer, links, list, template};
+use crate::body::{self, Parsed};
 
 fn made(mut request: Value) -> Result<(TaskTemplate, Vec<String>), String> {
     request["Image"] = json!("app");
@@ -21,9 +23,16 @@ fn made(mut request: Value) -> Result<(TaskTemplate, Vec<String>), String> {
             "Labels": { "of": "image" }, "Healthcheck": { "Test": ["CMD", "check"], "Retries": 7 } },
     });
     let image: ImageDetails = serde_json::from_value(image).expect("is an image");
-    let mut request = body::parse::<Request>(request.to_string().as_bytes()).expect("is a request");
-    let template = template::from_request(&request.value, &image, &mut request.warnings);
-    Ok((template.map_err(|error| error.message)?, request.warnings))
+    let Parsed { value, mut warnings } =
+        body::parse::<Request>(request.to_string().as_bytes()).expect("is a request");
+    let made = template::from_request(&value, &image, &mut warnings);
+    let (mut template, options) = made.map_err(|error| error.message)?;
+    if let RuntimeSpec::Container(container) = &mut template.runtime {
+        let standalone = container.standalone.get_or_insert_default();
+        ignored::keep(&request, &warnings, standalone);
+        options.write(standalone);
+    }
+    Ok((template, warnings))
 }
 
 fn entry(request: Value) -> ContainerEntry {
@@ -49,7 +58,7 @@ fn the_image_completes_the_request_as_in_docker() {
         (json!({ "Cmd": ["{{.Name}}"] }), "/Args", json!(["{{.Name}}"])),
         (json!({ "Entrypoint": ["sh"] }), "/Args", json!([])),
         (json!({ "Entrypoint": [""], "Cmd": ["ls"] }), "/Path", json!("ls")),
-        (json!({ "Env": ["B=3", "UNSET"] }), "/Config/Env", json!(["A=1", "B=3"])),
+        (json!({ "Env": ["B=3", "UNSET"] }), "/Config/Env", json!(["A=1", "B=3", "UNSET"])),
         (json!({ "Labels": { "a": "b" } }), "/Config/Labels", json!({ "a": "b", "of": "image" })),
         (
             json!({ "Healthcheck": { "Interval": 2_000_000_000 } }),
@@ -101,15 +110,17 @@ fn containers_have_dockers_defaults() {
 #[test]
 fn what_is_not_honoured_is_named() {
     let (_, warnings) = made(json!({
-        "HostConfig": { "PidMode": "host", "MemorySwappiness": -1, "ConsoleSize": [0, 0] },
+        "HostConfig": { "OomScoreAdj": 5, "MemorySwappiness": -1, "ConsoleSize": [0, 0] },
     }))
     .expect("is valid");
-    assert_eq!(warnings, ["HostConfig.PidMode has no effect: swarm has no such setting"]);
+    assert_eq!(warnings, ["HostConfig.OomScoreAdj has no effect: swarm has no such setting"]);
     for (host, said) in [
-        (
-            json!({ "PortBindings": { "80/tcp": [{ "HostIp": "127.0.0.1", "HostPort": "80" }] } }),
-            "not at 127.0.0.1 alone",
-        ),
+        (json!({ "PortBindings": { "80/tcp": [{ "HostIp": "localhost" }] } }), "not an address"),
+        (json!({ "NetworkMode": "container:a", "PublishAllPorts": true }), "port publishing"),
+        (json!({ "PidMode": "container:" }), "invalid PID mode"),
+        (json!({ "CpusetCpus": "0-" }), "write it like 0-2,5"),
+        (json!({ "LogConfig": { "Type": "paper" } }), "no log driver named 'paper'"),
+        (json!({ "LogConfig": { "Config": { "max-file": "0" } } }), "above 0"),
         (json!({ "PortBindings": { "80/sctp": [{}] } }), "tcp and udp"),
         (json!({ "RestartPolicy": { "Name": "sometimes" } }), "unknown policy"),
         (json!({ "SecurityOpt": ["no-new-privileges=maybe"] }), "invalid --security-opt"),
@@ -128,6 +139,7 @@ fn filters_select_by_name_label_and_image() {
         ("label", "of=image", "of=client"),
         ("ancestor", "app:latest", "app:2"),
         ("status", "created", "exited"),
+        ("expose", "79-81", "80/udp"),
     ] {
         assert_eq!(
             [yes, no].map(|value| list::matches(&entry, key, value)),
@@ -135,4 +147,74 @@ fn filters_select_by_name_label_and_image() {
             "{key}"
         );
     }
+}
+
+#[test]
+fn inspect_shows_a_setting_that_is_honoured_or_warned_about() {
+    for (field, value, is_honoured) in [
+        ("PidMode", json!("host"), true),
+        ("IpcMode", json!("container:db"), true),
+        ("CgroupnsMode", json!("private"), true),
+        ("CpuShares", json!(512), true),
+        ("CpusetCpus", json!("0-1,3"), true),
+        ("LogConfig", json!({ "Type": "local", "Config": { "max-size": "1m" } }), true),
+        ("LogConfig", json!({ "Type": "syslog", "Config": { "tag": "a" } }), false),
+        ("CgroupnsMode", json!("host"), false),
+        ("MemorySwap", json!(-1), false),
+        ("MemorySwappiness", json!(0), false),
+        ("DeviceCgroupRules", json!(["c 7:128 rwm"]), false),
+    ] {
+        let request = json!({ "HostConfig": { field: value } });
+        let (_, warnings) = made(request.clone()).expect("is valid");
+        assert_eq!(warnings.iter().all(|it| !it.contains(field)), is_honoured, "{request}");
+        assert_eq!(details::to_docker(&entry(request))["HostConfig"][field], value);
+    }
+}
+
+#[test]
+fn a_port_answers_at_its_addresses_unless_one_binding_has_none() {
+    let shown = |addresses: &[&str]| {
+        let all: Vec<_> =
+            addresses.iter().map(|it| json!({ "HostIp": it, "HostPort": "81" })).collect();
+        let shown =
+            details::to_docker(&entry(json!({ "HostConfig": { "PortBindings": { "80": all } } })));
+        let all = shown["HostConfig"]["PortBindings"]["80/tcp"].as_array().cloned();
+        all.unwrap_or_default().iter().map(|it| it["HostIp"].clone()).collect::<Vec<_>>()
+    };
+    assert_eq!(shown(&["127.0.0.1", "10.0.0.1", "::1"]), ["127.0.0.1", "10.0.0.1"]);
+    assert_eq!(shown(&["127.0.0.1", "0.0.0.0"]), [""]);
+    assert!(shown(&["::1"]).is_empty());
+}
+
+#[test]
+fn a_link_has_the_variables_and_ports_of_its_target() {
+    let variables = links::variables(&entry(json!({ "Env": ["PATH=/bin"] })), "web", "my-db");
+    let expected = json!({
+        "MY_DB_NAME": "/web/my-db", "MY_DB_ENV_A": "1", "MY_DB_ENV_B": "2",
+        "MY_DB_PORT": "tcp://my-db:80", "MY_DB_PORT_80_TCP": "tcp://my-db:80",
+        "MY_DB_PORT_80_TCP_ADDR": "my-db", "MY_DB_PORT_80_TCP_PORT": "80",
+        "MY_DB_PORT_80_TCP_PROTO": "tcp",
+    });
+    assert_eq!(json!(variables), expected);
+}
+
+#[test]
+fn a_commit_merges_the_settings_of_client_and_container() {
+    let given =
+        json!({ "Env": ["B=3"], "Entrypoint": ["sh"], "Volumes": { "/v": {} }, "User": "" });
+    let config = layer::config(&entry(json!({ "Env": ["UNSET"], "User": "7" })), &given);
+    let expected =
+        [json!(["A=1", "B=3"]), json!(["sh"]), json!(null), json!({ "/v": {} }), json!("7")];
+    assert_eq!(
+        ["Env", "Entrypoint", "Cmd", "Volumes", "User"].map(|it| config[it].clone()),
+        expected
+    );
+}
+
+#[test]
+fn until_is_a_time_or_a_duration() {
+    let time =
+        |text| list::time(text, Timestamp::from_millis(9_000_000)).ok().map(|it| it.as_millis());
+    let texts = ["1.5h", "60", "60.5", "1970-01-01T00:00:07Z", "soon"];
+    assert_eq!(texts.map(time), [Some(3_600_000), Some(60_000), Some(60_000), Some(7000), None]);
 }

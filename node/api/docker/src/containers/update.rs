@@ -2,15 +2,17 @@
 
 use http::StatusCode;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use swarm_model::restart::RestartPolicy;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::ServiceSpec;
+use swarm_model::task_template::TaskTemplate;
 use swarm_node::api::types::{ServiceEntry, Written};
+use swarm_node::standalone_options::StandaloneOptions;
 
-use super::request::{Endpoint, Host};
-use super::{create, find, host};
-use crate::body::Parsed;
+use super::request::{Endpoint, Request};
+use super::{create, find, host, ignored, options, route};
+use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
 use crate::node::Node;
@@ -56,26 +58,74 @@ pub(crate) async fn rename(call: &Call, container: &str) -> Result<Reply, Error>
 
 /// Changes limits and the restart policy.
 pub(crate) async fn update(call: &mut Call, container: &str) -> Result<Reply, Error> {
-    let Parsed { value: wanted, mut warnings } = call.body::<Box<Host>>().await?;
-    let mut draft = Draft::of(&call.node, container).await?;
+    let body = json!({ "HostConfig": call.body::<Value>().await?.value });
+    let Parsed { value: request, mut warnings } =
+        body::parse::<Box<Request>>(body.to_string().as_bytes())?;
+    let (wanted, mut draft) = (&request.host_config, Draft::of(&call.node, container).await?);
     let template = &mut draft.spec.task_template;
-    let before = template.resources.clone();
-    host::limit(&mut template.resources, &wanted);
-    if draft.is_active && template.resources != before {
-        warnings.push("the new limits apply from the next start of the container".to_owned());
-    }
+    let mut options = StandaloneOptions::read(template.standalone()).map_err(Error::conflict)?;
+    let (old, before) =
+        (Box::new(template.clone()), (template.resources.limits, options.cpu.clone()));
+    host::limit(&mut template.resources, wanted);
+    options::share_cpus(&mut options.cpu, wanted)?;
+    let limits = template.resources.limits;
+    options::check_swap(wanted, limits.memory.map_or(0, |it| it.0), &mut warnings);
     if let RuntimeSpec::Container(container) = &mut template.runtime
         && let Some(standalone) = &mut container.standalone
-        && !wanted.restart_policy.name.is_empty()
     {
-        let reschedule = template.restart_policy.reschedule;
-        template.restart_policy =
-            RestartPolicy { reschedule, ..host::restart_policy(&wanted.restart_policy)? };
-        let name = json!(wanted.restart_policy.name).to_string();
-        standalone.annotations.insert(host::RESTART_NAME.to_owned(), name);
+        let annotations = &mut standalone.annotations;
+        if !wanted.restart_policy.name.is_empty() {
+            let reschedule = template.restart_policy.reschedule;
+            template.restart_policy =
+                RestartPolicy { reschedule, ..host::restart_policy(&wanted.restart_policy)? };
+            let name = json!(wanted.restart_policy.name).to_string();
+            annotations.insert(host::RESTART_NAME.to_owned(), name);
+        }
+        if limits.cpu != before.0.cpu {
+            annotations.insert("HostConfig.CpuQuota".to_owned(), wanted.cpu_quota.to_string());
+            annotations.insert("HostConfig.CpuPeriod".to_owned(), wanted.cpu_period.to_string());
+        }
+        if wanted.memory_swap != 0 {
+            annotations.remove("HostConfig.MemorySwap");
+        }
+        ignored::keep(&body, &warnings, standalone);
+        options.write(standalone);
     }
     draft.store(&call.node).await?;
+    if draft.is_active && (limits, options.cpu) != before {
+        apply_limits(&call.node, container, old).await?;
+    }
     reply::ok(&json!({ "Warnings": warnings }))
+}
+
+/// Applies the stored limits to the running program. If the kernel refuses them, they would also prevent the next
+/// start, so the `old` template is stored again.
+async fn apply_limits(node: &Node, container: &str, old: Box<TaskTemplate>) -> Result<(), Error> {
+    let path = route(container, "limit");
+    let Err(refusal) = node.post::<bool>(&path, &[], &()).await else { return Ok(()) };
+    let mut draft = Draft::of(node, container).await?;
+    // Another value of this counter would restart the container.
+    let force_update = draft.spec.task_template.force_update;
+    draft.spec.task_template = TaskTemplate { force_update, ..*old };
+    draft.store(node).await?;
+    // The first refusal is the one to report.
+    drop(node.post::<bool>(&path, &[], &()).await);
+    Err(refusal)
+}
+
+/// Removes a link of a container.
+pub(crate) async fn unlink(call: &Call, container: &str, alias: &str) -> Result<Reply, Error> {
+    let mut draft = Draft::of(&call.node, container).await?;
+    let template = &mut draft.spec.task_template;
+    let mut options = StandaloneOptions::read(template.standalone()).map_err(Error::conflict)?;
+    if options.links.remove(alias).is_none() || !call.query.flag("link") {
+        return Err(Error::not_found(format!("No such container: {container}/{alias}")));
+    }
+    if let RuntimeSpec::Container(container) = &mut template.runtime {
+        options.write(container.standalone.get_or_insert_default());
+    }
+    draft.store(&call.node).await?;
+    Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
 /// The body of `connect` and `disconnect`.

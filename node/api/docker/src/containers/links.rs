@@ -1,0 +1,109 @@
+//! `--link`: a name for another container that only one container knows.
+//!
+//! A link leads to a name, not to an address, so it follows its target through restarts. For the same reason, the
+//! variables of a link contain the alias where Docker has an address.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use swarm_model::container::ContainerSpec;
+use swarm_model::name::Name;
+use swarm_model::template::plain;
+use swarm_node::api::types::ContainerEntry;
+use swarm_node::standalone_options::Link;
+
+use super::find;
+use super::summary::annotation;
+use crate::error::Error;
+use crate::networks::BRIDGE;
+use crate::node::Node;
+
+/// Removes the links of all endpoints from the body of `create`, and returns them.
+pub(super) fn take(body: &mut Value) -> Vec<String> {
+    let endpoints = body.pointer_mut("/NetworkingConfig/EndpointsConfig");
+    let endpoints = endpoints.and_then(Value::as_object_mut).into_iter().flatten();
+    let lists = endpoints.filter_map(|(_, endpoint)| endpoint.as_object_mut()?.remove("Links"));
+    lists.flat_map(|list| serde_json::from_value::<Vec<String>>(list).unwrap_or_default()).collect()
+}
+
+/// Splits `NAME[:ALIAS]`, or the form of `inspect`: `/NAME:/CONTAINER/ALIAS`.
+fn split(text: &str) -> Result<(&str, &str), Error> {
+    let (name, alias) = text.split_once(':').unwrap_or((text, text));
+    let alias = alias.rsplit('/').next().unwrap_or(alias);
+    alias.parse::<Name>().map_err(|error| Error::invalid(format!("link {text}: {error}")))?;
+    Ok((name.trim_start_matches('/'), alias))
+}
+
+/// Looks up the links of the new container `own`. As in Docker, the target has to exist only in the default
+/// network, and only links in that network have variables.
+pub(super) async fn resolve(
+    node: &Node,
+    texts: &[String],
+    (own, container): (&str, &ContainerSpec),
+    warnings: &mut Vec<String>,
+) -> Result<BTreeMap<String, Link>, Error> {
+    let (mut links, networks) = (BTreeMap::new(), &container.program.networks);
+    let is_default = networks.iter().any(|it| it.name == BRIDGE);
+    for text in texts {
+        let (name, alias) = split(text)?;
+        let mut link = Link { name: name.to_owned(), ..Link::default() };
+        let mut is_reached = !networks.is_empty();
+        match find(node, name).await {
+            Ok(target) => {
+                let theirs = &target.task_template.runtime.program().networks;
+                is_reached =
+                    theirs.iter().any(|it| networks.iter().any(|own| own.network == it.network));
+                if is_default {
+                    link.variables = variables(&target, own, alias);
+                }
+                link.name = target.service_name;
+            }
+            Err(error) if error.is_not_found() && !is_default => {}
+            // Clients take a 404 for a missing image.
+            Err(error) if error.is_not_found() => {
+                return Err(Error::invalid(format!(
+                    "could not get container for {name}: {}",
+                    error.message
+                )));
+            }
+            Err(error) => return Err(error),
+        }
+        if !is_reached {
+            warnings.push(format!(
+                "the link {text} leads nowhere until both containers are in one network"
+            ));
+        }
+        links.insert(alias.to_owned(), link);
+    }
+    Ok(links)
+}
+
+/// The variables that describe the `target` of a link: its own variables, and its exposed ports.
+pub(super) fn variables(
+    target: &ContainerEntry,
+    own: &str,
+    alias: &str,
+) -> BTreeMap<String, String> {
+    let mut all = BTreeMap::from([("NAME".to_owned(), format!("/{own}/{alias}"))]);
+    let env = target.task_template.runtime.program().env.iter();
+    let env = env.filter(|(name, _)| !matches!(name.as_str(), "HOME" | "PATH"));
+    all.extend(env.map(|(name, value)| (format!("ENV_{name}"), plain(value))));
+    let exposed = annotation(target, "Config.ExposedPorts").unwrap_or_default();
+    let exposed = exposed.as_object().into_iter().flat_map(|ports| ports.keys());
+    let mut ports: Vec<_> = exposed.filter_map(|port| port.split_once('/')).collect();
+    ports.sort_by_key(|(number, protocol)| (number.parse::<u16>().ok(), *protocol));
+    for (number, protocol) in ports {
+        let (name, url) = (
+            format!("PORT_{number}_{}", protocol.to_uppercase()),
+            format!("{protocol}://{alias}:{number}"),
+        );
+        for (part, value) in
+            [("", &*url), ("_ADDR", alias), ("_PORT", number), ("_PROTO", protocol)]
+        {
+            all.insert(format!("{name}{part}"), value.to_owned());
+        }
+        all.entry("PORT".to_owned()).or_insert(url);
+    }
+    let prefix = alias.to_uppercase().replace('-', "_");
+    all.into_iter().map(|(name, value)| (format!("{prefix}_{name}"), value)).collect()
+}

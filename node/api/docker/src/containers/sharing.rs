@@ -1,0 +1,91 @@
+//! Looks up the other containers that a new container refers to: for namespaces, and for volumes.
+
+use swarm_model::container::ContainerSpec;
+use swarm_model::mount::{Mount, MountSource};
+use swarm_model::template::literal;
+use swarm_node::api::types::NodeEntry;
+use swarm_node::standalone_options::StandaloneOptions;
+use swarm_runtime::{Borrowed, Owner, Sharing};
+
+use super::find;
+use crate::error::Error;
+use crate::node::Node;
+
+/// Replaces the names in `sharing` with ids, and gives the container the host name that goes with its namespaces.
+pub(super) async fn resolve(
+    node: &Node,
+    sharing: &mut Sharing,
+    container: &mut ContainerSpec,
+) -> Result<(), Error> {
+    for owner in [&mut sharing.pid, &mut sharing.ipc] {
+        if let Some(Owner::Container(name)) = owner {
+            *name = find(node, name).await?.id;
+        }
+    }
+    let hostname = &mut container.program.hostname;
+    if let Some(name) = &mut sharing.network {
+        let peer = find(node, name).await?;
+        let template = &peer.task_template;
+        // Only the owner of a network has its addresses.
+        *name = StandaloneOptions::of(template).sharing.network.unwrap_or(peer.id);
+        if hostname.is_none() && template.standalone().is_some() {
+            hostname.clone_from(&template.runtime.program().hostname);
+        }
+    }
+    if sharing.host_uts {
+        let here: NodeEntry = node.get("/v1/nodes/self", &[]).await?;
+        *hostname = Some(literal(&here.node.description.hostname));
+    }
+    Ok(())
+}
+
+pub(super) fn is_mounted(mounts: &[Mount], target: &str) -> bool {
+    mounts.iter().any(|mount| mount.target.trim_end_matches('/') == target.trim_end_matches('/'))
+}
+
+/// Implements `VolumesFrom`: adds the volumes and bind mounts of other containers, given as `NAME[:ro]`. Returns
+/// those of the volumes that have no names.
+pub(super) async fn inherit(
+    node: &Node,
+    others: &[String],
+    mounts: &mut Vec<Mount>,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Borrowed>, Error> {
+    let mut borrowed = Vec::new();
+    for text in others {
+        let (other, mode) = text.split_once(':').unwrap_or((text, "rw"));
+        let read_only = mode.split(',').any(|mode| mode == "ro");
+        let other = find(node, other).await?;
+        let template = &other.task_template;
+        let second_hand = StandaloneOptions::of(template).borrowed;
+        for (position, mut mount) in template.runtime.program().mounts.iter().cloned().enumerate() {
+            if is_mounted(mounts, &mount.target) {
+                continue;
+            }
+            let target = mount.target.clone();
+            match &mut mount.source {
+                MountSource::Bind(bind) => bind.read_only |= read_only,
+                MountSource::Volume(volume) if !volume.name.is_empty() => {
+                    volume.read_only |= read_only
+                }
+                MountSource::Volume(_) if template.standalone().is_some() => {
+                    let mut volume = match second_hand.iter().find(|it| it.target == target) {
+                        Some(volume) => volume.clone(),
+                        None => Borrowed { owner: other.service, position, target, read_only },
+                    };
+                    volume.read_only |= read_only;
+                    borrowed.push(volume);
+                }
+                MountSource::Volume(_) => {
+                    warnings.push(format!(
+                        "the volume {target} of {text} is not shared: it ends with its task"
+                    ));
+                    continue;
+                }
+                MountSource::Tmpfs(_) => continue,
+            }
+            mounts.push(mount);
+        }
+    }
+    Ok(borrowed)
+}
