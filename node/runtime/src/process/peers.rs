@@ -15,7 +15,7 @@ use super::record::RunDir;
 /// the same time.
 const SEARCHES: (u32, Timespec) = (50, Timespec { tv_sec: 0, tv_nsec: 100_000_000 });
 
-/// Sets the peers of a container. With the network of a peer, it also gets the peer's settings for name resolution.
+/// Sets the peers of a container. With the network of a peer, it also gets the peer's hosts and DNS settings.
 ///
 /// # Errors
 /// `ESRCH` if a peer does not run.
