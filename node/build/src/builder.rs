@@ -135,9 +135,9 @@ impl Builder {
         self.shared.caches.prune(has_space.then(|| now - CACHE_AGE));
     }
 
-    /// Removes all cache mounts that are not in use. Blocks.
-    pub fn prune(&self) {
-        self.shared.caches.prune(None);
+    /// Removes the cache mounts that were last used before `before`, or all that are not in use. Blocks.
+    pub fn prune(&self, before: Option<SystemTime>) {
+        self.shared.caches.prune(before);
     }
 }
 

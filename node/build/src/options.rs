@@ -39,6 +39,15 @@ pub struct Options {
     pub hosts: Vec<(String, IpAddr)>,
     /// Contents for `RUN --mount=type=secret`, by id.
     pub secrets: BTreeMap<String, Secret>,
+    /// Images that replace names in `FROM` and in `from` options, including the names of stages.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub contexts: BTreeMap<String, String>,
+    /// Images whose steps this build may reuse.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub cache_from: Vec<String>,
+    /// Whether the layers above the base image are merged into one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub squash: bool,
 }
 
 impl Options {

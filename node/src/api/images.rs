@@ -2,6 +2,8 @@
 //!
 //! Names contain slashes, so they are query parameters or in bodies.
 
+use std::time::{Duration, SystemTime};
+
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
@@ -14,7 +16,7 @@ use super::filters::Filters;
 use super::image_names::{failed, named, with_images};
 use super::request::{Json, Params};
 use super::state::Api;
-use super::types::{ErrorBody, ImageDetails, ImageEntry, ImagesRemoved, TagRequest};
+use super::types::{ErrorBody, ImageDetails, ImageEntry, ImageStep, ImagesRemoved, TagRequest};
 use crate::images::needed;
 
 /// Filters of the list.
@@ -110,6 +112,24 @@ pub(super) async fn inspect(State(api): State<Api>, params: Params) -> Result<Re
     Ok(answer::json(StatusCode::OK, &details))
 }
 
+/// Lists the steps that built an image.
+#[utoipa::path(get, path = "/v1/images/history", tag = "images",
+    params(("name" = String, Query, description = "name, id, or unique prefix of the id")),
+    responses((status = 200, description = "the oldest step first", body = [ImageStep]),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn history(State(api): State<Api>, params: Params) -> Result<Response, ApiError> {
+    let name = one_name(&params)?;
+    let read =
+        move |images: &swarm_images::Images| images.history(&named(images, &name)?).map_err(failed);
+    let steps = with_images(&api, read).await?.into_iter().map(|step| ImageStep {
+        created_at: step.created.and_then(|at| Timestamp::parse_rfc3339(&at).ok()),
+        created_by: step.created_by,
+        comment: step.comment,
+        size: step.size,
+    });
+    Ok(answer::json(StatusCode::OK, &steps.collect::<Vec<_>>()))
+}
+
 /// The required parameter `name` of a route.
 pub(super) fn one_name(params: &Params) -> Result<String, ApiError> {
     let name = params.allow(&["name"])?.text("name");
@@ -173,11 +193,30 @@ pub(super) async fn prune(State(api): State<Api>, params: Params) -> Result<Resp
     let needed = needed(&api.backend.view());
     let all_images = super::image_names::images(&api)?;
     let prune = move |images: &swarm_images::Images| {
-        all_images.builder().prune();
+        all_images.builder().prune(None);
         images.pin(&needed).map_err(failed)?;
         images.prune(all).map_err(failed)
     };
     Ok(removed(with_images(&api, prune).await?))
+}
+
+/// Removes cached steps and cache mounts of builds from this node. All images stay.
+#[utoipa::path(post, path = "/v1/images/build/prune", tag = "images",
+    params(("until" = Option<String>, Query, description = "only what was last used before this time")),
+    responses((status = 200, description = "removed", body = ImagesRemoved),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn prune_cache(
+    State(api): State<Api>,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let until = params.allow(&["until"])?.time("until")?;
+    let until = until.map(|at| SystemTime::UNIX_EPOCH + Duration::from_millis(at.as_millis()));
+    let all_images = super::image_names::images(&api)?;
+    let prune = move |images: &swarm_images::Images| {
+        all_images.builder().prune(until);
+        images.prune_steps(until).map_err(failed)
+    };
+    Ok(removed(Removed { freed: with_images(&api, prune).await?, ..Removed::default() }))
 }
 
 #[cfg(test)]

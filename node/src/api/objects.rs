@@ -36,7 +36,7 @@ use super::request::{GUARD, Json, Params, Write};
 use super::resolve;
 use super::route::Route;
 use super::state::Api;
-use super::types::{ErrorBody, VolumeStatus, Written};
+use super::types::{ErrorBody, NetworkAddresses, VolumeStatus, Written};
 use super::volumes;
 use super::written;
 use crate::api::backend::{Applied, ProposeError};
@@ -119,13 +119,16 @@ struct Entry<'a, S: Clone> {
     /// Only for networks with IPv6.
     #[serde(rename = "IPv6Subnet", skip_serializing_if = "Option::is_none")]
     ipv6_subnet: Option<String>,
+    /// Only for networks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    addresses: Option<NetworkAddresses>,
 }
 
 fn entry<'a, S: Declaration>(view: &View, object: &'a Object) -> Option<Entry<'a, S>> {
     let status = (S::KIND == Kind::Volume).then(|| volumes::status(view, object.id));
     let ipv6_subnet = crate::network::ipv6_subnet(view, object.id).map(|it| it.to_string());
-    let (id, meta) = (object.id, object.meta);
-    shown(&object.spec).map(|spec| Entry { id, meta, spec, status, ipv6_subnet })
+    let (id, meta, addresses) = (object.id, object.meta, NetworkAddresses::of(view, object.id));
+    shown(&object.spec).map(|spec| Entry { id, meta, spec, status, ipv6_subnet, addresses })
 }
 
 /// Lists configs.

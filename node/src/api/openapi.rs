@@ -103,6 +103,8 @@ use super::{
         images::list,
         images::remove,
         images::inspect,
+        images::history,
+        images::prune_cache,
         images::tag,
         images::prune,
         registries::check,

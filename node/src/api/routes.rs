@@ -23,6 +23,8 @@ fn of_images() -> Vec<Route> {
         route("get", "/v1/images", get(images::list)),
         route("delete", "/v1/images", delete(images::remove)),
         route("get", "/v1/images/inspect", get(images::inspect)),
+        route("get", "/v1/images/history", get(images::history)),
+        route("post", "/v1/images/build/prune", post(images::prune_cache)),
         route("post", "/v1/images/tag", post(images::tag)),
         route("post", "/v1/images/prune", post(images::prune)),
         route("post", "/v1/images/pull", post(image_transfers::pull)),

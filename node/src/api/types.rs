@@ -9,6 +9,7 @@ mod endpoints;
 mod events;
 mod fields;
 mod images;
+mod networks;
 mod plan;
 mod progress;
 mod recovery;
@@ -41,8 +42,9 @@ pub use events::{EventEntry, EventLine};
 pub use fields::{Field, Form};
 pub use images::{
     ImageBlob, ImageDetails, ImageEntry, ImageLine, ImageName, ImageProgress, ImageRequest,
-    ImagesRemoved, RegistryLogin, TagRequest,
+    ImageStep, ImagesRemoved, RegistryLogin, TagRequest,
 };
+pub use networks::NetworkAddresses;
 pub use plan::{PlanRequest, Planned, Rebalanced};
 pub use progress::{ProgressEntry, ProgressReason, ProgressState};
 pub use recovery::{BackupAnswer, RecoverRequest, RecoveryMember, RecoveryReport};

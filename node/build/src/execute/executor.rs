@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use futures::future::BoxFuture;
-use swarm_images::build::{Layer, Workspace};
+use swarm_images::build::{Draft, Layer, Workspace};
 use swarm_images::{Digest, Platform, Reference, Root};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::shared::{Scratch, Shared};
 use crate::error::Error;
 use crate::event::Event;
-use crate::files::{Archive, TreeNode};
+use crate::files::{Archive, Entry, Kind, TreeNode, squash};
 use crate::options::Options;
 
 /// Bytes that are compressed at once.
@@ -99,6 +99,30 @@ impl Executor<'_> {
     /// A writer that fails when the build is cancelled.
     pub(super) fn cancellable<'a>(&'a self, out: &'a mut dyn Write) -> impl Write + 'a {
         BufWriter::with_capacity(BUFFER, Cancellable(out, &self.caller.cancel))
+    }
+
+    /// Merges the layers of `image` above the lowest `kept` ones.
+    pub(super) fn squash(&self, image: &mut Draft, kept: usize) -> Result<(), Error> {
+        if image.layers.len() <= kept + 1 {
+            return Ok(());
+        }
+        let (base, whole) = (self.stack(&image.layers[..kept])?, self.stack(&image.layers)?);
+        // A stack leaves hidden and repeated layers out, so `kept` is not a position in it.
+        let pairs = whole.layers.iter().rev().zip(base.layers.iter().rev());
+        let common = pairs.take_while(|(own, other)| own == other).count();
+        let top = TreeNode::of_layers(&whole.layers[..whole.layers.len() - common])?;
+        let layer = self.layer(&|archive| {
+            let Root { mode, uid, gid } = whole.root;
+            if whole.root != base.root {
+                archive.add(
+                    Path::new(""),
+                    &Entry { mode, ..Entry::new(Kind::Directory, (uid, gid), 0) },
+                )?;
+            }
+            squash(archive, [&base.tree, &top, &whole.tree])
+        })?;
+        image.squash(kept, layer);
+        Ok(())
     }
 
     /// Stores the layer with the files that `pack` adds.

@@ -12,6 +12,7 @@ mod run;
 mod shared;
 mod stages;
 
+use swarm_images::build::InlineCache;
 use swarm_images::{Digest, Reference};
 
 pub(crate) use caches::Caches;
@@ -26,7 +27,7 @@ use crate::dockerfile::Dockerfile;
 use crate::error::Error;
 use crate::event::Event;
 use crate::options::Options;
-use crate::plan::plan;
+use crate::plan::{Bases as _, Plan, plan};
 
 /// The subdirectory of a build's scratch directory that holds the context.
 pub(crate) const CONTEXT: &str = "context";
@@ -51,6 +52,33 @@ pub(crate) fn build(
     let executor =
         Executor { shared, caller, options, workspace, scratch, context, proxies: &plan.proxies };
     plan.warnings.iter().try_for_each(|warning| executor.emit(Event::Warning(warning.clone())))?;
-    let image = Stages::build(&executor, &plan, &bases.images)?;
+    let inline = inline_cache(&executor, &plan, &mut bases)?;
+    let mut image = Stages::build(&executor, &plan, &bases.images, &inline)?;
+    if options.squash {
+        let kept = plan.base_image().map_or(0, |at| bases.images[at].layers.len());
+        executor.squash(&mut image, kept)?;
+    }
     Ok(workspace.commit(&image, tags)?)
+}
+
+/// The steps of the images in `cache_from`. An image that cannot be used only causes a warning, since it is
+/// missing at the first build of a project.
+fn inline_cache(
+    executor: &Executor<'_>,
+    plan: &Plan,
+    bases: &mut BaseImages<'_>,
+) -> Result<InlineCache, Error> {
+    let mut cache = InlineCache::default();
+    let Some(target) = plan.stages.last().filter(|_| !executor.options.no_cache) else {
+        return Ok(cache);
+    };
+    for name in &executor.options.cache_from {
+        let why = match bases.image(name, &target.platform, true) {
+            Ok((at, ..)) if cache.add(&bases.images[at]) => continue,
+            Ok(_foreign) => "it has no steps that swarm has built".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        executor.emit(Event::Warning(format!("{name} is not used as a cache: {why}")))?;
+    }
+    Ok(cache)
 }

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::thread;
 
 use swarm_images::Digest;
-use swarm_images::build::{Draft, Layer, StepResult};
+use swarm_images::build::{Draft, InlineCache, Layer, StepResult};
 
 use super::executor::Executor;
 use super::inputs::Layers;
@@ -20,6 +20,7 @@ pub(super) struct Stages<'a> {
     executor: &'a Executor<'a>,
     plan: &'a Plan,
     images: &'a [Draft],
+    inline: &'a InlineCache,
     /// The result of each stage; `None` if it has failed.
     results: Vec<OnceLock<Option<Draft>>>,
     /// The first error. It cancels the other stages, whose own errors are discarded.
@@ -41,9 +42,10 @@ impl<'a> Stages<'a> {
         executor: &'a Executor<'a>,
         plan: &'a Plan,
         images: &'a [Draft],
+        inline: &'a InlineCache,
     ) -> Result<Draft, Error> {
         let results = plan.stages.iter().map(|_| OnceLock::new()).collect();
-        let stages = Self { executor, plan, images, results, failure: OnceLock::new() };
+        let stages = Self { executor, plan, images, inline, results, failure: OnceLock::new() };
         thread::scope(|scope| {
             let mut before = 0;
             for (stage, result) in plan.stages.iter().zip(&stages.results) {
@@ -87,7 +89,10 @@ impl<'a> Stages<'a> {
             self.executor.emit(Event::Step { number, count, text: step.text.clone() })?;
             if number > before + 1 {
                 let made = self.step(number, step, &origins, &draft.layers);
-                draft.add(&step.text, made.map_err(|error| error.at(&step.location))?);
+                match made.map_err(|error| error.at(&step.location))? {
+                    Some((key, made)) => draft.add_cached(&step.text, key, made),
+                    None => draft.add(&step.text, None),
+                }
             }
         }
         (draft.platform, draft.config) = (stage.platform.clone(), stage.config.clone());
@@ -95,14 +100,14 @@ impl<'a> Stages<'a> {
         Ok(draft)
     }
 
-    /// The result of a step on top of the layers `below`; `None` if it changes only settings.
+    /// The key and the result of a step on top of the layers `below`; `None` if it changes only settings.
     fn step(
         &self,
         number: usize,
         step: &Step,
         origins: &[Layers],
         below: &[Layer],
-    ) -> Result<Option<StepResult>, Error> {
+    ) -> Result<Option<(Digest, StepResult)>, Error> {
         let (executor, Some(action)) = (self.executor, &step.action) else { return Ok(None) };
         let ids = |layers: &[Layer]| layers.iter().map(|layer| layer.diff_id).collect::<Vec<_>>();
         let hosts = matches!(action, Action::Run(_))
@@ -118,14 +123,20 @@ impl<'a> Stages<'a> {
         let cached = |key: Digest| {
             executor.workspace.cached(key, executor.now()).filter(|_| !executor.options.no_cache)
         };
-        if let Some(made) = quick.and_then(cached) {
-            return executor.emit(Event::Cached(number)).map(|()| Some(made));
+        let inline = |key: Digest| executor.workspace.usable(self.inline.find(key)?);
+        let found = |key: Digest| Some((key, cached(key).or_else(|| inline(key))?));
+        if let Some(found) = quick.and_then(found) {
+            return executor.emit(Event::Cached(number)).map(|()| Some(found));
         }
         let inputs = executor.inputs(action, origins)?;
         let key = (!origins.is_empty()).then(|| executor.digest(&start, &inputs)).transpose()?;
+        // The image names the same key however the result was found, so that its id stays the same.
+        let named = quick.or(key).expect("a step without origins has a quick key");
         let made = if let Some(made) = key.and_then(cached) {
             executor.emit(Event::Cached(number))?;
             made
+        } else if let Some(made) = inline(named) {
+            return executor.emit(Event::Cached(number)).map(|()| Some((named, made)));
         } else {
             let stack = executor.stack(below)?;
             let layer = match action {
@@ -142,6 +153,6 @@ impl<'a> Stages<'a> {
             made
         };
         quick.into_iter().for_each(|key| executor.workspace.remember(key, &made));
-        Ok(Some(made))
+        Ok(Some((named, made)))
     }
 }

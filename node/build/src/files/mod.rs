@@ -11,6 +11,7 @@ mod entry;
 mod owner;
 mod resolve;
 mod selection;
+mod squash;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -25,5 +26,6 @@ pub(crate) use diff::{diff, pack_tree};
 pub(crate) use entry::{Entry, Kind};
 pub(crate) use owner::owner;
 pub(crate) use selection::{Selection, find, matching, text};
+pub(crate) use squash::squash;
 pub(crate) use tree::TreeNode;
 pub(crate) use upper::Upper;

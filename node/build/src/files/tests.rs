@@ -148,3 +148,11 @@ fn owners_come_from_the_stage() {
     assert_eq!([ids("app"), ids("7"), ids("app:3")], [Ok((10, 20)), Ok((7, 7)), Ok((10, 3))]);
     assert!(ids("app:staff").is_err() && ids("4294967295").is_err());
 }
+
+#[test]
+fn squashed_layers_have_the_changes_and_no_untouched_file() {
+    let home = home(&["0/a/old", "0/b/old", "0/c/old", "1/a/new", "1/b", "2/b/new", "2/d"]);
+    let trees = [&["0"][..], &["2", "1"], &["2", "1", "0"]].map(|layers| tree(&home, layers));
+    let names = packed(|archive| squash(archive, trees.each_ref()));
+    assert_eq!(names, "a/ b/ d b/new b/.wh.old a/new");
+}

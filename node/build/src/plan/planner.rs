@@ -122,7 +122,9 @@ impl Planner<'_> {
         let own = own.as_deref().map(globals::platform).transpose()?;
         let is_exact = own.is_some() || self.options.platform.is_some();
         let platform = own.unwrap_or_else(|| self.platform.clone());
-        if let Some(earlier) = self.file.named(&name).filter(|other| *other < position) {
+        let replaced = self.options.contexts.get(&name);
+        let earlier = self.file.named(&name).filter(|other| *other < position);
+        if let Some(earlier) = earlier.filter(|_| replaced.is_none()) {
             let (stage, scope) = self.needed(earlier)?;
             return Ok((
                 Some(Origin::Stage(stage)),
@@ -130,7 +132,7 @@ impl Planner<'_> {
                 self.plan.stages[stage].platform.clone(),
             ));
         }
-        match name.as_str() {
+        match replaced.unwrap_or(&name).as_str() {
             "" => Err("the name is empty: declare its variable with ARG before the first FROM"
                 .to_owned()
                 .into()),
@@ -146,6 +148,10 @@ impl Planner<'_> {
     /// Resolves a `from` option: a stage by name or number, or an image.
     fn origin(&mut self, from: Option<String>) -> Result<Origin, StepError> {
         let Some(name) = from else { return Ok(Origin::Context) };
+        if let Some(image) = self.options.contexts.get(&name) {
+            let found = self.bases.image(image, &self.platform, false);
+            return Ok(Origin::Image(found.map_err(StepError::Unlocated)?.0));
+        }
         match name.parse().ok().or_else(|| self.file.named(&name)) {
             Some(position) if position < self.file.stages.len() => {
                 Ok(Origin::Stage(self.needed(position)?.0))

@@ -18,6 +18,20 @@ pub(crate) struct Plan {
     pub(crate) warnings: Vec<String>,
 }
 
+impl Plan {
+    /// The position of the image that the target is based on, directly or through stages; `None` for `scratch`.
+    pub(crate) fn base_image(&self) -> Option<usize> {
+        let mut stage = self.stages.last()?;
+        loop {
+            match stage.base? {
+                Origin::Stage(at) => stage = &self.stages[at],
+                Origin::Image(at) => return Some(at),
+                Origin::Context => return None,
+            }
+        }
+    }
+}
+
 /// A stage, and the settings of its image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Stage {

@@ -160,3 +160,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn named_contexts_replace_images_and_stages() {
+    let text = "FROM unused AS tools\nFROM a AS one\nFROM one\nCOPY --from=tools x y\nCOPY --from=docs x y";
+    let contexts = [("a", "b"), ("tools", "c"), ("docs", "d")];
+    let contexts = contexts.map(|(name, image)| (name.to_owned(), image.to_owned())).into();
+    let (plan, asked) = with(text, &Options { contexts, ..Options::default() }).unwrap();
+    assert_eq!(asked, ["b linux/amd64", "c linux/amd64", "d linux/amd64"]);
+    assert_eq!(plan.base_image(), Some(0));
+}

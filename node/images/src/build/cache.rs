@@ -3,13 +3,14 @@
 //!
 //! The files are not synced. If a file is damaged or missing, its step simply runs again.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use super::draft::StepResult;
-use crate::{Digest, Images};
+use crate::{Digest, Error, Freed, Images};
 
 /// The cache keeps what builds have used within this time, unless the disk is nearly full.
 pub const CACHE_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -36,6 +37,19 @@ impl Images {
         let text = serde_json::to_vec(made).expect("texts are JSON");
         fs::create_dir_all(self.steps())?;
         fs::write(self.steps().join(key.hex()), swarm_file::with_checksum(&text))
+    }
+
+    /// Removes the steps that were last used before `before`, or all steps, with the layers that only they need.
+    ///
+    /// # Errors
+    /// Errors of the disk.
+    pub fn prune_steps(&self, before: Option<SystemTime>) -> Result<Freed, Error> {
+        self.need_writes("remove the build cache")?;
+        let mut parts = BTreeSet::from_iter(self.forget_steps(Some(SystemTime::UNIX_EPOCH)));
+        for kept in self.forget_steps(before) {
+            parts.remove(&kept);
+        }
+        self.free_parts(&parts)
     }
 
     /// Removes the steps that were last used before `before`; all steps if it is `None`. Returns the blobs and

@@ -48,7 +48,7 @@ pub struct Draft {
     pub layers: Vec<Layer>,
     /// The time of its newest step, so that a fully cached build produces the same image again.
     created: Option<String>,
-    history: Vec<Value>,
+    pub(super) history: Vec<Value>,
 }
 
 impl Draft {
@@ -98,6 +98,17 @@ impl Draft {
     /// Whether it runs on `platform`.
     pub fn is_for(&self, platform: &Platform) -> bool {
         platform.suits(&self.platform).is_some()
+    }
+
+    /// Replaces all layers above the lowest `kept` ones by `layer`. The history keeps their steps.
+    pub fn squash(&mut self, kept: usize, layer: Layer) {
+        let with_layer = self.history.iter_mut().filter(|step| step["empty_layer"] != true);
+        for step in with_layer.skip(kept).filter_map(Value::as_object_mut) {
+            step.insert("empty_layer".to_owned(), true.into());
+        }
+        self.history.push(json!({ "comment": "squashed layers", "created": self.created }));
+        self.layers.truncate(kept);
+        self.layers.push(layer);
     }
 
     /// Adds the result of `instruction`. `made` is `None` if the instruction only changes settings.

@@ -2,6 +2,7 @@
 
 mod cache;
 mod draft;
+pub(crate) mod inline;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -12,6 +13,7 @@ use std::time::SystemTime;
 
 pub use cache::CACHE_AGE;
 pub use draft::{Draft, Layer, StepResult};
+pub use inline::InlineCache;
 pub use writer::LayerWriter;
 
 pub use crate::digest::Hasher;
@@ -91,7 +93,11 @@ impl Workspace {
 
     /// The result of an earlier step with this key, if its layer is still stored.
     pub fn cached(&self, key: Digest, now: SystemTime) -> Option<StepResult> {
-        let made = self.images.cached_step(key, now)?;
+        self.usable(self.images.cached_step(key, now)?)
+    }
+
+    /// Returns `made` if its layer is still stored, and keeps that layer.
+    pub fn usable(&self, made: StepResult) -> Option<StepResult> {
         let Some(layer) = &made.layer else { return Some(made) };
         layer.keep(&mut self.lease());
         (self.images.blobs().size(layer.blob.digest) == Some(layer.blob.size)).then_some(made)

@@ -35,6 +35,11 @@ fn a_step_stays_for_a_week_after_its_last_use() {
     images.prune(false).unwrap();
     assert!(!is_cached_after(0));
     remember();
+    assert_eq!(images.prune_steps(Some(start - DAY)).unwrap().count, 0);
+    assert!(is_cached_after(0));
+    assert_eq!(images.prune_steps(Some(start + DAY)).unwrap().count, 1);
+    assert!(!is_cached_after(0));
+    remember();
     std::fs::write(home.path().join("steps").join(key.hex()), "damaged").unwrap();
     assert!(!is_cached_after(0));
 }
@@ -53,4 +58,25 @@ fn a_running_build_keeps_its_layers_and_its_image_is_a_base_for_others() {
     let digest = workspace.commit(&draft, &["app:1".parse().unwrap()]).unwrap();
     assert_eq!(workspace.base(digest, &Platform::here()).unwrap(), draft);
     assert!(!images.is_pulled(digest) && images.has_base(digest, &Platform::here()));
+}
+
+#[test]
+fn an_image_offers_the_steps_whose_layers_it_has() {
+    let home = tempfile::tempdir().unwrap();
+    let images =
+        Images::open(home.path(), Settings { reserve_bytes: 0, ..Settings::default() }).unwrap();
+    let (workspace, keys) =
+        (images.workspace().unwrap(), [b"a", b"b", b"c"].map(|it| Digest::of(it)));
+    let (with_layer, mut draft) = (made(&workspace), Draft::default());
+    let without = StepResult { layer: None, ..with_layer.clone() };
+    draft.add_cached("RUN a", keys[0], with_layer.clone());
+    draft.add_cached("RUN b", keys[1], without.clone());
+    let found = |draft: &Draft| {
+        let mut cache = InlineCache::default();
+        assert!(cache.add(draft));
+        keys.map(|key| cache.find(key))
+    };
+    assert_eq!(found(&draft), [Some(with_layer), Some(without.clone()), None]);
+    draft.layers.clear();
+    assert_eq!(found(&draft), [None, Some(without), None]);
 }

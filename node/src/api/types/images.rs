@@ -41,6 +41,20 @@ pub struct ImageDetails {
     pub layers: Vec<String>,
 }
 
+/// A step in the history of an image.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct ImageStep {
+    /// When it was performed; `None` if unknown.
+    pub created_at: Option<Timestamp>,
+    /// Its instruction.
+    pub created_by: String,
+    /// A remark of its author.
+    pub comment: String,
+    /// Compressed size of its layer in bytes; 0 if it has none.
+    pub size: u64,
+}
+
 /// A request with an image's name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]

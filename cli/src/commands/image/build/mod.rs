@@ -3,6 +3,7 @@
 mod request;
 mod values;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -11,7 +12,7 @@ use swarm_build::Options;
 use swarm_options::key_value;
 
 pub(crate) use self::request::Request;
-use self::values::SecretSource;
+use self::values::{Context, SecretSource};
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::line;
@@ -43,6 +44,15 @@ pub(crate) struct Build {
     /// Content for RUN --mount=type=secret; may be repeated
     #[arg(long = "secret", value_name = "id=ID[,src=FILE|,env=NAME]", value_parser = values::secret)]
     secrets: Vec<SecretSource>,
+    /// A directory or an image for FROM NAME and --from=NAME; may be repeated
+    #[arg(long = "build-context", value_name = "NAME=DIR|docker-image://IMAGE", value_parser = values::context)]
+    contexts: Vec<(String, Context)>,
+    /// An image whose steps may be reused, such as an earlier build in a registry; may be repeated
+    #[arg(long, value_name = "IMAGE")]
+    cache_from: Vec<String>,
+    /// Merge the layers above the base image into one
+    #[arg(long)]
+    squash: bool,
     /// Platform of the image, like linux/arm64 [default: that of the node]
     #[arg(long)]
     platform: Option<String>,
@@ -85,7 +95,21 @@ impl Build {
     /// # Errors
     /// When the Dockerfile has a mistake, a file cannot be read, or a step fails.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let mut contexts = BTreeMap::new();
+        for (name, context) in self.contexts {
+            let image = match context {
+                Context::Image(image) => image,
+                Context::Directory(dir) => {
+                    let request = Request::of_files(dir, self.platform.clone());
+                    format!("context@{}", Box::pin(request.build(client, true)).await?)
+                }
+            };
+            contexts.insert(name, image);
+        }
         let options = Options {
+            contexts,
+            cache_from: self.cache_from,
+            squash: self.squash,
             tags: self.tags,
             target: self.target,
             args: self.args.iter().filter_map(|text| values::argument(text)).collect(),

@@ -40,6 +40,14 @@ fn is_stdin(path: &Path) -> bool {
 }
 
 impl Request {
+    /// The build of an unnamed image that has only the files of `dir`. It serves as a named context.
+    pub(super) fn of_files(dir: PathBuf, platform: Option<String>) -> Self {
+        let text = Some("FROM scratch\nCOPY . /\n".to_owned());
+        let options =
+            Options { file: dir.display().to_string(), text, platform, ..Options::default() };
+        Self { options, context: dir, file: None }
+    }
+
     /// Builds the image and returns its id.
     ///
     /// # Errors

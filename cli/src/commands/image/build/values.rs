@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 use std::os::unix::ffi::OsStringExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use swarm_build::{SECRET_MAX, Secret};
 
@@ -69,4 +69,24 @@ pub(super) fn host(text: &str) -> Result<(String, IpAddr), String> {
     address
         .map(|address| (name.to_owned(), address))
         .ok_or_else(|| "write it like db:10.0.0.5".to_owned())
+}
+
+/// The source of a named context.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Context {
+    Directory(PathBuf),
+    Image(String),
+}
+
+/// Parses `NAME=DIR` or `NAME=docker-image://IMAGE`.
+pub(super) fn context(text: &str) -> Result<(String, Context), String> {
+    let parts =
+        text.split_once('=').filter(|(name, source)| !name.is_empty() && !source.is_empty());
+    let (name, source) = parts.ok_or("write NAME=DIR or NAME=docker-image://IMAGE")?;
+    let context = match source.strip_prefix("docker-image://") {
+        Some(image) => Context::Image(image.to_owned()),
+        None if source == "-" => return Err("only the main context can be stdin".to_owned()),
+        None => Context::Directory(source.into()),
+    };
+    Ok((name.to_owned(), context))
 }

@@ -1,0 +1,54 @@
+//! The inline cache: the history of a built image names the cache key of each step, so that a build on another
+//! machine can reuse its layers.
+
+use std::collections::BTreeMap;
+
+use super::draft::{Draft, StepResult};
+use crate::Digest;
+
+/// The first word of the comment that has the key and the layer of a step.
+pub(crate) const MARK: &str = "swarm-step ";
+/// The numbers of digits of a key and of a layer's digest in that comment.
+const KEY_DIGITS: usize = 32;
+const LAYER_DIGITS: usize = 12;
+/// Stands for the layer of a step that has changed no file.
+const NO_LAYER: &str = "-";
+
+/// The steps of some images. They serve one build, and never enter the cache of the node.
+#[derive(Debug, Default)]
+pub struct InlineCache(BTreeMap<String, StepResult>);
+
+impl InlineCache {
+    /// Adds the steps of `image` whose layers it still has. Returns whether there are any.
+    pub fn add(&mut self, image: &Draft) -> bool {
+        let step = |entry: &serde_json::Value| {
+            let (key, digits) = entry["comment"].as_str()?.strip_prefix(MARK)?.split_once(' ')?;
+            let layer = image.layers.iter().find(|it| it.diff_id.hex()[..LAYER_DIGITS] == *digits);
+            let layer = if digits == NO_LAYER { None } else { Some(layer?.clone()) };
+            Some((
+                key.to_owned(),
+                StepResult { layer, created: entry["created"].as_str()?.to_owned() },
+            ))
+        };
+        let steps: Vec<_> = image.history.iter().filter_map(step).collect();
+        let has_steps = !steps.is_empty();
+        self.0.extend(steps);
+        has_steps
+    }
+
+    /// The result of the step with this key.
+    pub fn find(&self, key: Digest) -> Option<StepResult> {
+        self.0.get(&key.hex()[..KEY_DIGITS]).cloned()
+    }
+}
+
+impl Draft {
+    /// Like [`Draft::add`], for a step with the cache key `key`.
+    pub fn add_cached(&mut self, instruction: &str, key: Digest, made: StepResult) {
+        let layer = made.layer.as_ref().map(|layer| layer.diff_id.hex()[..LAYER_DIGITS].to_owned());
+        let comment =
+            format!("{MARK}{} {}", &key.hex()[..KEY_DIGITS], layer.as_deref().unwrap_or(NO_LAYER));
+        self.add(instruction, Some(made));
+        self.history.last_mut().expect("a step was added")["comment"] = comment.into();
+    }
+}

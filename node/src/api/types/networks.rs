@@ -1,0 +1,35 @@
+//! The addresses of a network as JSON.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+use swarm_model::address::Holder;
+use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::subnet::Subnet;
+use swarm_model::view::View;
+
+/// The addresses that the cluster has assigned in a network.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct NetworkAddresses {
+    /// Its subnet, even if its spec has none.
+    pub subnet: Subnet,
+    /// The virtual addresses of services, by their ids.
+    pub services: BTreeMap<ServiceId, Ipv4Addr>,
+}
+
+impl NetworkAddresses {
+    /// The addresses of `network`; `None` for an object of another kind.
+    pub(crate) fn of(view: &View, network: ObjectId) -> Option<Self> {
+        let subnet = view.subnet(network)?;
+        // Services precede tasks in the order of holders.
+        let all = view.addresses.range((network, Holder::Last)..);
+        let all = all.skip_while(|(key, _)| **key == (network, Holder::Last));
+        let services = all.map_while(|(key, address)| match *key {
+            (of, Holder::Service(id)) if of == network => Some((id, *address)),
+            _other => None,
+        });
+        Some(Self { subnet, services: services.collect() })
+    }
+}
