@@ -6,6 +6,6 @@ use std::net::SocketAddr;
 const PORT_OFFSET: u16 = 2412;
 
 /// The address for frames of a node whose mesh has this address.
-pub(super) fn for_frames(mesh: SocketAddr) -> SocketAddr {
+pub fn for_frames(mesh: SocketAddr) -> SocketAddr {
     SocketAddr::new(mesh.ip(), mesh.port().checked_add(PORT_OFFSET).unwrap_or(0))
 }

@@ -9,6 +9,7 @@ mod hostname;
 mod ipv6;
 mod keys;
 mod ports;
+mod reconnect;
 mod taken_ports;
 mod topology;
 
@@ -30,7 +31,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 
-use self::frames_port::for_frames;
+pub use self::frames_port::for_frames;
 use crate::core::Core;
 
 pub(crate) use ipv6::subnet as ipv6_subnet;
@@ -116,6 +117,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
         };
         let mut earliest_end = pin!(tokio::time::sleep(RETRY));
         let mut last = None;
+        let mut interfaces = reconnect::Interfaces::default();
         loop {
             let view = views.borrow_and_update().clone();
             members.borrow_and_update();
@@ -135,6 +137,7 @@ async fn follow(core: &Core, listen: SocketAddr, told: watch::Sender<u64>) {
                 told.send_modify(|count| *count += 1);
                 last = Some(topology);
             }
+            interfaces.follow(core, &view).await;
             tokio::select! {
                 changed = views.changed() => if changed.is_err() { return },
                 changed = members.changed() => if changed.is_err() { return },

@@ -17,6 +17,7 @@ mod guard;
 mod network;
 mod node;
 mod object;
+mod reconnect;
 mod recover;
 mod requests;
 mod run;

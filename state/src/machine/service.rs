@@ -143,7 +143,9 @@ impl Change<'_> {
         self.address_service(service.id, &service.template);
         self.emit(Subject::Service(service.id), action, &name, &attributes);
         let done = Done::Service(service.id, service.meta.version);
+        let id = service.id;
         self.view.put_service(service);
+        self.reconnect(id);
         done
     }
 

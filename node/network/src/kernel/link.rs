@@ -7,12 +7,14 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use rustix::net::netdevice::name_to_index;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 
-use super::netlink::{Attributes, Netlink, Request};
+use super::netlink::{Attributes, Netlink, Request, number};
 
 /// Kinds of messages and their flags, from `include/uapi/linux/rtnetlink.h`.
 const NEW_LINK: u16 = 16;
 const DELETE_LINK: u16 = 17;
+const LIST_LINKS: u16 = 18;
 const NEW_ADDRESS: u16 = 20;
+const DELETE_ADDRESS: u16 = 21;
 const REPLACE: u16 = 0x100;
 const EXCLUSIVE: u16 = 0x200;
 const CREATE: u16 = 0x400;
@@ -114,6 +116,35 @@ impl Links {
 
     /// Gives an interface an address, if it does not have it yet.
     pub(crate) fn add_address(&mut self, name: &str, address: Ipv4Addr) -> io::Result<()> {
+        self.change_address(NEW_ADDRESS, CREATE | REPLACE, name, address)
+    }
+
+    /// Takes an address from an interface, if it has it.
+    pub(crate) fn remove_address(&mut self, name: &str, address: Ipv4Addr) -> io::Result<()> {
+        match self.change_address(DELETE_ADDRESS, 0, name, address) {
+            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => Ok(()),
+            done => done,
+        }
+    }
+
+    /// The index of the other end of a pair, in the namespace of that end.
+    pub(crate) fn peer(&mut self, name: &str) -> io::Result<Option<u32>> {
+        const LINK: u16 = 5;
+        let index = self.known_index(name)?.to_ne_bytes();
+        let request = Request::new(LIST_LINKS, 0, &interface(0, 0), &Attributes::default());
+        Ok(self.netlink.list(request)?.iter().find_map(|message| {
+            let (header, attributes) = message.split_first_chunk::<16>()?;
+            number(attributes, LINK).filter(|_| header[4..8] == index)
+        }))
+    }
+
+    fn change_address(
+        &mut self,
+        kind: u16,
+        flags: u16,
+        name: &str,
+        address: Ipv4Addr,
+    ) -> io::Result<()> {
         const ADDRESS: u16 = 1;
         const LOCAL: u16 = 2;
         const WHOLE: u8 = 32;
@@ -121,7 +152,7 @@ impl Links {
         let header = [&[IPV4, WHOLE, 0, EVERYWHERE][..], &index].concat();
         let mut attributes = Attributes::default();
         attributes.bytes(LOCAL, &address.octets()).bytes(ADDRESS, &address.octets());
-        self.netlink.one(Request::new(NEW_ADDRESS, CREATE | REPLACE, &header, &attributes))
+        self.netlink.one(Request::new(kind, flags, &header, &attributes))
     }
 }
 

@@ -8,6 +8,7 @@ mod fatal;
 mod forward;
 mod host_forwarding;
 mod host_ports;
+mod interface;
 mod ipv6;
 mod network;
 mod path;
@@ -36,6 +37,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, setsid};
 
 use self::fatal::exit_on_panic;
 use self::forward::Forwarder;
+pub use self::interface::readdress;
 use self::network::ContainerNetwork;
 pub use self::network::interface;
 use self::paths::Paths;

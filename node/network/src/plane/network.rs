@@ -14,18 +14,16 @@ use swarm_model::subnet::Subnet;
 
 use super::entry;
 use super::host_ports::HostPorts;
+use super::interface::{GATEWAY, INSIDE, route_to, set_routes_inside, task_device};
 use super::ipv6::{Ipv6Network, Link};
 use super::rules::{self, Interfaces};
 use crate::control::TakenPort;
-use crate::dns::DNS_SERVER;
 use crate::kernel::{
     Connections, Links, Namespace, Route, Table, Tap, Tun, VethPair, disable_ipv6, ipv6_setting,
     set, within,
 };
 use crate::topology::Topology;
 
-/// The address of the gateway, as every container sees it.
-const GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
 /// The first address for the veth pairs between a host and its containers' network. The interface index selects a
 /// pair of addresses.
 const LINKS: u32 = u32::from_be_bytes([169, 254, 64, 0]);
@@ -37,7 +35,6 @@ const LINK_MTU: u32 = 1500;
 /// Names of interfaces.
 const OVERLAY: &str = "overlay";
 const HOST: &str = "host";
-const INSIDE: &str = "eth0";
 /// Settings that are off in the containers' network. Containers must not change its routes or choose the route of
 /// a packet. All of them must get an answer to their ARP requests for the gateway.
 const OFF: [&str; 9] = [
@@ -111,12 +108,6 @@ fn set_up_forwarding() -> io::Result<()> {
         disable_ipv6("all")?;
     }
     disable_ipv6("default")
-}
-
-/// Names of interfaces have at most 15 characters.
-fn task_device(task: TaskId) -> String {
-    let id = task.to_string();
-    format!("t{}", &id[id.len().saturating_sub(13)..])
 }
 
 impl ContainerNetwork {
@@ -318,20 +309,11 @@ impl ContainerNetwork {
                 links.add_address(INSIDE, *address)?;
             }
             links.set_up(INSIDE)?;
-            links.add_route(&Route::new(Subnet::one(GATEWAY), INSIDE))?;
-            let through = |to, from| Route::new(to, INSIDE).via(GATEWAY).from(from);
-            for (network, address) in addresses {
-                let Some(to) = subnets.get(network) else { continue };
-                links.add_route(&through(*to, *address))?;
-            }
-            let first = addresses.values().next().copied().unwrap_or(GATEWAY);
-            links.add_route(&through(Subnet::ALL, first))?;
-            set(&format!("conf/{INSIDE}/route_localnet"), "1")?;
-            links.add_route(&through(Subnet::one(DNS_SERVER), first).in_local_table())
+            set_routes_inside(&mut links, addresses, subnets)
         })?;
         self.links.set_up(&name)?;
         for address in addresses.values() {
-            self.links.add_route(&Route::new(Subnet::one(*address), &name).from(GATEWAY))?;
+            self.links.add_route(&route_to(*address, &name))?;
         }
         Ok(())
     }

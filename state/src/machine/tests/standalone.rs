@@ -86,3 +86,33 @@ fn a_container_never_gets_a_taken_name_or_another_node() {
     });
     assert!(matches!(moved, Err(Rejection::Invalid { .. })), "{moved:?}");
 }
+
+#[test]
+fn a_running_container_joins_and_leaves_networks_as_the_same_task() {
+    use swarm_model::address::Holder;
+    use swarm_model::network::NetworkSpec;
+    use swarm_model::runtime::NetworkReference;
+
+    let mut log = created(RestartCondition::None, false);
+    let [a, b] = [(8, "a"), (9, "b")].map(|(id, name)| {
+        let (id, (labels, driver, subnet, internal)) = (ObjectId::from_raw(id), Default::default());
+        let spec = NetworkSpec { name: name.parse().unwrap(), labels, driver, subnet, internal };
+        log.apply(Op::CreateObject { id, spec: Box::new(spec.into()), key: None }).expect("is new");
+        NetworkReference { network: id, name: name.to_owned(), aliases: Vec::new() }
+    });
+    let join = |log: &mut Log, networks: &[&NetworkReference]| {
+        let networks = networks.iter().copied().cloned().collect();
+        change(log, |spec| spec.task_template.runtime.program_mut().networks = networks).unwrap();
+        let key = |it: &NetworkReference| (it.network, Holder::Task(TaskId::from_raw(50)));
+        [&a, &b].map(|it| log.machine.view().addresses.get(&key(it)).copied())
+    };
+    join(&mut log, &[&a]);
+    start(&mut log, 50);
+    let [first, none] = join(&mut log, &[&a]);
+    let [kept, second] = join(&mut log, &[&a, &b]);
+    assert!(first.is_some() && none.is_none() && kept == first && second.is_some());
+    assert_eq!(join(&mut log, &[&b]), [None, second]);
+    assert_eq!(join(&mut log, &[]), [None, second], "the host network needs a restart");
+    end(&mut log, 50, ObservedState::Complete);
+    assert_eq!(join(&mut log, &[&a, &b]), [None, None]);
+}

@@ -1,0 +1,41 @@
+//! Changes the addresses of standalone containers that join or leave networks while they run.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use swarm_model::id::{ObjectId, TaskId};
+use swarm_model::view::View;
+
+use super::topology::addresses;
+use crate::core::Core;
+
+/// The addresses that each container was last given, by its task and process.
+#[derive(Debug, Default)]
+pub(super) struct Interfaces(BTreeMap<(TaskId, u32), BTreeMap<ObjectId, Ipv4Addr>>);
+
+impl Interfaces {
+    /// Adapts the containers of this node to `view`. Call it when the data plane has the rules for that view.
+    pub(super) async fn follow(&mut self, core: &Core, view: &View) {
+        let before = std::mem::take(&mut self.0);
+        let tasks = view.tasks_on(core.id).filter(|task| task.template.standalone().is_some());
+        let running: Vec<_> = tasks.filter(|task| task.status.runs()).collect();
+        for task in running {
+            let Some(process) = task.status.pid.map(|pid| (task.id, pid)) else { continue };
+            let wanted: BTreeMap<_, _> = addresses(view, task).collect();
+            // A container that is new here is checked too: its networks may have changed while it started.
+            if before.get(&process) != Some(&wanted) {
+                let subnets =
+                    wanted.keys().filter_map(|id| Some((*id, view.subnet(*id)?))).collect();
+                let (namespace, own) =
+                    (swarm_network::interface(&core.id.to_string()), wanted.clone());
+                let change = move || swarm_network::readdress(&namespace, process, &own, &subnets);
+                if let Err(error) = core.work.run(change).await {
+                    // The next view tries again.
+                    tracing::warn!(task_id = %task.id, %error, "cannot change the networks of a container");
+                    continue;
+                }
+            }
+            self.0.insert(process, wanted);
+        }
+    }
+}
