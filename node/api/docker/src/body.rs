@@ -17,7 +17,9 @@ const BODY_MAX: usize = 2 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reasons why fields have no effect, by the suffix of the field's path.
-const REASONS: [(&str, &str); 7] = [
+const REASONS: [(&str, &str); 9] = [
+    ("Platforms", "the cluster determines which nodes can run an image"),
+    ("NamedResourceSpec", "resources are reserved by their number, with DiscreteResourceSpec"),
     ("LogDriver", "each node keeps the output of its tasks, and `service logs` shows it"),
     ("DriverOpts", "networks have no options, and are always encrypted"),
     ("Links", "containers in one network find each other by name"),
@@ -67,13 +69,51 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Parsed<T>, Error
         |error: serde_json::Error| Error::invalid(format!("invalid request body: {error}"));
     let mut whole: Value = serde_json::from_slice(body).map_err(invalid)?;
     drop_nulls(&mut whole);
-    let mut warnings = Vec::new();
-    let value = serde_ignored::deserialize(&whole, |path| {
-        if find(&whole, &path).is_some_and(is_set) {
-            warnings.push(warning(&path.to_string().replace(".?", "")));
+    loop {
+        let (mut warnings, mut lower) = (Vec::new(), Vec::new());
+        let value = serde_ignored::deserialize(&whole, |path| match &path {
+            Path::Map { parent, key } if key.starts_with(|it: char| it.is_ascii_lowercase()) => {
+                lower.push((pointer(parent), key.clone()));
+            }
+            _ if find(&whole, &path).is_some_and(is_set) => {
+                warnings.push(warning(&path.to_string().replace(".?", "")));
+            }
+            _ => {}
+        });
+        if !capitalise(&mut whole, lower) {
+            return Ok(Parsed { value: value.map_err(invalid)?, warnings });
         }
-    });
-    Ok(Parsed { value: value.map_err(invalid)?, warnings })
+    }
+}
+
+/// Capitalises fields, each given by the JSON pointer of its object and its name. Docker ignores the case of
+/// fields, so some clients write `name` for `Name`. Returns whether anything has changed.
+fn capitalise(whole: &mut Value, fields: Vec<(String, String)>) -> bool {
+    let mut is_changed = false;
+    for (object, mut name) in fields {
+        if let Some(Value::Object(object)) = whole.pointer_mut(&object)
+            && let Some(value) = object.remove(&name)
+        {
+            name[..1].make_ascii_uppercase();
+            object.entry(name).or_insert(value);
+            is_changed = true;
+        }
+    }
+    is_changed
+}
+
+/// A path as a JSON pointer.
+fn pointer(path: &Path<'_>) -> String {
+    match path {
+        Path::Root => String::new(),
+        Path::Seq { parent, index } => format!("{}/{index}", pointer(parent)),
+        Path::Map { parent, key } => {
+            format!("{}/{}", pointer(parent), key.replace('~', "~0").replace('/', "~1"))
+        }
+        Path::Some { parent }
+        | Path::NewtypeStruct { parent }
+        | Path::NewtypeVariant { parent } => pointer(parent),
+    }
 }
 
 fn warning(path: &str) -> String {
@@ -148,5 +188,13 @@ mod tests {
         assert!(given.warnings[1].contains("each node keeps the output"), "{:?}", given.warnings);
         assert!(parse::<Outer>(b"").is_ok_and(|given| given.value == Outer::default()));
         assert!(parse::<Outer>(b"{").is_err());
+    }
+
+    #[test]
+    fn fields_may_begin_with_a_small_letter() {
+        let given =
+            parse::<Outer>(br#"{"name":"a","inner":[{"size":1,"age":2}]}"#).expect("is valid");
+        assert_eq!(given.value, Outer { name: "a".to_owned(), inner: vec![Inner { size: 1 }] });
+        assert_eq!(given.warnings, ["Inner.0.Age has no effect: swarm has no such setting"]);
     }
 }

@@ -9,17 +9,19 @@ use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use hyper::body::Frame;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use swarm_model::clock::Clock as _;
 use swarm_node::api::BodyError;
 use swarm_node::api::types::{BuildEvent, BuildOptions, ErrorBody, ImagesRemoved};
+use swarm_node::clock::SystemClock;
 
 use super::call::Call;
 use super::error::Error;
+use super::filters::Filters;
 use super::query::Query;
 use super::reply::{self, Reply};
 
 /// The parameters that have no effect. Clients send them with a zero or empty value if users do not set them.
-const IGNORED: [&str; 12] = [
-    "cachefrom",
+const IGNORED: [&str; 10] = [
     "cgroupparent",
     "cpuperiod",
     "cpuquota",
@@ -29,7 +31,6 @@ const IGNORED: [&str; 12] = [
     "memory",
     "memswap",
     "shmsize",
-    "squash",
     "ulimits",
 ];
 
@@ -61,12 +62,24 @@ pub(crate) async fn build(call: &mut Call) -> Result<Reply, Error> {
     Ok(reply::stream("application/json", stream::iter(warnings).chain(lines)))
 }
 
-/// Removes the build cache. Like `swarm image prune`, it also removes untagged images.
+/// Removes the build cache, or the part that was last used before the filter `until`.
 ///
 /// # Errors
-/// When the node refuses.
+/// When a filter is unknown, or the node refuses.
 pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
-    let removed: ImagesRemoved = call.node.post("/v1/images/prune", &[], &()).await?;
+    let mut filters = Filters::of(&call.query)?;
+    // `docker system prune` passes its label filters on. The cache has no labels.
+    filters.allow(&["label", "label!", "until"])?;
+    let limits = ["keep-storage", "reserved-space", "max-used-space", "min-free-space"];
+    if let Some(name) = limits.iter().find(|name| call.query.flag(name)) {
+        return Err(Error::unsupported(name, ": use the filter until"));
+    }
+    let until = filters.take_until(SystemClock.now())?.map(|time| time.to_string());
+    let query = Vec::from_iter(until.as_deref().map(|time| ("until", time)));
+    let removed: ImagesRemoved = match filters.admits_labels(&BTreeMap::new()) {
+        true => call.node.post("/v1/images/build/prune", &query, &()).await?,
+        false => ImagesRemoved::default(),
+    };
     reply::ok(&json!({ "CachesDeleted": [], "SpaceReclaimed": removed.space_reclaimed }))
 }
 
@@ -115,6 +128,8 @@ fn options(query: &Query) -> Result<BuildOptions, Error> {
         no_cache: query.flag("nocache"),
         pull: query.flag("pull"),
         no_network,
+        cache_from: document(query, "cachefrom")?,
+        squash: query.flag("squash"),
         hosts: query.texts("extrahosts").into_iter().map(host).collect::<Result<_, Error>>()?,
         ..BuildOptions::default()
     })

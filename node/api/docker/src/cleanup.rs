@@ -62,10 +62,7 @@ async fn prune(
     filters.allow(&["label", "label!"])?;
     let mut removed = Vec::new();
     for object in call.node.get::<Vec<Object>>(&format!("/v1/{kind}"), &[]).await? {
-        let labels = serde_json::from_value(object.spec["Labels"].clone()).unwrap_or_default();
-        if !wanted(&object)
-            || !filters.all(&|key, label| Filters::has_label(&labels, label) == (key == "label"))
-        {
+        if !wanted(&object) || !filters.admits_labels(&object.labels()) {
             continue;
         }
         match call.node.delete(&path(kind, &object.id), &[]).await {
@@ -79,9 +76,13 @@ async fn prune(
 
 /// Removes unused networks.
 pub(crate) async fn networks(call: &Call) -> Result<Reply, Error> {
-    let is_custom =
-        |network: &Object| ![BRIDGE, INGRESS].iter().any(|name| network.spec["Name"] == *name);
-    let removed = prune(call, "networks", &Filters::of(&call.query)?, &is_custom).await?;
+    let mut filters = Filters::of(&call.query)?;
+    let until = filters.take_until(SystemClock.now())?;
+    let wanted = |network: &Object| {
+        ![BRIDGE, INGRESS].iter().any(|name| network.spec["Name"] == *name)
+            && until.is_none_or(|until| network.meta.created_at < until)
+    };
+    let removed = prune(call, "networks", &filters, &wanted).await?;
     reply::ok(&json!({ "NetworksDeleted": removed }))
 }
 

@@ -32,6 +32,16 @@ impl Error {
         Self::new(StatusCode::CONFLICT, message)
     }
 
+    /// The request is valid, but not allowed.
+    pub(crate) fn forbidden(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::FORBIDDEN, message)
+    }
+
+    /// The node's membership in the swarm does not allow the request.
+    pub(crate) fn unavailable(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
+    }
+
     /// A feature of Docker that swarm lacks. `hint` is empty, or begins with `: `. Clients that try several kinds
     /// of objects match on "not supported".
     pub(crate) fn unsupported(what: &str, hint: &str) -> Self {
@@ -47,7 +57,7 @@ impl Error {
     pub(crate) fn native(status: StatusCode, ErrorBody { message, code }: ErrorBody) -> Self {
         // Clients match on this phrase to read the object again and retry.
         let message = match code.as_str() {
-            "version_conflict" => format!("update out of sequence: {message}"),
+            "version_conflict" => format!("{message}: update out of sequence"),
             _ => message,
         };
         Self { status, message, code }

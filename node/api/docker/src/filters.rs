@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::Value;
+use swarm_model::units::Timestamp;
 
 use super::error::Error;
 use super::query::Query;
@@ -45,6 +46,11 @@ impl Filters {
         Self([(key.to_owned(), vec![value.to_owned()])].into())
     }
 
+    /// Adds a value to a key.
+    pub(crate) fn add(&mut self, key: &str, value: &str) {
+        self.0.entry(key.to_owned()).or_default().push(value.to_owned());
+    }
+
     /// Removes a key, and returns its values.
     pub(crate) fn take(&mut self, key: &str) -> Vec<String> {
         self.0.remove(key).unwrap_or_default()
@@ -64,6 +70,60 @@ impl Filters {
         other.map_or(Ok(()), |key| {
             Err(Error::invalid(format!("invalid filter '{key}': use {}", known.join(", "))))
         })
+    }
+
+    /// Checks that all values of `key` are in `known`. Returns whether the key has a value.
+    ///
+    /// # Errors
+    /// When a value is unknown.
+    pub(crate) fn only(&self, key: &str, known: &[&str]) -> Result<bool, Error> {
+        let values = self.0.get(key).map_or(&[][..], Vec::as_slice);
+        match values.iter().find(|value| !known.contains(&value.as_str())) {
+            None => Ok(!values.is_empty()),
+            Some(value) => {
+                let known = known.join(", ");
+                Err(Error::invalid(format!("invalid filter '{key}={value}': use {known}")))
+            }
+        }
+    }
+
+    /// Removes the key `until`, and returns its time: a duration before `now`, Unix seconds, a date, or RFC 3339.
+    ///
+    /// # Errors
+    /// When the value is invalid, or there are several.
+    pub(crate) fn take_until(&mut self, now: Timestamp) -> Result<Option<Timestamp>, Error> {
+        let values = self.take("until");
+        let [text] = values.as_slice() else {
+            let several = Error::invalid("more than one until filter specified");
+            return if values.is_empty() { Ok(None) } else { Err(several) };
+        };
+        let seconds =
+            text.split('.').next().filter(|_| text.ends_with(|it: char| it.is_ascii_digit()));
+        let unix = seconds.and_then(|it| it.parse::<u64>().ok()).map(|it| it.saturating_mul(1000));
+        let ago = || {
+            let span =
+                u64::try_from(swarm_manifest::duration::parse(text).ok()?.as_millis()).ok()?;
+            Some(now.as_millis().saturating_sub(span))
+        };
+        let written = || {
+            let mut forms = ["", "Z", ":00Z", "T00:00:00Z"].iter();
+            forms.find_map(|end| Timestamp::parse_rfc3339(&format!("{text}{end}")).ok())
+        };
+        let time = unix.or_else(ago).map(Timestamp::from_millis).or_else(written);
+        let invalid = || format!("invalid filter 'until={text}': write it like 24h or 2026-01-31");
+        time.map(Some).ok_or_else(|| Error::invalid(invalid()))
+    }
+
+    /// Whether `labels` have all values of the key `label`, and none of `label!`.
+    pub(crate) fn admits_labels(&self, labels: &BTreeMap<String, String>) -> bool {
+        let values = |key: &str| self.0.get(key).into_iter().flatten();
+        values("label").all(|it| Self::has_label(labels, it))
+            && !values("label!").any(|it| Self::has_label(labels, it))
+    }
+
+    /// Whether `name` contains `pattern`. `^` and `$` anchor the pattern.
+    pub(crate) fn has_name(name: &str, pattern: &str) -> bool {
+        format!("^{name}$").contains(pattern)
     }
 
     /// Whether an object passes the filters. All label values must match; for other keys, one value is enough.
@@ -93,6 +153,22 @@ impl Filters {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn until_takes_durations_seconds_and_dates() {
+        let now = Timestamp::from_millis(200_000_000);
+        let read = |text| Filters::one("until", text).take_until(now).ok().flatten();
+        for (text, millis) in [
+            ("1.5h", 194_600_000),
+            ("7.25", 7000),
+            ("1970-01-02", 86_400_000),
+            ("1970-01-01T00:01", 60_000),
+            ("1970-01-01T01:00:02+01:00", 2000),
+        ] {
+            assert_eq!(read(text), Some(Timestamp::from_millis(millis)), "{text}");
+        }
+        assert!(Filters::one("until", "soon").take_until(now).is_err());
+    }
 
     #[test]
     fn all_forms_of_filters_are_read() {

@@ -1,9 +1,13 @@
 //! `/images`: lists, inspects, tags and removes the images of this node. Pull and push are in `transfers`.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-use swarm_node::api::types::{ImageDetails, ImageEntry, ImagesRemoved, TagRequest};
+use swarm_model::clock::Clock as _;
+use swarm_node::api::types::{ImageDetails, ImageEntry, ImageStep, ImagesRemoved, TagRequest};
+use swarm_node::clock::SystemClock;
 
 use super::call::Call;
 use super::error::Error;
@@ -42,26 +46,73 @@ pub(crate) fn to_docker(image: &ImageEntry) -> Value {
     })
 }
 
+/// The images that pass the filters, each with its labels.
+async fn filtered(
+    node: &Node,
+    mut filters: Filters,
+) -> Result<Vec<(ImageEntry, BTreeMap<String, String>)>, Error> {
+    let (mut before, mut since) =
+        (Vec::from_iter(filters.take_until(SystemClock.now())?), Vec::new());
+    for (key, times) in [("before", &mut before), ("since", &mut since)] {
+        for name in filters.take(key) {
+            times.push(find(node, &name).await?.image.created_at.unwrap_or_default());
+        }
+    }
+    let mut native = filters.clone();
+    native.take("label");
+    native.take("label!");
+    let mut found = Vec::new();
+    for image in
+        node.get::<Vec<ImageEntry>>("/v1/images", &[("filters", &native.to_text())]).await?
+    {
+        let created = image.created_at.unwrap_or_default();
+        if before.iter().any(|time| created >= *time) || since.iter().any(|time| created <= *time) {
+            continue;
+        }
+        // An image may have been removed, or have no variant for this node.
+        let labels = find(node, &image.id).await.map(|it| it.config.labels).unwrap_or_default();
+        if filters.admits_labels(&labels) {
+            found.push((image, labels));
+        }
+    }
+    Ok(found)
+}
+
 /// Lists images.
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
-    let labels = filters.take("label");
     // Versions before 1.41 have a parameter for the name.
-    let filters = call.query.text("filter").map_or(filters, |name| Filters::one("reference", name));
-    let images: Vec<ImageEntry> =
-        call.node.get("/v1/images", &[("filters", &filters.to_text())]).await?;
-    let mut found = Vec::new();
-    for image in &images {
-        // An image may have been removed, or have no variant for this node.
-        let own = find(&call.node, &image.id).await.map(|it| it.config.labels).unwrap_or_default();
-        if labels.iter().all(|label| Filters::has_label(&own, label)) {
-            let mut shown = to_docker(image);
-            shown["Labels"] = json!(own);
-            found.push(shown);
-        }
+    if let Some(name) = call.query.text("filter") {
+        filters.add("reference", name);
     }
-    found.sort_by_key(|image| std::cmp::Reverse(image["Created"].as_u64()));
-    reply::ok(&found)
+    let mut found = filtered(&call.node, filters).await?;
+    found.sort_by_key(|(image, _)| std::cmp::Reverse(image.created_at));
+    let shown = found.iter().map(|(image, labels)| {
+        let mut shown = to_docker(image);
+        shown["Labels"] = json!(labels);
+        shown
+    });
+    reply::ok(&shown.collect::<Vec<_>>())
+}
+
+/// Lists the steps that built an image, the newest one first.
+pub(crate) async fn history(call: &Call, name: &str) -> Result<Reply, Error> {
+    let image = find(&call.node, name).await?.image;
+    let steps: Vec<ImageStep> = call.node.get("/v1/images/history", &[("name", &image.id)]).await?;
+    let shown = steps.iter().rev().enumerate().map(|(age, step)| {
+        // There are no intermediate images.
+        let (id, tags) =
+            if age == 0 { (&*image.id, Some(&image.repo_tags)) } else { ("<missing>", None) };
+        json!({
+            "Id": id,
+            "Tags": tags,
+            "Created": step.created_at.map_or(0, |at| at.as_millis() / 1000),
+            "CreatedBy": step.created_by,
+            "Size": step.size,
+            "Comment": step.comment,
+        })
+    });
+    reply::ok(&shown.collect::<Vec<_>>())
 }
 
 /// Shows one image.
@@ -116,13 +167,38 @@ pub(crate) async fn remove(call: &Call, name: &str) -> Result<Reply, Error> {
 /// Removes unused images; by default only untagged ones.
 pub(crate) async fn prune(call: &Call) -> Result<Reply, Error> {
     let mut filters = Filters::of(&call.query)?;
-    filters.allow(&["dangling"])?;
-    let all =
-        filters.take("dangling").iter().any(|it| matches!(it.as_str(), "false" | "0")).to_string();
-    let removed: ImagesRemoved = call.node.post("/v1/images/prune", &[("all", &all)], &()).await?;
+    filters.allow(&["dangling", "label", "label!", "until"])?;
+    filters.only("dangling", &["true", "1", "false", "0"])?;
+    let all = filters.take("dangling").iter().any(|it| matches!(it.as_str(), "false" | "0"));
+    let removed: ImagesRemoved = if filters == Filters::default() {
+        call.node.post("/v1/images/prune", &[("all", &all.to_string())], &()).await?
+    } else {
+        if !all {
+            filters.add("dangling", "true");
+        }
+        remove_unused(&call.node, filters).await?
+    };
     reply::ok(
         &json!({ "ImagesDeleted": removals(&removed), "SpaceReclaimed": removed.space_reclaimed }),
     )
+}
+
+/// Removes the images that pass the filters, except those in use.
+async fn remove_unused(node: &Node, filters: Filters) -> Result<ImagesRemoved, Error> {
+    let mut all = ImagesRemoved::default();
+    for (image, _labels) in filtered(node, filters).await? {
+        match node.send(Method::DELETE, "/v1/images", &[("name", &image.id)], Bytes::new()).await {
+            Ok(answer) => {
+                let one: ImagesRemoved = read(answer).await?;
+                all.untagged.extend(one.untagged);
+                all.deleted.extend(one.deleted);
+                all.space_reclaimed += one.space_reclaimed;
+            }
+            Err(error) if error.status == StatusCode::CONFLICT || error.is_not_found() => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(all)
 }
 
 /// Joins a repository and the parameter `tag`, which is a tag or a digest.

@@ -4,10 +4,12 @@
 //! lacks cause an error or a warning. `routes` lists the supported routes, and each kind of object has its own
 //! file.
 
+mod addresses;
 mod body;
 mod build;
 mod call;
 mod cleanup;
+mod cluster;
 mod containers;
 mod detach;
 mod encoding;

@@ -6,7 +6,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use swarm_model::node::{Availability, Reachability, Role};
-use swarm_node::api::types::{ManagerStatus, NodeEntry, NodeUpdate, Written};
+use swarm_node::api::types::{CaStatus, ManagerStatus, NodeEntry, NodeUpdate, Written};
 
 use super::call::Call;
 use super::error::Error;
@@ -24,7 +24,9 @@ struct NodeSpec {
     availability: Availability,
 }
 
-fn to_docker(entry: &NodeEntry) -> Value {
+/// A node in Docker's form. `ca` is the cluster's CA: `docker swarm ca --rotate` waits until all nodes show it.
+fn to_docker(entry: &NodeEntry, ca: &CaStatus) -> Value {
+    let is_outdated = ca.outdated.iter().any(|it| it.node_id == entry.node.id);
     let (node, status) = (&entry.node, &entry.node.status);
     let resources = &node.description.resources;
     let generic = resources
@@ -55,7 +57,7 @@ fn to_docker(entry: &NodeEntry) -> Value {
                 "Labels": node.description.labels,
                 "Plugins": [],
             },
-            "TLSInfo": {},
+            "TLSInfo": { "TrustRoot": if is_outdated { "" } else { &ca.certificate } },
         },
         "Status": {
             "State": match status.reachability {
@@ -84,13 +86,14 @@ fn to_docker(entry: &NodeEntry) -> Value {
 pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let filters = Filters::of(&call.query)?.to_text();
     let nodes: Vec<NodeEntry> = call.node.get("/v1/nodes", &[("filters", &filters)]).await?;
-    reply::ok(&nodes.iter().map(to_docker).collect::<Vec<_>>())
+    let ca: CaStatus = call.node.get("/v1/ca", &[("stale", "true")]).await?;
+    reply::ok(&nodes.iter().map(|entry| to_docker(entry, &ca)).collect::<Vec<_>>())
 }
 
 /// Shows one node.
 pub(crate) async fn inspect(call: &Call, node: &str) -> Result<Reply, Error> {
     let entry: NodeEntry = call.node.get(&path("nodes", node), &[]).await?;
-    reply::ok(&to_docker(&entry))
+    reply::ok(&to_docker(&entry, &call.node.get("/v1/ca", &[("stale", "true")]).await?))
 }
 
 /// Changes role, availability and labels.

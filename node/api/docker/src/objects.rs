@@ -7,9 +7,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use swarm_model::config::{TEMPLATE_DRIVER, TEMPLATE_LABEL};
 use swarm_model::meta::Meta;
-use swarm_node::api::types::Written;
+use swarm_model::subnet::Subnet;
+use swarm_node::api::types::{NetworkAddresses, Written};
 
 use super::call::Call;
+use super::cluster::record;
 use super::error::Error;
 use super::filters::Filters;
 use super::node::path;
@@ -26,6 +28,20 @@ pub(crate) struct Object {
     /// Only for volumes.
     #[serde(default)]
     pub(crate) status: Value,
+    /// Only for networks.
+    #[serde(default)]
+    pub(crate) addresses: Option<NetworkAddresses>,
+}
+
+impl Object {
+    pub(crate) fn labels(&self) -> BTreeMap<String, String> {
+        serde_json::from_value(self.spec["Labels"].clone()).unwrap_or_default()
+    }
+
+    /// The subnet of a network.
+    pub(crate) fn subnet(&self) -> Option<Subnet> {
+        self.addresses.as_ref().map(|addresses| addresses.subnet)
+    }
 }
 
 /// The body of `create` and `update`.
@@ -72,12 +88,17 @@ impl Spec {
 }
 
 fn to_docker(object: &Object) -> Value {
+    let (mut spec, mut labels) = (object.spec.clone(), object.labels());
+    if let Some(driver) = labels.remove(TEMPLATE_LABEL) {
+        spec["Templating"] = json!({ "Name": driver });
+        spec["Labels"] = json!(labels);
+    }
     json!({
         "ID": object.id,
         "Version": { "Index": object.meta.version },
         "CreatedAt": object.meta.created_at,
         "UpdatedAt": object.meta.updated_at,
-        "Spec": object.spec,
+        "Spec": spec,
     })
 }
 
@@ -86,7 +107,8 @@ pub(crate) async fn list(call: &Call, kind: &str) -> Result<Reply, Error> {
     let filters = Filters::of(&call.query)?.to_text();
     let target = format!("/v1/{kind}");
     let objects: Vec<Object> = call.node.get(&target, &[("filters", &filters)]).await?;
-    reply::ok(&objects.iter().map(to_docker).collect::<Vec<_>>())
+    let objects = objects.iter().filter(|it| it.spec["Labels"].get(record::LABEL).is_none());
+    reply::ok(&objects.map(to_docker).collect::<Vec<_>>())
 }
 
 /// Shows one secret or config.

@@ -7,6 +7,7 @@ use hyper::body::Incoming;
 use swarm_node::api::Native;
 
 use super::call::Call;
+use super::cluster::{self, record};
 use super::containers::{archive, create, layer, lifecycle, list, streams, update, usage};
 use super::error::Error;
 use super::execs::Execs;
@@ -20,10 +21,6 @@ const HINTS: &[(&str, &str)] = &[
     ("grpc", ": set DOCKER_BUILDKIT=0"),
     ("plugins", ": there are no plugins"),
     ("session", ": set DOCKER_BUILDKIT=0"),
-    (
-        "swarm",
-        ": use `swarm init`, `swarm join`, `swarm join-token`, `swarm update` and `swarm leave`",
-    ),
 ];
 
 /// Answers a request.
@@ -39,12 +36,18 @@ async fn route(mut call: Call) -> Result<Reply, Error> {
     let (method, path) = (call.method.clone(), call.path.clone());
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
     let call = &mut call;
+    if let ["configs" | "nodes" | "secrets" | "services" | "tasks", ..] = path.as_slice() {
+        Box::pin(record::require_active(&call.node)).await?;
+    }
     match (method.as_str(), path.as_slice()) {
         ("GET" | "HEAD", ["_ping"]) => system::ping(call).await,
         ("GET", ["version"]) => system::version(call).await,
         ("GET", ["info"]) => system::info(call).await,
         ("GET", ["distribution", _, .., "json"]) => system::distribution(),
-        ("GET", ["swarm"]) => system::cluster(call).await,
+        (method, ["swarm", action @ ..]) => {
+            let answer = Box::pin(cluster::handlers::route(call, action)).await;
+            answer.unwrap_or_else(|| Err(unknown(method, &path)))
+        }
         ("GET", ["nodes"]) => nodes::list(call).await,
         ("GET", ["nodes", node]) => nodes::inspect(call, node).await,
         ("POST", ["nodes", node, "update"]) => nodes::update(call, node).await,
@@ -163,6 +166,9 @@ fn node_route<'a>(
         ("GET", ["images", name @ .., "json"]) => {
             async { images::inspect(call, &name.join("/")).await }.boxed()
         }
+        ("GET", ["images", name @ .., "history"]) => {
+            async { images::history(call, &name.join("/")).await }.boxed()
+        }
         ("POST", ["images", name @ .., "tag"]) => {
             async { images::tag(call, &name.join("/")).await }.boxed()
         }
@@ -191,7 +197,7 @@ mod tests {
     #[test]
     fn a_route_that_does_not_exist_is_refused_with_an_alternative() {
         let message = |method, path: &[&str]| unknown(method, path).message;
-        assert!(message("POST", &["swarm", "init"]).contains("`swarm join-token`"));
+        assert!(message("POST", &["auth"]).contains("`swarm registry login`"));
         assert_eq!(message("GET", &["nothing"]), "GET /nothing is not supported by swarm");
     }
 }

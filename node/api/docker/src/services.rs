@@ -6,19 +6,21 @@ use swarm_model::id::ObjectId;
 use swarm_model::service;
 use swarm_node::api::types::{ServiceEntry, Written};
 
-use super::body::Parsed;
+use super::addresses::Addresses;
+use super::body::{self, Parsed};
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
 use super::logs::{self, Source};
 use super::node::{Node, path};
 use super::reply::{self, Reply};
-use super::spec::{self, Client, Networks, ServiceSpec};
+use super::spec::types::Attachment;
+use super::spec::{self, Client, Networks, ServiceSpec, sent};
 
 /// A service in Docker's form. Only jobs have `JobStatus`, because clients recognise them by it.
-fn to_docker(entry: &ServiceEntry) -> Value {
+fn to_docker(entry: &ServiceEntry, addresses: &Addresses, with_defaults: bool) -> Value {
     let (service, status) = (&entry.service, &entry.service_status);
-    let spec = ServiceSpec::of(&service.spec);
+    let spec = sent::show(&service.spec, with_defaults);
     let published = if entry.chosen_ports.is_empty() {
         &service.spec.task_template.ports
     } else {
@@ -30,9 +32,9 @@ fn to_docker(entry: &ServiceEntry) -> Value {
         "CreatedAt": service.meta.created_at,
         "UpdatedAt": service.meta.updated_at,
         "Endpoint": {
-            "Spec": spec.endpoint_spec,
+            "Spec": spec["EndpointSpec"],
             "Ports": spec::endpoint_ports(published),
-            "VirtualIPs": [],
+            "VirtualIPs": addresses.of_service(service),
         },
         "Spec": spec,
         "ServiceStatus": {
@@ -42,7 +44,7 @@ fn to_docker(entry: &ServiceEntry) -> Value {
         },
     });
     if let Some(before) = &service.previous_spec {
-        shown["PreviousSpec"] = json!(ServiceSpec::of(before));
+        shown["PreviousSpec"] = sent::show(before, with_defaults);
     }
     if let Some(update) = &entry.update_status {
         shown["UpdateStatus"] = json!({
@@ -69,20 +71,67 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let services: Vec<ServiceEntry> =
         call.node.get("/v1/services", &[("filters", &filters)]).await?;
     let services = services.iter().filter(|entry| entry.service.template.standalone().is_none());
-    reply::ok(&services.map(to_docker).collect::<Vec<_>>())
+    let addresses =
+        Addresses::read(&call.node, services.clone().map(|it| &*it.service.template)).await?;
+    let shown = services.map(|entry| {
+        let mut shown = to_docker(entry, &addresses, false);
+        if let Some(fields) = shown.as_object_mut().filter(|_| !call.query.flag("status")) {
+            fields.remove("ServiceStatus");
+        }
+        shown
+    });
+    reply::ok(&shown.collect::<Vec<_>>())
 }
 
 /// Shows one service.
 pub(crate) async fn inspect(call: &Call, service: &str) -> Result<Reply, Error> {
     let entry: ServiceEntry = call.node.get(&path("services", service), &[]).await?;
-    reply::ok(&to_docker(&entry))
+    let addresses = Addresses::read(&call.node, [&*entry.service.template]).await?;
+    reply::ok(&to_docker(&entry, &addresses, call.query.flag("insertDefaults")))
 }
 
-/// Reads the requested spec, and looks up the networks that it names.
-async fn client(call: &mut Call) -> Result<(ServiceSpec, Client), Error> {
-    let Parsed { value, warnings } = call.body::<ServiceSpec>().await?;
-    let networks = networks(&call.node, &value).await?;
-    Ok((value, Client { version: call.version, networks, warnings }))
+/// Applies the spec in the request to the service `before`, or to a new one. Returns the spec with the warnings.
+async fn requested(
+    call: &mut Call,
+    before: Option<&service::ServiceSpec>,
+) -> Result<(service::ServiceSpec, Vec<String>), Error> {
+    let whole = call.body::<Value>().await?.value;
+    let Parsed { value: mut wanted, mut warnings } =
+        body::parse::<ServiceSpec>(whole.to_string().as_bytes())?;
+    warnings.extend(isolate(&call.node, &mut wanted).await?);
+    let networks = networks(&call.node, &wanted).await?;
+    let mut client = Client { version: call.version, networks, warnings };
+    let mut spec = match before {
+        Some(before) => spec::changed(before, wanted, &mut client)?,
+        None => {
+            if wanted.name.is_empty() {
+                wanted.name = format!("service-{:08x}", rand::random::<u32>());
+            }
+            spec::changed(&spec::empty(&wanted.name)?, wanted, &mut client)?
+        }
+    };
+    sent::remember(&mut spec, &whole);
+    Ok((spec, client.warnings))
+}
+
+/// Gives a service that sets network parameters a network, since it would otherwise share that of its node.
+/// Returns the warning about it.
+async fn isolate(node: &Node, spec: &mut ServiceSpec) -> Result<Option<String>, Error> {
+    let template = &mut spec.task_template;
+    let has_network = !spec.networks.is_empty()
+        || !template.networks.is_empty()
+        || spec
+            .endpoint_spec
+            .ports
+            .iter()
+            .any(|it| it.publish_mode != "host" && it.published_port > 0);
+    let mut names = template.container_spec.sysctls.keys();
+    let Some(name) = names.find(|name| name.starts_with("net.")).filter(|_| !has_network) else {
+        return Ok(None);
+    };
+    let (id, network) = super::networks::find(node, super::networks::BRIDGE).await?;
+    template.networks.push(Attachment { target: id.to_string(), aliases: Vec::new() });
+    Ok(Some(format!("the service joins the network {network}, because {name} needs a network")))
 }
 
 async fn networks(node: &Node, spec: &ServiceSpec) -> Result<Networks, Error> {
@@ -111,12 +160,8 @@ async fn store(
 
 /// Creates a service.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
-    let (mut wanted, mut client) = client(call).await?;
-    if wanted.name.is_empty() {
-        wanted.name = format!("service-{:08x}", rand::random::<u32>());
-    }
-    let spec = spec::changed(&spec::empty(&wanted.name)?, wanted, &mut client)?;
-    let (id, warnings) = store(call, "/v1/services/create", &[], &spec, client.warnings).await?;
+    let (spec, warnings) = requested(call, None).await?;
+    let (id, warnings) = store(call, "/v1/services/create", &[], &spec, warnings).await?;
     reply::json(StatusCode::CREATED, &json!({ "ID": id, "Warnings": warnings }))
 }
 
@@ -130,11 +175,9 @@ pub(crate) async fn update(call: &mut Call, service: &str) -> Result<Reply, Erro
         let done: Written = call.node.post(&rollback, &query, &()).await?;
         return reply::ok(&json!({ "Warnings": done.warnings }));
     }
-    let (wanted, mut client) = client(call).await?;
     let before: ServiceEntry = call.node.get(&target, &[]).await?;
-    let spec = spec::changed(&before.service.spec, wanted, &mut client)?;
-    let (_id, warnings) =
-        store(call, &format!("{target}/update"), &query, &spec, client.warnings).await?;
+    let (spec, warnings) = requested(call, Some(&before.service.spec)).await?;
+    let (_id, warnings) = store(call, &format!("{target}/update"), &query, &spec, warnings).await?;
     reply::ok(&json!({ "Warnings": warnings }))
 }
 

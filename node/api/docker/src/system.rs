@@ -1,14 +1,13 @@
-//! `/_ping`, `/version`, `/info`, `/swarm` and `/distribution`: describes this node as a Docker engine.
+//! `/_ping`, `/version`, `/info` and `/distribution`: describes this node as a Docker engine.
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
-use swarm_model::cluster::Cluster;
 use swarm_model::node::{Node, Role};
-use swarm_node::api::types::{
-    ContainerEntry, ContainerState, ImageEntry, Info, NodeEntry, TokenAnswer,
-};
+use swarm_node::api::types::{ContainerEntry, ContainerState, ImageEntry, Info, NodeEntry};
 
 use super::call::Call;
+use super::cluster::handlers::describe;
+use super::cluster::record::{Stored, is_inactive};
 use super::error::Error;
 use super::reply::{self, Reply};
 use super::version::{ENGINE, NEWEST, OLDEST};
@@ -25,7 +24,11 @@ pub(crate) fn architecture() -> &'static str {
 /// Tells clients which version to speak, and whether this node is a manager.
 pub(crate) async fn ping(call: &Call) -> Result<Reply, Error> {
     let info: Info = call.node.get("/v1/info", &[]).await?;
-    let role = if info.control_available { "active/manager" } else { "active/worker" };
+    let role = match info.control_available {
+        true if is_inactive(&call.node).await => "inactive",
+        true => "active/manager",
+        false => "active/worker",
+    };
     let version = HeaderValue::try_from(NEWEST.to_string());
     let version = version.map_err(|error| Error::internal(error.to_string()))?;
     let mut reply = reply::with_body(StatusCode::OK, "text/plain; charset=utf-8", "OK");
@@ -61,32 +64,16 @@ pub(crate) async fn version(call: &Call) -> Result<Reply, Error> {
     }))
 }
 
-/// The settings of the cluster.
-fn settings(cluster: &Cluster) -> Value {
-    let spec = &cluster.spec;
+/// The state of a node after `docker swarm leave`.
+fn no_swarm() -> Value {
     json!({
-        "ID": cluster.id,
-        "Version": { "Index": cluster.meta.version },
-        "CreatedAt": cluster.meta.created_at,
-        "UpdatedAt": cluster.meta.updated_at,
-        "Spec": {
-            "Name": "default",
-            "Labels": {},
-            "Orchestration": { "TaskHistoryRetentionLimit": spec.task_history_limit },
-            "Raft": { "SnapshotInterval": spec.snapshot_interval },
-            "CAConfig": { "NodeCertExpiry": spec.cert_expiry_ms.saturating_mul(1_000_000) },
-        },
+        "NodeID": "",
+        "NodeAddr": "",
+        "LocalNodeState": "inactive",
+        "ControlAvailable": false,
+        "Error": "",
+        "RemoteManagers": null,
     })
-}
-
-/// Shows the cluster. The tokens are for `swarm join`, and are empty for a client that may not read them.
-pub(crate) async fn cluster(call: &Call) -> Result<Reply, Error> {
-    let mut shown = settings(&call.node.get("/v1/cluster", &[]).await?);
-    for (name, role) in [("Worker", "worker"), ("Manager", "manager")] {
-        let answer = call.node.get::<TokenAnswer>(&format!("/v1/tokens/{role}"), &[]).await;
-        shown["JoinTokens"][name] = json!(answer.map(|it| it.token).unwrap_or_default());
-    }
-    reply::ok(&shown)
 }
 
 /// The state of the cluster as this node sees it. `settings` are missing while the node does not know them.
@@ -114,7 +101,11 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
     let node = &call.node;
     let info: Info = node.get("/v1/info", &[]).await?;
     let nodes: Vec<NodeEntry> = node.get("/v1/nodes", &[]).await?;
-    let cluster: Result<Cluster, Error> = node.get("/v1/cluster", &[]).await;
+    let stored = Stored::read(node, false).await?;
+    let swarm = match stored.is_inactive(node).await? {
+        true => no_swarm(),
+        false => swarm(&info, &nodes, describe(node, &info, &stored).await.ok()),
+    };
     let containers: Vec<ContainerEntry> = node.get("/v1/containers", &[]).await?;
     // A node without a disk has no images.
     let images: Vec<ImageEntry> = node.get("/v1/images", &[]).await.unwrap_or_default();
@@ -137,7 +128,12 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
         "ExperimentalBuild": false,
         "Driver": "swarm",
         "DriverStatus": [["Version", info.version]],
-        "Plugins": { "Volume": ["local"], "Network": ["overlay"], "Authorization": null, "Log": [] },
+        "Plugins": {
+            "Volume": ["local"],
+            "Network": ["bridge", "host", "null", "overlay"],
+            "Authorization": null,
+            "Log": [],
+        },
         "LoggingDriver": "swarm",
         "CgroupDriver": "cgroupfs",
         "CgroupVersion": if info.cgroup.contains("v2") { "2" } else { "1" },
@@ -151,8 +147,8 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
         "Runtimes": {},
         "SecurityOptions": ["name=seccomp,profile=builtin"],
         "RegistryConfig": { "IndexConfigs": {}, "InsecureRegistryCIDRs": [], "Mirrors": [] },
-        "Swarm": swarm(&info, &nodes, cluster.ok().as_ref().map(settings)),
-        "Warnings": null,
+        "Swarm": swarm,
+        "Warnings": stored.record.warnings(),
     }))
 }
 

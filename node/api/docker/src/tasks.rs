@@ -5,6 +5,7 @@ use swarm_model::slot::Slot;
 use swarm_model::task::ExitStatus;
 use swarm_node::api::types::TaskEntry;
 
+use super::addresses::Addresses;
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;
@@ -27,7 +28,7 @@ fn exit_code(exit: ExitStatus) -> i32 {
     exit.code.or(exit.signal.map(|signal| 128 + signal)).unwrap_or_default()
 }
 
-fn to_docker(entry: &TaskEntry) -> Value {
+fn to_docker(entry: &TaskEntry, addresses: &Addresses) -> Value {
     let task = &entry.task;
     let status = &task.status;
     let mut shown = json!({
@@ -53,7 +54,7 @@ fn to_docker(entry: &TaskEntry) -> Value {
             "PortStatus": { "Ports": spec::endpoint_ports(task.ports()) },
         },
         "DesiredState": task.desired.to_string().to_lowercase(),
-        "NetworksAttachments": [],
+        "NetworksAttachments": addresses.of_task(entry),
     });
     if let Some(run) = task.slot.run() {
         shown["JobIteration"] = json!({ "Index": run });
@@ -69,13 +70,16 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
     let tasks: Vec<TaskEntry> = call.node.get("/v1/tasks", &[("filters", &filters)]).await?;
     let wanted = tasks.iter().filter(|entry| entry.current || !current);
     let wanted = wanted.filter(|entry| entry.task.template.standalone().is_none());
-    reply::ok(&wanted.map(to_docker).collect::<Vec<_>>())
+    let addresses =
+        Addresses::read(&call.node, wanted.clone().map(|it| &*it.task.template)).await?;
+    reply::ok(&wanted.map(|entry| to_docker(entry, &addresses)).collect::<Vec<_>>())
 }
 
 /// Shows one task.
 pub(crate) async fn inspect(call: &Call, task: &str) -> Result<Reply, Error> {
     let entry: TaskEntry = call.node.get(&path("tasks", task), &[]).await?;
-    reply::ok(&to_docker(&entry))
+    let addresses = Addresses::read(&call.node, [&*entry.task.template]).await?;
+    reply::ok(&to_docker(&entry, &addresses))
 }
 
 /// Streams the output of a task.

@@ -140,8 +140,19 @@ async fn import(call: &mut Call) -> Result<Reply, Error> {
 /// Loads the images of an archive.
 pub(crate) async fn load(call: &mut Call) -> Result<Reply, Error> {
     let archive = call.take_body();
-    let images: Vec<ImageName> =
-        read(call.node.stream(Method::POST, "/v1/images/load", &[], archive).await?).await?;
+    let images: Vec<ImageName> = match call
+        .node
+        .stream(Method::POST, "/v1/images/load", &[], archive)
+        .await
+    {
+        Ok(answer) => read(answer).await?,
+        // Clients expect the errors of an archive in the stream of messages.
+        Err(Error { status: StatusCode::BAD_REQUEST, message, .. }) => {
+            let line = json!({ "errorDetail": { "message": message }, "error": message });
+            return Ok(reply::with_body(StatusCode::OK, "application/json", format!("{line}\r\n")));
+        }
+        Err(error) => return Err(error),
+    };
     let line = |image: ImageName| {
         let text = image.name.map_or_else(
             || format!("Loaded image ID: {}\n", image.id),

@@ -15,6 +15,7 @@ use super::{create, find, host, ignored, options, route};
 use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
+use crate::networks;
 use crate::node::Node;
 use crate::reply::{self, Reply};
 
@@ -138,7 +139,7 @@ struct Connection {
     _force: bool,
 }
 
-/// Connects a stopped container to a network, or disconnects it.
+/// Connects a container to a network, or disconnects it.
 pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Result<Reply, Error> {
     let Parsed { value: wanted, warnings } = call.body::<Connection>().await?;
     // The response has no field for warnings, so a warning becomes an error.
@@ -148,10 +149,8 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
     let member = create::network_reference(&call.node, network, &wanted.endpoint_config).await?;
     let mut draft = Draft::of(&call.node, &wanted.container).await?;
     if draft.is_active {
-        return Err(Error::unsupported(
-            "changing the networks of a running container",
-            ": stop it first",
-        ));
+        let entry = find(&call.node, &wanted.container).await?;
+        networks::prepare_change(&entry, &mut draft.spec, joins.then_some(&member))?;
     }
     if let RuntimeSpec::Container(container) = &mut draft.spec.task_template.runtime {
         use swarm_model::container::Network;

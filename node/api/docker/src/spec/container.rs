@@ -68,7 +68,14 @@ pub(super) fn change(
         template.stop_grace_ms = grace.unwrap_or(DEFAULT_STOP_GRACE_MS);
     }
     if wanted.healthcheck != shown.healthcheck {
-        let checked = health_probe(wanted.healthcheck.as_ref(), warnings)?;
+        let check = wanted.healthcheck.as_ref().filter(|it| **it != Healthcheck::default());
+        let checked = health_probe(check, warnings)?;
+        if let (Some(check), Some(probe)) = (check, &checked.0)
+            && (1..probe.interval_ms).contains(&millis(check.interval))
+        {
+            let millis = probe.interval_ms;
+            warnings.push(format!("Healthcheck.Interval is raised to the timeout of {millis} ms"));
+        }
         (template.health, container.no_healthcheck) = checked;
     }
     change_program(&mut container.program, shown, &wanted, warnings)?;

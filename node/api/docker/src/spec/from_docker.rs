@@ -205,7 +205,7 @@ fn change_template(
         policy.max_attempts = max_attempts.filter(|most| *most > 0);
         policy.window_ms = window.map(millis).filter(|window| *window > 0);
     }
-    place(template, &shown.placement, &wanted.placement)?;
+    place(template, &shown.placement, &wanted.placement, &mut client.warnings)?;
     template.force_update = wanted.force_update;
     Ok(())
 }
@@ -252,20 +252,32 @@ fn change_resources(current: &mut ResourceRequirements, shown: &Resources, wante
         current.reservations.cpu = MilliCpu(milli_cpus(reservations.nano_cpus));
     }
     current.reservations.memory = Bytes(reservations.memory_bytes);
-    let generic = reservations.generic_resources.iter().map(|it| &it.discrete_resource_spec);
+    let generic = reservations.generic_resources.iter().flat_map(|it| &it.discrete_resource_spec);
     current.reservations.generic = generic.map(|it| (it.kind.clone(), it.value)).collect();
 }
 
 /// Applies the placement. Preferences that Docker does not have are kept.
-fn place(template: &mut TaskTemplate, shown: &Placement, wanted: &Placement) -> Result<(), Error> {
+fn place(
+    template: &mut TaskTemplate,
+    shown: &Placement,
+    wanted: &Placement,
+    warnings: &mut Vec<String>,
+) -> Result<(), Error> {
     let placement = &mut template.placement;
     let parse = |rule: &String| rule.parse::<Constraint>().map_err(invalid);
     let current = (&shown.constraints[..], &placement.constraints[..]);
     placement.constraints = merge_list(current, &wanted.constraints, parse)?;
     if wanted.preferences != shown.preferences {
-        let spreads = wanted.preferences.iter().map(|goal| &goal.spread.spread_descriptor);
-        let spreads = spreads.map(|by| format!("spread={by}").parse::<Goal>().map_err(invalid));
-        let mut goals = spreads.collect::<Result<Vec<Goal>, Error>>()?;
+        let mut goals = Vec::new();
+        for by in wanted.preferences.iter().map(|goal| &goal.spread.spread_descriptor) {
+            // Docker accepts any descriptor, and ignores those that name no label.
+            match format!("spread={by}").parse::<Goal>() {
+                Ok(goal) => goals.push(goal),
+                Err(why) => {
+                    warnings.push(format!("the preference spread={by} has no effect: {why}"))
+                }
+            }
+        }
         let others = placement.preferences.iter().filter(|goal| !matches!(goal, Goal::Spread(_)));
         goals.extend(others.cloned());
         placement.preferences = goals;

@@ -9,6 +9,7 @@ mod container;
 mod from_docker;
 mod merge;
 mod mounts;
+pub(crate) mod sent;
 #[cfg(test)]
 mod tests;
 mod to_docker;

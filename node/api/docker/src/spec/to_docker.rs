@@ -102,7 +102,6 @@ pub(crate) fn template(template: &TaskTemplate) -> TaskSpec {
             constraints: template.placement.constraints.iter().map(ToString::to_string).collect(),
             preferences: template.placement.preferences.iter().filter_map(preference).collect(),
             max_replicas: template.placement.max_replicas_per_node,
-            platforms: Vec::new(),
         },
         networks: match own {
             Some(Network::Host) => vec![predefined("host")],
@@ -135,7 +134,7 @@ fn preference(goal: &Goal) -> Option<Preference> {
 fn resources(resources: &ResourceRequirements) -> Resources {
     let (least, most) = (&resources.reservations, resources.limits);
     let generic = least.generic.iter().map(|(kind, value)| GenericResource {
-        discrete_resource_spec: DiscreteResource { kind: kind.clone(), value: *value },
+        discrete_resource_spec: Some(DiscreteResource { kind: kind.clone(), value: *value }),
     });
     Resources {
         limits: Limits {

@@ -6,8 +6,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use swarm_model::config::Data;
+
+/// Docker leaves zero values out, and some clients compare whole objects.
+fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
 
 /// A service.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -123,25 +127,29 @@ pub(crate) struct Resources {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Limits {
-    #[serde(rename = "NanoCPUs")]
+    #[serde(rename = "NanoCPUs", skip_serializing_if = "is_zero")]
     pub(crate) nano_cpus: u64,
+    #[serde(skip_serializing_if = "is_zero")]
     pub(crate) memory_bytes: u64,
+    #[serde(skip_serializing_if = "is_zero")]
     pub(crate) pids: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Reservations {
-    #[serde(rename = "NanoCPUs")]
+    #[serde(rename = "NanoCPUs", skip_serializing_if = "is_zero")]
     pub(crate) nano_cpus: u64,
+    #[serde(skip_serializing_if = "is_zero")]
     pub(crate) memory_bytes: u64,
+    #[serde(skip_serializing_if = "is_zero")]
     pub(crate) generic_resources: Vec<GenericResource>,
 }
 
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct GenericResource {
-    pub(crate) discrete_resource_spec: DiscreteResource,
+    pub(crate) discrete_resource_spec: Option<DiscreteResource>,
 }
 
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -170,10 +178,8 @@ pub(crate) struct Placement {
     pub(crate) constraints: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) preferences: Vec<Preference>,
+    #[serde(skip_serializing_if = "is_zero")]
     pub(crate) max_replicas: u32,
-    /// Ignored without a warning: the cluster determines which nodes can run an image.
-    #[serde(skip_serializing)]
-    pub(crate) platforms: Vec<Value>,
 }
 
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -246,7 +252,9 @@ pub(crate) struct Healthcheck {
     pub(crate) test: Vec<String>,
     pub(crate) interval: i64,
     pub(crate) timeout: i64,
+    #[serde(skip_serializing_if = "is_zero")]
     pub(crate) start_period: i64,
+    #[serde(skip_serializing_if = "is_zero")]
     pub(crate) start_interval: i64,
     pub(crate) retries: u32,
 }

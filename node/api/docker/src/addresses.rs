@@ -1,0 +1,75 @@
+//! The addresses of services and tasks in their networks. Proxies like Traefik find their backends by them.
+
+use serde_json::{Value, json};
+use swarm_model::service::Service;
+use swarm_model::task_template::TaskTemplate;
+use swarm_node::api::types::TaskEntry;
+
+use super::error::Error;
+use super::networks;
+use super::node::Node;
+use super::objects::Object;
+
+/// The networks of the cluster.
+#[derive(Debug)]
+pub(crate) struct Addresses(Vec<Object>);
+
+impl Addresses {
+    /// Reads the networks, unless none of the templates uses one.
+    ///
+    /// # Errors
+    /// When the node refuses.
+    pub(crate) fn read<'a, 'n, T: IntoIterator<Item = &'a TaskTemplate>>(
+        node: &'n Node,
+        templates: T,
+    ) -> futures::future::BoxFuture<'n, Result<Self, Error>> {
+        let is_needed = templates.into_iter().any(|it| !it.runtime.program().networks.is_empty());
+        Box::pin(async move {
+            // The objects were just read through the leader, so this replica is at least as new as they are.
+            let query = [("stale", "true")];
+            Ok(Self(if is_needed { node.get("/v1/networks", &query).await? } else { Vec::new() }))
+        })
+    }
+
+    fn joined<'a>(&'a self, template: &'a TaskTemplate) -> impl Iterator<Item = &'a Object> {
+        let ids = template.runtime.program().networks.iter().map(|it| it.network.to_string());
+        ids.filter_map(|id| self.0.iter().find(|network| network.id == id))
+    }
+
+    /// The `VirtualIPs` of a service.
+    pub(crate) fn of_service(&self, service: &Service) -> Vec<Value> {
+        let shown = |network: &Object| {
+            let addresses = network.addresses.as_ref()?;
+            let (address, prefix) =
+                (addresses.services.get(&service.id)?, addresses.subnet.prefix());
+            Some(json!({ "NetworkID": network.id, "Addr": format!("{address}/{prefix}") }))
+        };
+        self.joined(&service.template).filter_map(shown).collect()
+    }
+
+    /// The `NetworksAttachments` of a task.
+    pub(crate) fn of_task(&self, entry: &TaskEntry) -> Vec<Value> {
+        let shown = |network: &Object| {
+            let subnet = network.subnet()?;
+            let address = entry.addresses.iter().find(|address| subnet.contains(**address))?;
+            let shown = networks::to_docker(network);
+            Some(json!({
+                "Network": {
+                    "ID": network.id,
+                    "Version": { "Index": network.meta.version },
+                    "CreatedAt": network.meta.created_at,
+                    "UpdatedAt": network.meta.updated_at,
+                    "Spec": {
+                        "Name": shown["Name"],
+                        "Labels": shown["Labels"],
+                        "Ingress": shown["Ingress"],
+                        "Scope": shown["Scope"],
+                    },
+                    "DriverState": { "Name": shown["Driver"] },
+                },
+                "Addresses": [format!("{address}/{}", subnet.prefix())],
+            }))
+        };
+        self.joined(&entry.task.template).filter_map(shown).collect()
+    }
+}

@@ -1,0 +1,170 @@
+//! The requests below `/swarm`.
+
+use std::net::SocketAddr;
+
+use http::StatusCode;
+use serde_json::{Value, json};
+use swarm_model::cluster::{Cluster, ClusterSpec};
+use swarm_node::api::types::{CaStatus, Info, NodeUpdate, TokenAnswer, Written};
+
+use super::leave::clear;
+use super::record::{Phase, Record, Stored, not_a_manager};
+use super::settings::{self, Init, Spec, no_autolock};
+use crate::body::Parsed;
+use crate::call::Call;
+use crate::error::Error;
+use crate::node::{Node, path};
+use crate::reply::{self, Reply};
+
+/// Scripts match on Docker's wording of these errors.
+const ALREADY_A_MEMBER: &str = "This node is already part of a swarm.";
+const NOT_A_MEMBER: &str = "This node is not part of a swarm";
+/// How a node becomes a member of another cluster.
+const HOW_TO_JOIN: &str =
+    "to join another cluster, run `swarm leave --force`, which erases this node, and `swarm join`";
+
+/// Routes a request below `/swarm`. `None` if there is no such route.
+pub(crate) async fn route(call: &mut Call, action: &[&str]) -> Option<Result<Reply, Error>> {
+    Some(match (call.method.clone().as_str(), action) {
+        ("GET", []) => inspect(call).await,
+        ("POST", ["init"]) => init(call).await,
+        ("POST", ["join"]) => Err(join(&call.node).await),
+        ("POST", ["leave"]) => leave(call).await,
+        ("POST", ["update"]) => update(call).await,
+        ("GET", ["unlockkey"]) => reply::ok(&json!({ "UnlockKey": "" })),
+        ("POST", ["unlock"]) => Err(Error::conflict("swarm is not locked")),
+        _ => return None,
+    })
+}
+
+fn address(info: &Info) -> Result<SocketAddr, Error> {
+    let invalid = |_| Error::internal(format!("{} is not an address", info.node_addr));
+    info.node_addr.parse().map_err(invalid)
+}
+
+/// The record, and this node. The record is read first and through the leader: a replica that is still catching up
+/// may count too few nodes.
+async fn current(node: &Node) -> Result<(Stored, Info), Error> {
+    let stored = Stored::read(node, false).await?;
+    Ok((stored, node.get("/v1/info", &[]).await?))
+}
+
+/// The record of an active swarm.
+async fn active(node: &Node) -> Result<Stored, Error> {
+    let stored = Stored::read(node, false).await?;
+    if stored.is_inactive(node).await? { Err(not_a_manager()) } else { Ok(stored) }
+}
+
+/// The swarm in Docker's form, without its tokens.
+///
+/// # Errors
+/// When the node does not know the cluster yet.
+pub(crate) async fn describe(node: &Node, info: &Info, stored: &Stored) -> Result<Value, Error> {
+    let cluster: Cluster = node.get("/v1/cluster", &[]).await?;
+    let ca: CaStatus = node.get("/v1/ca", &[]).await?;
+    Ok(settings::to_docker(&cluster, stored, &ca, address(info)?))
+}
+
+/// Shows the swarm. The tokens are for `swarm join`, and are empty for a client that may not read them.
+async fn inspect(call: &Call) -> Result<Reply, Error> {
+    let node = &call.node;
+    let (stored, info) = (active(node).await?, node.get::<Info>("/v1/info", &[]).await?);
+    let mut shown = describe(node, &info, &stored).await?;
+    for (name, role) in [("Worker", "worker"), ("Manager", "manager")] {
+        let answer = node.get::<TokenAnswer>(&format!("/v1/tokens/{role}"), &[]).await;
+        shown["JoinTokens"][name] = json!(answer.map(|it| it.token).unwrap_or_default());
+    }
+    reply::ok(&shown)
+}
+
+async fn store(node: &Node, before: &Cluster, spec: &ClusterSpec) -> Result<(), Error> {
+    if *spec == before.spec {
+        return Ok(());
+    }
+    let query = [("version", &*before.meta.version.to_string())];
+    node.post::<Written>("/v1/cluster/update", &query, spec).await.map(drop)
+}
+
+/// Applies the settings to a cluster of one node. It removes nothing.
+async fn init(call: &mut Call) -> Result<Reply, Error> {
+    let Parsed { value: request, warnings } = call.body::<Init>().await?;
+    let node = &call.node;
+    let (stored, info) = current(node).await?;
+    if info.nodes > 1 || stored.record.phase == Phase::Initialised {
+        let hint = "Use \"docker swarm update\" to change its settings.";
+        return Err(Error::unavailable(format!("{ALREADY_A_MEMBER} {hint}")));
+    }
+    let cluster: Cluster = node.get("/v1/cluster", &[]).await?;
+    let mut spec = cluster.spec.clone();
+    let (record, availability) = request.apply(&mut spec, address(&info)?, warnings)?;
+    store(node, &cluster, &spec).await?;
+    if availability.is_some() {
+        let target = format!("{}/update", path("nodes", &info.node_id.to_string()));
+        let update = NodeUpdate { availability, ..NodeUpdate::default() };
+        node.post::<Written>(&target, &[], &update).await?;
+    }
+    stored.replace(node, &record).await?;
+    reply::ok(&info.node_id)
+}
+
+/// The error for `join`. A node cannot take its containers and volumes to another cluster.
+async fn join(node: &Node) -> Error {
+    match super::record::is_inactive(node).await {
+        true => Error::unsupported("`docker swarm join`", &format!(": {HOW_TO_JOIN}")),
+        false => Error::unavailable(format!("{ALREADY_A_MEMBER} Note: {HOW_TO_JOIN}.")),
+    }
+}
+
+/// Ends the swarm of a single node. Containers, images and volumes stay.
+async fn leave(call: &Call) -> Result<Reply, Error> {
+    let node = &call.node;
+    let (stored, info) = current(node).await?;
+    if info.nodes != 1 {
+        // The status must not be 503, which clients take as "has left already".
+        let hint = ": use `swarm leave`, which also erases the containers, images and volumes of this node";
+        return Err(Error::unsupported("leaving a cluster of several nodes with this API", hint));
+    }
+    if stored.is_inactive(node).await? {
+        return Err(Error::unavailable(NOT_A_MEMBER));
+    }
+    if !call.query.flag("force") {
+        return Err(Error::unavailable(
+            "You are attempting to leave the swarm on a node that is participating as a manager. Removing the \
+             last manager erases all services, secrets, configs and overlay networks. Use `--force` to ignore \
+             this message.",
+        ));
+    }
+    clear(node, &info).await?;
+    stored.replace(node, &Record { phase: Phase::Left, ..Record::default() }).await?;
+    Ok(reply::empty(StatusCode::OK))
+}
+
+/// Changes the settings, and replaces tokens or the CA.
+async fn update(call: &mut Call) -> Result<Reply, Error> {
+    let Parsed { value: wanted, warnings } = call.body::<Spec>().await?;
+    // The response has no field for warnings, so a warning becomes an error.
+    if let Some(warning) = warnings.into_iter().next() {
+        return Err(Error::invalid(warning));
+    }
+    if call.query.flag("rotateManagerUnlockKey") {
+        return Err(no_autolock());
+    }
+    let node = &call.node;
+    let (stored, cluster) = (active(node).await?, node.get::<Cluster>("/v1/cluster", &[]).await?);
+    if call.query.version()? != settings::version(&cluster, &stored).to_string() {
+        return Err(Error::conflict("the swarm has changed: update out of sequence"));
+    }
+    let (mut spec, mut record) = (cluster.spec.clone(), stored.record.clone());
+    wanted.apply(&mut spec, &mut record)?;
+    store(node, &cluster, &spec).await?;
+    for (flag, role) in [("rotateWorkerToken", "worker"), ("rotateManagerToken", "manager")] {
+        if call.query.flag(flag) {
+            node.post::<TokenAnswer>(&format!("/v1/tokens/{role}/rotate"), &[], &()).await?;
+        }
+    }
+    if record.force_rotate != stored.record.force_rotate {
+        node.post::<CaStatus>("/v1/ca/rotate", &[], &()).await?;
+    }
+    stored.replace(node, &record).await?;
+    Ok(reply::empty(StatusCode::OK))
+}

@@ -1,0 +1,94 @@
+//! The effects of `docker swarm leave --force` on a cluster of one node.
+//!
+//! Each step is safe to repeat, so a second request completes one that was interrupted.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use swarm_model::cluster::{Cluster, ClusterSpec};
+use swarm_model::id::ServiceId;
+use swarm_model::node::Availability;
+use swarm_node::api::types::{
+    Info, NodeEntry, NodeUpdate, ServiceEntry, TaskEntry, TokenAnswer, Written,
+};
+use tokio::time::{Instant, sleep};
+
+use super::record::{is_of_swarm, swarm_services};
+use crate::error::Error;
+use crate::networks::declared::Declared;
+use crate::node::{Node, path};
+use crate::objects::Object;
+
+/// How long the request waits for tasks to stop. Clients give up after a minute.
+const STOP_TIMEOUT: Duration = Duration::from_secs(45);
+/// Pause between two checks whether they have stopped.
+const STOP_POLL: Duration = Duration::from_millis(100);
+
+/// Removes the swarm's services, secrets, configs and overlay networks, and resets its settings and tokens.
+///
+/// # Errors
+/// When the node refuses.
+pub(super) async fn clear(node: &Node, info: &Info) -> Result<(), Error> {
+    // The tokens come first: a client that may not replace them removes nothing.
+    for role in ["worker", "manager"] {
+        node.post::<TokenAnswer>(&format!("/v1/tokens/{role}/rotate"), &[], &()).await?;
+    }
+    let services = swarm_services(node).await?;
+    let services: BTreeSet<ServiceId> = services.iter().map(|it| it.service.id).collect();
+    for id in &services {
+        remove(node, "services", &id.to_string()).await?;
+    }
+    wait_for_tasks(node, &services).await?;
+    for kind in ["secrets", "configs", "networks"] {
+        for object in node.get::<Vec<Object>>(&format!("/v1/{kind}"), &[]).await? {
+            let is_local = kind == "networks" && Declared::of(&object).is_local();
+            if !is_local && is_of_swarm(&object.labels()) {
+                remove(node, kind, &object.id).await?;
+            }
+        }
+    }
+    reset_node(node, info).await?;
+    let Cluster { spec, meta, .. } = node.get("/v1/cluster", &[]).await?;
+    let ClusterSpec { max_voters, worker_changes, .. } = spec;
+    let spec = ClusterSpec { max_voters, worker_changes, ..ClusterSpec::default() };
+    let query = [("version", &*meta.version.to_string())];
+    node.post::<Written>("/v1/cluster/update", &query, &spec).await.map(drop)
+}
+
+/// Removes an object, unless a container, a pod or a balancer uses it.
+async fn remove(node: &Node, kind: &str, id: &str) -> Result<(), Error> {
+    match node.delete(&path(kind, id), &[]).await {
+        Err(error) if error.code != "in_use" && !error.is_not_found() => Err(error),
+        _gone_or_kept => Ok(()),
+    }
+}
+
+/// Waits until the tasks of removed services have released their networks.
+async fn wait_for_tasks(node: &Node, services: &BTreeSet<ServiceId>) -> Result<(), Error> {
+    let end = Instant::now() + STOP_TIMEOUT;
+    loop {
+        let tasks: Vec<TaskEntry> = node.get("/v1/tasks", &[]).await?;
+        if !tasks.iter().any(|entry| services.contains(&entry.task.service)) || Instant::now() > end
+        {
+            return Ok(());
+        }
+        sleep(STOP_POLL).await;
+    }
+}
+
+/// Makes the node active, so that it runs containers, and removes the labels that no remaining service needs.
+async fn reset_node(node: &Node, info: &Info) -> Result<(), Error> {
+    let target = path("nodes", &info.node_id.to_string());
+    let own: NodeEntry = node.get(&target, &[]).await?;
+    let others: Vec<ServiceEntry> = node.get("/v1/services", &[]).await?;
+    let rules = others.iter().flat_map(|it| &it.service.template.placement.constraints);
+    let rules: Vec<String> = rules.map(ToString::to_string).collect();
+    let is_unused =
+        |key: &&String| !rules.iter().any(|it| it.contains(&format!("node.labels.{key}")));
+    let update = NodeUpdate {
+        availability: Some(Availability::Active),
+        labels_remove: own.node.spec.labels.keys().filter(is_unused).cloned().collect(),
+        ..NodeUpdate::default()
+    };
+    node.post::<Written>(&format!("{target}/update"), &[], &update).await.map(drop)
+}

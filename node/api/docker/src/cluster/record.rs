@@ -1,0 +1,171 @@
+//! The swarm settings that only Docker's API has. The cluster stores them as JSON in a config.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use swarm_model::config::{Config, ConfigSpec};
+use swarm_model::secret::REGISTRY_LABEL;
+use swarm_node::api::types::{Info, ServiceEntry, Written};
+
+use super::pool::Pool;
+use crate::error::Error;
+use crate::filters::Filters;
+use crate::node::{Node, path};
+
+/// The name of the config.
+const NAME: &str = "docker-swarm-settings";
+/// The label that marks the config.
+pub(crate) const LABEL: &str = "swarm.docker.settings";
+/// The start of the labels that mark Kubernetes objects.
+const KUBERNETES: &str = "kubernetes.io/";
+
+/// The last membership request of a Docker client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) enum Phase {
+    /// There was none. The swarm is active, and `init` is still accepted.
+    #[default]
+    Untouched,
+    Initialised,
+    Left,
+}
+
+/// The content of the config.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(crate) struct Record {
+    pub(super) phase: Phase,
+    /// The pool for overlay networks; `None` leaves the choice to the cluster.
+    pub(crate) pool: Option<Pool>,
+    pub(super) labels: BTreeMap<String, String>,
+    /// Clients change this number to replace the CA.
+    pub(super) force_rotate: u64,
+    /// The fields of the spec that have no effect, by their paths, like `Raft.ElectionTick`.
+    pub(super) unused: BTreeMap<String, Value>,
+    /// The warnings about the other fields of `init`, whose response has no place for them.
+    pub(super) warnings: Vec<String>,
+}
+
+/// A record, and the version of its config if that exists.
+#[derive(Debug, Default)]
+pub(crate) struct Stored {
+    pub(crate) record: Record,
+    pub(super) version: Option<u64>,
+}
+
+impl Record {
+    /// A warning for each setting that has no effect.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let unused = self.unused.keys();
+        let unused =
+            unused.map(|path| format!("Spec.{path} has no effect: swarm has no such setting"));
+        let all = self.warnings.iter().cloned().chain(unused);
+        all.map(|text| format!("WARNING: the swarm setting {text}")).collect()
+    }
+}
+
+impl Stored {
+    /// Reads the record. With `is_stale`, this node answers without asking the leader.
+    ///
+    /// # Errors
+    /// When the node refuses.
+    pub(crate) async fn read(node: &Node, is_stale: bool) -> Result<Self, Error> {
+        let mut filters = Filters::one("names", NAME);
+        filters.add("label", LABEL);
+        let filters = filters.to_text();
+        let query = [("filters", &*filters), ("stale", if is_stale { "true" } else { "false" })];
+        let found: Vec<Config> = node.get("/v1/configs", &query).await?;
+        Ok(found.first().map_or_else(Self::default, |config| Self {
+            // Users can edit the config. The next change replaces content that is not a record.
+            record: serde_json::from_slice(config.spec.data.as_slice()).unwrap_or_default(),
+            version: Some(config.meta.version.0),
+        }))
+    }
+
+    /// Replaces the record, unless another client has changed it since it was read.
+    ///
+    /// # Errors
+    /// When the node refuses.
+    pub(super) async fn replace(&self, node: &Node, record: &Record) -> Result<(), Error> {
+        if *record == self.record {
+            return Ok(());
+        }
+        let spec = ConfigSpec {
+            name: NAME.parse().expect("it consists of letters and hyphens"),
+            labels: [(LABEL.to_owned(), String::new())].into(),
+            data: json!(record).to_string().into_bytes().into(),
+        };
+        let written: Result<Written, Error> = match self.version {
+            None => node.post("/v1/configs/create", &[], &spec).await,
+            Some(version) => {
+                let target = format!("{}/update", path("configs", NAME));
+                node.post(&target, &[("version", &version.to_string())], &spec).await
+            }
+        };
+        written.map(drop)
+    }
+
+    /// Whether Docker's clients see no swarm. A second node or a service makes the swarm active again, so that
+    /// nothing runs unseen.
+    ///
+    /// # Errors
+    /// When the node refuses.
+    pub(crate) async fn is_inactive(&self, node: &Node) -> Result<bool, Error> {
+        Ok(self.record.phase == Phase::Left
+            && node.get::<Info>("/v1/info", &[]).await?.nodes == 1
+            && swarm_services(node).await?.is_empty())
+    }
+}
+
+/// Whether an object with these labels is part of the swarm. Registry logins, mirrors and Kubernetes objects are
+/// not.
+pub(super) fn is_of_swarm(labels: &BTreeMap<String, String>) -> bool {
+    !labels.keys().any(|key| key == LABEL || key == REGISTRY_LABEL || key.starts_with(KUBERNETES))
+}
+
+/// The services that are part of the swarm.
+///
+/// # Errors
+/// When the node refuses.
+pub(super) async fn swarm_services(node: &Node) -> Result<Vec<ServiceEntry>, Error> {
+    let mut all: Vec<ServiceEntry> = node.get("/v1/services", &[]).await?;
+    all.retain(|ServiceEntry { service, .. }| {
+        service.template.standalone().is_none() && is_of_swarm(&service.spec.labels)
+    });
+    Ok(all)
+}
+
+/// Like [`Stored::is_inactive`], but an active swarm costs no request to the leader.
+pub(crate) async fn is_inactive(node: &Node) -> bool {
+    let confirmed = async {
+        let may_be = Stored::read(node, true).await?.record.phase == Phase::Left;
+        Ok::<_, Error>(may_be && Stored::read(node, false).await?.is_inactive(node).await?)
+    };
+    // If the node does not answer, the request itself reports that.
+    confirmed.await.unwrap_or(false)
+}
+
+/// Docker's error for requests that need a swarm.
+pub(super) fn not_a_manager() -> Error {
+    Error::unavailable("This node is not a swarm manager. Use \"docker swarm init\" and try again.")
+}
+
+/// Refuses a request that needs a swarm after `docker swarm leave`.
+///
+/// # Errors
+/// When the swarm is inactive.
+pub(crate) async fn require_active(node: &Node) -> Result<(), Error> {
+    if is_inactive(node).await { Err(not_a_manager()) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logins_and_kubernetes_objects_are_not_part_of_the_swarm() {
+        let check = |key: &str| is_of_swarm(&[(key.to_owned(), String::new())].into());
+        let keys = ["team", "swarm.set", REGISTRY_LABEL, "kubernetes.io/object", LABEL];
+        assert_eq!(keys.map(check), [true, true, false, false, false]);
+    }
+}

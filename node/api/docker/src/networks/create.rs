@@ -1,0 +1,214 @@
+//! `POST /networks/create`.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddrV4;
+
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use swarm_manifest::docker::IPV6_LABEL;
+use swarm_model::ingress::INGRESS;
+use swarm_model::subnet::Subnet;
+use swarm_node::api::types::{NodeEntry, Written};
+
+use super::declared::{BRIDGE, Declared, LABEL};
+use crate::body::{Parsed, is_set};
+use crate::call::Call;
+use crate::cluster::pool::Pool;
+use crate::cluster::record::{Stored, require_active};
+use crate::error::Error;
+use crate::node::Node;
+use crate::objects::Object;
+use crate::reply::{self, Reply};
+
+/// How many subnets of a pool are tried if other clients take them at the same time.
+const ATTEMPTS: u32 = 20;
+
+/// The body of the request.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Spec {
+    name: String,
+    labels: BTreeMap<String, String>,
+    driver: String,
+    scope: String,
+    internal: bool,
+    ingress: bool,
+    #[serde(rename = "EnableIPv6")]
+    enable_ipv6: bool,
+    #[serde(rename = "IPAM")]
+    ipam: Ipam,
+    options: Map<String, Value>,
+    // These fields make no difference here, so they are ignored without a warning.
+    #[serde(rename = "CheckDuplicate")]
+    _check_duplicate: bool,
+    #[serde(rename = "Attachable")]
+    _attachable: bool,
+    #[serde(rename = "EnableIPv4")]
+    _enable_ipv4: bool,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Ipam {
+    driver: String,
+    config: Vec<Range>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Range {
+    subnet: String,
+    #[serde(flatten)]
+    others: Map<String, Value>,
+}
+
+impl Spec {
+    fn check(&self) -> Result<(), Error> {
+        if [BRIDGE, "host", "none", "default"].contains(&&*self.name) {
+            let name = &self.name;
+            return Err(Error::forbidden(format!(
+                "{name} is a pre-defined network and cannot be created"
+            )));
+        }
+        if !matches!(&*self.driver, "" | "default" | "bridge" | "overlay") {
+            let driver = format!("the network driver {}", self.driver);
+            return Err(Error::unsupported(
+                &driver,
+                ": networks connect the containers of all nodes",
+            ));
+        }
+        if !matches!(&*self.ipam.driver, "" | "default") {
+            let driver = format!("the IPAM driver {}", self.ipam.driver);
+            return Err(Error::unsupported(&driver, ": the cluster chooses the addresses"));
+        }
+        if self.ingress && self.name != INGRESS {
+            return Err(Error::unsupported(
+                "an ingress network with this name",
+                ": call it ingress",
+            ));
+        }
+        Ok(())
+    }
+
+    /// The body for the native API, and whether the network is local.
+    fn into_native(mut self, warnings: &mut Vec<String>) -> Result<(Value, bool), Error> {
+        self.check()?;
+        let bridge = self.driver != "overlay";
+        let local = bridge && self.scope != "swarm";
+        let mut used: Option<Range> = None;
+        for range in self.ipam.config.into_iter().filter(|range| !range.subnet.is_empty()) {
+            if used.is_none() && !range.subnet.contains(':') {
+                used = Some(range);
+            } else {
+                let subnet = range.subnet;
+                warnings.push(format!(
+                    "subnet {subnet} has no effect: only the first IPv4 subnet is used"
+                ));
+            }
+        }
+        let (subnet, mut pool) = used.map(|it| (Some(it.subnet), it.others)).unwrap_or_default();
+        pool.retain(|_, value| is_set(value));
+        warnings.extend(pool.keys().map(|field| {
+            format!("IPAM.Config.{field} has no effect: containers get any address of the subnet")
+        }));
+        // Networks are always encrypted.
+        let options = self.options.keys().filter(|name| *name != "encrypted");
+        warnings.extend(options.map(|name| format!("the option {name} has no effect")));
+        let declared = Declared { bridge, local, pool, options: self.options };
+        if declared != Declared::default() {
+            self.labels.insert(LABEL.to_owned(), json!(declared).to_string());
+        }
+        if self.enable_ipv6 {
+            self.labels.insert(IPV6_LABEL.to_owned(), "true".to_owned());
+        }
+        let native = json!({
+            "Name": self.name,
+            "Labels": self.labels,
+            "Internal": self.internal,
+            "Subnet": subnet,
+        });
+        Ok((native, local))
+    }
+}
+
+/// Creates a network.
+pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
+    let Parsed { value: spec, mut warnings } = call.body::<Spec>().await?;
+    let (native, is_local) = spec.into_native(&mut warnings)?;
+    let node = &call.node;
+    let mut pool = None;
+    if !is_local {
+        require_active(node).await?;
+        pool = Stored::read(node, false).await?.record.pool.filter(|_| native["Subnet"].is_null());
+    }
+    let done: Written = match pool {
+        Some(pool) => create_in(node, &pool, native).await?,
+        None => node.post("/v1/networks/create", &[], &native).await?,
+    };
+    warnings.extend(done.warnings);
+    let answer = json!({ "Id": done.id, "Warning": warnings.join("\n") });
+    reply::json(StatusCode::CREATED, &answer)
+}
+
+/// Creates a network with a subnet of `pool`.
+async fn create_in(node: &Node, pool: &Pool, mut native: Value) -> Result<Written, Error> {
+    let nodes: Vec<NodeEntry> = node.get("/v1/nodes", &[]).await?;
+    let address = |it: &NodeEntry| Some(*it.node.status.addr.parse::<SocketAddrV4>().ok()?.ip());
+    let addresses: Vec<_> = nodes.iter().filter_map(address).collect();
+    let (mut attempts, mut failed) = (0..ATTEMPTS, None);
+    loop {
+        let networks: Vec<Object> = node.get("/v1/networks", &[]).await?;
+        let taken: Vec<Subnet> = networks.iter().filter_map(Object::subnet).collect();
+        let subnet = pool.choose(&taken, &addresses).ok_or_else(|| {
+            Error::conflict(
+                "the address pool of the swarm has no free subnet: choose one with --subnet",
+            )
+        })?;
+        // If the subnet is still free, the last attempt failed for another reason.
+        if let Some((tried, error)) = failed.take()
+            && (tried == subnet || attempts.next().is_none())
+        {
+            return Err(error);
+        }
+        native["Subnet"] = json!(subnet);
+        match node.post("/v1/networks/create", &[], &native).await {
+            Err(error) if error.status == StatusCode::BAD_REQUEST => failed = Some((subnet, error)),
+            done => return done,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::body::parse;
+
+    fn native(body: &str) -> Result<(Value, bool, Vec<String>), Error> {
+        let Parsed { value, mut warnings } = parse::<Spec>(body.as_bytes())?;
+        let (native, is_local) = value.into_native(&mut warnings)?;
+        Ok((native, is_local, warnings))
+    }
+
+    #[test]
+    fn settings_without_an_effect_are_named() {
+        let body = r#"{"Name":"a","Options":{"encrypted":"","mtu":"1400"},"IPAM":{"Driver":"default","Config":[
+            {"Subnet":"fd00::/64"},{"Subnet":"10.9.0.0/24","Gateway":"10.9.0.1","IPRange":""}]}}"#;
+        let (spec, is_local, warnings) = native(body).expect("is valid");
+        assert_eq!((&spec["Subnet"], is_local), (&json!("10.9.0.0/24"), true));
+        let named = warnings.iter().filter_map(|text| text.split(" has no effect").next());
+        let expected = ["subnet fd00::/64", "IPAM.Config.Gateway", "the option mtu"];
+        assert_eq!(named.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_plain_overlay_network_has_no_label_of_its_own() {
+        let (spec, is_local, _) = native(r#"{"Name":"a","Driver":"overlay"}"#).expect("is valid");
+        assert_eq!((&spec["Labels"], is_local), (&json!({}), false));
+        for body in
+            [r#"{"Name":"host"}"#, r#"{"Name":"a","Ingress":true}"#, r#"{"Driver":"macvlan"}"#]
+        {
+            assert!(native(body).is_err(), "{body}");
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! The settings of a network that only Docker's API has. They are stored as JSON in a label of the network.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::objects::Object;
+
+/// The label. Docker's clients do not see it.
+pub(super) const LABEL: &str = "swarm.docker.network";
+/// The default network of containers. It is a cluster network, created when a container first needs it.
+pub(crate) const BRIDGE: &str = "bridge";
+
+/// What a client has declared. Tools compare these values with their own, and recreate a network that differs.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(crate) struct Declared {
+    /// Whether the driver is `bridge` instead of `overlay`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) bridge: bool,
+    /// Whether the scope is `local` instead of `swarm`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) local: bool,
+    /// The fields of the address pool besides its subnet. They have no effect.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    pub(super) pool: Map<String, Value>,
+    /// The options of the driver. They have no effect.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    pub(super) options: Map<String, Value>,
+}
+
+impl Declared {
+    /// The settings of a network. One without the label is an overlay network.
+    pub(crate) fn of(network: &Object) -> Self {
+        if network.spec["Name"] == BRIDGE {
+            return Self { bridge: true, local: true, ..Self::default() };
+        }
+        let text = network.spec["Labels"][LABEL].as_str();
+        text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    }
+
+    /// Whether the network outlives the swarm.
+    pub(crate) fn is_local(&self) -> bool {
+        self.local
+    }
+}

@@ -1,0 +1,227 @@
+//! `/networks`: the networks of the cluster, and the predefined `bridge`, `host` and `none`.
+
+mod create;
+pub(crate) mod declared;
+mod running;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use http::StatusCode;
+use serde_json::{Value, json};
+use swarm_manifest::docker::IPV6_LABEL;
+use swarm_model::id::ObjectId;
+use swarm_model::ingress::INGRESS;
+use swarm_node::api::types::{ContainerEntry, ServiceEntry, Written};
+use tokio::time::{Instant, sleep};
+
+pub(crate) use self::create::create;
+pub(crate) use self::declared::BRIDGE;
+use self::declared::{Declared, LABEL};
+pub(crate) use self::running::prepare_change;
+use super::call::Call;
+use super::error::Error;
+use super::filters::Filters;
+use super::node::{Node, path};
+use super::objects::Object;
+use super::reply::{self, Reply};
+
+/// Names and drivers of the networks that always exist for clients.
+const PREDEFINED: [(&str, &str); 3] = [(BRIDGE, "bridge"), ("host", "host"), ("none", "null")];
+/// The filters of the list.
+const FILTERS: [&str; 7] = ["dangling", "driver", "id", "label", "name", "scope", "type"];
+/// How long the removal of a network waits for the tasks of removed services to stop.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Pause between two attempts.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A network with default values in all other fields, because some clients require them.
+fn with_defaults(id: &str, name: &str, driver: &str) -> Value {
+    json!({
+        "Id": id,
+        "Name": name,
+        "Driver": driver,
+        "Scope": "local",
+        "Created": "1970-01-01T00:00:00Z",
+        "EnableIPv4": true,
+        "EnableIPv6": false,
+        "IPAM": { "Driver": "default", "Options": null, "Config": [] },
+        "Internal": false,
+        "Attachable": true,
+        "Ingress": false,
+        "ConfigFrom": { "Network": "" },
+        "ConfigOnly": false,
+        "Containers": {},
+        "Options": {},
+        "Labels": {},
+    })
+}
+
+/// A network in Docker's form.
+pub(crate) fn to_docker(object: &Object) -> Value {
+    let (spec, declared) = (&object.spec, Declared::of(object));
+    let driver = if declared.bridge { "bridge" } else { "overlay" };
+    let mut shown = with_defaults(&object.id, spec["Name"].as_str().unwrap_or_default(), driver);
+    let mut labels = object.labels();
+    labels.remove(LABEL);
+    shown["EnableIPv6"] = json!(labels.remove(IPV6_LABEL).is_some_and(|it| it == "true"));
+    shown["Scope"] = json!(if declared.local { "local" } else { "swarm" });
+    shown["Created"] = json!(object.meta.created_at);
+    shown["Labels"] = json!(labels);
+    shown["Internal"] = spec["Internal"].clone();
+    shown["Ingress"] = json!(spec["Name"] == INGRESS);
+    shown["Options"] = json!(declared.options);
+    if let Some(subnet) = object.subnet() {
+        shown["IPAM"]["Config"] = json!([declared.pool]);
+        shown["IPAM"]["Config"][0]["Subnet"] = json!(subnet);
+    }
+    shown
+}
+
+/// Whether a network in Docker's form passes a filter. `used` has the ids of the networks that are in use.
+fn matches(network: &Value, used: &BTreeSet<String>, key: &str, value: &str) -> bool {
+    let text = |field: &str| network[field].as_str().unwrap_or_default();
+    let is_builtin = PREDEFINED.iter().any(|(name, _)| *name == text("Name"));
+    match key {
+        "dangling" => (!is_builtin && !used.contains(text("Id"))) == matches!(value, "true" | "1"),
+        "driver" => text("Driver") == value,
+        "id" => text("Id").starts_with(value),
+        "label" => {
+            let labels = serde_json::from_value(network["Labels"].clone()).unwrap_or_default();
+            Filters::has_label(&labels, value)
+        }
+        "name" => Filters::has_name(text("Name"), value),
+        "scope" => text("Scope") == value,
+        _type => is_builtin == (value == "builtin"),
+    }
+}
+
+/// Lists networks.
+pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
+    let filters = Filters::of(&call.query)?;
+    filters.allow(&FILTERS)?;
+    filters.only("type", &["builtin", "custom"])?;
+    let used = match filters.only("dangling", &["true", "1", "false", "0"])? {
+        true => used(&call.node).await?,
+        false => BTreeSet::new(),
+    };
+    let own: Vec<Object> = call.node.get("/v1/networks", &[]).await?;
+    let is_new = |name: &str| own.iter().all(|network| network.spec["Name"] != name);
+    let predefined = PREDEFINED.iter().filter(|(name, _)| is_new(name));
+    let predefined = predefined.map(|(name, driver)| with_defaults(name, name, driver));
+    let all = own.iter().map(to_docker).chain(predefined);
+    let found = all.filter(|it| filters.all(&|key, value| matches(it, &used, key, value)));
+    reply::ok(&found.collect::<Vec<_>>())
+}
+
+/// Shows one network.
+pub(crate) async fn inspect(call: &Call, network: &str) -> Result<Reply, Error> {
+    let predefined = PREDEFINED.iter().find(|(name, _)| *name == network);
+    let (mut shown, subnet) =
+        match (call.node.get::<Object>(&path("networks", network), &[]).await, predefined) {
+            (Ok(object), _) => (to_docker(&object), object.subnet()),
+            (Err(error), Some((name, driver))) if error.is_not_found() => {
+                (with_defaults(name, name, driver), None)
+            }
+            (Err(error), _) => return Err(missing(network, error)),
+        };
+    // Clients look for the networks of a service in the scope `swarm`, and services can use every network.
+    if call.query.text("scope").is_some_and(|scope| scope != "swarm" && shown["Scope"] != scope) {
+        return Err(Error::not_found(format!("network {network} not found")));
+    }
+    let name = shown["Name"].as_str().unwrap_or_default().to_owned();
+    let prefix = subnet.map_or(32, |subnet| subnet.prefix());
+    for entry in call.node.get::<Vec<ContainerEntry>>("/v1/containers", &[]).await? {
+        if let Some(address) = entry.addresses.get(&name) {
+            shown["Containers"][entry.id] = json!({
+                "Name": entry.name,
+                "EndpointID": "",
+                "MacAddress": "",
+                "IPv4Address": format!("{address}/{prefix}"),
+                "IPv6Address": "",
+            });
+        }
+    }
+    reply::ok(&shown)
+}
+
+/// Rewords the error for a missing network, because clients match on Docker's text.
+fn missing(network: &str, error: Error) -> Error {
+    match error.is_not_found() {
+        true => Error::not_found(format!("network {network} not found")),
+        false => error,
+    }
+}
+
+/// The id and the name of the network that a container wants to join.
+///
+/// # Errors
+/// When the network does not exist.
+pub(crate) async fn find(node: &Node, network: &str) -> Result<(ObjectId, String), Error> {
+    let network = if network == "default" { BRIDGE } else { network };
+    let target = path("networks", network);
+    let object: Object = match node.get(&target, &[]).await {
+        Err(error) if error.is_not_found() && network == BRIDGE => {
+            match node.post::<Written>("/v1/networks/create", &[], &json!({ "Name": BRIDGE })).await
+            {
+                Err(error) if error.code != "name_taken" => return Err(error),
+                _exists => node.get(&target, &[]).await?,
+            }
+        }
+        other => other.map_err(|error| missing(network, error))?,
+    };
+    let name = object.spec["Name"].as_str().unwrap_or(network).to_owned();
+    Ok((object.id.parse().unwrap_or_default(), name))
+}
+
+/// Removes a network, and retries while only stopping tasks use it. `docker stack rm` removes networks right after
+/// their services.
+pub(crate) async fn remove(call: &Call, network: &str) -> Result<Reply, Error> {
+    if PREDEFINED.iter().any(|(name, _)| *name == network) {
+        let reason = format!("{network} is a pre-defined network and cannot be removed");
+        return Err(Error::forbidden(reason));
+    }
+    let (target, end) = (path("networks", network), Instant::now() + REMOVE_TIMEOUT);
+    let id = call.node.get::<Object>(&target, &[]).await.map_err(|it| missing(network, it))?.id;
+    loop {
+        let Err(error) = call.node.delete(&target, &[]).await else {
+            return Ok(reply::empty(StatusCode::NO_CONTENT));
+        };
+        let is_stopping = error.code == "in_use" && !used(&call.node).await?.contains(&id);
+        if !is_stopping || Instant::now() > end {
+            return Err(error);
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// The ids of the networks that services or containers are attached to.
+async fn used(node: &Node) -> Result<BTreeSet<String>, Error> {
+    let services: Vec<ServiceEntry> = node.get("/v1/services", &[]).await?;
+    let joined = services.iter().flat_map(|it| &it.service.template.runtime.program().networks);
+    Ok(joined.map(|joined| joined.network.to_string()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filters_apply_to_predefined_networks_as_well() {
+        let all = [("1", "host"), ("2", "shop_front"), ("3", "shop_back")];
+        let used = BTreeSet::from(["2".to_owned()]);
+        for (key, value, expected) in [
+            ("name", "ho", "123"),
+            ("name", "^host$", "1"),
+            ("name", "back", "3"),
+            ("type", "builtin", "1"),
+            ("dangling", "true", "3"),
+            ("dangling", "0", "12"),
+            ("label", "a", ""),
+        ] {
+            let passes = |id, name| matches(&with_defaults(id, name, "bridge"), &used, key, value);
+            let found = all.iter().filter(|(id, name)| passes(id, name)).map(|(id, _)| *id);
+            assert_eq!(found.collect::<String>(), expected, "{key}={value}");
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! The rules for connecting a running container to a network.
+
+use swarm_model::runtime::NetworkReference;
+use swarm_model::service::ServiceSpec;
+use swarm_node::api::types::ContainerEntry;
+
+use crate::error::Error;
+
+/// The label of a container's job with the task that has left its last network. That task keeps its interface.
+const DETACHED: &str = "swarm.docker.detached";
+
+/// Checks that the running container `entry` can join the network `joins`, or leave one, and notes in `spec` what
+/// a later check needs.
+///
+/// # Errors
+/// When the container is in that network already, or has no interface.
+pub(crate) fn prepare_change(
+    entry: &ContainerEntry,
+    spec: &mut ServiceSpec,
+    joins: Option<&NetworkReference>,
+) -> Result<(), Error> {
+    let task = entry.task.map(|task| task.to_string()).unwrap_or_default();
+    let (name, networks) = (&entry.name, &spec.task_template.runtime.program().networks);
+    let was_detached = spec.labels.remove(DETACHED).is_some_and(|detached| detached == task);
+    match joins {
+        Some(new) if networks.iter().any(|it| it.network == new.network) => Err(Error::forbidden(
+            format!("endpoint with name {name} already exists in network {}", new.name),
+        )),
+        Some(_) if networks.is_empty() && !was_detached => Err(Error::conflict(format!(
+            "container {name} was started without a network of the cluster: stop it first"
+        ))),
+        None if networks.len() == 1 => {
+            spec.labels.insert(DETACHED.to_owned(), task);
+            Ok(())
+        }
+        Some(_) | None => Ok(()),
+    }
+}

@@ -1,0 +1,119 @@
+//! Shows a spec as its client has sent it.
+//!
+//! The translation rounds durations and CPUs, rewrites constraints and health checks, and drops the settings that
+//! it warns about. Tools that compare a service with their own declaration would update it on every run. So a
+//! label of the service keeps each value that differs, with a checksum of its translation. The value is shown for
+//! as long as the translation is the same, so changes with other clients are never hidden.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use swarm_model::labels::LABEL_MAX;
+use swarm_model::service;
+use swarm_model::update::UpdatePolicy;
+
+use super::types::ServiceSpec;
+use crate::body::is_set;
+
+/// The label. Docker's clients do not see it.
+const LABEL: &str = "swarm.docker.sent";
+
+/// The JSON pointers of the values that the translation may change. Variables are left out, since more tools show
+/// labels than variables.
+const POINTERS: [&str; 14] = [
+    "/UpdateConfig/Delay",
+    "/UpdateConfig/Monitor",
+    "/UpdateConfig/MaxFailureRatio",
+    "/RollbackConfig/Delay",
+    "/RollbackConfig/Monitor",
+    "/RollbackConfig/MaxFailureRatio",
+    "/TaskTemplate/Resources/Limits",
+    "/TaskTemplate/Resources/Reservations",
+    "/TaskTemplate/RestartPolicy",
+    "/TaskTemplate/Placement",
+    "/TaskTemplate/LogDriver",
+    "/TaskTemplate/ContainerSpec/Healthcheck",
+    "/TaskTemplate/ContainerSpec/StopSignal",
+    "/TaskTemplate/ContainerSpec/Privileges/SELinuxContext",
+];
+
+/// The entry that marks a sent `RollbackConfig`, and the space that the label reserves for it.
+const ROLLBACK_ORDER: &str = "/RollbackConfig/Order";
+const ROLLBACK_BYTES: usize = 64;
+
+/// The checksum of the translation and the sent value, by pointer.
+type Kept = BTreeMap<String, (u32, Value)>;
+
+/// FNV-1a of a value's JSON. It is stored, so it must not depend on the version of a library.
+fn checksum(value: Option<&Value>) -> u32 {
+    let text = value.unwrap_or(&Value::Null).to_string();
+    text.bytes().fold(0x811c_9dc5, |sum, byte| (sum ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+}
+
+fn translated(spec: &service::ServiceSpec) -> Value {
+    let mut shown = ServiceSpec::of(spec);
+    shown.labels.remove(LABEL);
+    json!(shown)
+}
+
+/// Records in `spec` the values of the request `sent` that differ from their translation.
+pub(crate) fn remember(spec: &mut service::ServiceSpec, sent: &Value) {
+    spec.labels.remove(LABEL);
+    let shown = translated(spec);
+    let networks = 0..spec.task_template.runtime.program().networks.len();
+    let options = networks.map(|index| format!("/TaskTemplate/Networks/{index}/DriverOpts"));
+    let mut kept = Kept::new();
+    for pointer in POINTERS.iter().map(ToString::to_string).chain(options) {
+        let own = shown.pointer(&pointer);
+        let Some(value) = sent.pointer(&pointer).filter(|it| is_set(it) && Some(*it) != own) else {
+            continue;
+        };
+        kept.insert(pointer.clone(), (checksum(own), value.clone()));
+        // A value that does not fit is shown in its translation.
+        if json!(kept).to_string().len() > LABEL_MAX - ROLLBACK_BYTES {
+            kept.remove(&pointer);
+        }
+    }
+    // A default `RollbackConfig` is shown only to a client that has sent one.
+    if spec.rollback == UpdatePolicy::default()
+        && is_set(&sent["RollbackConfig"])
+        && let Some(order) = shown.pointer(ROLLBACK_ORDER)
+    {
+        kept.insert(ROLLBACK_ORDER.to_owned(), (checksum(Some(order)), order.clone()));
+    }
+    if !kept.is_empty() {
+        spec.labels.insert(LABEL.to_owned(), json!(kept).to_string());
+    }
+}
+
+/// A spec in Docker's form. `with_defaults` adds the settings that the client has left out.
+pub(crate) fn show(spec: &service::ServiceSpec, with_defaults: bool) -> Value {
+    let mut shown = translated(spec);
+    let kept = spec.labels.get(LABEL).and_then(|text| serde_json::from_str::<Kept>(text).ok());
+    let kept = kept.unwrap_or_default();
+    let shows_defaults = with_defaults || kept.contains_key(ROLLBACK_ORDER);
+    for (pointer, (sum, mut value)) in kept {
+        let own = shown.pointer(&pointer);
+        if checksum(own) != sum {
+            continue;
+        }
+        if let (Some(Value::Object(own)), Value::Object(fields)) = (own, &mut value) {
+            for (name, default) in own.iter().filter(|_| with_defaults) {
+                fields.entry(name).or_insert_with(|| default.clone());
+            }
+        }
+        if let Some((parent, name)) = pointer.rsplit_once('/')
+            && let Some(Value::Object(fields)) = shown.pointer_mut(parent)
+        {
+            fields.insert(name.to_owned(), value);
+        }
+    }
+    // `UpdateConfig` always stays: Docker's client would fill it with defaults that pause a failed update.
+    if let Some(fields) = shown.as_object_mut()
+        && !shows_defaults
+        && spec.rollback == UpdatePolicy::default()
+    {
+        fields.remove("RollbackConfig");
+    }
+    shown
+}
