@@ -287,6 +287,18 @@ impl Backend for Node {
         sealing::seal(&self.core, secret, data).boxed()
     }
 
+    fn unseal(&self, secret: ObjectId, sealed: Data) -> BoxFuture<'_, Result<Data, ProposeError>> {
+        async move {
+            if self.core.keys.keys().is_none() {
+                let reason = "this node is a worker, and only managers can decrypt secrets";
+                return Err(ProposeError::Forbidden { reason: reason.to_owned() });
+            }
+            let opened = sealing::open(&self.core, secret, &sealed).await;
+            opened.map_err(|reason| ProposeError::Unavailable { reason })
+        }
+        .boxed()
+    }
+
     fn leave(&self, caller: Actor, force: bool) -> BoxFuture<'_, Result<(), ProposeError>> {
         async move { leave::leave(&self.core, caller, force).await }.boxed()
     }

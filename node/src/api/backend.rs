@@ -180,6 +180,15 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
     }
 
+    /// Decrypts the stored content of a secret.
+    ///
+    /// # Errors
+    /// When this node is a worker, or no reachable manager has the key.
+    fn unseal(&self, secret: ObjectId, sealed: Data) -> BoxFuture<'_, Result<Data, ProposeError>> {
+        let _ = (secret, sealed);
+        async { Err(ProposeError::Unavailable { reason: NO_DISK.to_owned() }) }.boxed()
+    }
+
     /// Leaves the cluster. Returns when the node is removed; the daemon ends after the answer was sent.
     fn leave(&self, caller: Actor, force: bool) -> BoxFuture<'_, Result<(), ProposeError>>;
 

@@ -32,6 +32,7 @@ use super::consistency::Read;
 use super::errors::ApiError;
 use super::filters::Filters;
 use super::guards::{IfRevision, IfVersion};
+use super::kube_secrets;
 use super::request::{GUARD, Json, Params, Write};
 use super::resolve;
 use super::route::Route;
@@ -60,7 +61,10 @@ async fn stored(api: &Api, id: ObjectId, spec: ObjectSpec) -> Result<ObjectSpec,
             let sealed = api.backend.seal(id, secret.data).await;
             sealed.map_err(|error| api.refused(error))?
         }
-        Some(before) => before.data.clone(),
+        Some(before) => {
+            kube_secrets::check_labels(before, &secret).map_err(invalid)?;
+            before.data.clone()
+        }
         None => return Err(invalid(SpecError::new("Data", "a secret has at least one byte"))),
     };
     Ok(SecretSpec { data, ..secret }.into())

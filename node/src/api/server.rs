@@ -92,13 +92,20 @@ impl Server {
         let node = facts.node_id;
         let api = Api::new(backend.clone(), tasks.clone(), closing.begun().clone());
         let stop = tasks.token();
-        let samples = api.disk_writes.clone().run(backend);
+        let samples = api.disk_writes.clone().run(backend.clone());
         tasks.spawn("disk writes", async move {
             let _stopped = stop.run_until_cancelled(samples).await;
         });
         let (replica, router) = (Replica::new(api.clone()), routes::router(api));
         let native = |caller| {
-            Native::new(router.clone(), replica.clone(), caller, closing.clone(), tasks.clone())
+            Native::new(
+                router.clone(),
+                backend.clone(),
+                replica.clone(),
+                caller,
+                closing.clone(),
+                tasks.clone(),
+            )
         };
         for translator in sockets.iter().filter_map(|socket| socket.translator.as_ref()) {
             let caller = Actor { node, uid: Some(rustix::process::geteuid().as_raw()) };

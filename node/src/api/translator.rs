@@ -3,6 +3,7 @@
 
 use std::fmt::Debug;
 use std::io;
+use std::sync::Arc;
 
 use axum::Router;
 use bytes::Bytes;
@@ -17,12 +18,16 @@ use hyper_util::service::TowerToHyperService;
 use tokio::net::UnixStream;
 
 use swarm_model::actor::Actor;
+use swarm_model::config::Data;
+use swarm_model::meta::Version;
+use swarm_model::name::Name;
+use swarm_model::units::Timestamp;
 use swarm_net::task::TaskGroup;
 
-use super::backend::Facts;
+use super::backend::{Backend, Facts, ProposeError};
 use super::closing::Closing;
-use super::connection;
 use super::replica::Replica;
+use super::{connection, kube_secrets};
 
 /// Why a body ended early.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -52,6 +57,7 @@ pub trait Translator: Debug + Send + Sync + 'static {
 #[derive(Debug, Clone)]
 pub struct Native {
     router: TowerToHyperService<Router>,
+    backend: Arc<dyn Backend>,
     replica: Replica,
     caller: Actor,
     closing: Closing,
@@ -61,12 +67,13 @@ pub struct Native {
 impl Native {
     pub(super) fn new(
         router: Router,
+        backend: Arc<dyn Backend>,
         replica: Replica,
         caller: Actor,
         closing: Closing,
         tasks: TaskGroup,
     ) -> Self {
-        Self { router: TowerToHyperService::new(router), replica, caller, closing, tasks }
+        Self { router: TowerToHyperService::new(router), backend, replica, caller, closing, tasks }
     }
 
     /// Direct access to the state, for reads that would be too expensive as JSON.
@@ -78,6 +85,34 @@ impl Native {
     pub fn is_privileged(&self) -> bool {
         let owner = rustix::process::geteuid().as_raw();
         self.caller.uid.is_some_and(|uid| uid == 0 || uid == owner)
+    }
+
+    /// The wall clock.
+    pub fn now(&self) -> Timestamp {
+        self.backend.now()
+    }
+
+    /// The version and the content of the secret `name`; `None` unless it was made from the Kubernetes Secret
+    /// `owner`, like `Secret/default/db`.
+    ///
+    /// # Errors
+    /// [`ProposeError::Forbidden`] on a worker, and for a client that is not privileged. Otherwise, when no
+    /// reachable manager has the key.
+    pub async fn kube_secret(
+        &self,
+        name: &Name,
+        owner: &str,
+    ) -> Result<Option<(Version, Data)>, ProposeError> {
+        if !self.is_privileged() {
+            let reason = "only root and the node's own user may read them".to_owned();
+            return Err(ProposeError::Forbidden { reason });
+        }
+        let view = self.backend.view();
+        let Some((object, secret)) = kube_secrets::find(&view, name, owner) else {
+            return Ok(None);
+        };
+        let content = self.backend.unseal(object.id, secret.data.clone()).await?;
+        Ok(Some((object.meta.version, content)))
     }
 
     /// Answers a request that needs no upgrade of its connection.

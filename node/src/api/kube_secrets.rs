@@ -1,0 +1,41 @@
+//! Which secrets the Kubernetes API may read: those that hold a key of a Kubernetes Secret.
+//!
+//! No route of the native API returns the content of a secret.
+
+use swarm_model::kind::{Declaration as _, Kind};
+use swarm_model::name::Name;
+use swarm_model::object::Object;
+use swarm_model::secret::SecretSpec;
+use swarm_model::spec_error::SpecError;
+use swarm_model::view::View;
+
+/// The label that names the Kubernetes object behind a native one, like `Secret/default/db`.
+pub const KUBE_OWNER_LABEL: &str = "kubernetes.io/object";
+
+/// The secret `name`, if it was made from the Kubernetes object `owner`.
+pub(super) fn find<'a>(
+    view: &'a View,
+    name: &Name,
+    owner: &str,
+) -> Option<(&'a Object, &'a SecretSpec)> {
+    let object = view.object_named(Kind::Secret, name)?;
+    let secret = SecretSpec::of(&object.spec)?;
+    (secret.labels.get(KUBE_OWNER_LABEL)? == owner).then_some((object, secret))
+}
+
+/// Checks an update that keeps the content of a secret.
+///
+/// # Errors
+/// When the update would make that content readable.
+pub(super) fn check_labels(before: &SecretSpec, after: &SecretSpec) -> Result<(), SpecError> {
+    match after.labels.get(KUBE_OWNER_LABEL) {
+        Some(owner) if before.labels.get(KUBE_OWNER_LABEL) != Some(owner) => {
+            let reason = format!(
+                "the label {KUBE_OWNER_LABEL} makes a secret readable with kubectl, so it can only be set \
+                 together with new content"
+            );
+            Err(SpecError::new("Labels", reason))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
