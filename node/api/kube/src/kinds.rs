@@ -75,10 +75,24 @@ pub fn recorded_kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
     kinds.flat_map(|kind| kind.versions.split(' ').map(|version| (kind.name, version)))
 }
 
+/// The kinds of Kubernetes that cannot be applied, each with its preferred API version.
+pub fn refused_kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let kinds = KINDS.iter().filter(|kind| matches!(kind.effect, Refused(_)));
+    kinds.filter_map(|kind| Some((kind.name, kind.versions.split(' ').next()?)))
+}
+
+/// Why a kind does not exist in an API version; `None` if it does.
+pub fn why_unknown(kind: &str, version: &str) -> Option<String> {
+    let (field, reason) = find(kind, version).err()?;
+    Some(format!("{field}: {reason}"))
+}
+
 /// Whether objects of this kind are in namespaces.
 pub fn has_namespace(kind: &str) -> bool {
-    let is_global = matches!(kind, "Namespace" | "PersistentVolume" | "Node");
-    !is_global && !kind.starts_with("Cluster") && !kind.ends_with("Class")
+    let is_global = matches!(kind, "Namespace" | "PersistentVolume" | "Node" | "CSIDriver");
+    let is_extension = matches!(kind, "CustomResourceDefinition" | "APIService")
+        || kind.ends_with("WebhookConfiguration");
+    !is_global && !is_extension && !kind.starts_with("Cluster") && !kind.ends_with("Class")
 }
 
 /// The kind with this name in this API version.

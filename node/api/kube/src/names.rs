@@ -75,6 +75,13 @@ pub fn pod_name(kind: &str, name: &str) -> String {
     }
 }
 
+/// The name of the secret that holds a key of a Secret, and the value of its [`OWNER_LABEL`].
+pub fn secret_key(namespace: &str, name: &str, key: &str) -> (Name, String) {
+    let secret =
+        Key { kind: "Secret".to_owned(), namespace: namespace.to_owned(), name: name.to_owned() };
+    (secret.part(key), secret.owner())
+}
+
 /// A hash that is stable across releases (FNV-1a).
 pub(crate) fn hash(text: &str) -> u64 {
     let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);

@@ -14,6 +14,8 @@ pub struct Object {
     /// Its file; empty if it comes from a record.
     pub(crate) file: String,
     pub(crate) tree: Node,
+    /// Fields that the API server adds to the metadata of its record, like `managedFields`.
+    pub bookkeeping: serde_json::Map<String, serde_json::Value>,
 }
 
 impl std::fmt::Debug for Object {
@@ -76,7 +78,8 @@ pub fn read(file: &str, text: &str, namespace: &str) -> Result<Vec<Object>, Find
             None if is_list && field(&tree, "spec").is_none() => {}
             _ => {
                 let key = key(&tree, namespace).map_err(mistake)?;
-                objects.push(Object { key, file: file.to_owned(), tree });
+                let bookkeeping = serde_json::Map::new();
+                objects.push(Object { key, file: file.to_owned(), tree, bookkeeping });
             }
         }
     }

@@ -14,7 +14,7 @@ use crate::table::TYPES;
 /// Stands for each value of a Secret that is not empty: `(hidden)` in base64.
 pub const HIDDEN: &str = "KGhpZGRlbik=";
 /// An annotation in which kubectl keeps a copy of the whole object.
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// An object as the cluster keeps it.
 #[derive(Debug, Clone)]
@@ -36,14 +36,25 @@ impl Recorded {
     }
 }
 
+/// An object as JSON, with the types that Kubernetes gives its fields. A Secret has its values, but its
+/// annotations do not.
+pub fn typed(object: &Object) -> Json {
+    let findings = Default::default();
+    let root = Cursor::root(object, &findings);
+    let mut json = json(&root, &object.key.kind);
+    json["metadata"] = self::json(&root.get("metadata"), "Metadata");
+    if object.key.kind == "Secret" {
+        hide_copies(&mut json);
+    }
+    json
+}
+
 /// The record of an object.
 pub(crate) fn of(object: &Object) -> ConfigSpec {
-    let (key, findings) = (&object.key, Default::default());
-    let root = Cursor::root(object, &findings);
-    let mut json = json(&root, &key.kind);
-    json["metadata"] = self::json(&root.get("metadata"), "Metadata");
+    let (key, mut json) = (&object.key, typed(object));
     if let Some(Json::Object(meta)) = json.get_mut("metadata") {
         meta.retain(|name, _| ["name", "labels", "annotations"].contains(&name.as_str()));
+        meta.extend(object.bookkeeping.clone());
         if !key.namespace.is_empty() {
             meta.insert("namespace".to_owned(), key.namespace.clone().into());
         }
@@ -74,22 +85,41 @@ fn forget_revision(object: &mut Json) {
 /// Parts of the names of annotations in which tools keep a copy of an object, or the command that changed it.
 const COPIES: [&str; 3] = ["original", "applied", "change-cause"];
 
-/// Replaces the values of a Secret, and reduces kubectl's copy of it to its keys. All keys end up in `data`.
+/// The fields of a Secret that have values.
+const VALUES: [&str; 2] = ["data", "stringData"];
+
+/// The keys in a field of a Secret, with placeholders for their values.
+fn hidden(values: &Json) -> Map<String, Json> {
+    let hidden = |value: &Json| if value == "" { "" } else { HIDDEN };
+    let values = values.as_object().into_iter().flatten();
+    values.map(|(key, value)| (key.clone(), hidden(value).into())).collect()
+}
+
+/// Replaces the values of a Secret. All keys end up in `data`.
 fn hide(secret: &mut Json) {
     let Some(fields) = secret.as_object_mut() else { return };
-    let parts = ["data", "stringData"].into_iter().filter_map(|name| fields.remove(name));
-    let values = parts.filter_map(|part| part.as_object().cloned()).flatten();
-    let hidden = |value: Json| if value.as_str().is_some_and(str::is_empty) { "" } else { HIDDEN };
-    let keys: Map<_, _> = values.map(|(key, value)| (key, hidden(value).into())).collect();
-    fields.insert("data".to_owned(), keys.clone().into());
+    let parts = VALUES.into_iter().filter_map(|name| fields.remove(name));
+    let keys: Map<_, _> = parts.flat_map(|part| hidden(&part)).collect();
+    fields.insert("data".to_owned(), keys.into());
+}
+
+/// Reduces kubectl's copy of a Secret to its keys and labels, and removes the copies of other tools.
+fn hide_copies(secret: &mut Json) {
     let Some(Json::Object(annotations)) = secret.pointer_mut("/metadata/annotations") else {
         return;
     };
     annotations
         .retain(|name, _| name == LAST_APPLIED || !COPIES.iter().any(|it| name.contains(it)));
-    if let Some(copy) = annotations.get_mut(LAST_APPLIED) {
-        *copy = serde_json::json!({ "data": keys }).to_string().into();
+    let Some(copy) = annotations.get_mut(LAST_APPLIED) else { return };
+    let whole: Json = serde_json::from_str(copy.as_str().unwrap_or_default()).unwrap_or_default();
+    let mut reduced = serde_json::json!({});
+    for name in VALUES.into_iter().filter(|name| whole[name].is_object()) {
+        reduced[name] = hidden(&whole[name]).into();
     }
+    if let Some(labels) = whole.pointer("/metadata/labels") {
+        reduced["metadata"]["labels"] = labels.clone();
+    }
+    *copy = reduced.to_string().into();
 }
 
 /// The object in a config; `None` if it is not a record.

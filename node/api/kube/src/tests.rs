@@ -6,7 +6,7 @@ use swarm_model::kind::{Declaration as _, Kind};
 use swarm_model::service::{ServiceMode, ServiceSpec};
 use swarm_model::share::Share;
 
-use crate::table::TYPES;
+use crate::table::{SCALARS, TYPES};
 use crate::{Changes, Request, State, matrix, read, translate};
 
 mod history;
@@ -211,12 +211,10 @@ fn a_workload_that_may_wait_starts_when_its_secret_is_there() {
 
 #[test]
 fn each_form_in_the_table_is_known() {
-    let plain =
-        ["any", "text", "label", "int", "bool", "port", "port-or-name", "share", "quantity"];
     let words = ["Always", "Default", "Filesystem", "IPv4", "Memory", "linux"];
     for field in TYPES.values().flatten() {
         let form = field.form.trim_start_matches(['[', ']', '{', '}']);
-        let is_known = TYPES.contains_key(form) || plain.contains(&form) || words.contains(&form);
+        let is_known = TYPES.contains_key(form) || SCALARS.contains(&form) || words.contains(&form);
         assert!(is_known || form.contains('|'), "{field:?}");
     }
 }

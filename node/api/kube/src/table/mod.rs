@@ -1,13 +1,17 @@
 //! The table of fields: their types, and whether they are honoured, ignored with a warning, or refused.
 //!
-//! `fields.txt` has the rows. Validation and the support matrix of docs/kubernetes.md follow from it.
+//! `fields.txt` has the rows. Validation, the OpenAPI schemas and the support matrix of docs/kubernetes.md follow
+//! from it.
 
 mod matrix;
+mod openapi;
+pub mod schema;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 pub use matrix::matrix;
+pub use openapi::add_schemas;
 
 /// The effect of a field or a kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +35,23 @@ pub(crate) struct Field {
     pub(crate) is_required: bool,
     pub(crate) effect: Effect,
 }
+
+impl Field {
+    /// The form of its value, or of each item of its list or map.
+    fn item(&self) -> &'static str {
+        self.form.trim_start_matches(['[', ']', '{', '}'])
+    }
+
+    /// The allowed words; `None` if the form is not a choice of words.
+    fn words(&self) -> Option<impl Iterator<Item = &'static str>> {
+        let is_type = SCALARS.contains(&self.item()) || TYPES.contains_key(self.item());
+        (!is_type).then(|| self.item().split('|'))
+    }
+}
+
+/// The forms of single values, besides choices of words.
+pub(crate) const SCALARS: [&str; 9] =
+    ["any", "text", "label", "int", "bool", "port", "port-or-name", "share", "quantity"];
 
 /// The fields by the name of their type.
 pub(crate) static TYPES: LazyLock<BTreeMap<&str, Vec<Field>>> = LazyLock::new(|| {
