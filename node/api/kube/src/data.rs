@@ -60,7 +60,7 @@ pub(crate) fn secrets(root: &Cursor<'_>) -> Vec<Native> {
     for (key, value) in root.get("data").fields() {
         let is_replaced = root.get("stringData").map().contains_key(key);
         if value.str() == HIDDEN && !is_replaced && !root.is_recorded() {
-            value.refuse("is a placeholder for a hidden value: give the values of all keys, or use kubectl on a manager");
+            value.refuse("is a placeholder for a hidden value: give the values of all keys, or use a manager");
         }
     }
     let secret = |(key, bytes): (&str, Vec<u8>)| {

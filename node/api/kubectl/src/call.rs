@@ -23,6 +23,8 @@ pub(crate) struct Call {
     query: BTreeMap<String, String>,
     /// The media type of the body.
     pub(crate) media: String,
+    /// The name of the client's program, like `kubectl`.
+    pub(crate) program: String,
     /// Whether the client asks for the columns of `kubectl get`.
     pub(crate) wants_table: bool,
     pub(crate) body: Bytes,
@@ -55,6 +57,7 @@ impl Call {
                 .map(|(name, value)| (name.to_owned(), decode(&value.replace('+', " "))))
                 .collect(),
             media: text(header::CONTENT_TYPE).split(';').next().unwrap_or_default().to_owned(),
+            program: text(header::USER_AGENT).chars().take_while(|c| *c != '/').take(128).collect(),
             wants_table: text(header::ACCEPT).contains("as=Table"),
             method: head.method.clone(),
             body,

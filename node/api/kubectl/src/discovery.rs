@@ -2,22 +2,26 @@
 
 use std::collections::BTreeSet;
 
+use http::StatusCode;
 use serde_json::{Map, Value, json};
-use swarm_kube::has_namespace;
+use swarm_kube::{add_schemas, has_namespace, why_unknown};
 
+use crate::reply::{self, Error, Reply};
 use crate::resource::Resource;
 
 /// The version of Kubernetes whose kubectl is tested.
 const MINOR: &str = "34";
-const SHORT_NAMES: [(&str, &str); 19] = [
+const SHORT_NAMES: [(&str, &str); 23] = [
     ("ConfigMap", "cm"),
     ("CronJob", "cj"),
+    ("CustomResourceDefinition", "crd"),
     ("DaemonSet", "ds"),
     ("Deployment", "deploy"),
     ("Endpoints", "ep"),
     ("Event", "ev"),
     ("HorizontalPodAutoscaler", "hpa"),
     ("Ingress", "ing"),
+    ("LimitRange", "limits"),
     ("Namespace", "ns"),
     ("Node", "no"),
     ("PersistentVolume", "pv"),
@@ -26,9 +30,11 @@ const SHORT_NAMES: [(&str, &str); 19] = [
     ("PodDisruptionBudget", "pdb"),
     ("ReplicaSet", "rs"),
     ("ReplicationController", "rc"),
+    ("ResourceQuota", "quota"),
     ("Service", "svc"),
     ("ServiceAccount", "sa"),
     ("StatefulSet", "sts"),
+    ("StorageClass", "sc"),
 ];
 /// The kinds of `kubectl get all`, besides those that have replicas.
 const IN_ALL: [&str; 6] =
@@ -47,10 +53,16 @@ pub(crate) fn document(path: &[&str]) -> Option<Value> {
             json!({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []})
         }
         ["apis"] => {
+            // The newest version of a group is the preferred one.
             let group = |full: &&str| {
-                let (name, version) = full.split_once('/')?;
-                let version = json!({"groupVersion": full, "version": version});
-                Some(json!({"name": name, "versions": [version], "preferredVersion": version}))
+                let (name, _) = full.split_once('/')?;
+                let all = versions.iter().rev().filter_map(|full| {
+                    let version = full.strip_prefix(name)?.strip_prefix('/')?;
+                    Some(json!({"groupVersion": full, "version": version}))
+                });
+                let all: Value = all.collect();
+                (all[0]["groupVersion"] == *full)
+                    .then(|| json!({"name": name, "versions": all, "preferredVersion": all[0]}))
             };
             json!({
                 "kind": "APIGroupList", "apiVersion": "v1",
@@ -67,6 +79,30 @@ pub(crate) fn document(path: &[&str]) -> Option<Value> {
         ["openapi", "v3", _, version @ ..] => openapi(known(version.join("/"))?),
         _ => return None,
     })
+}
+
+/// An OpenAPI 2 document without schemas, in protobuf. kubectl 1.27 needs one, although it uses version 3.
+pub(crate) fn openapi_v2() -> Reply {
+    const MEDIA: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
+    // The fields are `swagger: "2.0"` and `info: {title: "swarm", version: "1"}`.
+    const DOCUMENT: &str = "\n\x032.0\x12\x0a\n\x05swarm\x12\x011";
+    reply::stream(MEDIA, futures::stream::iter([DOCUMENT.to_owned()]))
+}
+
+/// The error for a path that is not served. For a removed API version and a custom resource, it has the reason.
+pub(crate) fn not_found(path: &[&str]) -> Error {
+    let mut message = "the server could not find the requested resource".to_owned();
+    if let ["apis", group, version, "namespaces", _, plural, ..]
+    | ["apis", group, version, plural, ..] = path
+    {
+        let kind = Resource::all().into_iter().find(|it| it.plural() == *plural).map(|it| it.kind);
+        let is_custom = group.contains('.') && !group.ends_with(".k8s.io");
+        let reason = kind.or(is_custom.then_some(""));
+        if let Some(reason) = reason.and_then(|it| why_unknown(it, &format!("{group}/{version}"))) {
+            message += &format!(": {reason}");
+        }
+    }
+    Error::new(StatusCode::NOT_FOUND, message)
 }
 
 fn root(version: &str) -> String {
@@ -94,8 +130,7 @@ fn resources(version: &str) -> Value {
     json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version, "resources": list})
 }
 
-/// An OpenAPI document without schemas. It tells kubectl that the server validates fields, and which patch types
-/// it accepts.
+/// An OpenAPI document. Its paths tell kubectl that the server validates fields, and which patch types it accepts.
 fn openapi(version: &str) -> Value {
     let path = |it: Resource| {
         let (group, short) = it.group();
@@ -106,10 +141,51 @@ fn openapi(version: &str) -> Value {
         });
         (format!("/{}/{}/{{name}}", root(version), it.plural()), json!({"patch": patch}))
     };
-    let paths: Map<_, _> =
-        Resource::all().into_iter().filter(|it| it.version == version).map(path).collect();
+    let (mut paths, mut schemas) = (Map::new(), Map::new());
+    for it in Resource::all().into_iter().filter(|it| it.version == version) {
+        paths.extend([path(it)]);
+        add_schemas(&mut schemas, it.kind, version);
+    }
     json!({
         "openapi": "3.0.0", "info": {"title": "swarm", "version": MINOR}, "paths": paths,
-        "components": {"schemas": {}},
+        "components": {"schemas": schemas},
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_that_is_not_served_says_why() {
+        for (path, words) in [
+            (
+                "apis/batch/v1beta1/namespaces/a/cronjobs/b",
+                "was removed from Kubernetes: use batch/v1",
+            ),
+            ("apis/example.com/v1/widgets", "custom resources need an operator"),
+            ("apis/coordination.k8s.io/v1/leases", "the requested resource"),
+        ] {
+            let status = not_found(&path.split('/').collect::<Vec<_>>()).status();
+            assert_eq!(status["reason"], "NotFound");
+            assert!(status["message"].as_str().is_some_and(|it| it.ends_with(words)), "{status}");
+        }
+    }
+
+    #[test]
+    fn the_schemas_say_what_each_field_does() {
+        let document = openapi("v1");
+        let about = |path: &str| {
+            let pod = &document["components"]["schemas"]["Pod.Pod"];
+            let field = path.split('.').fold(pod, |at, name| {
+                let target = at.get("items").unwrap_or(at)["allOf"][0]["$ref"].as_str();
+                &target.and_then(|it| document.pointer(&it[1..])).unwrap_or(at)["properties"][name]
+            });
+            field["description"].as_str().unwrap_or_default()
+        };
+        assert_eq!(about("spec.containers.image"), "Honoured as in Kubernetes.");
+        assert!(about("spec.imagePullSecrets").starts_with("Ignored with a warning: use"));
+        assert!(about("spec.volumes.nfs.server").starts_with("Refused: mount it on the nodes"));
+        assert!(!document.to_string().contains("unknown field"));
+    }
 }

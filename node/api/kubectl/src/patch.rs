@@ -3,18 +3,25 @@
 use serde_json::{Map, Value};
 
 /// The lists that a strategic patch merges, and the fields that can identify their items.
-const MERGED: [(&str, &[&str]); 9] = [
+const MERGED: [(&str, &[&str]); 10] = [
     ("containers", &["name"]),
     ("initContainers", &["name"]),
     ("env", &["name"]),
     ("volumes", &["name"]),
     ("imagePullSecrets", &["name"]),
+    ("secrets", &["name"]),
     ("volumeMounts", &["mountPath"]),
     ("ports", &["containerPort", "port"]),
     ("hostAliases", &["ip"]),
     ("topologySpreadConstraints", &["topologyKey"]),
 ];
 const ORDER: &str = "$setElementOrder/";
+/// Maximum number of operations in a JSON patch, as in Kubernetes.
+const OPERATIONS_MAX: usize = 10_000;
+/// Maximum size of all values that a JSON patch adds, moves and copies, in about bytes.
+const WEIGHT_MAX: usize = 3 << 20;
+/// Maximum depth of the result of a JSON patch.
+const DEPTH_MAX: usize = 64;
 
 /// Merges `patch` into `value`. Only a strategic patch merges lists; others replace them.
 pub(crate) fn merge(value: &mut Value, patch: &Value, is_strategic: bool) {
@@ -85,26 +92,58 @@ fn list(value: &mut Value, changes: &[Value], keys: &[&str]) {
 /// # Errors
 /// The first operation that is not possible.
 pub(crate) fn operations(value: &mut Value, patch: &Value) -> Result<(), String> {
-    for step in patch.as_array().ok_or("a JSON patch must be a list")? {
-        let [op, path, from] =
-            ["op", "path", "from"].map(|name| step[name].as_str().unwrap_or_default());
-        let given = || step["value"].clone();
-        let done = match op {
-            "add" => add(value, path, given()),
-            "remove" => remove(value, path).map(drop),
-            "replace" => value.pointer_mut(path).map(|it| *it = given()),
-            "move" => remove(value, from).and_then(|it| add(value, path, it)),
-            "test" => value.pointer(path).filter(|it| **it == step["value"]).map(drop),
-            // `copy` is not supported: repeated copies could exhaust the memory.
-            _ => return Err(format!("the operation {op:?} is not supported")),
+    let steps = patch.as_array().filter(|it| it.len() <= OPERATIONS_MAX);
+    let steps = steps
+        .ok_or(format!("a JSON patch must be a list of at most {OPERATIONS_MAX} operations"))?;
+    let mut left = WEIGHT_MAX;
+    for step in steps {
+        let (Some(op), Some(path)) = (step["op"].as_str(), step["path"].as_str()) else {
+            return Err("each operation of a JSON patch needs op and path".to_owned());
         };
-        done.ok_or_else(|| format!("the operation {op} fails at {path}"))?;
+        let (from, fails) =
+            (step["from"].as_str(), || format!("the operation {op} fails at {path}"));
+        let new = match op {
+            "add" | "replace" => step.get("value").cloned(),
+            "move" => from.and_then(|from| remove(value, from)),
+            "copy" => from.and_then(|from| value.pointer(from)).cloned(),
+            "remove" => {
+                remove(value, path).ok_or_else(fails)?;
+                continue;
+            }
+            "test" if *value.pointer(path).unwrap_or(&Value::Null) == step["value"] => continue,
+            "test" => None,
+            _ => return Err(format!("the operation {op:?} is unknown")),
+        };
+        let new = new.ok_or_else(fails)?;
+        // Repeated copies could exhaust the memory, and repeated moves the stack.
+        let levels = DEPTH_MAX.checked_sub(path.matches('/').count());
+        let rest = levels.and_then(|it| left.checked_sub(weight(&new, it)?));
+        left = rest.ok_or("the result of the JSON patch is too large or too deeply nested")?;
+        // As in Kubernetes, a missing field can be replaced, but a missing item cannot.
+        let replaces = path.is_empty()
+            || op == "replace" && parent(value, path).is_some_and(|it| it.0.is_array());
+        let done = match replaces {
+            true => value.pointer_mut(path).map(|old| *old = new),
+            false => add(value, path, new),
+        };
+        done.ok_or_else(fails)?;
     }
     Ok(())
 }
 
+/// The approximate size of a value; `None` if it has more than `levels` levels.
+fn weight(value: &Value, levels: usize) -> Option<usize> {
+    let part = |name: &str, it| Some(name.len() + weight(it, levels.checked_sub(1)?)?);
+    let parts = match value {
+        Value::Array(items) => items.iter().map(|it| part("", it)).sum(),
+        Value::Object(fields) => fields.iter().map(|(name, it)| part(name, it)).sum(),
+        other => Some(other.as_str().map_or(0, str::len)),
+    };
+    Some(parts? + 8)
+}
+
 fn parent<'a>(value: &'a mut Value, path: &str) -> Option<(&'a mut Value, String)> {
-    let (above, name) = path.rsplit_once('/').filter(|_| path.matches('/').count() <= 32)?;
+    let (above, name) = path.rsplit_once('/')?;
     Some((value.pointer_mut(above)?, name.replace("~1", "/").replace("~0", "~")))
 }
 
@@ -164,5 +203,24 @@ mod tests {
             (Ok(()), &json!({"a/b": [2], "c": 1}))
         );
         assert!(operations(&mut value, &json!([{"op": "remove", "path": "/a~1b/1"}])).is_err());
+    }
+
+    #[test]
+    fn a_json_patch_cannot_grow_without_limit() {
+        let copy = json!({"op": "copy", "from": "/a", "path": "/a/-"});
+        let mut value = json!({"a": [1]});
+        assert_eq!(
+            (operations(&mut value, &json!([copy])), &value),
+            (Ok(()), &json!({"a": [1, [1]]}))
+        );
+        let deepen = [
+            json!({"op": "add", "path": "/b", "value": {}}),
+            json!({"op": "move", "from": "/a", "path": "/b/a"}),
+            json!({"op": "move", "from": "/b", "path": "/a"}),
+        ];
+        for steps in [json!(vec![copy; 50]), deepen.iter().cycle().take(9000).cloned().collect()] {
+            let refused = operations(&mut json!({"a": [1]}), &steps);
+            assert!(refused.is_err_and(|why| why.contains("too large or too deeply nested")));
+        }
     }
 }

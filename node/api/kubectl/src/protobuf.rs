@@ -1,11 +1,39 @@
-//! Bodies in protobuf, which `kubectl create namespace|configmap|secret|serviceaccount` sends.
+//! Decodes bodies in protobuf, which the typed clients of Go send. Answers are always JSON.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
+use swarm_kube::schema::{self, Member};
+use swarm_model::units::Timestamp;
 
-/// The number of a field and its bytes. A varint field has the bytes `[1]` for any non-zero value.
-type Field<'a> = (u64, &'a [u8]);
+const DAMAGED: &str = "the protobuf encoding is damaged";
+
+/// A value on the wire. Kubernetes uses no other wire types.
+#[derive(Clone, Copy)]
+enum Wire<'a> {
+    Varint(u64),
+    Bytes(&'a [u8]),
+}
+
+impl<'a> Wire<'a> {
+    fn bytes(self) -> Result<&'a [u8], String> {
+        match self {
+            Self::Bytes(bytes) => Ok(bytes),
+            Self::Varint(_) => Err(DAMAGED.to_owned()),
+        }
+    }
+
+    fn text(self) -> Result<&'a str, String> {
+        str::from_utf8(self.bytes()?).map_err(|_at| "a text is not UTF-8".to_owned())
+    }
+
+    fn int(self) -> Result<i64, String> {
+        match self {
+            Self::Varint(number) => Ok(number.cast_signed()),
+            Self::Bytes(_) => Err(DAMAGED.to_owned()),
+        }
+    }
+}
 
 fn varint(bytes: &mut &[u8]) -> Option<u64> {
     let length = bytes.iter().take(10).position(|byte| *byte < 0x80)? + 1;
@@ -13,81 +41,191 @@ fn varint(bytes: &mut &[u8]) -> Option<u64> {
     Some(digits.iter().rev().fold(0, |number, byte| number << 7 | u64::from(byte & 0x7f)))
 }
 
-/// The fields of a message that are not empty.
-fn fields(mut bytes: &[u8]) -> Option<Vec<Field<'_>>> {
-    let mut fields = Vec::new();
+/// Takes the next field, and returns its number and its value.
+fn field<'a>(bytes: &mut &'a [u8]) -> Result<(u64, Wire<'a>), String> {
+    let (tag, number) = varint(bytes).zip(varint(bytes)).ok_or(DAMAGED)?;
+    let value = match tag & 7 {
+        0 => Some(Wire::Varint(number)),
+        2 => usize::try_from(number).ok().and_then(|it| bytes.split_off(..it)).map(Wire::Bytes),
+        other => return Err(format!("field number {} has the wire type {other}", tag >> 3)),
+    };
+    Ok((tag >> 3, value.ok_or(DAMAGED)?))
+}
+
+fn unknown(number: u64, message: &str) -> String {
+    format!(
+        "field number {number} of {message} is unknown: the client may be newer than the server"
+    )
+}
+
+/// The fields 1 to `N` of a message that is not in the schema.
+fn parts<'a, const N: usize>(
+    wire: Wire<'a>,
+    message: &str,
+) -> Result<[Option<Wire<'a>>; N], String> {
+    let (mut bytes, mut parts) = (wire.bytes()?, [None; N]);
     while !bytes.is_empty() {
-        let (tag, number) = (varint(&mut bytes)?, varint(&mut bytes)?);
-        match tag & 7 {
-            0 | 2 if number == 0 => {}
-            0 => fields.push((tag >> 3, &[1][..])),
-            2 => fields.push((tag >> 3, bytes.split_off(..usize::try_from(number).ok()?)?)),
-            _ => return None,
-        }
+        let (number, value) = field(&mut bytes)?;
+        let place = usize::try_from(number).ok().and_then(|it| parts.get_mut(it.checked_sub(1)?));
+        *place.ok_or_else(|| unknown(number, message))? = Some(value);
     }
-    Some(fields)
+    Ok(parts)
 }
 
-/// The fields 1 and 2 of a message.
-fn pair(bytes: &[u8]) -> Option<[&[u8]; 2]> {
-    let fields = fields(bytes)?;
-    Some([1, 2].map(|number| fields.iter().find(|it| it.0 == number).map_or(&[][..], |it| it.1)))
+fn text(wire: Option<Wire<'_>>) -> Result<&str, String> {
+    wire.map_or(Ok(""), Wire::text)
 }
 
-/// The object in a body; `None` if it is damaged, or has a kind or a field that is not known here.
-pub(crate) fn object(body: &[u8]) -> Option<Value> {
-    let text = |bytes| str::from_utf8(bytes).ok();
-    let [names, message] = pair(body.strip_prefix(b"k8s\0")?)?;
-    let [version, kind] = pair(names)?.map(text);
-    let mut object = json!({"apiVersion": version?, "kind": kind?, "metadata": {}});
-    for (number, bytes) in fields(message)? {
-        match (kind?, number) {
-            (_, 1) => {
-                for (number, bytes) in fields(bytes)? {
-                    let metadata = &mut object["metadata"];
-                    match number {
-                        1 => metadata["name"] = text(bytes)?.into(),
-                        3 => metadata["namespace"] = text(bytes)?.into(),
-                        11 => entry(&mut metadata["labels"], bytes, false)?,
-                        12 => entry(&mut metadata["annotations"], bytes, false)?,
-                        _ => return None,
-                    }
-                }
+/// The object in a body.
+///
+/// # Errors
+/// When the body is damaged, or has a kind or a field number that is unknown.
+pub(crate) fn object(body: &[u8]) -> Result<Value, String> {
+    let envelope = body.strip_prefix(b"k8s\0").ok_or("the body does not begin with k8s")?;
+    let [names, content, encoding, media] = parts(Wire::Bytes(envelope), "the envelope")?;
+    if !text(encoding)?.is_empty() || text(media)?.ends_with("json") {
+        return Err("the content of the envelope is not plain protobuf".to_owned());
+    }
+    let [version, kind] = parts(names.ok_or(DAMAGED)?, "TypeMeta")?;
+    let (version, kind) = (text(version)?, text(kind)?);
+    let message = schema::message(kind, version)
+        .ok_or_else(|| format!("the kind {kind:?} is not supported in protobuf"))?;
+    let mut object = value(message, content.ok_or(DAMAGED)?)?;
+    (object["apiVersion"], object["kind"]) = (version.into(), kind.into());
+    Ok(object)
+}
+
+/// Decodes one value. The messages of the schema are not recursive, which limits the depth.
+fn value(form: &str, wire: Wire<'_>) -> Result<Value, String> {
+    let int = |wire: Option<Wire<'_>>| wire.map_or(Ok(0), Wire::int);
+    Ok(match form {
+        "text" => wire.text()?.into(),
+        "bytes" => STANDARD.encode(wire.bytes()?).into(),
+        "bool" => (wire.int()? != 0).into(),
+        "int" => wire.int()?.into(),
+        "quantity" => text(parts::<1>(wire, "Quantity")?[0])?.into(),
+        "int-or-text" => {
+            let [is_text, number, name] = parts(wire, "IntOrString")?;
+            if int(is_text)? == 0 { int(number)?.into() } else { text(name)?.into() }
+        }
+        "time" => match parts(wire, "Time")? {
+            [None, _] => Value::Null,
+            [seconds, _nanos] => {
+                let seconds = u64::try_from(int(seconds)?).unwrap_or_default();
+                time(Timestamp::from_millis(seconds.saturating_mul(1000))).into()
             }
-            ("ConfigMap", 2) => entry(&mut object["data"], bytes, false)?,
-            ("ConfigMap", 3) => entry(&mut object["binaryData"], bytes, true)?,
-            ("Secret", 2) => entry(&mut object["data"], bytes, true)?,
-            ("Secret", 3) => object["type"] = text(bytes)?.into(),
-            ("Namespace", 2 | 3) => {}
-            _ => return None,
+        },
+        "json" => match text(parts::<1>(wire, "FieldsV1")?[0])? {
+            "" => Value::Null,
+            text => serde_json::from_str(text).map_err(|error| error.to_string())?,
+        },
+        message => {
+            let mut fields = Map::new();
+            add_fields(&mut fields, message, wire.bytes()?)?;
+            fields.into()
         }
-    }
-    Some(object)
+    })
 }
 
-/// Adds an entry to a map.
-fn entry(map: &mut Value, bytes: &[u8], is_binary: bool) -> Option<()> {
-    let [key, value] = pair(bytes)?;
-    let value =
-        if is_binary { STANDARD.encode(value) } else { str::from_utf8(value).ok()?.to_owned() };
-    map[str::from_utf8(key).ok()?] = value.into();
-    Some(())
+/// A time in whole seconds, as Kubernetes writes it.
+pub(crate) fn time(at: Timestamp) -> String {
+    format!("{}Z", at.to_string().split('.').next().unwrap_or_default())
+}
+
+fn add_fields(
+    fields: &mut Map<String, Value>,
+    message: &str,
+    mut bytes: &[u8],
+) -> Result<(), String> {
+    let members = schema::members(message).unwrap_or_default();
+    while !bytes.is_empty() {
+        let (number, wire) = field(&mut bytes)?;
+        let member = members.iter().find(|it| it.number == number);
+        let member = member.ok_or_else(|| unknown(number, message))?;
+        if member.is_inline() {
+            add_fields(fields, member.form, wire.bytes()?)?;
+        } else {
+            add_field(fields, member, wire).map_err(|why| format!("{}: {why}", member.name))?;
+        }
+    }
+    Ok(())
+}
+
+fn add_field(
+    fields: &mut Map<String, Value>,
+    member: &Member,
+    wire: Wire<'_>,
+) -> Result<(), String> {
+    if member.form.starts_with("{}") {
+        let [key, item] = parts(wire, "a map entry")?;
+        let item = value(member.item(), item.unwrap_or(Wire::Bytes(&[])))?;
+        fields.entry(member.name).or_insert(Value::Null)[text(key)?] = item;
+        return Ok(());
+    }
+    let item = value(member.item(), wire)?;
+    if member.form.starts_with("[]") {
+        if let Value::Array(items) = fields.entry(member.name).or_insert_with(|| json!([])) {
+            items.push(item);
+        }
+    } else if member.is_optional() || !is_zero(member, &item) {
+        fields.insert(member.name.to_owned(), item);
+    }
+    Ok(())
+}
+
+/// Whether a value is the one that Go sends for a field that is not set.
+fn is_zero(member: &Member, value: &Value) -> bool {
+    match value {
+        Value::Object(fields) => fields.is_empty(),
+        Value::String(text) => text.is_empty() || member.form == "quantity" && text == "0",
+        other => other.is_null() || *other == 0 || *other == false,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// A field with a length.
+    fn sized(number: u8, parts: &[&[u8]]) -> Vec<u8> {
+        let bytes = parts.concat();
+        let length = u8::try_from(bytes.len()).ok().filter(|it| *it < 128).expect("is short");
+        [&[number << 3 | 2, length][..], &bytes].concat()
+    }
+
+    fn body(version: &str, kind: &str, content: &[&[u8]]) -> Vec<u8> {
+        let names = sized(1, &[&sized(1, &[version.as_bytes()]), &sized(2, &[kind.as_bytes()])]);
+        [&b"k8s\0"[..], &names, &sized(2, content)].concat()
+    }
+
     #[test]
     fn a_secret_is_read_and_no_part_of_it_is_mistaken_for_it() {
-        let body = b"k8s\0\x0a\x0c\x0a\x02v1\x12\x06Secret\x12\x0f\x0a\x05\x0a\x01a\x38\0\x12\x06\x0a\x01k\x12\x01\xff";
+        let body = body("v1", "Secret", &[b"\x0a\x05\x0a\x01a\x38\0\x12\x06\x0a\x01k\x12\x01\xff"]);
         let want = json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}, "data": {"k": "/w=="},
         });
-        assert_eq!(object(body), Some(want.clone()));
-        assert!(
-            (0..body.len())
-                .all(|end| object(&body[..end]).is_none_or(|it| it["metadata"]["name"].is_null()))
+        assert_eq!(object(&body), Ok(want));
+        assert!((0..body.len()).all(|end| object(&body[..end]).is_err()));
+    }
+
+    #[test]
+    fn a_zero_is_kept_only_where_it_differs_from_a_missing_field() {
+        let volume = sized(1, &[&sized(1, &[b"tmp"]), &sized(2, &[&sized(2, &[])])]);
+        let template = sized(3, &[&sized(1, &[]), &sized(2, &[&volume, &sized(3, &[])])]);
+        let spec = sized(2, &[b"\x08\0", &template, b"\x28\0"]);
+        let want = json!({
+            "replicas": 0, "template": {"spec": {"volumes": [{"name": "tmp", "emptyDir": {}}]}},
+        });
+        assert_eq!(
+            object(&body("apps/v1", "Deployment", &[&spec])).expect("is read")["spec"],
+            want
         );
+    }
+
+    #[test]
+    fn an_unknown_field_number_is_refused_even_if_its_value_is_zero() {
+        let refused = object(&body("apps/v1", "Deployment", &[&sized(2, &[b"\x78\0"])]));
+        let why = refused.expect_err("is unknown");
+        assert!(why.starts_with("spec: field number 15 of DeploymentSpec is unknown"), "{why}");
     }
 }

@@ -1,7 +1,7 @@
 //! The resources of the API, and the objects that a path refers to.
 
 use http::StatusCode;
-use swarm_kube::{has_namespace, recorded_kinds};
+use swarm_kube::{has_namespace, recorded_kinds, refused_kinds};
 
 use crate::reply::Error;
 
@@ -23,12 +23,12 @@ pub(crate) struct Resource {
 }
 
 impl Resource {
-    /// All resources. Objects are not converted, so each kind has one version.
+    /// All resources; the preferred version of a kind comes first. Refused kinds are resources without objects, so
+    /// that clients send their requests and show the reason.
     pub(crate) fn all() -> Vec<Self> {
-        let all = recorded_kinds().chain(DERIVED).map(|(kind, version)| Self { kind, version });
-        let mut all: Vec<Self> = all.collect();
-        all.dedup_by_key(|it| it.kind);
-        all
+        let refused = refused_kinds().filter(|it| !DERIVED.contains(it));
+        let all = recorded_kinds().chain(DERIVED).chain(refused);
+        all.map(|(kind, version)| Self { kind, version }).collect()
     }
 
     /// Its name in paths.
@@ -36,6 +36,7 @@ impl Resource {
         let name = self.kind.to_lowercase();
         match self.kind {
             "Endpoints" => name,
+            "NetworkPolicy" => "networkpolicies".to_owned(),
             _ if name.ends_with('s') => name + "es",
             _ => name + "s",
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use http::{Method, Request, StatusCode};
+use http::{Method, Request};
 use hyper::body::Incoming;
 use swarm_node::api::Native;
 use tokio::sync::Semaphore;
@@ -13,7 +13,7 @@ use crate::call::Call;
 use crate::node::Node;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
-use crate::{discovery, eviction, logs, node_change, read, streams, virtual_groups, write};
+use crate::{complete, discovery, eviction, logs, node_change, streams, virtual_groups, write};
 
 /// Answers a request. A change holds `write_lock` while it runs.
 pub(crate) fn answer(
@@ -34,12 +34,12 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
         return answer;
     }
     let target = match &path[..] {
+        ["openapi", "v2"] if call.method == Method::GET => return Ok(discovery::openapi_v2()),
         ["api", version, rest @ ..] => Target::of(version, rest),
         ["apis", group, version, rest @ ..] => Target::of(&format!("{group}/{version}"), rest),
         _ => None,
     };
-    let unknown =
-        || Error::new(StatusCode::NOT_FOUND, "the server could not find the requested resource");
+    let unknown = || discovery::not_found(&path);
     let target = target.ok_or_else(unknown)?;
     let is_read = call.method == Method::GET;
     match (target.resource.kind, target.part.as_str()) {
@@ -63,7 +63,7 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
         _ => return Err(unknown()),
     }
     if is_read {
-        return read::answer(call, target).boxed().await;
+        return complete::answer(call, target).boxed().await;
     }
     let _permit = write_lock.acquire().await.map_err(Error::internal)?;
     if let Some(reply) = crate::derived::write(&call, &target).boxed().await? {

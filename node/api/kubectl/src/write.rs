@@ -1,20 +1,36 @@
 //! Changes: each one is a translation, and one request to `/v1/apply`.
 
+use futures::FutureExt as _;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-use swarm_kube::{Changes, Finding, Recorded, Request, has_namespace};
+use swarm_kube::{Changes, Finding, Object, Recorded, Request};
 use swarm_model::config::ConfigSpec;
 use swarm_model::kind::Declaration as _;
 use swarm_node::api::types::{ApplyAnswer, ApplyRequest};
 
 use crate::call::Call;
+use crate::edit::{self, Edit, Existing, Verb};
 use crate::node::{bytes, parse};
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::snapshot::{Record, Snapshot};
-use crate::{patch, protobuf, show};
+use crate::{protobuf, secret, show, versions};
 
-const APPLY: &str = "application/apply-patch+yaml";
+/// How many times a change is computed if other users change the cluster at the same time.
+const TRIES: usize = 8;
+
+/// Why an attempt has changed nothing.
+enum Failure {
+    Refused(Error),
+    /// The node has answered with a conflict. The cause may be a change since the snapshot.
+    Conflict(Error),
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Refused(error)
+    }
+}
 
 /// Answers a request that changes an object.
 ///
@@ -25,139 +41,155 @@ pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Err
     if target.resource.is_derived() {
         return Err(Error::unsupported(format!("a {kind} can only be read: see `swarm --help`")));
     }
-    let body = if call.method == Method::DELETE { Value::Null } else { body(call)? };
-    if call.method == Method::POST && target.name.is_empty() {
-        target.name = body["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-    } else if target.name.is_empty() || call.method == Method::POST {
+    if target.name.is_empty() != (call.method == Method::POST) {
         return Err(Error::unsupported(
             "objects are changed one by one, and created in their collection",
         ));
     }
-    let snapshot = Snapshot::read(&call.node).await?;
-    let shown = show::find(&snapshot, &target);
+    let edit = if call.method == Method::DELETE { None } else { Some(edit(call)?) };
+    if let Some(edit) = edit.as_ref().filter(|it| it.verb == Verb::Create) {
+        target.name = edit.body["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+    }
+    let mut conflict = None;
+    for _try in 0..TRIES {
+        let snapshot = Snapshot::read(&call.node).await?;
+        let done = match &edit {
+            Some(edit) => change(call, &target, edit, snapshot).boxed().await,
+            None => delete(call, &target, &snapshot).boxed().await,
+        };
+        match done {
+            Ok(reply) => return Ok(reply),
+            // An outdated snapshot is refused with its revision, so that message never repeats.
+            Err(Failure::Conflict(error)) if conflict.as_ref() != Some(&error.message) => {
+                conflict = Some(error.message);
+            }
+            Err(Failure::Conflict(error) | Failure::Refused(error)) => return Err(error),
+        }
+    }
+    let what = "was not changed, because other users keep changing the cluster: try again";
+    Err(target.error(StatusCode::CONFLICT, what))
+}
+
+fn edit(call: &Call) -> Result<Edit, Error> {
+    let verb = Verb::of(&call.method, &call.media, call.is("force"))?;
+    let manager = match call.get("fieldManager") {
+        "" if !matches!(verb, Verb::Apply { .. }) => &call.program,
+        given => given,
+    };
+    Ok(Edit {
+        verb,
+        body: edit::decode(&call.media, &call.body)?,
+        manager: manager.to_owned(),
+        is_strict: call.get("fieldValidation") == "Strict",
+        now: protobuf::time(call.node.0.now()),
+    })
+}
+
+/// The object of the path as clients see it, and its record. An implied namespace has no record.
+fn find<'a>(
+    snapshot: &'a Snapshot,
+    target: &Target,
+) -> Result<Option<(Value, Option<&'a Record>)>, Error> {
+    let Some(shown) = show::find(snapshot, target) else { return Ok(None) };
+    let kind = target.resource.kind;
     let is_meant = |it: &&Record| {
         (it.kind(), it.namespace(), it.name()) == (kind, &*target.namespace, &*target.name)
     };
-    let record = snapshot.records.iter().find(is_meant).filter(|_| shown.is_some());
-    if kind == "Pod" && record.is_none() && shown.is_some() {
+    let record = snapshot.records.iter().find(is_meant);
+    if kind == "Pod" && record.is_none() {
         return Err(Error::unsupported(
             "the pod belongs to a workload: change the workload, or use `kubectl rollout restart`",
         ));
     }
-    let base = record.map(|it| show::declared(&snapshot, it));
-    let object = match (call.method.clone(), base) {
-        (Method::DELETE, _) if shown.is_some() => {
-            return delete(call, &target, &snapshot, record).await;
+    Ok(Some((shown, record)))
+}
+
+/// Creates or changes an object.
+async fn change(
+    call: &Call,
+    target: &Target,
+    edit: &Edit,
+    snapshot: Snapshot,
+) -> Result<Reply, Failure> {
+    let mut old = match find(&snapshot, target)? {
+        Some((shown, Some(record))) => {
+            Some(Existing { declared: show::declared(&snapshot, record), shown })
         }
-        (Method::POST, Some(_)) => return Err(target.error(StatusCode::CONFLICT, "already exists")),
-        (Method::POST, None) => body,
-        (Method::PATCH, _) if call.media == APPLY && target.part.is_empty() => body,
-        (Method::PUT | Method::PATCH, Some(base)) => changed(call, &target, base, body)?,
-        _ => return Err(target.not_found()),
+        Some((shown, None)) if target.resource.kind == "Namespace" && edit.verb != Verb::Create => {
+            let metadata = json!({"name": target.name});
+            let declared = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata});
+            Some(Existing { declared, shown })
+        }
+        Some(_) | None => None,
     };
-    check(&target, &object, shown.as_ref())?;
-    let changes = translate(&target, &[object], false, &snapshot)?;
+    if let Some(old) = &mut old {
+        secret::reveal(&call.node, &mut old.declared).await?;
+        secret::reveal(&call.node, &mut old.shown).await?;
+    }
+    let new = edit.result(target, old.as_ref())?;
+    let object = to_record(target, &new, old.as_ref().map(|it| &it.declared))?;
+    let changes = translate(target, vec![object], false, &snapshot)?;
     let configs = changes.objects.iter().filter_map(ConfigSpec::of);
     let planned = configs.filter_map(Recorded::of).next().map(|it| it.json);
     let is_dry = !call.get("dryRun").is_empty();
-    let warnings = apply(call, changes, is_dry).await?;
+    let warnings = apply(call, changes, &snapshot, is_dry).await?;
     let after = if is_dry { snapshot } else { Snapshot::read(&call.node).await? };
     let result = match planned.filter(|_| is_dry) {
-        Some(planned) => show::planned(after, &target, planned),
-        None => show::find(&after, &target),
+        Some(planned) => show::planned(after, target, planned),
+        None => show::find(&after, target),
     };
-    let result = result.ok_or_else(|| target.not_found())?;
+    let mut result = result.ok_or_else(|| target.not_found())?;
+    if target.resource.kind == "Secret" {
+        secret::reveal(&call.node, &mut result).await?;
+        // The client knows these values, even in a dry run or on a worker.
+        result["data"] = new.get("data").cloned().unwrap_or_else(|| json!({}));
+    }
+    let result = versions::convert(result, target.resource.version);
     let result = if target.part.is_empty() { result } else { show::scale(&result) };
-    let code = if shown.is_some() { StatusCode::OK } else { StatusCode::CREATED };
+    let code = if old.is_some() { StatusCode::OK } else { StatusCode::CREATED };
     Ok(reply::warned(reply::json(code, &result), &warnings))
 }
 
-fn body(call: &Call) -> Result<Value, Error> {
-    if call.media.ends_with("protobuf") {
-        let hint = "send this object as JSON: add `--dry-run=client -o yaml | kubectl apply -f -`";
-        return protobuf::object(&call.body)
-            .ok_or_else(|| Error::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, hint));
+/// The object for the translation, with the metadata that its record keeps.
+fn to_record(target: &Target, new: &Value, old: Option<&Value>) -> Result<Object, Error> {
+    let mut object = edit::only(&new.to_string(), &target.namespace)?;
+    let managers = &new["metadata"]["managedFields"];
+    if managers.as_array().is_some_and(|it| !it.is_empty()) {
+        object.bookkeeping.insert("managedFields".to_owned(), managers.clone());
     }
-    serde_json::from_slice(&call.body)
-        .map_err(|error| Error::bad(format!("the body is not JSON: {error}")))
-}
-
-/// The object after a PUT or PATCH of it, or of its scale.
-fn changed(call: &Call, target: &Target, mut base: Value, body: Value) -> Result<Value, Error> {
-    let mut new = if target.part.is_empty() { base.clone() } else { show::scale(&base) };
-    match call.media.as_str() {
-        _ if call.method == Method::PUT => new = body,
-        "application/merge-patch+json" => patch::merge(&mut new, &body, false),
-        "application/strategic-merge-patch+json" => patch::merge(&mut new, &body, true),
-        "application/json-patch+json" => patch::operations(&mut new, &body).map_err(Error::bad)?,
-        other => {
-            return Err(Error::new(
-                StatusCode::UNSUPPORTED_MEDIA_TYPE,
-                format!("{other} is not a patch"),
-            ));
-        }
+    if let Some(old) = old.filter(|_| target.resource.kind == "Secret") {
+        // The record of a Secret has no values. It counts their changes, so that watches see each one.
+        let count = old["metadata"]["generation"].as_u64().unwrap_or_default();
+        let values = |it: &Value| it["data"].as_object().cloned().unwrap_or_default();
+        let count = count + u64::from(values(old) != values(new));
+        object.bookkeeping.extend((count > 0).then(|| ("generation".to_owned(), count.into())));
     }
-    if target.part.is_empty() {
-        return Ok(new);
-    }
-    // Clients omit `replicas` when it is 0.
-    let (replicas, version) = (
-        new["spec"].get("replicas").unwrap_or(&json!(0)).clone(),
-        &new["metadata"]["resourceVersion"],
-    );
-    patch::merge(
-        &mut base,
-        &json!({"spec": {"replicas": replicas}, "metadata": {"resourceVersion": version}}),
-        false,
-    );
-    Ok(base)
-}
-
-/// Checks that the object matches the path, and that its `resourceVersion` is current.
-fn check(target: &Target, object: &Value, shown: Option<&Value>) -> Result<(), Error> {
-    let metadata = |name| object["metadata"][name].as_str().filter(|it| !it.is_empty());
-    let is_here = metadata("namespace")
-        .is_none_or(|it| it == target.namespace || target.namespace.is_empty());
-    let is_placed = has_namespace(target.resource.kind) != target.namespace.is_empty();
-    if object["kind"] != target.resource.kind
-        || metadata("name").unwrap_or_default() != target.name
-        || !is_here
-        || !is_placed
-    {
-        return Err(Error::bad(
-            "the kind, name or namespace of the object does not match the path",
-        ));
-    }
-    match (metadata("resourceVersion"), shown) {
-        (Some(known), Some(shown)) if shown["metadata"]["resourceVersion"] != known => {
-            let what = "has been modified: apply your changes to the latest version and try again";
-            Err(target.error(StatusCode::CONFLICT, what))
-        }
-        _ => Ok(()),
-    }
+    Ok(object)
 }
 
 /// Deletes an object. Deleting a Namespace also deletes its objects.
-async fn delete(
-    call: &Call,
-    target: &Target,
-    snapshot: &Snapshot,
-    record: Option<&Record>,
-) -> Result<Reply, Error> {
+async fn delete(call: &Call, target: &Target, snapshot: &Snapshot) -> Result<Reply, Failure> {
+    let (mut shown, record) = find(snapshot, target)?.ok_or_else(|| target.not_found())?;
     let is_namespace = target.resource.kind == "Namespace";
     if is_namespace && target.name == "default" {
-        return Err(
-            target.error(StatusCode::FORBIDDEN, "is forbidden: this namespace may not be deleted")
-        );
+        let what = "is forbidden: this namespace may not be deleted";
+        return Err(target.error(StatusCode::FORBIDDEN, what).into());
     }
-    let options: Value = if call.body.is_empty() { Value::Null } else { body(call)? };
-    if options["propagationPolicy"] == "Orphan" || !options["preconditions"].is_null() {
-        return Err(Error::bad("orphaning pods and preconditions are not supported"));
+    let options =
+        if call.body.is_empty() { Value::Null } else { edit::decode(&call.media, &call.body)? };
+    let orphans = options["propagationPolicy"] == "Orphan" || options["orphanDependents"] == true;
+    if orphans || call.get("propagationPolicy") == "Orphan" {
+        return Err(Error::bad("orphaning pods is not supported").into());
+    }
+    if !options["preconditions"].is_null() {
+        secret::reveal(&call.node, &mut shown).await?;
+        edit::check_current(target, &options["preconditions"], &shown)?;
     }
     let inside = snapshot.records.iter().filter(|it| is_namespace && it.namespace() == target.name);
-    let objects: Vec<Value> = inside.chain(record).map(|it| it.object.json.clone()).collect();
+    let objects = inside.chain(record).map(|it| edit::only(&it.object.json.to_string(), ""));
+    let changes = translate(target, objects.collect::<Result<_, _>>()?, true, snapshot)?;
     let is_dry = !call.get("dryRun").is_empty() || !options["dryRun"].is_null();
-    let warnings = apply(call, translate(target, &objects, true, snapshot)?, is_dry).await?;
+    let warnings = apply(call, changes, snapshot, is_dry).await?;
     let details = json!({"name": target.name, "kind": target.resource.plural(), "uid": record.map(|it| it.id)});
     let status = json!({
         "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details,
@@ -167,13 +199,10 @@ async fn delete(
 
 fn translate(
     target: &Target,
-    objects: &[Value],
+    objects: Vec<Object>,
     delete: bool,
     snapshot: &Snapshot,
 ) -> Result<Changes, Error> {
-    let list = json!({"apiVersion": "v1", "kind": "List", "items": objects}).to_string();
-    let objects = swarm_kube::read("request", &list, &target.namespace)
-        .map_err(|it| Error::bad(it.reason))?;
     // kubectl sends the objects of a file one by one, in any order.
     let request = Request { objects, delete, may_wait: true, ..Request::default() };
     swarm_kube::translate(&request, &snapshot.state()).map_err(|mistakes| {
@@ -207,12 +236,24 @@ fn describe(finding: &Finding) -> String {
     format!("{}: {}", field_path(finding), finding.reason)
 }
 
-/// Makes the changes, and returns the warnings.
-async fn apply(call: &Call, changes: Changes, is_dry: bool) -> Result<Vec<String>, Error> {
+/// Makes the changes, and returns the warnings. The cluster refuses them if a declaration has changed since the
+/// snapshot, so a change through another node is never overwritten.
+async fn apply(
+    call: &Call,
+    changes: Changes,
+    snapshot: &Snapshot,
+    is_dry: bool,
+) -> Result<Vec<String>, Failure> {
     let request = ApplyRequest::new(changes.objects, changes.services, &changes.removed);
     let body = serde_json::to_vec(&request).map_err(Error::internal)?;
-    let answer =
-        call.node.send(Method::POST, &format!("/v1/apply?dry-run={is_dry}"), body.into()).await?;
+    let path = match is_dry {
+        true => "/v1/apply?dry-run=true".to_owned(),
+        false => format!("/v1/apply?if-revision={}", snapshot.revision),
+    };
+    let answer = match call.node.send(Method::POST, &path, body.into()).await {
+        Err(error) if error.code == StatusCode::CONFLICT => return Err(Failure::Conflict(error)),
+        answer => answer?,
+    };
     let answer: ApplyAnswer = parse(&bytes(answer).await?)?;
     Ok(changes.warnings.iter().map(describe).chain(answer.warnings).collect())
 }
