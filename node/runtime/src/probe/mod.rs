@@ -119,7 +119,7 @@ fn refused(port: u16, error: &io::Error) -> Answer {
 mod tests {
     use super::*;
     use std::net::{Ipv4Addr, SocketAddr};
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpSocket};
 
     const SOON: Duration = Duration::from_secs(10);
 
@@ -172,9 +172,16 @@ mod tests {
 
     #[tokio::test]
     async fn a_task_that_does_not_listen_or_answer_is_unhealthy() {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
-        let address = listener.local_addr().expect("bound");
+        // The refusals come first. A closed listener would still accept connections while a fork of another test
+        // holds its descriptor, and another test could take its port.
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).expect("a port");
+        let address = socket.local_addr().expect("bound");
         let touch = || tcp(TcpStream::connect(address), address.port(), SOON);
+        let refused = format!("port {}: connection refused", address.port());
+        assert_eq!(touch().await, Answer::Failed(refused.clone()));
+        assert_eq!(get_from(address, "/", SOON).await, Answer::Failed(refused));
+        let _listener = socket.listen(8).expect("listens");
         assert_eq!(touch().await, Answer::Passed);
         let short = Duration::from_millis(50);
         // The kernel accepts the connection, but no program reads from it.
@@ -182,10 +189,6 @@ mod tests {
             get_from(address, "/", short).await,
             Answer::Failed("no answer within 50ms".into())
         );
-        drop(listener);
-        let refused = format!("port {}: connection refused", address.port());
-        assert_eq!(touch().await, Answer::Failed(refused.clone()));
-        assert_eq!(get_from(address, "/", SOON).await, Answer::Failed(refused));
     }
 
     #[test]
