@@ -35,15 +35,30 @@ pub(super) fn signal(inner: &Inner, task: TaskId, signal: Signal) -> Result<(), 
         State::Running { start, .. } => {
             match start.program.open().map(|program| send_to(&program, signal.number())) {
                 // The process has ended in the meantime.
-                None | Some(Ok(()) | Err(rustix::io::Errno::SRCH)) => Ok(()),
-                Some(Err(error)) => Err(Failure::io(format!("send {signal}"), error.into())),
+                None | Some(Ok(()) | Err(rustix::io::Errno::SRCH)) => {}
+                Some(Err(error)) => {
+                    return Err(Failure::io(format!("send {signal}"), error.into()));
+                }
             }
+            if signal == Signal::KILL {
+                // With cgroup v1, a frozen process does not end. With v2, the post hook would start frozen.
+                thaw(&dir);
+            }
+            Ok(())
         }
         State::Prepared
         | State::Between
         | State::Exited(_)
         | State::NotStarted(_)
         | State::Lost { .. } => Ok(()),
+    }
+}
+
+/// Thaws a paused task, so that it can end. Blocking.
+fn thaw(dir: &RunDir) {
+    if let Some(paused) = dir.launch().ok().filter(LaunchRecord::is_paused) {
+        // If this fails, a stop kills the task after its grace period.
+        paused.group.set_frozen(false).ok();
     }
 }
 
@@ -61,10 +76,7 @@ pub(super) async fn stop(
         // the mark, so one side always notices the other.
         dir.unwant().map_err(|source| Failure::at("stop a task in", dir.path(), source))?;
         signal(&sending, task, polite)?;
-        if let Some(paused) = dir.launch().ok().filter(LaunchRecord::is_paused) {
-            // If this fails, the task is killed after its grace period.
-            paused.group.set_frozen(false).ok();
-        }
+        thaw(&dir);
         Ok(())
     })
     .await?;
