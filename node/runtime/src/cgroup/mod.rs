@@ -178,7 +178,8 @@ impl Cgroups {
             }
         }
         let name = task.to_string();
-        self.fill(group, &name, limits).and_then(|()| self.share(group, &name, cpu))
+        // The kernel often refuses a set of CPUs. It comes first, because a new memory limit cannot be undone.
+        self.share(group, &name, cpu).and_then(|()| self.fill(group, &name, limits))
     }
 
     /// Sets the weight and the CPUs of a task.
