@@ -17,6 +17,8 @@ use crate::plan::{Action, Bases, plan};
 
 /// Maximum number of changes in a list.
 const CHANGES_MAX: usize = 1_000_000;
+/// Maximum total length of their paths, in bytes. The container chooses them, and each can have 4 KiB.
+const PATHS_MAX: usize = 64 << 20;
 /// The files that the runtime mounts in every container.
 const RUNTIME_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
@@ -64,9 +66,12 @@ impl ContainerFiles {
     pub fn changes(&self) -> Result<Vec<(PathBuf, ChangeKind)>, Error> {
         let mut changes = Vec::new();
         let Some((upper, below)) = self.upper()? else { return Ok(changes) };
+        let mut length = 0;
         diff(&upper, &below, &mut |path, kind, _size| {
-            if changes.len() == CHANGES_MAX {
-                return Err(Error::Failed(format!("more than {CHANGES_MAX} files have changed")));
+            length += path.as_os_str().len();
+            if changes.len() == CHANGES_MAX || length > PATHS_MAX {
+                let count = changes.len();
+                return Err(Error::Failed(format!("more than {count} files have changed")));
             }
             changes.push((Path::new("/").join(path), kind));
             Ok(())
