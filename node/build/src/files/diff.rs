@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::archive::Archive;
-use super::entry::Kind;
 use super::tree::TreeNode;
 use super::upper::Upper;
 use super::walk::walk;
@@ -39,10 +38,7 @@ pub(crate) fn diff(upper: &Upper, below: &TreeNode, note: Note<'_>) -> Result<()
         if node.is_whiteout() {
             return old.map_or(Ok(()), |_old| note(path, ChangeKind::Deleted, 0));
         }
-        let size = match node.entry()?.map(|entry| entry.kind) {
-            Some(Kind::File(file)) => file.size,
-            Some(Kind::Directory | Kind::Text(_) | Kind::Link(_) | Kind::Special(..)) | None => 0,
-        };
+        let size = node.size();
         let Some(old) = old else { return note(path, ChangeKind::Added, size) };
         note(path, ChangeKind::Modified, size)?;
         if !opaque.as_ref().is_some_and(|opaque| path.starts_with(opaque)) {
@@ -74,6 +70,21 @@ mod tests {
     use swarm_images::Root;
 
     use super::*;
+
+    #[test]
+    fn a_directory_may_disappear_during_the_comparison() {
+        let home = tempfile::tempdir().unwrap();
+        fs::create_dir(home.path().join("brief")).unwrap();
+        let below = TreeNode::of_layers(&[]).unwrap();
+        let root = Root { mode: 0o755, uid: 0, gid: 0 };
+        let upper = Upper::open(home.path(), &below, root, &[]).unwrap();
+        diff(&upper, &below, &mut |path, _kind, _size| {
+            fs::remove_dir(home.path().join(path)).unwrap();
+            Ok(())
+        })
+        .unwrap();
+        assert!(!home.path().join("brief").exists());
+    }
 
     #[test]
     fn changes_are_listed_without_mount_points() {

@@ -58,6 +58,12 @@ impl TreeNode {
         self.kind() == FileType::Directory
     }
 
+    /// The size of a regular file in bytes; 0 for other kinds. The file is not opened.
+    pub(super) fn size(&self) -> u64 {
+        let stat = self.stat.filter(|_stat| self.kind() == FileType::RegularFile);
+        stat.map_or(0, |stat| u64::try_from(stat.st_size).unwrap_or_default())
+    }
+
     /// Whether it marks a deleted file in a writable layer.
     pub(super) fn is_whiteout(&self) -> bool {
         self.stat.as_ref().is_some_and(is_whiteout)
@@ -96,6 +102,10 @@ impl TreeNode {
         let (mut names, failed) = (BTreeSet::new(), |why| Error::file("list", &self.path, why));
         for layer in self.layers.iter().filter(|_| self.is_directory()) {
             let dir = open(layer, &self.path, READ | OFlags::DIRECTORY).and_then(Dir::new);
+            // A running container may have removed the directory.
+            if matches!(dir, Err(Errno::NOENT)) {
+                continue;
+            }
             for entry in dir.map_err(failed)? {
                 match entry.map_err(failed)?.file_name().to_bytes() {
                     b"." | b".." => {}
