@@ -148,6 +148,12 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
     }
     let member = create::network_reference(&call.node, network, &wanted.endpoint_config).await?;
     let mut draft = Draft::of(&call.node, &wanted.container).await?;
+    if StandaloneOptions::of(&draft.spec.task_template).sharing.network.is_some() {
+        let name = &wanted.container;
+        return Err(Error::conflict(format!(
+            "container {name} uses the network of another container: change that one instead"
+        )));
+    }
     if draft.is_active {
         let entry = find(&call.node, &wanted.container).await?;
         networks::prepare_change(&entry, &mut draft.spec, joins.then_some(&member))?;
