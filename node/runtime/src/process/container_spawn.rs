@@ -2,6 +2,9 @@
 //!
 //! A process that joins a running container must not be visible to its programs before it is fully isolated. It
 //! therefore enters the container, drops its privileges, and only then forks into the pid namespace.
+//!
+//! The exception is a new container that shares the pid namespace of another one: it needs its privileges inside
+//! that namespace to mount `/proc`. The kernel keeps programs without `SYS_PTRACE` from accessing it.
 
 use std::convert::Infallible;
 use std::fs::File;
