@@ -21,7 +21,7 @@ pub struct StandaloneSpec {
     pub input: Input,
     /// Whether it is removed when its program ends.
     pub auto_remove: bool,
-    /// Notes of the client that created it. They have no effect.
+    /// Notes of the client that created it. Only `swarm.options` has an effect: it holds settings for its node.
     pub annotations: BTreeMap<String, String>,
 }
 
