@@ -147,7 +147,7 @@ pub struct Cpu {
 pub struct Borrowed {
     /// The container that owns it.
     pub owner: ServiceId,
-    /// Its position among the mounts of the owner.
+    /// Its position among the mounts of the owner, which begin with the configs and secrets.
     pub position: usize,
     /// The target of the mount whose source it replaces.
     pub target: String,

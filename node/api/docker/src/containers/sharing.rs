@@ -58,7 +58,10 @@ pub(super) async fn inherit(
         let other = find(node, other).await?;
         let template = &other.task_template;
         let second_hand = StandaloneOptions::of(template).borrowed;
-        for (position, mut mount) in template.runtime.program().mounts.iter().cloned().enumerate() {
+        let program = template.runtime.program();
+        // The runtime puts configs and secrets before all other mounts.
+        let first = program.configs.len() + program.secrets.len();
+        for (position, mut mount) in (first..).zip(program.mounts.iter().cloned()) {
             if is_mounted(mounts, &mount.target) {
                 continue;
             }
