@@ -72,6 +72,12 @@ pub struct Ipv6Subnet {
     pub(crate) length: u8,
 }
 
+impl Ipv6Subnet {
+    pub(crate) fn contains(self, address: Ipv6Addr) -> bool {
+        (u128::from(self.first) ^ u128::from(address)).leading_zeros() >= u32::from(self.length)
+    }
+}
+
 impl fmt::Display for Ipv6Subnet {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}/{}", self.first, self.length)
@@ -89,6 +95,8 @@ mod tests {
         let subnet = one.subnet("10.9.0.0/24".parse().unwrap());
         assert_eq!(subnet.to_string(), "fd7c:3ccd:10bb::a09:0/120");
         let task = Ipv4Addr::new(10, 9, 0, 5);
+        assert!(subnet.contains(one.address(task)));
+        assert!(!subnet.contains(one.address(Ipv4Addr::new(10, 9, 1, 5))));
         assert_eq!(one.ipv4(one.address(task)), Some(task));
         assert_eq!(one.ipv4(other.address(task)), None);
         assert_eq!(one.ipv4(task.to_ipv6_mapped()), None);

@@ -5,18 +5,30 @@ use std::net::Ipv4Addr;
 
 use swarm_model::id::{ObjectId, TaskId};
 use swarm_model::view::View;
+use swarm_network::ipv6::Ipv6;
 
 use super::topology::addresses;
 use crate::core::Core;
 
-/// The addresses that each container was last given, by its task and process.
+type Addresses = BTreeMap<ObjectId, Ipv4Addr>;
+
+/// The state that the containers were last given.
 #[derive(Debug, Default)]
-pub(super) struct Interfaces(BTreeMap<(TaskId, u32), BTreeMap<ObjectId, Ipv4Addr>>);
+pub(super) struct Interfaces {
+    /// The addresses of each container, by its task and process.
+    addresses: BTreeMap<(TaskId, u32), Addresses>,
+    ipv6: Option<Ipv6>,
+}
 
 impl Interfaces {
     /// Adapts the containers of this node to `view`. Call it when the data plane has the rules for that view.
     pub(super) async fn follow(&mut self, core: &Core, view: &View) {
-        let before = std::mem::take(&mut self.0);
+        let mut before = std::mem::take(&mut self.addresses);
+        let ipv6 = super::ipv6::of(view);
+        if self.ipv6 != ipv6 {
+            before.clear();
+            self.ipv6 = ipv6;
+        }
         let tasks = view.tasks_on(core.id).filter(|task| task.template.standalone().is_some());
         let running: Vec<_> = tasks.filter(|task| task.status.runs()).collect();
         for task in running {
@@ -28,14 +40,17 @@ impl Interfaces {
                     wanted.keys().filter_map(|id| Some((*id, view.subnet(*id)?))).collect();
                 let (namespace, own) =
                     (swarm_network::interface(&core.id.to_string()), wanted.clone());
-                let change = move || swarm_network::readdress(&namespace, process, &own, &subnets);
+                let ipv6 = self.ipv6.clone();
+                let change = move || {
+                    swarm_network::readdress(&namespace, process, &own, &subnets, ipv6.as_ref())
+                };
                 if let Err(error) = core.work.run(change).await {
                     // The next view tries again.
                     tracing::warn!(task_id = %task.id, %error, "cannot change the networks of a container");
                     continue;
                 }
             }
-            self.0.insert(process, wanted);
+            self.addresses.insert(process, wanted);
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::ipv6::Ipv6Subnet;
 const SETTINGS: &str = "/proc/sys/net/ipv6/conf";
 /// Kinds of messages and their flags, from `include/uapi/linux/rtnetlink.h`.
 const NEW_ADDRESS: u16 = 20;
+const DELETE_ADDRESS: u16 = 21;
 const NEW_ROUTE: u16 = 24;
 const DELETE_ROUTE: u16 = 25;
 const LIST_ROUTES: u16 = 26;
@@ -52,13 +53,31 @@ pub(crate) struct Ipv6Route<'a> {
 impl Links {
     /// Gives an interface an address that can be used at once, without duplicate address detection.
     pub(crate) fn add_ipv6_address(&mut self, name: &str, address: Ipv6Addr) -> io::Result<()> {
+        self.change_ipv6_address(NEW_ADDRESS, CREATE_OR_REPLACE, name, address)
+    }
+
+    /// Removes an address from an interface, if the interface has it.
+    pub(crate) fn remove_ipv6_address(&mut self, name: &str, address: Ipv6Addr) -> io::Result<()> {
+        match self.change_ipv6_address(DELETE_ADDRESS, 0, name, address) {
+            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => Ok(()),
+            done => done,
+        }
+    }
+
+    fn change_ipv6_address(
+        &mut self,
+        kind: u16,
+        flags: u16,
+        name: &str,
+        address: Ipv6Addr,
+    ) -> io::Result<()> {
         const ADDRESS: u16 = 1;
         const NO_DETECTION: u8 = 2;
         let index = self.known_index(name)?.to_ne_bytes();
         let header = [&[IPV6, 128, NO_DETECTION, 0][..], &index].concat();
         let mut attributes = Attributes::default();
         attributes.bytes(ADDRESS, &address.octets());
-        self.netlink.one(Request::new(NEW_ADDRESS, CREATE_OR_REPLACE, &header, &attributes))
+        self.netlink.one(Request::new(kind, flags, &header, &attributes))
     }
 
     /// Adds a permanent neighbour, which needs no neighbour discovery.

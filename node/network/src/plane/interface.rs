@@ -6,13 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use swarm_model::id::{ObjectId, TaskId};
 use swarm_model::subnet::Subnet;
 
+use super::ipv6::{Link, is_enabled};
+use super::network::OVERLAY;
 use crate::dns::DNS_SERVER;
-use crate::kernel::{Links, Namespace, Route, set, within};
+use crate::ipv6::{Ipv6, Ipv6Subnet};
+use crate::kernel::{Ipv6Route, Links, Namespace, Route, set, within};
 
 /// The address of the gateway, as every container sees it.
 pub(super) const GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
@@ -48,30 +51,43 @@ pub(super) fn route_to(address: Ipv4Addr, device: &str) -> Route<'_> {
     Route::new(Subnet::one(address), device).from(GATEWAY)
 }
 
-/// Gives a running container exactly these `addresses`. Its connections at the remaining addresses continue.
-/// `namespace` is the name of the containers' network, and `pid` a process of the container. A container without
-/// an interface stays as it is. Blocks, and is safe to repeat.
+/// Gives a running container exactly these `addresses`, and their IPv6 addresses in the networks of `ipv6`. Its
+/// connections at the remaining addresses continue. `namespace` is the name of the containers' network, and `pid`
+/// a process of the container. A container without an interface stays as it is. Blocks, and is safe to repeat.
 ///
 /// # Errors
-/// When the process is not in the container, or the kernel refuses.
+/// When the process is not in the container, the node has no IPv6, or the kernel refuses. The container loses
+/// access to the networks that it leaves even if its own interface cannot be changed.
 pub fn readdress(
     namespace: &str,
     (task, pid): (TaskId, u32),
     addresses: &BTreeMap<ObjectId, Ipv4Addr>,
     subnets: &BTreeMap<ObjectId, Subnet>,
+    ipv6: Option<&Ipv6>,
 ) -> io::Result<()> {
-    let (mut outside, device) =
-        (within(Namespace::named(namespace)?, Links::here)?, task_device(task));
+    let namespace = Namespace::named(namespace)?;
+    let (mut outside, device) = (within(&namespace, Links::here)?, task_device(task));
     let Some(index) = outside.index(&device) else { return Ok(()) };
-    // The routes to the container change last, so they tell which addresses it has.
+    // The routes to the container are added last, so they tell which addresses it has.
     let routes = outside.routes()?.into_iter().filter(|route| route.interface == index);
     let before: BTreeSet<Ipv4Addr> = routes.map(|route| route.to.first()).collect();
     let after: BTreeSet<Ipv4Addr> = addresses.values().copied().collect();
-    if before == after {
+    let with_ipv6 = ipv6.map(|it| in_networks(&it.networks, addresses, subnets));
+    let (prefix, with_ipv6) = (ipv6.map(|it| it.prefix), with_ipv6.unwrap_or_default());
+    let ipv6_before: BTreeSet<Ipv6Subnet> = outside.ipv6_routes(index)?.into_iter().collect();
+    let ipv6_after = with_ipv6.iter().filter_map(|it| Some(prefix?.subnet(Subnet::one(it.0))));
+    let ipv6_after: BTreeSet<Ipv6Subnet> = ipv6_after.collect();
+    if before == after && ipv6_before == ipv6_after {
         return Ok(());
     }
-    let peer = outside.peer(&device)?;
-    within(File::open(format!("/proc/{pid}/ns/net"))?, || {
+    // Without its route, an address fails the reverse path check. This comes first, because a container can make
+    // the later steps fail, for example by renaming its interface.
+    before.difference(&after).try_for_each(|old| outside.remove_route(&route_to(*old, &device)))?;
+    for old in ipv6_before.difference(&ipv6_after) {
+        outside.remove_ipv6_route(&Ipv6Route { to: *old, interface: &device, via: None })?;
+    }
+    let (peer, container) = (outside.peer(&device)?, File::open(format!("/proc/{pid}/ns/net"))?);
+    within(&container, || {
         let mut links = Links::here()?;
         // The pid may belong to another process by now.
         if links.index(INSIDE) != peer || links.peer(INSIDE)? != Some(index) {
@@ -82,8 +98,34 @@ pub fn readdress(
             set_routes_inside(&mut links, addresses, subnets)?;
         }
         // The kernel removes the routes that have these addresses as their source.
-        before.difference(&after).try_for_each(|old| links.remove_address(INSIDE, *old))
+        before.difference(&after).try_for_each(|old| links.remove_address(INSIDE, *old))?;
+        ipv6_before.difference(&ipv6_after).try_for_each(|old| remove_ipv6(&mut links, old.first))
     })?;
     after.difference(&before).try_for_each(|new| outside.add_route(&route_to(*new, &device)))?;
-    before.difference(&after).try_for_each(|old| outside.remove_route(&route_to(*old, &device)))
+    let is_needed = !ipv6_after.is_empty() && ipv6_before != ipv6_after;
+    let Some(prefix) = prefix.filter(|_prefix| is_needed) else { return Ok(()) };
+    // The data plane only turns IPv6 on when the kernel has the rules for it.
+    if !within(&namespace, || Ok(is_enabled(OVERLAY)))? {
+        return Err(io::Error::other("this node cannot provide IPv6: run `swarm doctor`"));
+    }
+    let link = Link { inside: (&container, INSIDE), outside: (&namespace, &device) };
+    link.add_ipv6(&mut outside, (prefix, GATEWAY), &with_ipv6)
+}
+
+/// The addresses that are in one of `networks`, each with its subnet.
+fn in_networks(
+    networks: &BTreeSet<ObjectId>,
+    addresses: &BTreeMap<ObjectId, Ipv4Addr>,
+    subnets: &BTreeMap<ObjectId, Subnet>,
+) -> Vec<(Ipv4Addr, Subnet)> {
+    networks.iter().filter_map(|id| Some((*addresses.get(id)?, *subnets.get(id)?))).collect()
+}
+
+/// Removes an IPv6 address of a container, and the route to its network. Call it in the container's namespace.
+fn remove_ipv6(links: &mut Links, address: Ipv6Addr) -> io::Result<()> {
+    let index = links.index(INSIDE).ok_or(io::ErrorKind::NotFound)?;
+    for to in links.ipv6_routes(index)?.into_iter().filter(|to| to.contains(address)) {
+        links.remove_ipv6_route(&Ipv6Route { to, interface: INSIDE, via: None })?;
+    }
+    links.remove_ipv6_address(INSIDE, address)
 }

@@ -63,7 +63,7 @@ impl Ipv6Network {
             connections: Connections::of(Family::Ipv6)?,
             overlay,
             gateway,
-            is_on: ipv6_setting(overlay, "disable_ipv6").as_deref() == Some("0"),
+            is_on: is_enabled(overlay),
             prefix: None,
         })
     }
@@ -136,18 +136,34 @@ impl Ipv6Network {
         self.prefix.is_some()
     }
 
-    /// Adds IPv6 to the link of a container that has these IPv4 addresses in networks with IPv6. The container
-    /// gets no default route, so its connections to other IPv6 addresses fail at once.
+    /// Adds IPv6 to the link of a container that has these IPv4 addresses in networks with IPv6.
     pub(super) fn attach(
         &mut self,
         link: &Link<'_>,
         addresses: &[(Ipv4Addr, Subnet)],
     ) -> io::Result<()> {
-        let Some(&(first, _)) = addresses.first() else { return Ok(()) };
+        if addresses.is_empty() {
+            return Ok(());
+        }
         let prefix = self.prefix.ok_or(io::ErrorKind::NetworkDown)?;
-        let Link { inside: (container, inside), outside: (namespace, outside) } = *link;
-        let (own, gateway) = (ethernet(first), self.gateway);
-        self.links.set_ethernet(outside, ethernet(gateway))?;
+        link.add_ipv6(&mut self.links, (prefix, self.gateway), addresses)
+    }
+}
+
+impl Link<'_> {
+    /// Adds the IPv6 addresses that belong to these IPv4 addresses, and their routes. `router` has the links of
+    /// the containers' network. The container gets no default route, so its connections to other IPv6 addresses
+    /// fail at once. Safe to repeat.
+    pub(super) fn add_ipv6(
+        &self,
+        router: &mut Links,
+        (prefix, gateway): (Prefix, Ipv4Addr),
+        addresses: &[(Ipv4Addr, Subnet)],
+    ) -> io::Result<()> {
+        let Some(&(first, _)) = addresses.first() else { return Ok(()) };
+        let Link { inside: (container, inside), outside: (namespace, outside) } = *self;
+        let own = ethernet(first);
+        router.set_ethernet(outside, ethernet(gateway))?;
         within(namespace, || enable(outside))?;
         within(container, || {
             let mut links = Links::here()?;
@@ -168,13 +184,20 @@ impl Ipv6Network {
             }
             Ok(())
         })?;
+        // This flushes the ARP cache, which may hold the old MAC address of a running container.
+        router.set_ethernet(outside, ethernet(gateway))?;
         for (address, _) in addresses {
-            self.links.add_ipv6_neighbour(outside, prefix.address(*address), own)?;
+            router.add_ipv6_neighbour(outside, prefix.address(*address), own)?;
             let to = prefix.subnet(Subnet::one(*address));
-            self.links.add_ipv6_route(&Ipv6Route { to, interface: outside, via: None })?;
+            router.add_ipv6_route(&Ipv6Route { to, interface: outside, via: None })?;
         }
         Ok(())
     }
+}
+
+/// Whether IPv6 is on for an interface in the namespace of the calling thread.
+pub(super) fn is_enabled(interface: &str) -> bool {
+    ipv6_setting(interface, "disable_ipv6").as_deref() == Some("0")
 }
 
 /// The MAC address of the interface with this IPv4 address. It is locally administered.

@@ -33,7 +33,7 @@ const MTU: u32 = 1420;
 /// The MTU of the link between the host and the containers' network.
 const LINK_MTU: u32 = 1500;
 /// Names of interfaces.
-const OVERLAY: &str = "overlay";
+pub(super) const OVERLAY: &str = "overlay";
 const HOST: &str = "host";
 /// Settings that are off in the containers' network. Containers must not change its routes or choose the route of
 /// a packet. All of them must get an answer to their ARP requests for the gateway.

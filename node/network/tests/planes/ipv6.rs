@@ -1,5 +1,6 @@
 //! Networks with IPv6: what containers reach, and what they do not reach.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
@@ -307,6 +308,46 @@ fn ipv6_can_be_turned_on_and_off_while_containers_run() {
     plan.set([&a, &b], &[2]);
     assert_eq!(traces(), "");
     reaches_with_ipv4();
+}
+
+#[test]
+fn a_running_container_gains_and_loses_ipv6_with_a_network() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = hosts(home.path(), &[2]);
+    let [moving, near] =
+        [(PLAIN, 1), (SHOP, 2)].map(|(of, it)| Place::container(&mut a, task(of, it)));
+    let [own_pid, other_pid] = [0, 1].map(|at: usize| a.children[at].id());
+    let _servers = [&moving, &near].map(listen);
+    // The rules already allow the first address of each network.
+    let all = topology(&Plan::new(), &a, &b, &[2]);
+    let subnets: BTreeMap<_, _> = all.networks.iter().map(|(id, it)| (*id, it.subnet)).collect();
+    let join = |pid: u32, networks: &[u8]| {
+        let first = |of: &u8| (ObjectId::from_raw(u128::from(*of)), task(*of, 1).1);
+        let addresses: BTreeMap<_, _> = networks.iter().map(first).collect();
+        let process = (task(PLAIN, 1).0, pid);
+        swarm_network::readdress(&a.inside(), process, &addresses, &subnets, all.ipv6.as_ref())
+    };
+    let refusal = |from: &Place, to: u8| connect(from, address(SHOP, to), 80).unwrap_err().kind();
+    join(own_pid, &[SHOP, OTHER, PLAIN]).unwrap();
+    connect(&moving, address(SHOP, 2), 80).unwrap();
+    connect(&near, address(SHOP, 1), 80).unwrap();
+    moving.run(|| TcpStream::connect((task(SHOP, 2).1, 80)).unwrap());
+
+    join(own_pid, &[OTHER, PLAIN]).unwrap();
+    assert_eq!(refusal(&moving, 2), ErrorKind::NetworkUnreachable);
+    assert_eq!(refusal(&near, 1), ErrorKind::ConnectionRefused);
+    connect(&moving, address(OTHER, 1), 80).unwrap();
+
+    // A container also leaves a network if its interface cannot be changed.
+    join(own_pid, &[SHOP, PLAIN]).unwrap();
+    connect(&near, address(SHOP, 1), 80).unwrap();
+    join(other_pid, &[PLAIN]).unwrap_err();
+    assert_eq!(refusal(&near, 1), ErrorKind::ConnectionRefused);
+    let routes = prints(&Place::named(&a.inside()), "ip route");
+    assert!(!routes.contains("10.77.0.1 "), "{routes}");
 }
 
 #[test]
