@@ -158,7 +158,7 @@ pub struct Endpoint {
 pub struct LocalTask {
     /// Its addresses by network.
     pub addresses: BTreeMap<ObjectId, Ipv4Addr>,
-    /// The ports on which it listens for the outside.
+    /// The ports that outside clients may reach through other nodes.
     pub ports: Vec<(Protocol, u16)>,
     /// The servers for names outside of the cluster; those of the host if empty.
     pub resolvers: Vec<IpAddr>,

@@ -172,6 +172,10 @@ mod tests {
         assert_eq!(leads(&view, HERE), [(80, vec![11, 12]), (81, vec![21])]);
         assert_eq!(leads(&view, THERE), [(80, vec![11, 12]), (81, vec![22])]);
 
+        let topology = crate::network::topology::of(&view, HERE, &BTreeSet::new());
+        let from_other_nodes = |task: u128| topology.tasks[&TaskId::from_raw(task)].ports.clone();
+        assert_eq!([11, 21].map(from_other_nodes), [vec![(Protocol::Tcp, 80)], vec![]]);
+
         // A task that has to stop gets no new connections.
         let mut ending = view.tasks[&TaskId::from_raw(11)].as_ref().clone();
         ending.desired = DesiredState::Shutdown;

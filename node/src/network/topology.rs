@@ -70,7 +70,9 @@ fn local(
 ) -> LocalTask {
     let container = task.template.runtime.container();
     let dns = container.and_then(|container| container.dns.clone()).unwrap_or_default();
-    let ports = task.ports().iter().map(|port| (port.protocol, port.target)).collect();
+    // Other nodes must not reach a port of this node alone, which may be bound to a loopback address.
+    let ports = task.ports().iter().filter(|port| port.is_ingress());
+    let ports = ports.map(|port| (port.protocol, port.target)).collect();
     // Links come from the service, so that removing one affects the running container.
     let links =
         view.services.get(&task.service).map(|it| StandaloneOptions::of(&it.template).links);

@@ -72,6 +72,34 @@ fn neighbours_reach_containers_only_through_ports_of_the_host_from_the_moment_th
 }
 
 #[test]
+fn a_port_that_is_bound_to_an_address_answers_at_no_other() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = two_hosts(home.path());
+    let plan = Plan::new();
+    let outsider = Outsider::new(&a);
+    let mut topology = plan.topology(&a, &b, &[0]);
+    for port in &mut topology.ports {
+        port.addresses = vec![[127, 0, 0, 1].into(), [10, 99, 0, 1].into()];
+    }
+    a.set(topology);
+    let server = Place::container(&mut a, plan.tasks[0]).socket("0.0.0.0:80");
+    // The neighbour's loopback interface is down, so it sends packets for loopback addresses to its router.
+    let neighbour = Place::named(&format!("{}o", a.name));
+    neighbour.run(|| std::fs::write("/proc/sys/net/ipv4/conf/door/route_localnet", "1").unwrap());
+    let client = outsider.socket(5000);
+    for closed in ["127.0.0.1:81", "10.98.0.1:81"] {
+        client.send_to(closed.as_bytes(), closed).unwrap();
+    }
+    client.send_to(b"bound", "10.99.0.1:81").unwrap();
+    receives(&server, "bound");
+    Place::named(&a.name).socket("0.0.0.0:0").send_to(b"own", "127.0.0.1:81").unwrap();
+    receives(&server, "own");
+}
+
+#[test]
 fn the_port_for_frames_is_never_published() {
     if !is_able() {
         return;

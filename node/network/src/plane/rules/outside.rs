@@ -18,8 +18,8 @@ pub(in crate::plane) fn outside<'a>(
 ) -> Firewall {
     let mut maps = Maps::default();
     maps.add("published", 8, None);
-    // Ports that answer at one address. NAT comes before the kernel's check for loopback addresses, so neighbours
-    // of the host could reach those if they were in the chain for arriving packets.
+    // Ports that are bound to an address. Loopback addresses only apply to the host's own packets: NAT comes
+    // before the kernel drops arriving packets for them, so neighbours of the host could reach such a port.
     maps.add("bound", 12, None);
     maps.add("bound-loopback", 12, None);
     for it in ports {
