@@ -1,6 +1,7 @@
 //! The health check of a service.
 
 use swarm_model::probe::Probe;
+use swarm_model::template::literal;
 
 use super::item::{Item, Value};
 use super::keys::HEALTH;
@@ -49,5 +50,14 @@ pub(super) fn health(service: &Section<'_>, notes: &mut Notes) -> Health {
 /// The command of a test; `None` for `NONE`.
 fn test(item: &Item) -> Result<Option<Vec<String>>, Fault> {
     let Value::List(_) = &item.value else { return Ok(Some(docker::health::shell(item.text()?))) };
-    docker::health::command(&item.texts()?).map_err(|reason| item.fault(reason))
+    let words = item.texts()?;
+    match words.as_slice() {
+        // Docker appends all strings to `sh -c`, so the shell gets the further ones as `$0`, `$1` and so on.
+        [kind, script, further @ ..] if kind == "CMD-SHELL" => {
+            let mut command = docker::health::shell(script);
+            command.extend(further.iter().map(|word| literal(word)));
+            Ok(Some(command))
+        }
+        _ => docker::health::command(&words).map_err(|reason| item.fault(reason)),
+    }
 }

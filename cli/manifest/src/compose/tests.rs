@@ -317,6 +317,15 @@ fn what_would_change_the_meaning_is_refused_with_its_line() {
     refused(&[("c.yaml", "version: '3'")], &["there are no services"]);
 }
 
+#[test]
+fn further_strings_of_a_shell_check_are_arguments_of_the_shell() {
+    let want = json!(["/bin/sh", "-c", "ready", "-U", "ann"]);
+    let path = "/TaskTemplate/HealthCheck/Check/Command";
+    check("healthcheck: {test: [CMD-SHELL, ready, -U, ann]}", path, &want, &[]);
+    let text = "services: {web: {image: a, healthcheck: {test: [CMD-SHELL]}}}";
+    refused(&[("c.yaml", text)], &["line 1: service web: healthcheck.test: "]);
+}
+
 /// A service that uses all kinds of objects.
 const OBJECTS: &str = "
 services:
