@@ -102,8 +102,10 @@ pub(super) const SERVICE: &[Key] = &[
     ("links", Differs("the alias works in the whole network")),
     (
         "logging",
-        Without(
-            "each node keeps the last 30 MiB of a task's output, and `swarm service logs` shows it",
+        Differs(
+            "each node keeps 3 files of 10 MiB for a task, and `swarm service logs` shows them. Settings \
+             other than `max-size: 10m` with `max-file: 3` and the driver `json-file` or `local` cause a \
+             warning",
         ),
     ),
     ("mac_address", Without("the cluster chooses the addresses")),

@@ -17,6 +17,7 @@ mod host;
 mod item;
 mod keys;
 mod load;
+mod logging;
 mod membership;
 mod merge;
 mod mounts;

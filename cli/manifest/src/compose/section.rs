@@ -93,6 +93,12 @@ impl<'a> Section<'a> {
         self.item(key).map_or(self.place, |item| &item.place)
     }
 
+    /// The position of a key's name, which may precede the line of its value.
+    pub(super) fn place_of_key(&self, key: &str) -> &'a Place {
+        let field = self.fields.iter().find(|field| field.name == key);
+        field.map_or(self.place, |field| &field.place)
+    }
+
     /// The value of a key; `None` if there is none.
     pub(super) fn item(&self, key: &str) -> Option<&'a Item> {
         let field = self.fields.iter().find(|field| field.name == key)?;

@@ -14,6 +14,7 @@ use super::files;
 use super::health::{Health, health};
 use super::item::Field;
 use super::keys::{DEPLOY, SERVICE};
+use super::logging;
 use super::membership::{Joined, joined};
 use super::mounts::mounts;
 use super::objects::{Objects, Scope};
@@ -58,6 +59,7 @@ impl Scope<'_> {
         let (key, faults) = (field.name.as_str(), notes.faults.len());
         let section = Section::new(&field.item, &format!("service {key}"), SERVICE, notes);
         let deploy = section.section("deploy", DEPLOY, notes);
+        logging::check(&section, notes);
         let named = |name: &str| self.name(name).map_err(|it| section.fault(&field.place, &it));
         let name = notes.kept(named(key))?;
         let image = self.image(key, &section, notes)?;

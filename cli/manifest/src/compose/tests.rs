@@ -326,6 +326,26 @@ fn further_strings_of_a_shell_check_are_arguments_of_the_shell() {
     refused(&[("c.yaml", text)], &["line 1: service web: healthcheck.test: "]);
 }
 
+#[test]
+fn logging_causes_a_warning_unless_it_is_the_rotation_of_the_nodes() {
+    let (any, warning) = (json!("shop_web"), ["line 4: logging has no effect"]);
+    for same in [
+        "{driver: json-file, options: {max-size: 10m, max-file: '3'}}",
+        "{options: {max-size: 10M, max-file: 3}}",
+    ] {
+        check(&format!("logging: {same}"), "/Name", &any, &[]);
+    }
+    for other in [
+        "\n  driver: json-file",
+        "{driver: syslog, options: {max-size: 10m, max-file: 3}}",
+        "{options: {max-size: 10m}}",
+        "{options: {max-size: 1m, max-file: 3}}",
+        "{options: {max-size: 10m, max-file: 3, tag: a}}",
+    ] {
+        check(&format!("logging: {other}"), "/Name", &any, &warning);
+    }
+}
+
 /// A service that uses all kinds of objects.
 const OBJECTS: &str = "
 services:
