@@ -54,7 +54,7 @@ pub(super) fn joined(
     let given = given.take().filter(|given| !given.is_empty()).unwrap_or(default.into());
     let (mut joined, count) = (Vec::new(), given.len());
     for (name, place, item) in given {
-        let network = network_named(&name, objects, place);
+        let network = network_named(&name, objects, place).map_err(|it| it.within("networks"));
         let network = network.map_err(|fault| service.fault(&fault.place, &fault.reason));
         let mut aliases = aliases.clone();
         if let Some(item) = item {

@@ -50,6 +50,7 @@ use self::item::{Field, Item};
 use self::load::Loader;
 use self::objects::{Network, Objects, Scope, Volume};
 use self::place::Notes;
+use self::ports::Taken;
 use self::section::Section;
 use self::variables::Variables;
 
@@ -181,8 +182,12 @@ fn stack(scope: &Scope<'_>, file: &Item, request: &Request<'_>, notes: &mut Note
         items.filter_map(files::source).collect()
     };
     let objects = scope.objects(&top, (&used("configs"), &used("secrets")), notes);
-    let specs = active.iter().filter_map(|field| scope.service(field, &objects, &others, notes));
-    let services = specs.collect();
+    let (mut services, mut taken) = (Vec::new(), Taken::default());
+    for field in &active {
+        let Some(spec) = scope.service(field, &objects, &others, notes) else { continue };
+        taken.add(field, &spec.task_template.ports, notes);
+        services.push(spec);
+    }
     let builds = active.iter().filter_map(|field| scope.build(field, file, folder, notes));
     Stack { builds: builds.collect(), ..created(objects, services) }
 }

@@ -32,6 +32,7 @@ pub(super) fn mounts(service: &Section<'_>, objects: &Objects, notes: &mut Notes
             _ => short(item, objects, notes),
         };
         let mount = mount.and_then(|mount| settled(mount, item, notes));
+        let mount = mount.map_err(|fault| fault.within("volumes"));
         let mount = mount.map_err(|fault| service.fault(&fault.place, &fault.reason));
         notes.kept(mount).into_iter().for_each(&mut add);
     }

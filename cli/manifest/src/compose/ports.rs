@@ -1,10 +1,11 @@
 //! The published ports of a service.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use swarm_model::port::{ANY, Port, Protocol, PublishMode};
+use swarm_model::port::{ANY, HostPort, Port, Protocol, PublishMode};
 
-use super::item::{Item, Value};
+use super::item::{Field, Item, Value};
 use super::keys::PORT;
 use super::place::{Fault, Notes};
 use super::section::Section;
@@ -32,6 +33,7 @@ pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> Vec<Port> {
             _ => item.text().and_then(|text| short(text).map_err(|reason| item.fault(reason))),
         };
         let found = found.and_then(|port| each(&port, item, notes));
+        let found = found.map_err(|fault| fault.within("ports"));
         let found = found.map_err(|fault| service.fault(&fault.place, &fault.reason));
         for port in notes.kept(found).unwrap_or_default() {
             if !ports.contains(&port) {
@@ -40,6 +42,28 @@ pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> Vec<Port> {
         }
     }
     ports
+}
+
+/// The ports that the services of a stack publish, each with the first service that does.
+#[derive(Debug, Default)]
+pub(super) struct Taken<'a>(BTreeMap<HostPort, (&'a str, Port)>);
+
+impl<'a> Taken<'a> {
+    /// Adds the ports of a service, and refuses the first one that conflicts with a port of another service.
+    pub(super) fn add(&mut self, service: &'a Field, ports: &[Port], notes: &mut Notes) {
+        let own = service.name.as_str();
+        for port in ports {
+            let (other, known) = *self.0.entry(port.host()).or_insert((own, *port));
+            if other != own && port.excludes(&known) {
+                let item = service.item.field("ports").unwrap_or(&service.item);
+                notes.refuse(item.fault(format!(
+                    "service {own}: ports: the service {other} also publishes {}: choose another port",
+                    port.host()
+                )));
+                return;
+            }
+        }
+    }
 }
 
 /// Expands an item into individual ports.
@@ -83,7 +107,7 @@ fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port
 
 /// Reads an item in the long syntax (an object).
 fn long<'a>(section: &Section<'a>, item: &Item, notes: &mut Notes) -> Result<Published<'a>, Fault> {
-    let target = section.item("target").ok_or_else(|| item.fault("ports: target is missing"))?;
+    let target = section.item("target").ok_or_else(|| item.fault("target is missing"))?;
     let target = target.parsed(range)?;
     let published = section.parsed("published", notes, |text| match text {
         "" | "0" => Ok(None),
@@ -93,7 +117,7 @@ fn long<'a>(section: &Section<'a>, item: &Item, notes: &mut Notes) -> Result<Pub
         Some("host") => PublishMode::Host,
         Some("ingress") | None => PublishMode::Ingress,
         Some(other) => {
-            return Err(item.fault(format!("ports.mode: {other} is neither ingress nor host")));
+            return Err(item.fault(format!("mode: {other} is neither ingress nor host")));
         }
     };
     Ok(Published {

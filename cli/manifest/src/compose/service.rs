@@ -94,8 +94,14 @@ impl Scope<'_> {
         let given = service.text("image", notes).filter(|image| !image.is_empty());
         let built = service.item("build").map(|_| format!("{}-{key}", self.stack).to_lowercase());
         let image = given.or(built);
-        if image.is_none() {
-            notes.refuse(service.fault(service.place(), "image or build is required"));
+        match &image {
+            None => notes.refuse(service.fault(service.place(), "image or build is required")),
+            Some(name) if service.item("image").is_some() && has_empty_part(name) => {
+                let reason =
+                    format!("image: a part of \"{name}\" is empty: is a variable not set?");
+                notes.refuse(service.fault(service.place_of("image"), &reason));
+            }
+            Some(_) => {}
         }
         image
     }
@@ -144,4 +150,12 @@ impl Scope<'_> {
         template.ports = ports;
         template
     }
+}
+
+/// Whether an image name lacks its registry, repository, tag or digest, as `app:${TAG}` does without `TAG`. The
+/// node checks the rest of the grammar, but cannot name the line.
+fn has_empty_part(image: &str) -> bool {
+    image
+        .split(['/', '@'])
+        .any(|part| part.is_empty() || part.starts_with(':') || part.ends_with(':'))
 }

@@ -346,6 +346,42 @@ fn logging_causes_a_warning_unless_it_is_the_rotation_of_the_nodes() {
     }
 }
 
+#[test]
+fn a_port_of_two_services_is_refused_with_its_line() {
+    let file = |first: &str, second: &str| {
+        format!(
+            "services:\n  a: {{image: a, ports: [{first}]}}\n  b: {{image: b, ports: [{second}]}}"
+        )
+    };
+    let host = "{target: 80, published: 80, mode: host}";
+    let said = "line 3: service b: ports: the service a also publishes 80/tcp";
+    for (first, second) in [("'80:80'", "'79-80:89-90'"), (host, "'80:81'"), ("'80:81'", host)] {
+        refused(&[("c.yaml", &file(first, second))], &[said]);
+    }
+    for (first, second) in [("'80:80'", "'80:80/udp'"), ("80", "80"), (host, host)] {
+        assert_eq!(stack_of(&[("c.yaml", &file(first, second))], &[]).services.len(), 2);
+    }
+}
+
+#[test]
+fn an_image_name_with_an_empty_part_is_refused_with_its_line() {
+    let file = |image: &str| format!("services:\n  web:\n    image: '{image}'");
+    for image in ["app:${NONE}", "${NONE}/app", "team/${NONE}:1", "host/${NONE}/app", "app@$NONE"] {
+        refused(&[("c.yaml", &file(image))], &["line 3: service web: image: a part of"]);
+    }
+    for image in ["app", "host:5000/team/app:1", "[::1]:5000/app"] {
+        assert_eq!(stack_of(&[("c.yaml", &file(image))], &[]).services.len(), 1);
+    }
+}
+
+#[test]
+fn a_mistake_in_a_list_names_the_key() {
+    for (key, item) in [("ports", "'80:http'"), ("volumes", "'none:/d'"), ("networks", "none")] {
+        let text = format!("services:\n  web:\n    image: a\n    {key}:\n    - {item}");
+        refused(&[("c.yaml", &text)], &[&format!("line 5: service web: {key}: ")]);
+    }
+}
+
 /// A service that uses all kinds of objects.
 const OBJECTS: &str = "
 services:
