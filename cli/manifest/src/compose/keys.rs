@@ -103,9 +103,9 @@ pub(super) const SERVICE: &[Key] = &[
     (
         "logging",
         Differs(
-            "each node keeps 3 files of 10 MiB for a task, and `swarm service logs` shows them. Settings \
-             other than `max-size: 10m` with `max-file: 3` and the driver `json-file` or `local` cause a \
-             warning",
+            "each node keeps 3 files of 10 MiB for a task, and `swarm service logs` shows them. \
+             Settings other than `max-size: 10m` with `max-file: 3` and the driver `json-file` or \
+             `local` cause a warning",
         ),
     ),
     ("mac_address", Without("the cluster chooses the addresses")),
@@ -139,7 +139,10 @@ pub(super) const SERVICE: &[Key] = &[
     ("shm_size", Same),
     (
         "stdin_open",
-        Without("programs read an empty standard input; `swarm exec -it` starts a shell"),
+        Without(
+            "no client can write to the standard input, which is empty or, with `tty`, a terminal \
+             that stays open; `swarm exec -it` starts a shell",
+        ),
     ),
     ("stop_grace_period", Same),
     ("stop_signal", Same),

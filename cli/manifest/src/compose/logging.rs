@@ -15,8 +15,8 @@ const FILES: u32 = 3;
 pub(super) fn check(service: &Section<'_>, notes: &mut Notes) {
     let Some(item) = service.item("logging") else { return };
     if !item.is_default() && !is_honoured(item) {
-        let reason = "logging has no effect: each node keeps the last 30 MiB of a task's output, and \
-                      `swarm service logs` shows it";
+        let reason = "logging has no effect: each node keeps the last 30 MiB of a task's \
+                      output, and `swarm service logs` shows it";
         notes.warn(service.place_of_key("logging"), reason);
     }
 }

@@ -56,10 +56,9 @@ impl<'a> Taken<'a> {
             let (other, known) = *self.0.entry(port.host()).or_insert((own, *port));
             if other != own && port.excludes(&known) {
                 let item = service.item.field("ports").unwrap_or(&service.item);
-                notes.refuse(item.fault(format!(
-                    "service {own}: ports: the service {other} also publishes {}: choose another port",
-                    port.host()
-                )));
+                let port = port.host();
+                let reason = format!("the service {other} also publishes {port}: choose another");
+                notes.refuse(item.fault(reason).within("ports").within(&format!("service {own}")));
                 return;
             }
         }

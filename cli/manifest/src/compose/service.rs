@@ -96,7 +96,7 @@ impl Scope<'_> {
         let image = given.or(built);
         match &image {
             None => notes.refuse(service.fault(service.place(), "image or build is required")),
-            Some(name) if service.item("image").is_some() && has_empty_part(name) => {
+            Some(name) if has_empty_part(name) => {
                 let reason =
                     format!("image: a part of \"{name}\" is empty: is a variable not set?");
                 notes.refuse(service.fault(service.place_of("image"), &reason));

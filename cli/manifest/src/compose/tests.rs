@@ -241,6 +241,7 @@ fn what_is_different_is_said_with_its_line() {
     let any = json!("shop_web");
     for (keys, said) in [
         ("memswap_limit: 1g", "c.yaml, line 4: memswap_limit has no effect: "),
+        ("stdin_open: true\ntty: true", "with `tty`, a terminal that stays open"),
         ("memswap_limit: 0\nlogging: {}", ""),
         ("networks: {default: {ipv4_address: 10.0.0.2}}", "networks.ipv4_address has no effect"),
         ("restart: ${NONE}", "these variables are not set, and count as empty: NONE"),
