@@ -77,6 +77,10 @@ impl LocalContainers {
     /// The writable layer of a container; `None` if it has never started. Blocks on the disk.
     pub(crate) fn layer(&self, service: ServiceId) -> Result<Option<WritableLayer>, String> {
         let layer = KeptFiles::of(&self.0.data_dir).layer(service);
+        // Files are deleted only after their container has left the replica, and not while the layer is open.
+        if !self.0.consensus.view().services.contains_key(&service) {
+            return Err("the container was removed".to_owned());
+        }
         layer.map_err(|error| format!("cannot read the files of the container: {error}"))
     }
 

@@ -85,23 +85,35 @@ impl KeptFiles {
     /// Deletes the files of a container.
     ///
     /// # Errors
-    /// When a task still uses them, or the disk fails. The call can be repeated.
+    /// When a task or a [`WritableLayer`] still uses them, or the disk fails. The call can be repeated.
     pub fn remove(&self, service: ServiceId) -> io::Result<()> {
         let path = self.0.join(service.to_string());
         let dir = File::open(&path)?;
         dir.try_lock()?;
+        let layer = File::open(path.join(container::UPPER)).ok();
+        layer.iter().try_for_each(File::try_lock)?;
         container::remove(&path)
     }
 
     /// Opens the writable layer of a container for reading; `None` if the container has never started.
+    /// The files are not deleted while the layer is open, but they may have been deleted before.
     ///
     /// # Errors
     /// When the disk fails, or this process is not root.
     pub fn layer(&self, service: ServiceId) -> io::Result<Option<WritableLayer>> {
-        match container::without_devices(&self.0.join(service.to_string()).join(container::UPPER)) {
-            Err(rustix::io::Errno::NOENT) => Ok(None),
-            opened => Ok(Some(WritableLayer(opened?))),
-        }
+        let Some(lock) = self.lock_layer(service)? else { return Ok(None) };
+        let path = self.0.join(service.to_string()).join(container::UPPER);
+        Ok(Some(WritableLayer { mount: container::without_devices(&path)?, _lock: lock }))
+    }
+
+    /// Takes a shared lock on the writable layer, if it exists. A running task locks its parent directory.
+    fn lock_layer(&self, service: ServiceId) -> io::Result<Option<File>> {
+        let layer = match File::open(self.0.join(service.to_string()).join(container::UPPER)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened?,
+        };
+        layer.lock_shared()?;
+        Ok(Some(layer))
     }
 
     /// Attaches to the program of a container. If no program is running, attaches to the next one that starts, so
@@ -124,12 +136,16 @@ impl KeptFiles {
 
 /// The writable layer of a container, in overlayfs form. Its programs may change it at any time.
 #[derive(Debug)]
-pub struct WritableLayer(OwnedFd);
+pub struct WritableLayer {
+    mount: OwnedFd,
+    /// Prevents the deletion of the files.
+    _lock: File,
+}
 
 impl WritableLayer {
     /// Its directory. The path is valid in this process while this value exists.
     pub fn path(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+        format!("/proc/self/fd/{}", self.mount.as_raw_fd()).into()
     }
 }
 
@@ -171,5 +187,22 @@ impl Drop for Attachment {
     fn drop(&mut self) {
         // The supervisor may have removed it.
         fs::remove_file(self.dir.path(&self.name)).ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_are_not_deleted_while_their_layer_is_read() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let (files, service) = (KeptFiles::of(data_dir.path()), ServiceId::from_raw(1));
+        assert!(files.lock_layer(service).unwrap().is_none());
+        fs::create_dir_all(files.0.join(service.to_string()).join(container::UPPER)).unwrap();
+        let _reader = files.lock_layer(service).unwrap().unwrap();
+        let _other_reader = files.lock_layer(service).unwrap().unwrap();
+        assert_eq!(files.remove(service).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        assert_eq!(files.list(), [service]);
     }
 }
