@@ -55,6 +55,8 @@ pub(super) struct Api {
     pub(super) tasks: TaskGroup,
     /// Limits the number of concurrent sessions.
     pub(super) sessions: Arc<Semaphore>,
+    /// Limits commits that pause their container to one at a time.
+    pub(super) commits: Arc<Semaphore>,
     /// Limits plans to one at a time.
     pub(super) planning: Planning,
     /// A counter for selecting the tasks of a service round-robin.
@@ -68,8 +70,9 @@ impl Api {
         ending: CancellationToken,
     ) -> Self {
         let sessions = Arc::new(Semaphore::new(SESSIONS_MAX));
+        let commits = Arc::new(Semaphore::new(1));
         let (disk_writes, planning, turn) = Default::default();
-        Self { backend, ending, disk_writes, tasks, sessions, planning, turn }
+        Self { backend, ending, disk_writes, tasks, sessions, commits, planning, turn }
     }
 
     /// Proposes a change for `write`.

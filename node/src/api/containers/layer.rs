@@ -113,10 +113,13 @@ pub(in crate::api) async fn commit(
         move || open(|files: &ContainerFiles, images: &Images| files.commit(images, *commit));
     let (local, task) = (target.local()?, target.running().ok().filter(|_task| pause));
     let (done, stored) = oneshot::channel();
+    let commits = target.api.commits.clone();
     // This task also unpauses the container if the client disconnects.
     target.api.tasks.spawn("container commit", async move {
         let result = async {
             let Some(task) = task else { return Blocking::Threads.run(store).await };
+            // Otherwise an earlier commit would unpause the container during this one.
+            let _turn = commits.acquire().await.expect("the semaphore is never closed");
             let was_running = local.set_paused(task, true).await.map_err(Error::Failed)?;
             let stored = Blocking::Threads.run(store).await;
             if was_running && let Err(error) = local.set_paused(task, false).await {
