@@ -1,7 +1,7 @@
 //! Reserves the published ports of this host. A port that another program already uses is not published.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::{fs, io};
 
 use swarm_model::port::Protocol;
@@ -16,12 +16,34 @@ fn runs(taken: &TakenPort) -> bool {
     name.is_some_and(|name| Some(name.trim_end()) == taken.program.as_deref())
 }
 
+/// The addresses at which each published UDP port answers. The unspecified address stands for all of them.
+type Bindings = BTreeMap<u16, BTreeSet<Ipv4Addr>>;
+
+/// Whether a conntrack entry with the reply source `from` may contradict the new bindings of its port. Entries
+/// that lead to containers have the source `behind`; the next packet restores those that are still valid.
+fn is_stale(
+    [before, now]: [&Bindings; 2],
+    from: SocketAddrV4,
+    behind: Ipv4Addr,
+    is_local: impl Fn(Ipv4Addr) -> bool,
+) -> bool {
+    let covers = |bindings: &Bindings, address: Ipv4Addr| {
+        let addresses = bindings.get(&from.port());
+        addresses.is_some_and(|it| it.contains(&address) || it.contains(&Ipv4Addr::UNSPECIFIED))
+    };
+    let address = *from.ip();
+    if address == behind {
+        return before.get(&from.port()).into_iter().flatten().any(|old| !covers(now, *old));
+    }
+    !covers(before, address) && covers(now, address) && is_local(address)
+}
+
 /// The reserved ports, and those that other programs use.
 #[derive(Debug)]
 pub(super) struct HostPorts {
     connections: Connections,
     /// The published ports for UDP at the last call of [`HostPorts::redirect`].
-    datagrams: BTreeSet<u16>,
+    datagrams: Bindings,
     reserved: BTreeMap<(Protocol, u16), Reservation>,
     taken: Vec<TakenPort>,
 }
@@ -76,25 +98,24 @@ impl HostPorts {
         }
     }
 
-    /// Deletes the conntrack entries of UDP ports that became published or unpublished, so that active clients
-    /// follow. The rules for `ports` must exist already. `behind` is the address to which they lead.
+    /// Deletes the conntrack entries of UDP ports that were published, unpublished or bound to other addresses, so
+    /// that active clients follow. The rules for `ports` must exist already. They lead to `behind`.
     pub(super) fn redirect(&mut self, ports: &[PublishedPort], behind: Ipv4Addr) -> io::Result<()> {
         let published =
             ports.iter().filter(|it| it.protocol == Protocol::Udp && !self.is_taken(it));
-        let now: BTreeSet<u16> = published.map(|port| port.published).collect();
+        let mut now = Bindings::new();
+        for port in published {
+            let addresses = now.entry(port.published).or_default();
+            addresses.extend(port.addresses.iter().copied());
+            addresses.extend(port.addresses.is_empty().then_some(Ipv4Addr::UNSPECIFIED));
+        }
         if now == self.datagrams {
             return Ok(());
         }
         let before = &self.datagrams;
-        self.connections.forget(&|from| match (
-            before.contains(&from.port()),
-            now.contains(&from.port()),
-        ) {
-            (true, false) => *from.ip() == behind,
-            // Only addresses of this host can be bound.
-            (false, true) => UdpSocket::bind((*from.ip(), 0)).is_ok(),
-            (true, true) | (false, false) => false,
-        })?;
+        // Only addresses of this host can be bound.
+        let is_local = |address: Ipv4Addr| UdpSocket::bind((address, 0)).is_ok();
+        self.connections.forget(&|from| is_stale([before, &now], from, behind, is_local))?;
         self.datagrams = now;
         Ok(())
     }
@@ -107,5 +128,35 @@ impl HostPorts {
     /// Whether a port is not published, because a program has it.
     pub(super) fn is_taken(&self, port: &PublishedPort) -> bool {
         self.taken.iter().any(|it| (it.protocol, it.port) == (port.protocol, port.published))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_are_stale_if_their_port_has_lost_or_gained_their_address() {
+        let [behind, one, two, remote] = [1, 2, 3, 4].map(|last| Ipv4Addr::new(10, 0, 0, last));
+        let at = |address: Ipv4Addr| Bindings::from([(53, BTreeSet::from([address]))]);
+        let (closed, open) = (Bindings::new(), at(Ipv4Addr::UNSPECIFIED));
+        let (at_one, at_two) = (at(one), at(two));
+        for (before, now, expected) in [
+            (&closed, &open, vec![one, two]),
+            (&closed, &at_one, vec![one]),
+            (&open, &closed, vec![behind]),
+            (&open, &at_one, vec![behind]),
+            (&at_one, &open, vec![two]),
+            (&at_one, &at_two, vec![behind, two]),
+            (&at_one, &at_one, vec![]),
+        ] {
+            let is_selected = |address: &Ipv4Addr| {
+                let from = SocketAddrV4::new(*address, 53);
+                is_stale([before, now], from, behind, |it| it == one || it == two)
+            };
+            let stale: Vec<_> =
+                [behind, one, two, remote].into_iter().filter(is_selected).collect();
+            assert_eq!(stale, expected, "{before:?} to {now:?}");
+        }
     }
 }
