@@ -86,10 +86,11 @@ impl Zone {
         let own = match (reversed(&question.name), ipv6) {
             (Some(address), _) => self.reverse(member, address, question.wanted),
             (None, Some(address)) => Some(self.reverse_ipv6(member, address, question.wanted)),
-            (None, None) => {
-                let name = member.links.get(&question.name).unwrap_or(&question.name);
-                self.forward(member, name, question.wanted)
-            }
+            (None, None) => match member.links.get(&question.name) {
+                // An alias never means a host outside, even if its target is gone.
+                Some(name) => self.forward(member, name, question.wanted).or(Some(Answer::Missing)),
+                None => self.forward(member, &question.name, question.wanted),
+            },
         };
         match own {
             Some(answer) => Source::Own(answer),
@@ -275,6 +276,14 @@ mod tests {
         task.links.insert("store".to_owned(), "db".to_owned());
         let found = Answer::Found(vec![Record::Address([10, 0, 2, 5].into())]);
         assert_eq!(Zone::new(&topology).answer(OUTSIDE, &question), Source::Own(found));
+    }
+
+    #[test]
+    fn a_link_without_its_target_is_not_sent_upstream() {
+        let mut topology = topology();
+        let task = topology.tasks.get_mut(&TaskId::from_raw(2)).unwrap();
+        task.links.insert("store".to_owned(), "gone".to_owned());
+        assert_eq!(ask_in(&Zone::new(&topology), OUTSIDE, "store", TYPE_A), "missing");
     }
 
     /// The answer in words.
