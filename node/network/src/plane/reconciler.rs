@@ -17,7 +17,7 @@ use super::network::ContainerNetwork;
 use super::peers::Peers;
 use super::watcher::Watcher;
 use crate::Change;
-use crate::control::TakenPort;
+use crate::control::{NO_IPV6, TakenPort};
 use crate::kernel::{LinkEvents, Wake, Watch, wait};
 use crate::shared::Shared;
 use crate::topology::Topology;
@@ -53,8 +53,13 @@ impl State {
     }
 
     fn has_problems(&self) -> bool {
-        !self.problems.is_empty() || !self.network.taken().is_empty()
+        needs_retry(&self.problems) || !self.network.taken().is_empty()
     }
+}
+
+/// Whether applying the topology again may solve one of `problems`. A kernel without IPv6 is only reported.
+fn needs_retry(problems: &[String]) -> bool {
+    problems.iter().any(|problem| !problem.contains(NO_IPV6))
 }
 
 fn needs_forwarding(topology: &Topology) -> bool {
@@ -185,7 +190,7 @@ impl Reconciler {
         *has_ended |= before.addresses().ne(after.addresses());
         let (before, after) = (before.avoiding(avoided), after.avoiding(avoided));
         let parts = [&*before, &*after];
-        let is_done = problems.is_empty()
+        let is_done = !needs_retry(problems)
             && network.change(parts).is_ok()
             && forwarding.set(needs_forwarding(topology)).is_ok();
         match is_done {
@@ -253,5 +258,18 @@ impl Reconciler {
         state.network.remove()?;
         state.is_removed = true;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kernel_without_ipv6_causes_no_retries() {
+        let problems = [format!("set up IPv6: {NO_IPV6}"), "set the routes: busy".to_owned()];
+        assert!(!needs_retry(&[]));
+        assert!(!needs_retry(&problems[..1]));
+        assert!(needs_retry(&problems));
     }
 }
