@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use swarm_model::service::Service;
 use swarm_model::task_template::TaskTemplate;
-use swarm_node::api::types::TaskEntry;
+use swarm_node::api::types::{ContainerEntry, TaskEntry};
 
 use super::error::Error;
 use super::networks;
@@ -45,6 +45,25 @@ impl Addresses {
             Some(json!({ "NetworkID": network.id, "Addr": format!("{address}/{prefix}") }))
         };
         self.joined(&service.template).filter_map(shown).collect()
+    }
+
+    /// Adds the IPv6 addresses of a container to its `NetworkSettings`.
+    pub(crate) fn add_ipv6(&self, entry: &ContainerEntry, settings: &mut Value) {
+        let set = |shown: &mut Value, name: &str| {
+            let network = self.0.iter().find(|network| network.spec["Name"] == name);
+            let both = network.zip(entry.addresses.get(name));
+            let ipv6 = both.and_then(|(network, address)| network.ipv6_address(*address));
+            shown["GlobalIPv6Address"] = json!(ipv6.map(|it| it.0.to_string()).unwrap_or_default());
+            shown["GlobalIPv6PrefixLen"] = json!(ipv6.map_or(0, |it| it.1));
+        };
+        // Annotations can replace any part of the settings.
+        let endpoints = settings.get_mut("Networks").and_then(Value::as_object_mut);
+        for (name, endpoint) in endpoints.into_iter().flatten().filter(|it| it.1.is_object()) {
+            set(endpoint, name.as_str());
+        }
+        if settings.is_object() {
+            set(settings, networks::BRIDGE);
+        }
     }
 
     /// The `NetworksAttachments` of a task.

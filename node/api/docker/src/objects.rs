@@ -1,6 +1,7 @@
 //! `/secrets` and `/configs`.
 
 use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use http::StatusCode;
 use serde::Deserialize;
@@ -31,6 +32,9 @@ pub(crate) struct Object {
     /// Only for networks.
     #[serde(default)]
     pub(crate) addresses: Option<NetworkAddresses>,
+    /// Only for networks with IPv6.
+    #[serde(default, rename = "IPv6Subnet")]
+    ipv6_subnet: Option<String>,
 }
 
 impl Object {
@@ -42,6 +46,19 @@ impl Object {
     pub(crate) fn subnet(&self) -> Option<Subnet> {
         self.addresses.as_ref().map(|addresses| addresses.subnet)
     }
+
+    /// The IPv6 address that belongs to an address in a network, and the prefix length of its subnet.
+    pub(crate) fn ipv6_address(&self, ipv4: Ipv4Addr) -> Option<(Ipv6Addr, u8)> {
+        ipv6_in(self.ipv6_subnet.as_deref()?, ipv4)
+    }
+}
+
+/// The address in an IPv6 `subnet` whose last 32 bits are `ipv4`, and the prefix length.
+fn ipv6_in(subnet: &str, ipv4: Ipv4Addr) -> Option<(Ipv6Addr, u8)> {
+    let (first, length) = subnet.split_once('/')?;
+    let mut bytes = first.parse::<Ipv6Addr>().ok()?.octets();
+    bytes[12..].copy_from_slice(&ipv4.octets());
+    Some((Ipv6Addr::from(bytes), length.parse().ok()?))
 }
 
 /// The body of `create` and `update`.
@@ -145,4 +162,16 @@ pub(crate) async fn update(call: &mut Call, kind: &str, name: &str) -> Result<Re
 pub(crate) async fn remove(call: &Call, kind: &str, name: &str) -> Result<Reply, Error> {
     call.node.delete(&path(kind, name), &[]).await?;
     Ok(reply::empty(StatusCode::NO_CONTENT))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ipv6_address_ends_with_the_ipv4_address() {
+        let found = ipv6_in("fd5e:81c2:7a04::a09:0/120", Ipv4Addr::new(10, 9, 0, 3));
+        let (address, length) = found.expect("is a subnet");
+        assert_eq!(format!("{address}/{length}"), "fd5e:81c2:7a04::a09:3/120");
+    }
 }

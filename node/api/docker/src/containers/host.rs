@@ -127,7 +127,7 @@ pub(super) fn ports(
             Ok(IpAddr::V4(address)) => Some(address),
             Ok(IpAddr::V6(_)) => {
                 warnings.push(format!(
-                    "port {port} is not published at {host_ip}: containers have no IPv6"
+                    "port {port} is not published at {host_ip}: published ports use only IPv4"
                 ));
                 continue;
             }

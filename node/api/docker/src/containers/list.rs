@@ -11,6 +11,7 @@ use swarm_node::api::types::{ContainerEntry, ContainerState};
 use swarm_node::clock::SystemClock;
 
 use super::{details, find, layer, route, summary};
+use crate::addresses::Addresses;
 use crate::call::Call;
 use crate::error::Error;
 use crate::filters::Filters;
@@ -140,6 +141,8 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
 pub(crate) async fn inspect(call: &Call, container: &str) -> Result<Reply, Error> {
     let entry = find(&call.node, container).await?;
     let mut shown = details::to_docker(&entry);
+    let addresses = Addresses::read(&call.node, [&entry.task_template]).await?;
+    addresses.add_ipv6(&entry, &mut shown["NetworkSettings"]);
     if call.query.flag("size") {
         add_sizes(&call.node, &entry, &mut shown).await;
     }

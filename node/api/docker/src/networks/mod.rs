@@ -117,9 +117,9 @@ pub(crate) async fn list(call: &Call) -> Result<Reply, Error> {
 /// Shows one network.
 pub(crate) async fn inspect(call: &Call, network: &str) -> Result<Reply, Error> {
     let predefined = PREDEFINED.iter().find(|(name, _)| *name == network);
-    let (mut shown, subnet) =
+    let (mut shown, object) =
         match (call.node.get::<Object>(&path("networks", network), &[]).await, predefined) {
-            (Ok(object), _) => (to_docker(&object), object.subnet()),
+            (Ok(object), _) => (to_docker(&object), Some(object)),
             (Err(error), Some((name, driver))) if error.is_not_found() => {
                 (with_defaults(name, name, driver), None)
             }
@@ -130,15 +130,17 @@ pub(crate) async fn inspect(call: &Call, network: &str) -> Result<Reply, Error> 
         return Err(Error::not_found(format!("network {network} not found")));
     }
     let name = shown["Name"].as_str().unwrap_or_default().to_owned();
-    let prefix = subnet.map_or(32, |subnet| subnet.prefix());
+    let prefix = object.as_ref().and_then(Object::subnet).map_or(32, |subnet| subnet.prefix());
     for entry in call.node.get::<Vec<ContainerEntry>>("/v1/containers", &[]).await? {
         if let Some(address) = entry.addresses.get(&name) {
+            let ipv6 = object.as_ref().and_then(|it| it.ipv6_address(*address));
+            let ipv6 = ipv6.map(|(address, length)| format!("{address}/{length}"));
             shown["Containers"][entry.id] = json!({
                 "Name": entry.name,
                 "EndpointID": "",
                 "MacAddress": "",
                 "IPv4Address": format!("{address}/{prefix}"),
-                "IPv6Address": "",
+                "IPv6Address": ipv6.unwrap_or_default(),
             });
         }
     }
