@@ -3,10 +3,8 @@
 use std::cmp::Ordering;
 
 use serde_json::{Value, json};
-use swarm_manifest::duration;
 use swarm_model::clock::Clock as _;
 use swarm_model::port::Port;
-use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
 use swarm_node::clock::SystemClock;
 
@@ -70,20 +68,6 @@ pub(super) fn matches(entry: &ContainerEntry, key: &str, value: &str) -> Option<
     })
 }
 
-/// Parses Unix seconds, RFC 3339, or a duration before `now`.
-pub(super) fn time(text: &str, now: Timestamp) -> Result<Timestamp, Error> {
-    let seconds = text.split('.').next().and_then(|seconds| seconds.parse::<u64>().ok());
-    let seconds = seconds.filter(|_| text.ends_with(|last: char| last.is_ascii_digit()));
-    let ago =
-        || Some(now.as_millis().saturating_sub(duration::millis(duration::parse(text).ok()?)));
-    match seconds.map(|seconds| seconds.saturating_mul(1000)).or_else(ago) {
-        Some(millis) => Ok(Timestamp::from_millis(millis)),
-        None => Timestamp::parse_rfc3339(text).map_err(|_text| {
-            Error::invalid(format!("invalid filter 'until={text}': use a time or a duration"))
-        }),
-    }
-}
-
 /// Adds the sizes of a container's files to `shown`, if they are known.
 async fn add_sizes(node: &Node, entry: &ContainerEntry, shown: &mut Value) {
     let Some(own) = layer::size(node, entry).await else { return };
@@ -108,8 +92,7 @@ async fn filtered(call: &Call) -> Result<Vec<ContainerEntry>, Error> {
             all.retain(|entry| entry.created_at.cmp(&created_at) == order);
         }
     }
-    for text in filters.take("until") {
-        let until = time(&text, SystemClock.now())?;
+    if let Some(until) = filters.take_until(SystemClock.now())? {
         all.retain(|entry| entry.created_at <= until);
     }
     all.retain(|entry| filters.all(&|key, value| matches(entry, key, value) == Some(true)));

@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::task_template::TaskTemplate;
-use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ContainerEntry, ImageDetails};
 
 use super::request::Request;
@@ -209,12 +208,4 @@ fn a_commit_merges_the_settings_of_client_and_container() {
         ["Env", "Entrypoint", "Cmd", "Volumes", "User"].map(|it| config[it].clone()),
         expected
     );
-}
-
-#[test]
-fn until_is_a_time_or_a_duration() {
-    let time =
-        |text| list::time(text, Timestamp::from_millis(9_000_000)).ok().map(|it| it.as_millis());
-    let texts = ["1.5h", "60", "60.5", "1970-01-01T00:00:07Z", "soon"];
-    assert_eq!(texts.map(time), [Some(3_600_000), Some(60_000), Some(60_000), Some(7000), None]);
 }
