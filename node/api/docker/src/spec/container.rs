@@ -40,7 +40,7 @@ fn complete(wanted: &mut ContainerSpec, shown: &ContainerSpec, version: Version)
 /// Applies the differences between `shown` and `wanted` to `template`.
 ///
 /// # Errors
-/// When a value is invalid, or the service runs a program of the host.
+/// When a value is invalid, or the service runs a host program.
 pub(super) fn change(
     template: &mut TaskTemplate,
     shown: &ContainerSpec,
@@ -54,7 +54,7 @@ pub(super) fn change(
     }
     let RuntimeSpec::Container(container) = &mut template.runtime else {
         return Err(Error::invalid(
-            "the service runs a program of the host, which Docker does not have: change it with \
+            "the service runs a host program, which Docker does not support: change it with \
              `swarm service update`",
         ));
     };

@@ -206,7 +206,7 @@ fn what_swarm_does_not_have_is_refused_or_named() {
     process.task_template.runtime.program_mut().command = vec!["/bin/web".to_owned()];
     let edit = [("/TaskTemplate/ContainerSpec/Image", "nginx".into())];
     let error = sent(&process, &edited(&process, &edit), NEWEST).expect_err("runs on the host");
-    assert!(error.message.contains("program of the host"), "{}", error.message);
+    assert!(error.message.contains("host program"), "{}", error.message);
 }
 
 #[test]

@@ -159,7 +159,7 @@ fn restart_policy(policy: &restart::RestartPolicy) -> RestartPolicy {
     }
 }
 
-/// The container spec of a task. For a program of the host, `Image` is its path.
+/// The container spec of a task. For a host program, `Image` is its path.
 fn container(template: &TaskTemplate) -> ContainerSpec {
     let program = template.runtime.program();
     let words = |words: &[String]| words.iter().map(|word| plain(word)).collect();
