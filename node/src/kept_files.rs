@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_model::id::ServiceId;
+use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::standalone::StandaloneSpec;
 use swarm_runtime::process::KeptFiles;
 
 use crate::core::Core;
@@ -33,6 +34,15 @@ pub(crate) async fn run(core: Arc<Core>) {
     let _stopped = core.tasks.token().run_until_cancelled(follow).await;
 }
 
+/// Whether a container may mount a volume that `owner` has on `node`. If its settings are unreadable, it may mount
+/// any volume of its node.
+fn may_borrow(container: &StandaloneSpec, node: NodeId, owner: ServiceId) -> bool {
+    match StandaloneOptions::read(Some(container)) {
+        Ok(options) => options.borrowed.iter().any(|volume| volume.owner == owner),
+        Err(_unreadable) => container.node == node,
+    }
+}
+
 /// Deletes the files of containers that do not exist, unless another container uses their volumes. Returns whether
 /// none are left.
 async fn sweep(core: &Core) -> bool {
@@ -41,9 +51,8 @@ async fn sweep(core: &Core) -> bool {
     let mut gone = core.work.run(move || listing.list()).await;
     let is_gone = |id: &ServiceId| {
         let view = core.consensus.view();
-        let borrowed =
-            view.services.values().map(|it| StandaloneOptions::of(&it.template).borrowed);
-        !view.services.contains_key(id) && borrowed.flatten().all(|volume| volume.owner != *id)
+        let mut containers = view.services.values().filter_map(|it| it.template.standalone());
+        !view.services.contains_key(id) && !containers.any(|it| may_borrow(it, core.id, *id))
     };
     gone.retain(is_gone);
     if gone.is_empty() {
@@ -59,4 +68,26 @@ async fn sweep(core: &Core) -> bool {
     core.work
         .run(move || gone.into_iter().filter(|id| files.remove(*id).is_err()).count() == 0)
         .await
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_runtime::Borrowed;
+
+    use super::*;
+
+    #[test]
+    fn a_container_with_unreadable_settings_keeps_all_volumes_of_its_node() {
+        let (node, owner) = (NodeId::from_raw(1), ServiceId::from_raw(1));
+        let mut container = StandaloneSpec { node, ..StandaloneSpec::default() };
+        assert!(!may_borrow(&container, node, owner));
+        let volume = Borrowed { owner, position: 0, target: "/v".to_owned(), read_only: false };
+        let options = StandaloneOptions { borrowed: vec![volume], ..StandaloneOptions::default() };
+        options.write(&mut container);
+        assert!(may_borrow(&container, node, owner));
+        assert!(!may_borrow(&container, node, ServiceId::from_raw(2)));
+        container.annotations.values_mut().for_each(|text| text.push('?'));
+        assert!(may_borrow(&container, node, ServiceId::from_raw(2)));
+        assert!(!may_borrow(&container, NodeId::from_raw(2), owner));
+    }
 }
