@@ -64,7 +64,13 @@ fn nodes_of(facts: Facts<'_>, service: &Service) -> usize {
         let mut tasks = facts.view.tasks_in(service.id, Slot::Node(node.id));
         updated && tasks.any(|task| serves(facts, task))
     };
-    let counts = |node: &&Arc<Node>| meets_constraints(service, node) || serves_on(node);
+    // A node whose taint keeps new tasks away counts only while it has a task.
+    let has_slot = |node: &Node| {
+        crate::taints::admits(service, node)
+            || facts.view.tasks_in(service.id, Slot::Node(node.id)).any(|task| task.is_active())
+    };
+    let counts =
+        |node: &&Arc<Node>| meets_constraints(service, node) && has_slot(node) || serves_on(node);
     for node in facts.view.nodes.values().filter(counts) {
         if node.spec.availability != Availability::Drain {
             open += 1;

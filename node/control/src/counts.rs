@@ -11,6 +11,9 @@ use swarm_model::task_state::DesiredState;
 use swarm_model::update::UpdateState;
 use swarm_model::view::View;
 
+use crate::enforcer::meets_constraints;
+use crate::taints;
+
 /// The number of a service's tasks by state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
@@ -63,15 +66,13 @@ fn eligible(view: &View, service: &Service, tasks: &[&Task]) -> u32 {
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
     let wants = |node: &&std::sync::Arc<Node>| {
         let open = match node.spec.availability {
-            Availability::Active => true,
+            Availability::Active => taints::admits(service, node) || placed.contains(&node.id),
             // A paused node keeps its task.
             Availability::Pause => placed.contains(&node.id),
             Availability::Drain => false,
         };
-        let constraints = &service.template.placement.constraints;
         // Until an update is complete, tasks stay on nodes that it excludes.
-        let wanted = updated && placed.contains(&node.id)
-            || constraints.iter().all(|constraint| constraint.allows(node));
+        let wanted = updated && placed.contains(&node.id) || meets_constraints(service, node);
         open && node.status.reachability != Reachability::Down && wanted
     };
     u32::try_from(view.nodes.values().filter(wants).count()).unwrap_or(u32::MAX)

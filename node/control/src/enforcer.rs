@@ -1,4 +1,4 @@
-//! Decides whether a task may stay on its node: drains, constraints that no longer hold, lost nodes.
+//! Decides whether a task may stay on its node: drains, constraints that no longer hold, taints, lost nodes.
 //!
 //! It only classifies one task; the orchestrator decides what follows.
 
@@ -14,6 +14,7 @@ use swarm_model::update::UpdateState;
 
 use crate::facts::{Facts, Host, is_current};
 use crate::homes::is_at_home;
+use crate::taints::{self, Effect};
 
 /// The relation of an active task to its node and its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +31,7 @@ pub(crate) enum Stance {
     },
     /// The node no longer meets the constraints under which the task was placed. The task runs until its
     /// replacement is running. If no node can take the replacement, the task is stopped immediately, because
-    /// constraints are mandatory.
+    /// constraints are mandatory. A `NoExecute` taint counts as a constraint.
     Forbidden,
     /// A user asked to move the task to another node. The task runs until its replacement is running, and stays if
     /// the replacement does not fit on that node.
@@ -82,20 +83,25 @@ fn evicted(facts: Facts<'_>, service: &Service, task: &Task) -> Option<NodeId> {
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
     // The time may have been recorded with a different clock.
     let away = facts.now.since(at).max(at.since(facts.now));
-    let open = facts.view.nodes.get(&to).is_some_and(|node| node.takes_tasks());
+    let open = facts.view.nodes.get(&to).is_some_and(|node| takes(service, node));
     let may_leave = || !is_at_home(facts.view, service, task);
     (runs && !updated && open && away < REBALANCED_WITHIN && may_leave()).then_some(to)
 }
 
-/// Whether `node` meets all constraints of `service`.
+/// Whether `node` accepts new tasks, and its taints allow those of `service`.
+pub(crate) fn takes(service: &Service, node: &Node) -> bool {
+    node.takes_tasks() && taints::admits(service, node)
+}
+
+/// Whether `node` meets all constraints of `service`, and has no `NoExecute` taint that applies to it.
 pub(crate) fn meets_constraints(service: &Service, node: &Node) -> bool {
-    allows(&service.template, node)
+    allows(service, &service.template, node)
 }
 
 /// Whether the version of `task` differs from the current one of `service`, and `node` is suitable for the task's
 /// version.
 pub(crate) fn is_left_behind(service: &Service, task: &Task, node: &Node) -> bool {
-    !is_current(task, service) && allows(&task.template, node)
+    !is_current(task, service) && allows(service, &task.template, node)
 }
 
 /// Whether `node` is suitable for the new template, while `service` still carries the template from before the
@@ -105,8 +111,9 @@ fn awaits_its_turn(facts: Facts<'_>, service: &Service, node: &Node) -> bool {
     newest.is_some_and(|newest| meets_constraints(newest, node))
 }
 
-fn allows(template: &TaskTemplate, node: &Node) -> bool {
+fn allows(service: &Service, template: &TaskTemplate, node: &Node) -> bool {
     template.placement.constraints.iter().all(|constraint| constraint.allows(node))
+        && taints::effect(service, template, node) != Some(Effect::NoExecute)
 }
 
 /// Whether `task` waits for its unreachable node. It does if its data is on that node, if its slot belongs to the

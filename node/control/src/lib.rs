@@ -36,6 +36,7 @@ mod scheduler;
 mod scope;
 mod summary;
 mod survey;
+pub mod taints;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

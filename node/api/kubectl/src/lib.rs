@@ -36,6 +36,7 @@ mod show;
 mod snapshot;
 mod snapshot;
 mod streams;
+mod taints;
 mod versions;
 mod virtual_groups;
 mod watch;

@@ -1,9 +1,10 @@
-//! Changes of a Node: its labels, and whether it takes new pods.
+//! Changes of a Node: its labels, its taints, and whether it takes new pods.
 
 use std::collections::BTreeMap;
 
 use http::{Method, StatusCode};
 use serde_json::Value;
+use swarm_control::taints::LABEL_PREFIX;
 use swarm_model::node::Availability;
 use swarm_node::api::types::NodeUpdate;
 
@@ -11,7 +12,7 @@ use crate::call::Call;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::snapshot::Snapshot;
-use crate::{patch, show};
+use crate::{patch, show, taints};
 
 /// The labels that are derived from the machine and its role.
 const DERIVED: [&str; 4] = [
@@ -69,14 +70,15 @@ fn changed(call: &Call, mut object: Value) -> Result<Value, Error> {
 
 /// The native change that turns `old` into `new`. As in Kubernetes, changes of the status are ignored.
 fn update(old: &Value, new: &Value) -> Result<NodeUpdate, String> {
-    let known = ["labels", "resourceVersion", "uid", "creationTimestamp", "unschedulable"];
+    let known =
+        ["labels", "resourceVersion", "uid", "creationTimestamp", "unschedulable", "taints"];
     for part in ["metadata", "spec"] {
         let names =
             [old, new].into_iter().filter_map(|it| it[part].as_object()).flat_map(|it| it.keys());
         let mut names = names.filter(|name| !known.contains(&name.as_str()));
         if let Some(name) = names.find(|name| old[part][name] != new[part][name]) {
             return Err(format!(
-                "{part}.{name}: not supported: only labels and spec.unschedulable of a Node can be changed"
+                "{part}.{name}: not supported: only labels, spec.taints and spec.unschedulable of a Node can be changed"
             ));
         }
     }
@@ -86,12 +88,18 @@ fn update(old: &Value, new: &Value) -> Result<NodeUpdate, String> {
         );
         labels.map(Option::unwrap_or_default).map_err(|error| format!("metadata.labels: {error}"))
     };
-    let (before, mut after) = (labels(old)?, labels(new)?);
+    let (mut before, mut after) = (labels(old)?, labels(new)?);
     if let Some(name) = DERIVED.iter().find(|name| before.get(**name) != after.get(**name)) {
         return Err(format!(
             "the label {name} follows the machine and its role, and cannot be changed"
         ));
     }
+    if let Some(name) = after.keys().find(|name| name.starts_with(LABEL_PREFIX)) {
+        return Err(format!("the label {name} stands for a taint: use `kubectl taint`"));
+    }
+    let [old_taints, new_taints] = taints::labels(old, new)?;
+    before.extend(old_taints);
+    after.extend(new_taints);
     let labels_remove = before.keys().filter(|name| !after.contains_key(*name)).cloned().collect();
     after.retain(|name, value| before.get(name) != Some(value));
     let is_cordoned = |it: &Value| match it["spec"]["unschedulable"] {
@@ -114,7 +122,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_own_labels_and_the_cordon_can_be_changed() {
+    fn taints_are_changed_as_labels() {
+        let labels = [("swarm.taint/a", "odd text"), ("swarm.taint/b", ":NoExecute")];
+        let shown = taints::shown(&labels.map(|(key, it)| (key.to_owned(), it.to_owned())).into());
+        assert_eq!(shown[1], json!({"key": "b", "effect": "NoExecute"}));
+        let old = json!({"spec": {"taints": shown}});
+        let new = json!({"spec": {"taints": [
+            {"key": "c", "value": "1", "effect": "NoSchedule"}, {"key": "c", "effect": "NoExecute"}, shown[0],
+        ]}});
+        let changed = update(&old, &new).unwrap();
+        assert_eq!(changed.labels_remove, ["swarm.taint/b"]);
+        assert_eq!(json!(changed.labels_add), json!({"swarm.taint/c": "1:NoSchedule,:NoExecute"}));
+    }
+
+    #[test]
+    fn only_own_labels_taints_and_the_cordon_can_be_changed() {
         let labels = json!({"a": "1", "b": "2", "c": "3", "kubernetes.io/os": "linux"});
         let old =
             json!({"metadata": {"name": "n", "labels": labels}, "spec": {"unschedulable": true}});
@@ -130,6 +152,8 @@ mod tests {
         assert_eq!(uncordoned.availability, Some(Availability::Active));
         for (change, word) in [
             (json!({"spec": {"taints": [{"key": "a"}]}}), "spec.taints"),
+            (json!({"spec": {"taints": [{"key": "a,b", "effect": "NoExecute"}]}}), "letters"),
+            (json!({"metadata": {"labels": {"swarm.taint/a": "b"}}}), "kubectl taint"),
             (json!({"spec": {"unschedulable": "yes"}}), "true or false"),
             (json!({"metadata": {"name": null}}), "metadata.name"),
             (json!({"metadata": {"labels": {"kubernetes.io/os": null}}}), "kubernetes.io/os"),

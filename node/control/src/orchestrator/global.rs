@@ -17,7 +17,7 @@ use super::slot::{self, Next, SlotPlan};
 use super::turns::{Missing, PlannedSlot};
 use super::update::{self, Steering};
 use super::{Round, by_slot, former};
-use crate::enforcer::{is_left_behind, meets_constraints};
+use crate::enforcer::{is_left_behind, meets_constraints, takes};
 use crate::lifecycle;
 use crate::scheduler::Wish;
 
@@ -116,7 +116,7 @@ fn assess<'a>(round: &Round<'a, '_>, node: &Node, slot: Slot, tasks: &[&'a Task]
     plan
 }
 
-/// Applies the availability of a slot's node to its plan.
+/// Applies the availability and the taints of a slot's node to its plan.
 fn heed(node: &Node, plan: &mut SlotPlan<'_>) {
     if node.spec.availability == Availability::Drain {
         let old = plan.old.take().map(|old| old.task);
@@ -126,7 +126,7 @@ fn heed(node: &Node, plan: &mut SlotPlan<'_>) {
         plan.stop.extend(wait);
     }
     if let Next::Create { .. } = plan.next
-        && !(node.takes_tasks() && meets_constraints(plan.service, node))
+        && !(takes(plan.service, node) && meets_constraints(plan.service, node))
     {
         plan.next = Next::Nothing;
     }

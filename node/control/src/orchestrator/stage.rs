@@ -192,12 +192,15 @@ fn start(
     Stage::Moving { until: Some(due.min(facts.now.after(timeout))), proven: false }
 }
 
-/// Whether users have drained or paused every node that meets the constraints of `service`. In that case waiting
-/// does not help, whereas it may if a node is down or full.
+/// Whether users have drained, paused or tainted every node that meets the constraints of `service`. In that case
+/// waiting does not help, whereas it may if a node is down or full.
 fn are_all_closed(facts: Facts<'_>, service: &Service) -> bool {
     let nodes = facts.view.nodes.values();
     let mut suitable = nodes.filter(|node| meets_constraints(service, node)).peekable();
-    suitable.peek().is_some() && suitable.all(|node| node.spec.availability != Availability::Active)
+    suitable.peek().is_some()
+        && suitable.all(|node| {
+            node.spec.availability != Availability::Active || !crate::taints::admits(service, node)
+        })
 }
 
 /// The progress of a slot to which the previous version returns. If that version fails as well, or its task finds

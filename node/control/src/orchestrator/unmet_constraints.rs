@@ -10,7 +10,7 @@ use super::Round;
 use super::clock::over_at;
 use super::slot::SlotPlan;
 use super::turns::PlannedSlot;
-use crate::enforcer::meets_constraints;
+use crate::enforcer::{meets_constraints, takes};
 
 /// The new version has no suitable node.
 #[derive(Debug)]
@@ -40,11 +40,13 @@ pub(super) fn unmet_constraints(
     let nodes = facts.view.nodes.values();
     let mut met = nodes.filter(|node| meets_constraints(service, node)).peekable();
     let (lack, until) = if met.peek().is_none() {
-        ("meets", None)
+        let mut all = facts.view.nodes.values();
+        let tainted = all.any(|node| constraints.iter().all(|rule| rule.allows(node)));
+        (if tainted { "without a taint meets" } else { "meets" }, None)
     } else if is_global && slots.iter().all(|slot| is_empty(slot.plan)) {
         let mut since = update.started_at;
         for node in met {
-            if node.takes_tasks() {
+            if takes(service, node) {
                 return None;
             }
             since = since.max(node.meta.updated_at);

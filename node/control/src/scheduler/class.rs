@@ -23,6 +23,7 @@ use super::tree::{Entry, Rank, Tree};
 use crate::enforcer::{Stance, stance};
 use crate::facts::{Facts, is_current};
 use crate::platforms::Lacks;
+use crate::taints::{self, Effect};
 
 /// A node is the last choice if this many tasks of the service failed there within [`FAILURES_WITHIN`]. (The
 /// values are swarmkit's.)
@@ -50,12 +51,24 @@ pub(super) struct Share {
     pub(super) failures: u32,
     /// When the node last rejected a task of this version.
     pub(super) rejected: Option<Version>,
+    /// The effect of the taints that the service does not tolerate.
+    pub(super) taint: Option<Effect>,
 }
 
 impl Share {
-    /// Whether the node is the last choice because of failures.
+    /// Whether the node is the last choice because of failures or a taint.
     pub(super) fn is_last_choice(&self) -> bool {
+        self.fails_often() || self.taint == Some(Effect::PreferNoSchedule)
+    }
+
+    /// Whether tasks of the service failed there repeatedly.
+    pub(super) fn fails_often(&self) -> bool {
         self.failures >= FAILURES_MAX
+    }
+
+    /// Whether a taint keeps new tasks away.
+    fn is_barred(&self) -> bool {
+        self.taint >= Some(Effect::NoSchedule)
     }
 }
 
@@ -67,6 +80,9 @@ pub(crate) fn is_rejection(task: &Task, service: &Service) -> bool {
 /// Counts the tasks of `service` on each of `nodes`.
 pub(super) fn shares(facts: Facts<'_>, nodes: &NodeSet<'_>, service: &Service) -> Vec<Share> {
     let mut shares = vec![Share::default(); nodes.len()];
+    for &at in nodes.tainted() {
+        shares[at].taint = taints::effect(service, &service.template, nodes.at(at).node);
+    }
     for task in facts.view.tasks_of(service.id) {
         let Some(at) = task.node.and_then(|node| nodes.position(node)) else { continue };
         let share = &mut shares[at];
@@ -291,6 +307,7 @@ impl<'a> Class<'a> {
     pub(super) fn may_use(&self, nodes: &NodeSet<'_>, at: usize) -> bool {
         let place = nodes.at(at);
         place.open
+            && !self.shares[at].is_barred()
             && self.rules.iter().all(|rule| nodes.allows(*rule, at))
             && !self.lacks.contains_key(place.node.description.arch.as_str())
     }
@@ -423,6 +440,7 @@ fn candidate<'a>(
     Candidate {
         node: nodes.at(at).node,
         open: nodes.at(at).open,
+        barred: shares[at].is_barred(),
         needs,
         free: nodes.free(at, needs),
         held: shares[at].held,

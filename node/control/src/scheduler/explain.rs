@@ -60,7 +60,7 @@ pub(crate) fn one_more(facts: Facts<'_>, service: &Service, may: bool) -> OneMor
         let rank = class::rank(&nodes, &class.shares, at, packs);
         let score = Score {
             preferences,
-            last_choice: rank.shunned,
+            last_choice: class.shares[at].fails_often(),
             service_tasks: class.shares[at].staying,
             tasks: nodes.at(at).tasks,
             free_cpu: place.free.cpu,

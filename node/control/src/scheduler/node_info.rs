@@ -3,6 +3,7 @@
 //! It only counts. A task uses its reservation from its assignment to the node until it has ended. Room that is
 //! reserved for one task is not available to others. The counts live for one round.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use swarm_model::units::{Bytes, MilliCpu};
 use swarm_model::view::{NodeUsage, View};
 
 use super::releases::{self, Fate};
+use crate::taints;
 
 /// One node and its used resources.
 #[derive(Debug, Clone, Copy)]
@@ -90,6 +92,8 @@ pub(crate) struct NodeSet<'a> {
     verdicts: Vec<Verdicts<'a>>,
     /// The attributes that a `spread` preference uses.
     attributes: Vec<(&'a NodeAttribute, Arc<Answers>)>,
+    /// The positions of the nodes with taints, found on first use.
+    tainted: OnceCell<Vec<usize>>,
 }
 
 impl<'a> NodeSet<'a> {
@@ -121,6 +125,7 @@ impl<'a> NodeSet<'a> {
             picks: Vec::new(),
             verdicts: Vec::new(),
             attributes: Vec::new(),
+            tainted: OnceCell::new(),
         };
         nodes.find_holds(view, gone);
         nodes
@@ -309,6 +314,14 @@ impl<'a> NodeSet<'a> {
     /// The nodes that were chosen in this round, one entry per placement.
     pub(crate) fn picks(&self) -> &[usize] {
         &self.picks
+    }
+
+    /// The positions of the nodes with taints.
+    pub(crate) fn tainted(&self) -> &[usize] {
+        self.tainted.get_or_init(|| {
+            let has = |node: &Node| taints::from_labels(&node.spec.labels).next().is_some();
+            (0..self.len()).filter(|at| has(self.infos[*at].node)).collect()
+        })
     }
 
     /// The number of `rule` for [`NodeSet::allows`].

@@ -13,7 +13,7 @@ use super::preferences::Level;
 /// The rank of a node within its group; the lowest comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// Whether tasks of the service failed there repeatedly: last choice.
+    /// Whether tasks of the service failed there repeatedly, or a taint asks to avoid it: last choice.
     pub(super) shunned: bool,
     /// Number of tasks of the service there; with `binpack`, how empty the node is.
     pub(super) first: u64,

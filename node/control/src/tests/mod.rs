@@ -34,6 +34,7 @@ mod scheduled;
 mod scheduled_property;
 mod second_rounds;
 mod short_lived_versions;
+mod tainting;
 mod update_policies;
 mod updating;
 mod updating_faults;

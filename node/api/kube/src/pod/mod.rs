@@ -9,6 +9,7 @@ mod network;
 mod placement;
 mod probes;
 mod resources;
+mod tolerations;
 mod volumes;
 
 pub(crate) use draft::Pod;
@@ -82,6 +83,7 @@ impl<'a> Pod<'a> {
         let security = self.spec.get("securityContext");
         let mut labels = pod_labels(&self.root);
         labels.insert(NAMESPACE_LABEL.to_owned(), self.root.key().namespace.clone());
+        labels.extend(tolerations::label(&self.spec));
         let annotations = template(&self.root).get("metadata.annotations").map();
         if !annotations.is_empty() {
             let text: String =

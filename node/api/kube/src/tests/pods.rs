@@ -102,3 +102,33 @@ fn a_cron_job_in_a_list_has_the_defaults_of_kubernetes() {
     assert_eq!(job.task_template.restart_policy.max_attempts, Some(6));
     assert_eq!(job.schedule.map(|it| it.overlap), Some(Overlap::Allow));
 }
+
+#[test]
+fn tolerations_become_one_label() {
+    let pod = |list: &str| web("", &format!("tolerations: [{list}]"));
+    let down = "{key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 300}";
+    for (list, label, warnings) in [
+        ("", None, 0),
+        (down, None, 0),
+        ("{operator: Exists}", Some("*"), 0),
+        ("{key: a, value: b, effect: NoSchedule}, {key: c}", Some("a=b:NoSchedule,c="), 0),
+        ("{key: a, operator: Exists, effect: NoExecute, tolerationSeconds: 0}", None, 0),
+        ("{key: a, effect: NoExecute, tolerationSeconds: 300}", Some("a=:NoExecute"), 1),
+    ] {
+        let changes = apply(&mut State::default(), &pod(list));
+        let written = container(&changes.services[0]).labels.get("swarm.tolerations");
+        assert_eq!(written.map(String::as_str), label, "{list}");
+        let named =
+            changes.warnings.iter().filter(|it| it.to_string().contains("tolerationSeconds"));
+        assert_eq!(named.count(), warnings, "{list}");
+    }
+    for (list, field) in [
+        ("{key: 'a,b'}", "tolerations[0].key"),
+        ("{key: a, operator: Exists, value: b}", "tolerations[0].value"),
+        ("{effect: NoSchedule}", "tolerations[0].operator"),
+    ] {
+        let request = request(&pod(list)).expect("is read");
+        let refusal = change(&mut State::default(), &request).err().unwrap_or_default();
+        assert!(refusal.contains(field), "{list}: {refusal}");
+    }
+}

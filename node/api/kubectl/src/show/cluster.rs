@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use swarm_control::taints::LABEL_PREFIX;
 use swarm_model::meta::Meta;
 use swarm_model::node::{Availability, Reachability, Role};
 use swarm_model::units::Timestamp;
 use swarm_node::api::types::NodeEntry;
 
 use crate::snapshot::Snapshot;
+use crate::taints;
 
 /// The fields of the metadata that the cluster sets.
 pub(super) fn metadata(uid: impl ToString, meta: &Meta) -> Value {
@@ -30,7 +32,9 @@ pub(super) fn node(entry: &NodeEntry) -> Value {
         "aarch64" => "arm64",
         other => other,
     };
-    let mut labels = json!(node.spec.labels);
+    let mut labels = node.spec.labels.clone();
+    labels.retain(|name, _| !name.starts_with(LABEL_PREFIX));
+    let mut labels = json!(labels);
     for (name, value) in [("hostname", about.hostname.as_str()), ("os", &about.os), ("arch", arch)]
     {
         labels[format!("kubernetes.io/{name}")] = value.into();
@@ -45,9 +49,14 @@ pub(super) fn node(entry: &NodeEntry) -> Value {
     });
     let address = node.status.addr.rsplit_once(':').map(|(ip, _port)| ip.trim_matches(['[', ']']));
     let is_ready = node.status.reachability == Reachability::Ready;
+    let mut spec = json!({"unschedulable": node.spec.availability != Availability::Active});
+    let taints = taints::shown(&node.spec.labels);
+    if !taints.is_empty() {
+        spec["taints"] = taints.into();
+    }
     json!({
         "kind": "Node", "apiVersion": "v1", "metadata": metadata,
-        "spec": {"unschedulable": node.spec.availability != Availability::Active},
+        "spec": spec,
         "status": {
             "capacity": capacity, "allocatable": capacity,
             "addresses": [{"type": "InternalIP", "address": address}],

@@ -8,6 +8,7 @@ mod platform;
 mod ready;
 mod refusal;
 mod resources;
+mod taint;
 
 pub(crate) use refusal::{Candidate, Refusal};
 
@@ -15,7 +16,7 @@ pub(crate) use refusal::{Candidate, Refusal};
 type Filter = for<'a> fn(&Candidate<'a>) -> Result<(), Refusal<'a>>;
 
 /// Filters whose result does not change during placement.
-const LASTING: [Filter; 3] = [ready::check, constraint::check, platform::check];
+const LASTING: [Filter; 4] = [ready::check, constraint::check, taint::check, platform::check];
 /// Filters whose result may change with each placement.
 const CHANGING: [Filter; 2] = [max_per_node::check, resources::check];
 

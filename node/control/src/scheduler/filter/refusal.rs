@@ -9,6 +9,7 @@ use swarm_model::task_template::TaskTemplate;
 use swarm_model::units::{Bytes, MilliCpu};
 
 use crate::platforms::Lacks;
+use crate::taints::Taint;
 
 /// A node as a candidate for one more task.
 #[derive(Debug, Clone)]
@@ -17,6 +18,8 @@ pub(crate) struct Candidate<'a> {
     pub(crate) node: &'a Node,
     /// Whether it is reachable and accepts tasks.
     pub(crate) open: bool,
+    /// Whether a taint keeps new tasks of the service away.
+    pub(crate) barred: bool,
     /// The resources that a task needs there.
     pub(crate) needs: &'a Resources,
     /// The free resources.
@@ -48,6 +51,8 @@ pub(crate) enum Refusal<'a> {
     Closed(Availability),
     /// It does not meet a constraint.
     Constraint(&'a Constraint),
+    /// It has a taint that the task does not tolerate.
+    Taint(Taint<'a>),
     /// An image of the task does not exist for this platform, which the node needs.
     Platform(&'a str),
     /// It has the maximum number of tasks of the service.
@@ -105,6 +110,7 @@ impl fmt::Display for Refusal<'_> {
             Self::Closed(Availability::Pause) => f.write_str("paused"),
             Self::Closed(Availability::Drain) => f.write_str("drained"),
             Self::Constraint(constraint) => write!(f, "constraint {constraint} not met"),
+            Self::Taint(taint) => write!(f, "taint {taint} not tolerated"),
             Self::Platform(platform) => write!(f, "no image for {platform}"),
             Self::MaxPerNode(1) => f.write_str("has a task of this service, at most 1 allowed"),
             Self::MaxPerNode(most) => {

@@ -1,0 +1,46 @@
+//! The tolerations of a pod, as the label of its container that the scheduler reads.
+
+use crate::cursor::Cursor;
+
+/// The label. Its value is a list of `KEY[=VALUE][:EFFECT]`, in which the key `*` matches all keys.
+const LABEL: &str = "swarm.tolerations";
+/// The taints that Kubernetes gives to nodes that are down.
+const DOWN: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+/// Kubernetes adds tolerations of [`DOWN`] for this time to each pod, so exported manifests have them.
+const DEFAULT_SECONDS: i64 = 300;
+
+/// The label for the pod with this `spec`; `None` if the pod tolerates nothing.
+pub(super) fn label(spec: &Cursor<'_>) -> Option<(String, String)> {
+    let items: Vec<String> = spec.get("tolerations").items().iter().filter_map(item).collect();
+    (!items.is_empty()).then(|| (LABEL.to_owned(), items.join(",")))
+}
+
+fn item(at: &Cursor<'_>) -> Option<String> {
+    let (key, value, effect) = (at.get("key").str(), at.get("value").str(), at.get("effect").str());
+    let exists = at.get("operator").str() == "Exists";
+    for (field, text) in [("key", key), ("value", value)] {
+        if !text.chars().all(|it| it.is_ascii_alphanumeric() || "-_./".contains(it)) {
+            at.get(field).refuse("may only have letters, digits, '-', '_', '.' and '/'");
+        }
+    }
+    if exists && !value.is_empty() {
+        at.get("value").refuse("must be empty if the operator is Exists");
+    }
+    if !exists && key.is_empty() {
+        at.get("operator").refuse("must be Exists if the key is empty");
+    }
+    let seconds = at.get("tolerationSeconds");
+    match (seconds.int(), DOWN.contains(&key)) {
+        (None, _) => {}
+        (Some(0), _) | (Some(DEFAULT_SECONDS), true) => return None,
+        (Some(_), true) => {
+            seconds.warn("has no effect: pods leave a node as soon as it is down");
+            return None;
+        }
+        (Some(_), false) => seconds.warn("has no effect: the taint is tolerated without a limit"),
+    }
+    let key = if key.is_empty() { "*" } else { key };
+    let equals = if exists { "" } else { "=" };
+    let colon = if effect.is_empty() { "" } else { ":" };
+    Some(format!("{key}{equals}{value}{colon}{effect}"))
+}
