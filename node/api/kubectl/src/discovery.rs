@@ -112,13 +112,15 @@ fn root(version: &str) -> String {
 fn resources(version: &str) -> Value {
     let mut list = Vec::new();
     for it in Resource::all().into_iter().filter(|it| it.version == version) {
-        let verbs = ["get", "list", "watch", "create", "update", "patch", "delete"];
+        let verbs =
+            ["get", "list", "watch", "create", "update", "patch", "delete", "deletecollection"];
+        let count = if it.is_derived() { 3 } else { 7 + usize::from(it.has_collection_delete()) };
         let short =
             SHORT_NAMES.iter().filter(|(kind, _)| *kind == it.kind).map(|(_, short)| *short);
         let is_in_all = it.has_replicas() || IN_ALL.contains(&it.kind);
         list.push(json!({
             "name": it.plural(), "singularName": it.kind.to_lowercase(), "kind": it.kind,
-            "namespaced": has_namespace(it.kind), "verbs": verbs[..if it.is_derived() { 3 } else { 7 }],
+            "namespaced": has_namespace(it.kind), "verbs": verbs[..count],
             "shortNames": short.collect::<Value>(),
             "categories": is_in_all.then_some("all").into_iter().collect::<Value>(),
         }));

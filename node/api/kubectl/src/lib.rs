@@ -5,6 +5,7 @@
 
 mod cache;
 mod call;
+mod collection;
 mod complete;
 mod derived;
 mod discovery;
@@ -13,6 +14,7 @@ mod eviction;
 mod feed;
 mod fields;
 mod filter;
+mod generated_name;
 mod lease;
 mod listener;
 mod logs;

@@ -51,6 +51,11 @@ impl Resource {
         DERIVED.contains(&(self.kind, self.version))
     }
 
+    /// Whether one request can delete many of its objects. As in Kubernetes, that excludes namespaces.
+    pub(crate) fn has_collection_delete(self) -> bool {
+        !self.is_derived() && self.kind != "Namespace"
+    }
+
     pub(crate) fn has_replicas(self) -> bool {
         matches!(self.kind, "Deployment" | "StatefulSet" | "ReplicaSet" | "ReplicationController")
     }

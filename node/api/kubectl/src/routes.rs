@@ -13,7 +13,9 @@ use crate::call::Call;
 use crate::node::Node;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
-use crate::{complete, discovery, eviction, logs, node_change, streams, virtual_groups, write};
+use crate::{
+    collection, complete, discovery, eviction, logs, node_change, streams, virtual_groups, write,
+};
 
 /// Answers a request. A change holds `write_lock` while it runs.
 pub(crate) fn answer(
@@ -49,6 +51,9 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
         ("Pod", "portforward") => return streams::forward(&call, &target).boxed().await,
         ("Pod", "eviction") if call.method == Method::POST => {
             return eviction::evict(call, target, write_lock).boxed().await;
+        }
+        (_, "") if call.method == Method::DELETE && target.name.is_empty() => {
+            return collection::delete(&call, &target, write_lock).boxed().await;
         }
         ("Pod", "") if call.method == Method::DELETE => {
             if let Some(reply) = eviction::delete(&call, &target).boxed().await? {

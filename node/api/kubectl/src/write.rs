@@ -14,7 +14,7 @@ use crate::node::{bytes, parse};
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::snapshot::{Record, Snapshot};
-use crate::{protobuf, secret, show, versions};
+use crate::{generated_name, protobuf, secret, show, versions};
 
 /// How many times a change is computed if other users change the cluster at the same time.
 const TRIES: usize = 8;
@@ -46,8 +46,9 @@ pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Err
             "objects are changed one by one, and created in their collection",
         ));
     }
-    let edit = if call.method == Method::DELETE { None } else { Some(edit(call)?) };
-    if let Some(edit) = edit.as_ref().filter(|it| it.verb == Verb::Create) {
+    let mut edit = if call.method == Method::DELETE { None } else { Some(edit(call)?) };
+    if let Some(edit) = edit.as_mut().filter(|it| it.verb == Verb::Create) {
+        generated_name::add(&mut edit.body)?;
         target.name = edit.body["metadata"]["name"].as_str().unwrap_or_default().to_owned();
     }
     let mut conflict = None;

@@ -1,0 +1,75 @@
+//! Deletes the objects of a collection that match the selectors of a request. It is not atomic.
+
+use futures::FutureExt as _;
+use http::{HeaderValue, StatusCode, header};
+use serde_json::json;
+use swarm_kube::has_namespace;
+use tokio::sync::Semaphore;
+
+use crate::call::Call;
+use crate::filter::Filter;
+use crate::reply::{self, Error, Reply};
+use crate::resource::Target;
+use crate::snapshot::Snapshot;
+use crate::{derived, eviction, show, write};
+
+/// Answers a DELETE of a collection.
+///
+/// # Errors
+/// When the collection cannot be deleted. If one object is refused, the others are still deleted.
+pub(crate) async fn delete(
+    call: &Call,
+    target: &Target,
+    write_lock: &Semaphore,
+) -> Result<Reply, Error> {
+    let kind = target.resource.kind;
+    if !target.resource.has_collection_delete() {
+        return Err(Error::unsupported(format!("the collection of {kind} cannot be deleted")));
+    }
+    if has_namespace(kind) && target.namespace.is_empty() {
+        return Err(Error::unsupported("a collection is deleted in one namespace at a time"));
+    }
+    if !matches!(call.get("limit"), "" | "0") || !call.get("continue").is_empty() {
+        return Err(Error::bad("limit and continue are not supported for deleting a collection"));
+    }
+    let filter = Filter::of(call, target)?;
+    let mut objects = show::objects(&Snapshot::read(&call.node).await?, kind);
+    objects.retain(|it| filter.allows(it));
+    let (mut warnings, mut refusals) = (Vec::<HeaderValue>::new(), Vec::<Error>::new());
+    for object in &objects {
+        let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+        let one = Target { name, ..target.clone() };
+        let _permit = write_lock.acquire().await.map_err(Error::internal)?;
+        match delete_one(call, one).boxed().await {
+            Ok(more) => warnings.extend(more),
+            Err(error) if error.code == StatusCode::NOT_FOUND => {}
+            Err(error) => refusals.push(error),
+        }
+    }
+    let (refused, all) = (refusals.len(), objects.len());
+    if let Some(mut first) = refusals.into_iter().next() {
+        first.message = format!("{refused} of {all} objects were not deleted: {}", first.message);
+        return Err(first);
+    }
+    let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"});
+    let mut reply = reply::ok(&status);
+    warnings.sort();
+    warnings.dedup();
+    for warning in warnings {
+        reply.headers_mut().append(header::WARNING, warning);
+    }
+    Ok(reply)
+}
+
+/// Deletes one object as a request for its own path does, and returns the warnings.
+async fn delete_one(call: &Call, target: Target) -> Result<Vec<HeaderValue>, Error> {
+    let special = match target.resource.kind {
+        "Pod" => eviction::delete(call, &target).boxed().await?,
+        _ => derived::write(call, &target).boxed().await?,
+    };
+    let reply = match special {
+        Some(reply) => reply,
+        None => write::answer(call, target).boxed().await?,
+    };
+    Ok(reply.headers().get_all(header::WARNING).iter().cloned().collect())
+}
