@@ -78,7 +78,7 @@ fn update(old: &Value, new: &Value) -> Result<NodeUpdate, String> {
         let mut names = names.filter(|name| !known.contains(&name.as_str()));
         if let Some(name) = names.find(|name| old[part][name] != new[part][name]) {
             return Err(format!(
-                "{part}.{name}: not supported: only labels, spec.taints and spec.unschedulable of a Node can be changed"
+                "{part}.{name}: not supported: only labels, taints and spec.unschedulable of a Node can be changed"
             ));
         }
     }
