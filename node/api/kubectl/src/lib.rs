@@ -34,8 +34,6 @@ mod routes;
 mod secret;
 mod sent;
 mod show;
-mod show;
-mod snapshot;
 mod snapshot;
 mod streams;
 mod taints;
