@@ -101,7 +101,8 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
     let node = &call.node;
     let info: Info = node.get("/v1/info", &[]).await?;
     let nodes: Vec<NodeEntry> = node.get("/v1/nodes", &[]).await?;
-    let stored = Stored::read(node, false).await?;
+    // The list of nodes has brought the replica up to date, if there is a quorum.
+    let stored = Stored::read(node, true).await?;
     let swarm = match stored.is_inactive(node).await? {
         true => no_swarm(),
         false => swarm(&info, &nodes, describe(node, &info, &stored).await.ok()),

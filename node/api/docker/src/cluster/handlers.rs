@@ -49,9 +49,12 @@ async fn current(node: &Node) -> Result<(Stored, Info), Error> {
     Ok((stored, node.get("/v1/info", &[]).await?))
 }
 
-/// The record of an active swarm.
+/// The record of an active swarm. Without a quorum, it comes from this node's replica.
 async fn active(node: &Node) -> Result<Stored, Error> {
-    let stored = Stored::read(node, false).await?;
+    let stored = match Stored::read(node, false).await {
+        Ok(stored) => stored,
+        Err(_no_quorum) => Stored::read(node, true).await?,
+    };
     if stored.is_inactive(node).await? { Err(not_a_manager()) } else { Ok(stored) }
 }
 
