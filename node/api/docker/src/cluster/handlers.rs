@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use swarm_model::cluster::{Cluster, ClusterSpec};
 use swarm_node::api::types::{CaStatus, Info, NodeUpdate, TokenAnswer, Written};
 
-use super::leave::clear;
+use super::leave::{clear, require_one_node};
 use super::record::{Phase, Record, Stored, not_a_manager};
 use super::settings::{self, Init, Spec, no_autolock};
 use crate::body::Parsed;
@@ -121,12 +121,8 @@ async fn join(node: &Node) -> Error {
 /// Ends the swarm of a single node. Containers, images and volumes stay.
 async fn leave(call: &Call) -> Result<Reply, Error> {
     let node = &call.node;
-    let (stored, info) = current(node).await?;
-    if info.nodes != 1 {
-        // The status must not be 503, which clients take as "has left already".
-        let hint = ": use `swarm leave`, which also erases the containers, images and volumes of this node";
-        return Err(Error::unsupported("leaving a cluster of several nodes with this API", hint));
-    }
+    let (mut stored, info) = current(node).await?;
+    require_one_node(&info)?;
     if stored.is_inactive(node).await? {
         return Err(Error::unavailable(NOT_A_MEMBER));
     }
@@ -136,6 +132,12 @@ async fn leave(call: &Call) -> Result<Reply, Error> {
              last manager erases all services, secrets, configs and overlay networks. Use `--force` to ignore \
              this message.",
         ));
+    }
+    if stored.record.phase == Phase::Left {
+        // Only its services make this swarm active. It has to stay active without them, so that a second request
+        // can complete this one.
+        stored.replace(node, &Record::default()).await?;
+        stored = Stored::read(node, false).await?;
     }
     clear(node, &info).await?;
     stored.replace(node, &Record { phase: Phase::Left, ..Record::default() }).await?;

@@ -24,21 +24,34 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(45);
 /// Pause between two checks whether they have stopped.
 const STOP_POLL: Duration = Duration::from_millis(100);
 
+/// Checks that the cluster consists of this node only.
+///
+/// # Errors
+/// When it has other nodes, even if they are down.
+pub(super) fn require_one_node(info: &Info) -> Result<(), Error> {
+    if info.nodes == 1 {
+        return Ok(());
+    }
+    // The status must not be 503, which clients take as "has left already".
+    let hint = ": use `swarm leave`, which also erases this node's containers, images and volumes";
+    Err(Error::unsupported("leaving a cluster of several nodes with this API", hint))
+}
+
 /// Removes the swarm's services, secrets, configs and overlay networks, and resets its settings and tokens.
 ///
 /// # Errors
-/// When the node refuses.
+/// When the node refuses, or another node has joined.
 pub(super) async fn clear(node: &Node, info: &Info) -> Result<(), Error> {
     // The tokens come first: a client that may not replace them removes nothing.
     for role in ["worker", "manager"] {
         node.post::<TokenAnswer>(&format!("/v1/tokens/{role}/rotate"), &[], &()).await?;
     }
-    let services = swarm_services(node).await?;
-    let services: BTreeSet<ServiceId> = services.iter().map(|it| it.service.id).collect();
-    for id in &services {
-        remove(node, "services", &id.to_string()).await?;
+    // A node may have joined before the tokens were replaced.
+    require_one_node(&node.get::<Info>("/v1/info", &[]).await?)?;
+    for entry in swarm_services(node).await? {
+        remove(node, "services", &entry.service.id.to_string()).await?;
     }
-    wait_for_tasks(node, &services).await?;
+    wait_for_tasks(node).await?;
     for kind in ["secrets", "configs", "networks"] {
         for object in node.get::<Vec<Object>>(&format!("/v1/{kind}"), &[]).await? {
             let is_local = kind == "networks" && Declared::of(&object).is_local();
@@ -63,13 +76,15 @@ async fn remove(node: &Node, kind: &str, id: &str) -> Result<(), Error> {
     }
 }
 
-/// Waits until the tasks of removed services have released their networks.
-async fn wait_for_tasks(node: &Node, services: &BTreeSet<ServiceId>) -> Result<(), Error> {
+/// Waits until the tasks of removed services have released their networks. This includes the services that an
+/// interrupted request has removed.
+async fn wait_for_tasks(node: &Node) -> Result<(), Error> {
     let end = Instant::now() + STOP_TIMEOUT;
     loop {
         let tasks: Vec<TaskEntry> = node.get("/v1/tasks", &[]).await?;
-        if !tasks.iter().any(|entry| services.contains(&entry.task.service)) || Instant::now() > end
-        {
+        let kept: Vec<ServiceEntry> = node.get("/v1/services", &[]).await?;
+        let kept: BTreeSet<ServiceId> = kept.iter().map(|it| it.service.id).collect();
+        if tasks.iter().all(|entry| kept.contains(&entry.task.service)) || Instant::now() > end {
             return Ok(());
         }
         sleep(STOP_POLL).await;
