@@ -37,7 +37,7 @@ async fn route(mut call: Call) -> Result<Reply, Error> {
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
     let call = &mut call;
     if let ["configs" | "nodes" | "secrets" | "services" | "tasks", ..] = path.as_slice() {
-        Box::pin(record::require_active(&call.node)).await?;
+        Box::pin(record::require_active(&call.node, &call.method)).await?;
     }
     match (method.as_str(), path.as_slice()) {
         ("GET" | "HEAD", ["_ping"]) => system::ping(call).await,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarm_model::config::{Config, ConfigSpec};
@@ -150,12 +151,24 @@ pub(super) fn not_a_manager() -> Error {
     Error::unavailable("This node is not a swarm manager. Use \"docker swarm init\" and try again.")
 }
 
-/// Refuses a request that needs a swarm after `docker swarm leave`.
+/// Refuses a request that needs a swarm after `docker swarm leave`. If a service has made the swarm active again,
+/// a change keeps it active. Otherwise `docker stack rm` would be refused after it has removed the last service.
 ///
 /// # Errors
 /// When the swarm is inactive.
-pub(crate) async fn require_active(node: &Node) -> Result<(), Error> {
-    if is_inactive(node).await { Err(not_a_manager()) } else { Ok(()) }
+pub(crate) async fn require_active(node: &Node, method: &Method) -> Result<(), Error> {
+    if is_inactive(node).await {
+        return Err(not_a_manager());
+    }
+    if method != Method::GET
+        && let Ok(stored) = Stored::read(node, true).await
+        && stored.record.phase == Phase::Left
+    {
+        let record = Record { phase: Phase::Untouched, ..stored.record.clone() };
+        // Another client may have done the same. Other errors also make the request itself fail.
+        stored.replace(node, &record).await.ok();
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -139,7 +139,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let node = &call.node;
     let mut pool = None;
     if !is_local {
-        require_active(node).await?;
+        require_active(node, &call.method).await?;
         pool = Stored::read(node, false).await?.record.pool.filter(|_| native["Subnet"].is_null());
     }
     let done: Written = match pool {
