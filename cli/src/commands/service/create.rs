@@ -268,7 +268,7 @@ mod tests {
         assert_eq!(host.task_template.runtime.program().command, ["/bin/web", "--port", "80"]);
         let refused = |options: &str| spec(options).expect_err(options).message;
         assert!(refused("/bin/web").contains("--runtime process"));
-        assert!(refused("--runtime process --read-only -- x").contains("containers"));
+        assert!(refused("--runtime process --read-only -- x").contains("container options"));
     }
 
     #[tokio::test]
@@ -443,7 +443,7 @@ mod tests {
         assert_eq!(process.pre, hook(&["/bin/sh", "-c", "a && b"], 3_600_000));
         assert_eq!(process.post, hook(&["tell", "it ended"], 30_000));
         let alone = spec_of(line.split_whitespace().take(7).chain(["--", "x"])).expect_err("alone");
-        assert!(alone.to_string().contains("give --pre, too"), "{alone}");
+        assert!(alone.to_string().contains("also give --pre"), "{alone}");
     }
 
     #[test]
