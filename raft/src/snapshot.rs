@@ -36,7 +36,7 @@ impl Snapshots {
         self.work
     }
 
-    /// Durably replaces the newest snapshot, unless it is the same one. Waits while the disk is full.
+    /// Stores a snapshot durably, unless the stored one is at least as new. Waits while the disk is full.
     pub(crate) async fn save(&self, meta: SnapshotMeta, bytes: Bytes) -> io::Result<()> {
         loop {
             let (table, stored) = (self.table.clone(), self.stored.clone());

@@ -32,7 +32,7 @@ const SYNC_PAUSE: Duration = Duration::from_millis(250);
 /// If this process was suspended for at least this long, its connections are replaced. The old connections could
 /// wait up to four times the length of the suspension before they retransmit lost packets.
 const SUSPENSION: Duration = Duration::from_secs(3);
-/// Maximum number of members and heads that are accepted from one message.
+/// Maximum number of members, and of heads (versions of status maps), that are accepted from one message.
 const MAX_RECORDS: usize = 8192;
 
 /// Work for the driver.

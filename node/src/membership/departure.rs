@@ -30,10 +30,10 @@ const GIVE_UP_VOTE: Duration = Duration::from_secs(20);
 const UNDO_ATTEMPT: Duration = Duration::from_secs(3);
 /// Maximum number of attempts to undo a departure.
 const UNDO_ATTEMPTS: u32 = 3;
-/// Maximum duration of a departure, including the time to undo it. Each of its three commands may take 10 s.
+/// Maximum duration of a departure, including the time to undo it. Each of its three proposals may take 10 s.
 pub(crate) const LONGEST: Duration = Duration::from_secs(30 + 20 + 30 + 9);
 
-/// The detail of the refusal that the last manager gets.
+/// The `detail` of a [`Refusal`] that tells a node that it cannot leave because it is the last manager.
 pub(crate) const LAST_MANAGER: &[u8] = b"last-manager";
 
 /// The request of a leaving node.
@@ -180,7 +180,7 @@ async fn drain(core: &Core, node: NodeId, actor: &Actor) -> Result<(), Failed> {
     Ok(())
 }
 
-/// A leaving manager becomes a worker first: the leader's choice of voters then removes its vote.
+/// Demotes a leaving manager to a worker, and waits until the leader has removed it from the voters.
 pub(crate) async fn give_up_vote(core: &Core, node: NodeId) -> Result<(), Failed> {
     let own = Actor { node: core.id, uid: None };
     update(core, node, &own, None, |spec| spec.role = Role::Worker).await?;

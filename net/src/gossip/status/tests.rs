@@ -55,8 +55,8 @@ enum Step {
         at: usize,
         incarnation: u8,
     },
-    /// Sends the changes of `about` that `from` knows, starting `back` versions before its head; some pieces are
-    /// lost.
+    /// Node `from` sends node `to` the last `back` versions of its copy of the map of node `about`. The bits of
+    /// `lost` select the pieces that are lost.
     Push {
         from: usize,
         to: usize,
@@ -119,7 +119,7 @@ fn run(steps: Vec<Step>) -> Vec<StatusMap> {
                 maps[at].write(task(key), byte.and_then(value)).expect("small");
             }
             Step::Restart { at, incarnation } => {
-                // Process numbers come in any order, but none is used twice.
+                // Incarnations are unique, but not ordered.
                 lives += 1;
                 let incarnation = u128::from(incarnation) << 64 | lives;
                 maps[at] = StatusMap::new(node(at), Incarnation::from_raw(incarnation));

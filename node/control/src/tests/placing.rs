@@ -1,4 +1,4 @@
-//! Placement, and the reasons when there is no node.
+//! Tests where tasks are placed, and which reasons a task shows if no node is suitable.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -13,7 +13,7 @@ use swarm_file::encoding;
 
 use super::helper;
 
-/// The user name in `docker login` if the password is a token.
+/// The user name that `docker login` stores to mark the password as a token.
 const TOKEN_USER: &str = "<token>";
 /// Docker Hub, and its name in `docker login`.
 const DOCKER_HUB: (&str, &str) = ("docker.io", "https://index.docker.io/v1/");

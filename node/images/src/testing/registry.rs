@@ -63,8 +63,8 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// A registry with the blobs of `layout`, and its images as tags of `app`. `behaviour` may answer requests
-    /// instead.
+    /// Starts a registry that serves the images of `layout` as tags of the repository `app`. If `behaviour`
+    /// returns a reply for a request, that reply replaces the normal one.
     pub(crate) fn new(
         layout: &Layout,
         behaviour: impl Fn(&Request) -> Option<Reply> + Send + Sync + 'static,
@@ -72,7 +72,7 @@ impl Registry {
         Self::behind(layout, behaviour, |stream| Some(Box::new(stream)))
     }
 
-    /// The same, with connections that `accept` creates from plain ones.
+    /// Like [`Self::new`], but `accept` wraps each TCP connection, for example in TLS.
     pub(crate) fn behind(
         layout: &Layout,
         behaviour: impl Fn(&Request) -> Option<Reply> + Send + Sync + 'static,

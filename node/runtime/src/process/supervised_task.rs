@@ -20,7 +20,8 @@ use crate::chunk::Size;
 use crate::logs::LogWriter;
 use crate::{Exit, container};
 
-/// Time limit for the last output: a process outside of the task may still have the pipe open.
+/// Time limit for reading the remaining output after the task has ended. A process outside of the task may keep
+/// the pipe open.
 pub(super) const DRAIN: Duration = Duration::from_secs(2);
 
 /// The terminal size of a program to which no user is attached.
@@ -31,7 +32,7 @@ pub(super) const TERMINAL_SIZE: Size = Size { rows: 24, columns: 80 };
 pub(super) enum Origin {
     /// Executed by the daemon.
     Executed,
-    /// Forked by a zygote, which has already called [`protect`] and is in the groups for supervisors.
+    /// Forked by a zygote, which has already called [`protect`] and is in the supervisors' cgroups.
     Forked,
 }
 
@@ -131,7 +132,7 @@ pub(super) fn protect() {
     fs::write("/proc/self/oom_score_adj", "-500").ok();
 }
 
-/// Joins groups that survive when the daemon's service is stopped.
+/// Joins the supervisors' cgroups, so that this process survives when the daemon's systemd service is stopped.
 pub(super) fn shelter(launch: &LaunchRecord) -> io::Result<()> {
     launch.refuge.iter().try_for_each(|group| fork::join(&group.join("cgroup.procs")))
 }

@@ -1,4 +1,4 @@
-//! The process that forks supervisors: what its forks inherit, and tasks without it.
+//! Tests what supervisors inherit from the zygote that forks them, and that tasks still run if the zygote fails.
 
 use std::fs;
 use std::path::PathBuf;
@@ -34,7 +34,7 @@ fn open_files(pid: &str) -> Vec<(String, PathBuf)> {
     files
 }
 
-/// A field of `/proc/PID/stat`, counted from the state of the process.
+/// A field of `/proc/PID/stat`. Field 0 is the process state, which follows the command name.
 fn stat(pid: &str, field: usize) -> String {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
     stat.rsplit_once(") ").unwrap().1.split(' ').nth(field).unwrap().to_owned()
