@@ -51,8 +51,8 @@ async fn filtered(
     node: &Node,
     mut filters: Filters,
 ) -> Result<Vec<(ImageEntry, BTreeMap<String, String>)>, Error> {
-    let (mut before, mut since) =
-        (Vec::from_iter(filters.take_until(SystemClock.now())?), Vec::new());
+    let until = filters.take_until(SystemClock.now())?;
+    let (mut before, mut since) = (Vec::from_iter(until), Vec::new());
     for (key, times) in [("before", &mut before), ("since", &mut since)] {
         for name in filters.take(key) {
             times.push(find(node, &name).await?.image.created_at.unwrap_or_default());
@@ -65,6 +65,10 @@ async fn filtered(
     for image in
         node.get::<Vec<ImageEntry>>("/v1/images", &[("filters", &native.to_text())]).await?
     {
+        // An imported image has no date. It may be new, so `prune` must not take it for old.
+        if until.is_some() && image.created_at.is_none() {
+            continue;
+        }
         let created = image.created_at.unwrap_or_default();
         if before.iter().any(|time| created >= *time) || since.iter().any(|time| created <= *time) {
             continue;
