@@ -37,6 +37,11 @@ pub(super) fn name_conflict(name: &str) -> impl Fn(Error) -> Error {
     }
 }
 
+/// Changes the status for a missing container or network. Clients take a 404 for a missing image, and pull it.
+fn missing_reference(error: Error) -> Error {
+    if error.is_not_found() { Error::invalid(error.message) } else { error }
+}
+
 /// Creates a container.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let mut body = call.body::<Value>().await?.value;
@@ -50,11 +55,13 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     let (mut task_template, mut options) = template::from_request(&request, &image, &mut warnings)?;
     if let RuntimeSpec::Container(container) = &mut task_template.runtime {
         let (others, mounts) = (&request.host_config.volumes_from, &mut container.program.mounts);
-        options.borrowed = sharing::inherit(node, others, mounts, &mut warnings).await?;
+        options.borrowed = sharing::inherit(node, others, mounts, &mut warnings)
+            .await
+            .map_err(missing_reference)?;
         let targets = request.volumes.keys().chain(&image.config.volumes);
         add_volumes(container, targets, &options.borrowed);
-        sharing::resolve(node, &mut options.sharing, container).await?;
-        connect(node, &request, container).await?;
+        sharing::resolve(node, &mut options.sharing, container).await.map_err(missing_reference)?;
+        connect(node, &request, container).await.map_err(missing_reference)?;
         let own = (name.as_ref().map_or("container", Name::as_str), &**container);
         options.links = links::resolve(node, &links, own, &mut warnings).await?;
         if container.network.is_some() && !std::mem::take(&mut task_template.ports).is_empty() {
