@@ -44,11 +44,14 @@ fn missing_reference(error: Error) -> Error {
 
 /// Creates a container.
 pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
-    let mut body = call.body::<Value>().await?.value;
-    let mut links = links::take(&mut body);
+    let body = call.body::<Value>().await?.value;
     let Parsed { value: request, mut warnings } =
         body::parse::<Box<Request>>(body.to_string().as_bytes())?;
-    links.extend(request.host_config.links.iter().cloned());
+    let mut links = Vec::new();
+    for endpoint in request.networking_config.endpoints_config.values() {
+        links.extend_from_slice(&endpoint.links);
+    }
+    links.extend_from_slice(&request.host_config.links);
     let (node, given_name) = (&call.node, call.query.text("name"));
     let name = given_name.map(name).transpose()?;
     let image = images::find(node, &request.image).await?;
@@ -62,7 +65,10 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         add_volumes(container, targets, &options.borrowed);
         sharing::resolve(node, &mut options.sharing, container).await.map_err(missing_reference)?;
         connect(node, &request, container).await.map_err(missing_reference)?;
-        let own = (name.as_ref().map_or("container", Name::as_str), &**container);
+        let own = (
+            name.as_ref().map_or("container", Name::as_str),
+            container.program.networks.as_slice(),
+        );
         options.links = links::resolve(node, &links, own, &mut warnings).await?;
         if container.network.is_some() && !std::mem::take(&mut task_template.ports).is_empty() {
             warnings.push("Published ports are discarded in the networks host and none".to_owned());

@@ -5,9 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-use swarm_model::container::ContainerSpec;
 use swarm_model::name::Name;
+use swarm_model::runtime::NetworkReference;
 use swarm_model::template::plain;
 use swarm_node::api::types::ContainerEntry;
 use swarm_node::standalone_options::Link;
@@ -18,14 +17,6 @@ use crate::error::Error;
 use crate::networks::BRIDGE;
 use crate::node::Node;
 
-/// Removes the links of all endpoints from the body of `create`, and returns them.
-pub(super) fn take(body: &mut Value) -> Vec<String> {
-    let endpoints = body.pointer_mut("/NetworkingConfig/EndpointsConfig");
-    let endpoints = endpoints.and_then(Value::as_object_mut).into_iter().flatten();
-    let lists = endpoints.filter_map(|(_, endpoint)| endpoint.as_object_mut()?.remove("Links"));
-    lists.flat_map(|list| serde_json::from_value::<Vec<String>>(list).unwrap_or_default()).collect()
-}
-
 /// Splits `NAME[:ALIAS]`, or the form of `inspect`: `/NAME:/CONTAINER/ALIAS`.
 fn split(text: &str) -> Result<(&str, &str), Error> {
     let (name, alias) = text.split_once(':').unwrap_or((text, text));
@@ -34,15 +25,15 @@ fn split(text: &str) -> Result<(&str, &str), Error> {
     Ok((name.trim_start_matches('/'), alias))
 }
 
-/// Looks up the links of the new container `own`. As in Docker, the target has to exist only in the default
-/// network, and only links in that network have variables.
+/// Looks up the links of the container `own` in `networks`. As in Docker, the target has to exist only in the
+/// default network, and only links in that network have variables.
 pub(super) async fn resolve(
     node: &Node,
     texts: &[String],
-    (own, container): (&str, &ContainerSpec),
+    (own, networks): (&str, &[NetworkReference]),
     warnings: &mut Vec<String>,
 ) -> Result<BTreeMap<String, Link>, Error> {
-    let (mut links, networks) = (BTreeMap::new(), &container.program.networks);
+    let mut links = BTreeMap::new();
     let is_default = networks.iter().any(|it| it.name == BRIDGE);
     for text in texts {
         let (name, alias) = split(text)?;

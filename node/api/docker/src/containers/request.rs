@@ -126,6 +126,7 @@ pub(super) struct Networking {
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Endpoint {
     pub(super) aliases: Vec<String>,
+    pub(super) links: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]

@@ -14,6 +14,8 @@ use swarm_model::units::Timestamp;
 use swarm_node::api::types::{ContainerEntry, ContainerState};
 use swarm_node::standalone_options::StandaloneOptions;
 
+use crate::networks::BRIDGE;
+
 /// The units for ages, each with its length in seconds.
 const UNITS: [(&str, u64); 3] = [("days", 86_400), ("hours", 3600), ("minutes", 60)];
 
@@ -129,24 +131,26 @@ pub(super) fn with_addresses(entry: &ContainerEntry, ports: &[Port]) -> Vec<(Por
 /// The container's networks by name.
 pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
     let container = container(entry);
+    let options = StandaloneOptions::of(&entry.task_template);
+    let links: Vec<_> =
+        options.links.iter().map(|(alias, link)| format!("{}:{alias}", link.name)).collect();
     let endpoint = |name: &str, id: String, aliases: Value| {
+        // Docker shows the links of its own networks only in `HostConfig`.
+        let has_links = !links.is_empty() && ![BRIDGE, "host", "none"].contains(&name);
         let address = entry.addresses.get(name).map(ToString::to_string).unwrap_or_default();
         let endpoint = json!({
             "NetworkID": id,
             "EndpointID": "",
             "IPAddress": address,
             "IPPrefixLen": if address.is_empty() { 0 } else { 32 },
-            "Gateway": "", "MacAddress": "", "Aliases": aliases, "IPAMConfig": null, "Links": null,
+            "Gateway": "", "MacAddress": "", "Aliases": aliases, "IPAMConfig": null,
+            "Links": has_links.then_some(&links),
         });
         (name.to_owned(), endpoint)
     };
     let joined = &container.program.networks;
     match container.network {
-        Some(Network::None)
-            if StandaloneOptions::of(&entry.task_template).sharing.network.is_some() =>
-        {
-            BTreeMap::new()
-        }
+        Some(Network::None) if options.sharing.network.is_some() => BTreeMap::new(),
         Some(Network::None) => [endpoint("none", "none".to_owned(), Value::Null)].into(),
         _ if joined.is_empty() => [endpoint("host", "host".to_owned(), Value::Null)].into(),
         _ => joined

@@ -4,14 +4,14 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use swarm_model::restart::RestartPolicy;
-use swarm_model::runtime::RuntimeSpec;
+use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_model::service::ServiceSpec;
 use swarm_model::task_template::TaskTemplate;
 use swarm_node::api::types::{ServiceEntry, Written};
 use swarm_node::standalone_options::StandaloneOptions;
 
 use super::request::{Endpoint, Request};
-use super::{create, find, host, ignored, options, route};
+use super::{create, find, host, ignored, links, options, route};
 use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
@@ -139,6 +139,26 @@ struct Connection {
     _force: bool,
 }
 
+/// Adds the links that a container gets with `network`.
+async fn link(
+    node: &Node,
+    spec: &mut ServiceSpec,
+    network: &NetworkReference,
+    texts: &[String],
+) -> Result<(), Error> {
+    // The only warning is about a target outside of the network. The link works as soon as the target joins.
+    let mut warnings = Vec::new();
+    let own = (spec.name.as_str(), std::slice::from_ref(network));
+    let added = links::resolve(node, texts, own, &mut warnings).await?;
+    let template = &mut spec.task_template;
+    let mut options = StandaloneOptions::read(template.standalone()).map_err(Error::conflict)?;
+    options.links.extend(added);
+    if let RuntimeSpec::Container(container) = &mut template.runtime {
+        options.write(container.standalone.get_or_insert_default());
+    }
+    Ok(())
+}
+
 /// Connects a container to a network, or disconnects it.
 pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Result<Reply, Error> {
     let Parsed { value: wanted, warnings } = call.body::<Connection>().await?;
@@ -157,6 +177,9 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
     if draft.is_active {
         let entry = find(&call.node, &wanted.container).await?;
         networks::prepare_change(&entry, &mut draft.spec, joins.then_some(&member))?;
+    }
+    if joins && !wanted.endpoint_config.links.is_empty() {
+        link(&call.node, &mut draft.spec, &member, &wanted.endpoint_config.links).await?;
     }
     if let RuntimeSpec::Container(container) = &mut draft.spec.task_template.runtime {
         use swarm_model::container::Network;
