@@ -52,6 +52,14 @@ impl LocalContainers {
         self.runtime()?.set_paused(task, is_paused).await.map_err(|failure| failure.to_line())
     }
 
+    /// Pauses `task` for a commit. Returns `false` if it is paused already, or has just ended.
+    pub(crate) async fn pause_if_running(&self, task: TaskId) -> Result<bool, String> {
+        match self.runtime()?.set_paused(task, true).await {
+            Err(Failure::NotRunning { .. } | Failure::UnknownTask { .. }) => Ok(false),
+            result => result.map_err(|failure| failure.to_line()),
+        }
+    }
+
     /// Those of `tasks` that are paused.
     pub(crate) async fn paused(&self, tasks: Vec<TaskId>) -> BTreeSet<TaskId> {
         match self.runtime() {
