@@ -1,9 +1,12 @@
 //! Records: configs that keep the applied objects as JSON, with the types that Kubernetes gives their fields. The
 //! record of a Secret has its keys, but no values.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Map, Value as Json};
 use swarm_manifest::tree::Value;
 use swarm_model::config::ConfigSpec;
+use swarm_model::kind::{Declaration as _, ObjectSpec};
 use swarm_model::name::Name;
 
 use crate::cursor::Cursor;
@@ -69,6 +72,18 @@ pub(crate) fn of(object: &Object) -> ConfigSpec {
     let labels = [(OWNER_LABEL, key.owner()), (RECORD_LABEL, key.title())];
     let labels = labels.map(|(name, value)| (name.to_owned(), value)).into();
     ConfigSpec { name: key.record(), labels, data: json.to_string().into_bytes().into() }
+}
+
+/// The records that wait for missing objects, by name, as they are stored when the wait is over.
+pub(crate) fn after_wait(objects: &[ObjectSpec]) -> BTreeMap<Name, ConfigSpec> {
+    let configs = objects.iter().filter_map(ConfigSpec::of);
+    let mut records = BTreeMap::new();
+    for config in configs.filter(|it| it.labels.contains_key(WAITING_LABEL)) {
+        let mut record = config.clone();
+        record.labels.remove(WAITING_LABEL);
+        records.insert(record.name.clone(), record);
+    }
+    records
 }
 
 /// Removes the number of the revision, which clients send back with the rest of a Deployment.

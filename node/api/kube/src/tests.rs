@@ -210,6 +210,22 @@ fn a_workload_that_may_wait_starts_when_its_secret_is_there() {
 }
 
 #[test]
+fn a_change_that_has_waited_takes_effect_with_its_replicas() {
+    let pods =
+        web("envFrom: [{configMapRef: {name: c}}]", "").replace("replicas: 2", "replicas: 5");
+    for data in ["data: {A: a}", ""] {
+        let mut state = State::default();
+        apply(&mut state, &web("", ""));
+        let waits = Request { may_wait: true, ..request(&pods).expect("is read") };
+        assert!(change(&mut state, &waits).expect("is recorded").services.is_empty());
+        apply(&mut state, &object("ConfigMap", "c", data));
+        assert_eq!(state.services[0].mode, ServiceMode::Replicated { replicas: 5 });
+        let label = crate::names::WAITING_LABEL;
+        assert!(state.objects.iter().all(|it| !it.labels().contains_key(label)));
+    }
+}
+
+#[test]
 fn each_form_in_the_table_is_known() {
     let words = ["Always", "Default", "Filesystem", "IPv4", "Memory", "linux"];
     for field in TYPES.values().flatten() {

@@ -52,10 +52,16 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
     let mut changed: Vec<&Key> = stored.iter().map(|it| &it.key).collect();
     changed.retain(|key| !after.objects.contains_key(key));
     let mut changes = Changes::default();
+    let mut after_wait = record::after_wait(&state.objects);
     for (key, mut natives) in new {
         let (root, live) = (Cursor::root(after.objects[key], &after.findings), after.live(key));
         let mut record = given.get(key).map(|object| record::of(object));
-        if waiting.contains(&key.title()) {
+        let waits = waiting.contains(&key.title());
+        if record.is_none() && !waits {
+            // The last missing object has come, so the whole record takes effect now, with its number of pods.
+            record = after_wait.remove(&key.record());
+        }
+        if waits {
             natives.iter().for_each(|native| native.check(&root));
             natives.clear();
             record
@@ -69,7 +75,7 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
         }
         // A workload that changes only because of another object keeps its current number of pods.
         let scale = live.map(|it| it.mode).filter(|_| record.is_none());
-        let earlier = record.as_ref().and_then(|_| history::config(&before, &root, &mut natives));
+        let earlier = given.get(key).and_then(|_| history::config(&before, &root, &mut natives));
         natives.extend(earlier);
         for native in record.map(|it| Native::Object(it.into())).into_iter().chain(natives) {
             native.check(&root);

@@ -131,7 +131,9 @@ async fn change(
     let object = to_record(target, &new, old.as_ref().map(|it| &it.declared))?;
     let changes = translate(target, vec![object], false, &snapshot)?;
     let configs = changes.objects.iter().filter_map(ConfigSpec::of);
-    let planned = configs.filter_map(Recorded::of).next().map(|it| it.json);
+    // The changes also have the records of workloads that have waited for this object.
+    let is_meant = |it: &Value| it["kind"] == target.resource.kind;
+    let planned = configs.filter_map(Recorded::of).map(|it| it.json).find(is_meant);
     let is_dry = !call.get("dryRun").is_empty();
     let warnings = apply(call, changes, &snapshot, is_dry).await?;
     let after = if is_dry { snapshot } else { Snapshot::read(&call.node).await? };
