@@ -119,6 +119,6 @@ pub(crate) fn effect(service: &Service, template: &TaskTemplate, node: &Node) ->
 }
 
 /// Whether the taints of `node` allow a new task of `service`.
-pub(crate) fn admits(service: &Service, node: &Node) -> bool {
+pub fn admits(service: &Service, node: &Node) -> bool {
     effect(service, &service.template, node) < Some(Effect::NoSchedule)
 }

@@ -1,6 +1,8 @@
 //! The status of workloads, from their services and tasks.
 
 use serde_json::{Value, json};
+use swarm_control::taints::admits;
+use swarm_model::task::Task;
 use swarm_node::api::types::ServiceEntry;
 
 use super::cluster::condition;
@@ -48,7 +50,16 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value)
 fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Value {
     let (service, desired) = (&entry.service, entry.service_status.desired_tasks as usize);
     let tasks = snapshot.tasks_of(record).iter().map(|it| &it.task);
-    let tasks: Vec<_> = tasks.filter(|it| it.is_active()).collect();
+    // A DaemonSet cannot replace its pod on a node whose taint it does not tolerate. As in Kubernetes, that pod
+    // only counts as misscheduled, so that a rollout does not wait for it.
+    let is_misscheduled = |task: &&Task| {
+        let node = task.node.and_then(|id| snapshot.view.nodes.get(&id));
+        record.kind() == "DaemonSet"
+            && node.is_some_and(|it| it.takes_tasks() && !admits(service, it))
+    };
+    let (misscheduled, tasks): (Vec<&Task>, Vec<&Task>) =
+        tasks.filter(|it| it.is_active()).partition(is_misscheduled);
+    let desired = desired.saturating_sub(misscheduled.len());
     let updated = tasks.iter().filter(|it| it.template_version == service.template_version).count();
     let (all, ready) = (tasks.len(), tasks.iter().filter(|it| it.takes_work()).count());
     let generation = record.meta.version.0 - u64::from(snapshot.is_behind(record));
@@ -57,7 +68,7 @@ fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Val
         return json!({
             "observedGeneration": generation, "desiredNumberScheduled": desired, "currentNumberScheduled": all,
             "updatedNumberScheduled": updated, "numberReady": ready, "numberAvailable": ready,
-            "numberMisscheduled": 0,
+            "numberMisscheduled": misscheduled.len(),
         });
     }
     let progress = match (service.is_paused(), updated == all && ready >= desired) {
