@@ -125,9 +125,11 @@ fn of_workload<'a>(snapshot: &'a Snapshot, record: &'a Record, all: &mut Vec<Dra
         all.push(started.draft(("RolloutStarted", update.started_at, message)));
         let end = match update.ended_at {
             Some(at) => Some(("RolloutCompleted", at, "Replaced the pods".to_owned())),
-            None => service
-                .is_paused()
-                .then(|| ("RolloutPaused", service.meta.updated_at, update.reason.clone())),
+            None => service.is_paused().then(|| {
+                let (why, name) = (&update.reason, service.spec.name.as_str());
+                let message = format!("{why}; continue with `swarm service resume {name}`");
+                ("RolloutPaused", service.meta.updated_at, message)
+            }),
         };
         all.extend(end.map(|it| Source { version: service.meta.version.0, ..started }.draft(it)));
     }
