@@ -24,6 +24,7 @@ use swarm_model::update::UpdateStep;
 use super::*;
 
 mod authority;
+mod capacity;
 mod dependencies;
 mod edits;
 mod event_details;
@@ -35,7 +36,6 @@ mod networks;
 mod node_keys;
 mod objects;
 mod ports;
-mod room;
 mod runs;
 mod scaling;
 mod sealing;
