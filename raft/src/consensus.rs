@@ -25,14 +25,15 @@ use tokio::sync::{Notify, broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking::{Blocking, users};
+use crate::change_feed::{self, News, Published};
 use crate::coherence::Held;
 use crate::contact::Contact;
 use crate::error::{Error, stopped};
 use crate::gate::Gate;
 use crate::log_store::LogStore;
 use crate::machine::{Raft, StateMachine};
+use crate::maintenance;
 use crate::network::Peers;
-use crate::news::{self, News, Published};
 use crate::options::{Options, Tables};
 use crate::outline::{Outline, OutlineAnswer, Records};
 use crate::pace::Pace;
@@ -40,7 +41,6 @@ use crate::pacemaker::{Pacemaker, Random};
 use crate::service::{Guard, Service};
 use crate::snapshot::Snapshots;
 use crate::status::Status;
-use crate::steward;
 use crate::tail::{Archive, Tail, TailServer};
 use crate::timing::Timing;
 use crate::types::Id;
@@ -96,7 +96,7 @@ async fn restore(
     let log = LogStore::open(tables.log, tables.vote, tables.meta, work, user.clone());
     let log = log.map_err(Error::Start)?;
     let archive = Archive::new(log.reader());
-    let (publisher, published) = news::channel();
+    let (publisher, published) = change_feed::channel();
     let snapshots = Snapshots::new(tables.snapshots, work, user);
     let newest = snapshots.newest().await.map_err(Error::Start)?;
     let coherent = held.check(log.vote(), newest.as_ref().map(|newest| &newest.meta));
@@ -114,8 +114,8 @@ async fn restore(
 /// Starts the tasks that publish the group's status and take snapshots when they are due.
 fn follow(raft: &Raft, timing: Timing, pace: Pace, tasks: &TaskGroup) -> watch::Receiver<Status> {
     let (status, reader) = watch::channel(Status::read(&raft.metrics().borrow_watched()));
-    tasks.spawn("raft steward", steward::run(raft.clone(), timing, status, tasks.token()));
-    tasks.spawn("raft snapshots", steward::take_snapshots(raft.clone(), pace, tasks.token()));
+    tasks.spawn("raft steward", maintenance::run(raft.clone(), timing, status, tasks.token()));
+    tasks.spawn("raft snapshots", maintenance::take_snapshots(raft.clone(), pace, tasks.token()));
     reader
 }
 

@@ -15,7 +15,7 @@ use swarm_model::outcome::Done;
 use swarm_state::codec;
 use swarm_state::machine::Machine;
 
-use crate::news::{News, Publisher};
+use crate::change_feed::{News, Publisher};
 use crate::pace::Pace;
 use crate::snapshot::Snapshots;
 use crate::types::{Answer, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, Types};

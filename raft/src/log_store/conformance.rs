@@ -19,8 +19,8 @@ use swarm_state::store::{LogOptions, Store};
 
 use super::{LogStore, Reader, half_open};
 use crate::blocking::{Blocking, users};
+use crate::change_feed;
 use crate::machine::StateMachine;
-use crate::news;
 use crate::pace::Pace;
 use crate::snapshot::Snapshots;
 use crate::types::{Entry, LogId, Payload, Types, Vote, log_id};
@@ -111,7 +111,7 @@ fn open(store: Store, work: Blocking) -> (Filled, StateMachine) {
     let (user, _) = users();
     let opened = LogStore::open(store.log, store.vote, store.meta, work, user.clone());
     let log_store = opened.expect("an empty store");
-    let (publisher, _) = news::channel();
+    let (publisher, _) = change_feed::channel();
     let log = Filled { store: log_store, first: Arc::default() };
     (log, StateMachine::new(publisher, Snapshots::new(store.snapshots, work, user), Pace::new(1)))
 }

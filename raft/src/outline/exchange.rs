@@ -19,9 +19,9 @@ use swarm_state::codec;
 use tokio::sync::watch;
 
 use super::{Marks, Outline, spread};
+use crate::change_feed::Published;
 use crate::error::{Error, stopped};
 use crate::machine::Raft;
-use crate::news::Published;
 use crate::status::Status;
 use crate::tail::Archive;
 use crate::types::{Id, Payload};

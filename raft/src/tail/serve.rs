@@ -205,10 +205,10 @@ mod tests {
 
     use super::*;
     use crate::blocking::{Blocking, users};
+    use crate::change_feed;
     use crate::log_store::LogStore;
     use crate::machine::StateMachine;
     use crate::network::Peers;
-    use crate::news;
     use crate::pace::Pace;
     use crate::snapshot::Snapshots;
     use crate::types::{
@@ -232,7 +232,7 @@ mod tests {
         let log = log.expect("an empty store");
         let archive = Archive::new(log.reader());
         let snapshots = Snapshots::new(store.snapshots, Blocking::Inline, user);
-        let machine = StateMachine::new(news::channel().0, snapshots, Pace::new(1000));
+        let machine = StateMachine::new(change_feed::channel().0, snapshots, Pace::new(1000));
         let (id, handler) = (Id::from(1), Arc::new(LateHandler::default()));
         let transport = Network::new(1).node(id.0, Role::Manager, Arc::new(Nobody), handler);
         let config = Arc::new(Config { enable_tick: false, ..Config::default() });
