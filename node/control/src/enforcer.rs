@@ -13,8 +13,8 @@ use swarm_model::units::Timestamp;
 use swarm_model::update::UpdateState;
 
 use crate::facts::{Facts, Host, is_current};
-use crate::homes::is_at_home;
 use crate::taints::{self, Effect};
+use crate::volume_affinity::is_at_home;
 
 /// The relation of an active task to its node and its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,11 +12,11 @@ use swarm_model::view::View;
 
 use crate::facts::{Facts, recency};
 use crate::gate;
-use crate::homes;
 use crate::outlook::{Outlook, outlook};
 use crate::places::Places;
 use crate::platforms::Platforms;
 use crate::scheduler::explain::{OneMore, one_more};
+use crate::volume_affinity;
 
 /// Explains the tasks of `service`; `None` if it does not exist.
 pub fn explain(view: &View, service: ServiceId, now: Timestamp) -> Option<Explanation> {
@@ -67,11 +67,11 @@ fn usurper(facts: Facts<'_>, task: &Task) -> Option<String> {
 
 /// Why a task can run on its current node only.
 fn bound(view: &View, service: &Service, task: &Task) -> Option<Waiting> {
-    if !task.is_active() || !homes::is_at_home(view, service, task) {
+    if !task.is_active() || !volume_affinity::is_at_home(view, service, task) {
         return None;
     }
-    let home = homes::home(view, &service.template, task.slot);
-    let reason = homes::tell(view, home);
+    let home = volume_affinity::home(view, &service.template, task.slot);
+    let reason = volume_affinity::tell(view, home);
     Some(Waiting { slot: task.slot, since: task.status.since, reason, until: None })
 }
 

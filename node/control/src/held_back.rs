@@ -19,10 +19,10 @@ use crate::budget::{self, Budget, costs_nothing, serves};
 use crate::enforcer::{Stance, meets_constraints, stance};
 use crate::facts::{Facts, Host, ended_by_itself, is_current};
 use crate::gate;
-use crate::homes;
 use crate::rejected;
 use crate::restart::{Verdict, after_end};
 use crate::scheduler::{Fate, Scheduler};
+use crate::volume_affinity;
 
 /// Explains why tasks of one view that should be replaced still run. Results that are the same for all tasks of a
 /// service are computed once, because each result requires a pass over all of the service's tasks.
@@ -83,10 +83,10 @@ fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Opt
     let facts = Facts::for_reading(view, now, &nothing);
     if matches!(facts.host(task.node), Host::Down(_))
         && task.is_active()
-        && homes::is_at_home(view, service, task)
+        && volume_affinity::is_at_home(view, service, task)
     {
-        let home = homes::home(view, &service.template, task.slot);
-        return Some(format!("{}, which is down", homes::tell(view, home)));
+        let home = volume_affinity::home(view, &service.template, task.slot);
+        return Some(format!("{}, which is down", volume_affinity::tell(view, home)));
     }
     if !serves(facts, task) {
         return None;

@@ -17,7 +17,6 @@ mod facts;
 pub mod forecast;
 mod gate;
 mod held_back;
-mod homes;
 mod lifecycle;
 mod orchestrator;
 mod outlook;
@@ -41,13 +40,13 @@ pub mod taints;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod volume_affinity;
 
 pub use counts::{Counts, counts};
 pub use draft::CHANGES_MAX;
 pub use explain::{explain, explain_with};
 #[cfg(test)]
 use held_back::held_back;
-pub use homes::bound_to;
 pub use lifecycle::ORPHAN_AFTER;
 pub use orchestrator::job::waits_for;
 pub use outlook::{Outlook, outlook};
@@ -56,3 +55,4 @@ pub use rebalance::rebalance;
 pub use reconcile::reconcile;
 pub use scope::Scope;
 pub use summary::{Summaries, TaskSummary, task_name};
+pub use volume_affinity::bound_to;

@@ -11,9 +11,9 @@ use swarm_model::update::UpdateState;
 use swarm_model::view::View;
 
 use crate::facts::{Facts, ended_by_itself, is_current};
-use crate::homes::is_bound;
 use crate::restart::{self, Verdict};
 use crate::scheduler::{is_rejection, is_untried};
+use crate::volume_affinity::is_bound;
 
 /// The outlook of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]

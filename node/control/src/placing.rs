@@ -15,11 +15,11 @@ use swarm_model::units::Timestamp;
 
 use crate::draft::Draft;
 use crate::enforcer::Stance;
-use crate::homes;
 use crate::orchestrator::{Need, Needs, Old, Seed, Trial};
 use crate::reasons;
 use crate::restart::delayed_until;
 use crate::scheduler::{Fate, PreemptionResult, Scheduler};
+use crate::volume_affinity;
 
 /// Delay before lower-ranked tasks search for room again, if this round has already examined many nodes.
 const LATER: Duration = Duration::from_secs(1);
@@ -135,7 +135,8 @@ impl<'a> Placing<'a> {
         if delay.is_some() && !service.spec.depends_on.is_empty() {
             return Some("waits for its restart delay to end".into());
         }
-        if let Some(why) = homes::in_use(self.scheduler.facts().view, service, need.slot) {
+        if let Some(why) = volume_affinity::in_use(self.scheduler.facts().view, service, need.slot)
+        {
             return Some(why);
         }
         let full = trial.is_late() && self.permits.get(&service.id).is_none_or(|left| *left == 0);

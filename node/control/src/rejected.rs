@@ -9,8 +9,8 @@ use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 
 use crate::facts::{Facts, recency};
-use crate::homes::is_bound;
 use crate::scheduler::{is_rejection, is_untried};
+use crate::volume_affinity::is_bound;
 
 /// The first rejection of `task` of `service`, if no other node is left to try. The first is the most helpful,
 /// because nodes whose platform has no image are tried last. `known` caches the part of the result that is the

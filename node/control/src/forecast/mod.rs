@@ -6,7 +6,7 @@
 //! exception: the tasks of a run that the change starts succeed immediately, active tasks of other runs keep
 //! running, and no schedule is due.
 
-mod story;
+mod steps;
 mod trace;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,7 +76,7 @@ pub fn forecast(
     let tasks = run.trace.asked.tasks.values();
     run.restless = tasks.filter(|task| behave(task, false).is_some()).map(|task| task.id).collect();
     let finished = run.until_rest(ids);
-    Ok(story::tell(&run.trace, run.world.view(), run.now, finished))
+    Ok(steps::tell(&run.trace, run.world.view(), run.now, finished))
 }
 
 /// A forecast in progress.

@@ -4,8 +4,8 @@ use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::update::{UpdateKind, UpdateState};
 
+use super::permits::PlannedSlot;
 use super::slot::SlotPlan;
-use super::turns::PlannedSlot;
 use crate::facts::recency;
 
 /// The failures under `update` as text, with the message of one of the tasks.

@@ -12,9 +12,9 @@ use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 use swarm_model::update::UpdateState;
 
+use super::permits::{Missing, PlannedSlot};
 use super::proof::unproven_until;
 use super::slot::{self, Next, SlotPlan};
-use super::turns::{Missing, PlannedSlot};
 use super::update::{self, Steering};
 use super::{Round, by_slot, former};
 use crate::enforcer::{is_left_behind, meets_constraints, takes};

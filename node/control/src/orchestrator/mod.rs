@@ -9,6 +9,7 @@ mod global;
 pub(crate) mod job;
 mod need;
 mod overlap;
+mod permits;
 mod proof;
 mod replicated;
 mod retry;
@@ -17,7 +18,6 @@ pub(crate) mod rule;
 mod slot;
 mod stage;
 mod surplus;
-mod turns;
 mod unmet_constraints;
 mod update;
 

@@ -11,9 +11,9 @@ use swarm_model::task::Task;
 use swarm_model::task_state::DesiredState;
 
 use super::need::{Need, Seed, Trial};
+use super::permits::{Missing, PlannedSlot};
 use super::slot::{self, SlotPlan};
 use super::surplus::surplus;
-use super::turns::{Missing, PlannedSlot};
 use super::update::{self, Steering};
 use super::{Round, by_slot, former};
 use crate::draft::CHANGES_MAX;

@@ -15,9 +15,9 @@ use super::overlap::{Overlap, overlap};
 use super::proof::{End, failed_under, given_up_under, unproven_until};
 use crate::enforcer::{Stance, stance};
 use crate::facts::{Facts, Host, ended_by_itself, is_current, recency};
-use crate::homes::is_bound;
 use crate::restart::{self, Verdict};
 use crate::scheduler::is_rejection;
+use crate::volume_affinity::is_bound;
 
 /// The next step for a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use swarm_model::update::UpdateState;
 
 use super::Round;
 use super::clock::over_at;
+use super::permits::PlannedSlot;
 use super::slot::SlotPlan;
-use super::turns::PlannedSlot;
 use crate::enforcer::{meets_constraints, takes};
 
 /// The new version has no suitable node.

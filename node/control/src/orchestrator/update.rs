@@ -12,10 +12,10 @@ use swarm_model::update::{
 
 use super::failure_text::{reason, with_cause};
 use super::need::Trial;
+use super::permits::{Missing, PlannedSlot, Turns, most_permits};
 use super::rule::{Standing, Step, step};
 use super::slot::{Next, SlotPlan};
 use super::stage::{Stage, holds_permit, stage, waits, wants_permit};
-use super::turns::{Missing, PlannedSlot, Turns, most_permits};
 use super::unmet_constraints::unmet_constraints;
 use super::{Round, retry};
 use crate::enforcer::Stance;

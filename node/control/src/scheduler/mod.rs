@@ -29,8 +29,8 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::facts::Facts;
-use crate::homes::{self, Home};
 use crate::places::Places;
+use crate::volume_affinity::{self, Home};
 pub(crate) use balance::{Balance, Gain, Pair};
 use class::Class;
 pub(crate) use class::{REJECTIONS_MAX, is_rejection};
@@ -57,7 +57,7 @@ impl Wish {
 
     /// Only the node with the data of `slot` is acceptable.
     pub(crate) fn at_home(view: &View, service: &Service, slot: Slot) -> Self {
-        let home = homes::home(view, &service.template, slot);
+        let home = volume_affinity::home(view, &service.template, slot);
         Self { only: home.node(), home }
     }
 
@@ -66,7 +66,8 @@ impl Wish {
         match self.home {
             Home::Anywhere => refused::node_does_not_fit(refusal),
             Home::On { .. } | Home::Apart { .. } => {
-                format!("{}, which does not fit ({refusal})", homes::tell(view, self.home))
+                let home = volume_affinity::tell(view, self.home);
+                format!("{home}, which does not fit ({refusal})")
             }
         }
     }
@@ -134,7 +135,7 @@ impl<'a> Scheduler<'a> {
     pub(crate) fn place(&mut self, service: &'a Service, wish: &Wish) -> Result<NodeId, Rc<str>> {
         let view = self.facts.view;
         if let Home::Apart { .. } = wish.home {
-            return Err(homes::tell(view, wish.home).into());
+            return Err(volume_affinity::tell(view, wish.home).into());
         }
         let (nodes, class) = self.class(service);
         let placed = match wish.only {
@@ -245,7 +246,7 @@ impl<'a> Scheduler<'a> {
         let class = self.classes.get_mut(&key(service));
         let view = self.facts.view;
         if let Home::Apart { .. } = wish.home {
-            return homes::tell(view, wish.home).into();
+            return volume_affinity::tell(view, wish.home).into();
         }
         let say = |refusal: &Refusal<'_>| wish.refused(view, refusal);
         class.map_or_else(|| "".into(), |class| class.refusal(nodes, wish.only, &say))
