@@ -15,7 +15,7 @@ use rustix::net::sockopt::set_socket_send_buffer_size_force;
 use rustix::pipe::{PipeFlags, pipe_with};
 use swarm_model::standalone::Input;
 
-use super::kept::{CONSOLE, KeptDir, WAITING};
+use super::container_dirs::{CONSOLE, KeptDir, WAITING};
 use super::launch_record::LaunchRecord;
 use super::terminal;
 use crate::chunk::{Chunk, DATA_MAX, Ended};

@@ -14,7 +14,7 @@ use rustix::fs::{
 use rustix::io::Errno;
 
 use super::launch_record::Account;
-use super::passage;
+use super::search_permission;
 use crate::{ConfigFile, Failure, container};
 
 /// Flags for opening a directory, but not a link to a directory.
@@ -87,7 +87,7 @@ pub(super) fn owner(account: Option<&Account>) -> Owner {
 pub(super) fn create(dir: &Path) -> io::Result<OwnedFd> {
     remove(dir)?;
     if let Some(parent) = dir.parent() {
-        passage::make(parent)?;
+        search_permission::make(parent)?;
     }
     mkdirat(CWD, dir, Mode::RWXU)?;
     open(dir)

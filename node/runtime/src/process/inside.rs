@@ -13,7 +13,7 @@ use super::launch_record::{
     Apart, HookRecord, Inside, LaunchRecord, Peers, SidecarRecord, StopRecord,
 };
 use super::record::RunDir;
-use super::{Inner, files, passage, prepare, resolve, secrets};
+use super::{Inner, files, prepare, resolve, search_permission, secrets};
 use crate::container::{self, CONFIGS, Part, SECRETS};
 use crate::{
     Beside, Companion, Container, Content, Errand, ExecRequest, Failure, Launch, Mount, Source,
@@ -28,7 +28,7 @@ pub(super) const TERMINAL_KIND: &str = "xterm";
 pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Result<(), Failure> {
     let dir = inner.run_dir(launch.task);
     let mut spec = Container { mounts: mounts(launch, spec)?, ..spec.clone() };
-    super::kept::place(&inner.config.root, &mut spec)?;
+    super::container_dirs::place(&inner.config.root, &mut spec)?;
     let mut own = launch.companions.values().filter_map(|it| it.own.as_deref());
     let checked = container::check(&spec).and_then(|()| own.try_for_each(container::check_names));
     checked.map_err(|why| Failure::Container { why })?;
@@ -131,7 +131,7 @@ fn apart(launch: &Launch, spec: &Container, which: &Beside) -> Option<Apart> {
 }
 
 fn write(root: &Path, dir: &RunDir, record: &LaunchRecord) -> io::Result<()> {
-    passage::make(root)?;
+    search_permission::make(root)?;
     // Files of an earlier run with this id must not be used.
     container::remove(dir.path())?;
     // Only root can access it, since programs in the writable layer may be set-user-ID.

@@ -10,6 +10,7 @@ mod children;
 mod config;
 mod connect;
 mod console;
+mod container_dirs;
 mod container_spawn;
 mod control;
 mod copy;
@@ -22,12 +23,10 @@ mod inner;
 mod inside;
 mod isolate;
 mod keeper;
-mod kept;
 mod launch_record;
 mod launcher;
 mod listening;
 mod network;
-mod passage;
 mod peers;
 mod prepare;
 mod probe;
@@ -40,6 +39,7 @@ mod renew;
 mod report;
 mod resolve;
 mod role;
+mod search_permission;
 mod secrets;
 mod shutdown;
 mod source;
@@ -73,9 +73,9 @@ use super::{
     Samples, Started, TaskRuntime, free_ports,
 };
 pub use config::{DATA_PLANE, ProcessConfig};
+pub use container_dirs::{Attachment, KeptFiles, WritableLayer};
 pub use control::containers;
 pub use descriptors::close_inherited;
-pub use kept::{Attachment, KeptFiles, WritableLayer};
 pub use role::run_if_asked;
 
 /// Maximum number of concurrent starts: more would only queue in the kernel, and each needs a thread.

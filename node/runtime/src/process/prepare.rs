@@ -12,7 +12,7 @@ use swarm_model::runtime::Namespace;
 use super::account::{self, Identity};
 use super::launch_record::{Account, HookRecord, LaunchRecord, Secrets, SidecarRecord, StopRecord};
 use super::record::RunDir;
-use super::{Inner, files, inside, passage, resolve};
+use super::{Inner, files, inside, resolve, search_permission};
 use crate::{Failure, Launch, container, ports};
 
 /// Creates the task's run directory. Blocking. On failure nothing is left.
@@ -127,7 +127,9 @@ fn write(
     record: &LaunchRecord,
 ) -> Result<(), Failure> {
     let failed = |source: io::Error| Failure::at("create run directory", dir.path(), source);
-    passage::make(root).and_then(|()| passage::make(dir.path())).map_err(failed)?;
+    search_permission::make(root)
+        .and_then(|()| search_permission::make(dir.path()))
+        .map_err(failed)?;
     let work = dir.work();
     match DirBuilder::new().mode(0o700).create(&work) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -137,7 +139,7 @@ fn write(
         chown(&work, Some(uid), Some(gid)).map_err(failed)?;
         if uid != 0 && record.own_workdir {
             // If this fails, the task still runs, but cannot use the path of its directory.
-            passage::open(root).ok();
+            search_permission::open(root).ok();
         }
     }
     if !launch.configs.is_empty() {

@@ -10,8 +10,8 @@ use rustix::process::{Pid, Signal, WaitStatus, getpid, set_child_subreaper};
 use swarm_model::clock::Clock;
 use swarm_model::units::Timestamp;
 
+use super::container_dirs::KeptDir;
 use super::fork;
-use super::kept::KeptDir;
 use super::launch_record::LaunchRecord;
 use super::processes::{ProcessRef, boot_id};
 use super::record::{RunDir, Stage, StartRecord};
