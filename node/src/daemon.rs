@@ -1,6 +1,6 @@
 //! `swarm daemon`: runs the node of a data directory, restarting it when necessary, until it is stopped.
 //!
-//! [`crate::life`] is a single run of the node.
+//! [`crate::lifecycle`] is a single run of the node.
 
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -19,7 +19,7 @@ use crate::agent::offers::Offers;
 use crate::api::Translator;
 use crate::assembly::AssemblyError;
 use crate::config::ConfigError;
-use crate::life::{clean_up, live};
+use crate::lifecycle::{clean_up, live};
 use crate::membership::keys::KeyError;
 use crate::reach::upgrader::Upgrader;
 use crate::recovery::order::Order;

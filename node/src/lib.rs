@@ -15,7 +15,7 @@ pub mod fuzz;
 pub mod images;
 mod kept_files;
 pub mod leader;
-mod life;
+mod lifecycle;
 pub mod membership;
 pub mod network;
 pub mod node;

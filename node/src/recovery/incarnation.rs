@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use crate::config::Peers;
 use crate::core::Core;
 use crate::recovery::divergence::{self, Comparison, Verdict};
-use crate::recovery::doubts::{Doubts, History};
+use crate::recovery::stale_incarnation::{Doubts, History};
 use crate::recovery::{quarantine, start_count};
 
 /// Time limit for one call.

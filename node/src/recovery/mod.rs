@@ -1,7 +1,6 @@
 //! Recovery of a node and its cluster after a loss: of a replica, of its history, or of the majority.
 
 pub(crate) mod divergence;
-mod doubts;
 pub mod epoch;
 pub(crate) mod incarnation;
 pub(crate) mod isolation;
@@ -12,4 +11,5 @@ pub mod quarantine;
 pub(crate) mod readmission;
 pub mod recover;
 pub(crate) mod running_node;
+mod stale_incarnation;
 pub mod start_count;
