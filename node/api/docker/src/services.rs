@@ -15,12 +15,12 @@ use super::logs::{self, Source};
 use super::node::{Node, path};
 use super::reply::{self, Reply};
 use super::spec::types::Attachment;
-use super::spec::{self, Client, Networks, ServiceSpec, sent};
+use super::spec::{self, Client, Networks, ServiceSpec, round_trip};
 
 /// A service in Docker's form. Only jobs have `JobStatus`, because clients recognise them by it.
 fn to_docker(entry: &ServiceEntry, addresses: &Addresses, with_defaults: bool) -> Value {
     let (service, status) = (&entry.service, &entry.service_status);
-    let spec = sent::show(&service.spec, with_defaults);
+    let spec = round_trip::show(&service.spec, with_defaults);
     let published = if entry.chosen_ports.is_empty() {
         &service.spec.task_template.ports
     } else {
@@ -44,7 +44,7 @@ fn to_docker(entry: &ServiceEntry, addresses: &Addresses, with_defaults: bool) -
         },
     });
     if let Some(before) = &service.previous_spec {
-        shown["PreviousSpec"] = sent::show(before, with_defaults);
+        shown["PreviousSpec"] = round_trip::show(before, with_defaults);
     }
     if let Some(update) = &entry.update_status {
         shown["UpdateStatus"] = json!({
@@ -110,7 +110,7 @@ async fn requested(
             spec::changed(&spec::empty(&wanted.name)?, wanted, &mut client)?
         }
     };
-    sent::remember(&mut spec, &whole);
+    round_trip::remember(&mut spec, &whole);
     Ok((spec, client.warnings))
 }
 

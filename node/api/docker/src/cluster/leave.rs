@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::record::{is_of_swarm, swarm_services};
 use crate::error::Error;
-use crate::networks::declared::Declared;
+use crate::networks::settings::Declared;
 use crate::node::{Node, path};
 use crate::objects::Object;
 

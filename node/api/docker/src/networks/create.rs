@@ -11,7 +11,7 @@ use swarm_model::ingress::INGRESS;
 use swarm_model::subnet::Subnet;
 use swarm_node::api::types::{NodeEntry, Written};
 
-use super::declared::{BRIDGE, Declared, LABEL};
+use super::settings::{BRIDGE, Declared, LABEL};
 use crate::body::{Parsed, is_set};
 use crate::call::Call;
 use crate::cluster::pool::Pool;

@@ -1,8 +1,8 @@
 //! `/networks`: the networks of the cluster, and the predefined `bridge`, `host` and `none`.
 
 mod create;
-pub(crate) mod declared;
-mod running;
+mod hotplug;
+pub(crate) mod settings;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use swarm_node::api::types::{ContainerEntry, ServiceEntry, Written};
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::create::create;
-pub(crate) use self::declared::BRIDGE;
-use self::declared::{Declared, LABEL};
-pub(crate) use self::running::prepare_change;
+pub(crate) use self::hotplug::prepare_change;
+pub(crate) use self::settings::BRIDGE;
+use self::settings::{Declared, LABEL};
 use super::call::Call;
 use super::error::Error;
 use super::filters::Filters;

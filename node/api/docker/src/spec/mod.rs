@@ -9,7 +9,7 @@ mod container;
 mod from_docker;
 mod merge;
 mod mounts;
-pub(crate) mod sent;
+pub(crate) mod round_trip;
 #[cfg(test)]
 mod tests;
 mod to_docker;

@@ -231,20 +231,20 @@ fn networks_are_joined_by_name_and_kept_by_id() {
 fn a_spec_comes_back_as_it_was_sent_until_the_setting_changes() {
     let whole: serde_json::Value = serde_json::from_str(WEB).expect("is JSON");
     let (mut spec, _) = created(WEB);
-    super::sent::remember(&mut spec, &whole);
-    let shown = super::sent::show(&spec, false);
+    super::round_trip::remember(&mut spec, &whole);
+    let shown = super::round_trip::show(&spec, false);
     let health = "/TaskTemplate/ContainerSpec/Healthcheck";
     for path in ["/Labels", "/TaskTemplate/Placement", "/TaskTemplate/LogDriver", health] {
         assert_eq!(shown.pointer(path), whole.pointer(path), "{path}");
     }
-    for shown in [shown, super::sent::show(&spec, true)] {
+    for shown in [shown, super::round_trip::show(&spec, true)] {
         let (mut again, _) = sent(&spec, &shown.to_string(), NEWEST).expect("is valid");
         assert_eq!(again.task_template, spec.task_template, "no task is replaced");
-        super::sent::remember(&mut again, &shown);
-        assert_eq!(super::sent::show(&again, false).pointer(health), shown.pointer(health));
+        super::round_trip::remember(&mut again, &shown);
+        assert_eq!(super::round_trip::show(&again, false).pointer(health), shown.pointer(health));
     }
     spec.task_template.health.iter_mut().for_each(|probe| probe.retries = 9);
-    let shown = super::sent::show(&spec, false);
+    let shown = super::round_trip::show(&spec, false);
     assert_eq!(shown.pointer(&format!("{health}/Retries")), Some(&9.into()));
     assert_eq!(shown.pointer(&format!("{health}/Test/0")), Some(&"CMD".into()));
 }
@@ -253,7 +253,7 @@ fn a_spec_comes_back_as_it_was_sent_until_the_setting_changes() {
 fn a_spec_that_needs_no_rounding_gets_no_label() {
     for before in own_services() {
         let mut after = before.clone();
-        super::sent::remember(&mut after, &super::sent::show(&before, false));
+        super::round_trip::remember(&mut after, &super::round_trip::show(&before, false));
         assert_eq!(after, before);
     }
 }
