@@ -11,7 +11,7 @@ use crate::filter::Filter;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::snapshot::Snapshot;
-use crate::{derived, eviction, show, write};
+use crate::{derived_workloads, eviction, show, write};
 
 /// Answers a DELETE of a collection.
 ///
@@ -65,7 +65,7 @@ pub(crate) async fn delete(
 async fn delete_one(call: &Call, target: Target) -> Result<Vec<HeaderValue>, Error> {
     let special = match target.resource.kind {
         "Pod" => eviction::delete(call, &target).boxed().await?,
-        _ => derived::write(call, &target).boxed().await?,
+        _ => derived_workloads::write(call, &target).boxed().await?,
     };
     let reply = match special {
         Some(reply) => reply,

@@ -4,7 +4,7 @@ use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use swarm_kube::{Object, has_namespace, schema};
 
-use crate::managers::{self, Manager};
+use crate::field_managers::{self, Manager};
 use crate::reply::Error;
 use crate::resource::Target;
 use crate::{fields, patch, protobuf, secret, show, versions};
@@ -158,12 +158,13 @@ impl Edit {
         }
         let old = old.map(|it| versions::stored(it.declared.clone())).unwrap_or_default();
         let Verb::Apply { force } = self.verb else {
-            return Ok(managers::update(&old, versions::replacing(&old, new), &manager, &self.now));
+            let new = versions::replacing(&old, new);
+            return Ok(field_managers::update(&old, new, &manager, &self.now));
         };
         if new["metadata"]["managedFields"].as_array().is_some_and(|it| !it.is_empty()) {
             return Err(Error::bad("metadata.managedFields must be nil"));
         }
-        managers::apply(&old, &versions::stored(new), &manager, force, &self.now)
+        field_managers::apply(&old, &versions::stored(new), &manager, force, &self.now)
     }
 
     /// The patched object, or the one in the body. A JSON patch may refer to all fields that its client has read.

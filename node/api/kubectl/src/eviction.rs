@@ -6,11 +6,11 @@ use http::{Method, StatusCode};
 use serde_json::json;
 use tokio::sync::Semaphore;
 
+use crate::body_fields::Sent;
 use crate::call::Call;
 use crate::pods::Located;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
-use crate::sent::Sent;
 use crate::write;
 
 /// What a client's `DeleteOptions` mean for one pod.

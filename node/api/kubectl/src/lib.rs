@@ -3,22 +3,23 @@
 //! Only translates: `swarm_kube` turns objects into changes, and the native API makes them. The API is on a socket
 //! beside the native one. kubectl needs a TCP port, which `listener` opens when an administrator asks for it.
 
+mod body_fields;
 mod cache;
 mod call;
 mod collection;
-mod complete;
-mod derived;
+mod connection_lease;
+mod derived_workloads;
 mod discovery;
 mod edit;
+mod enrichment;
 mod eviction;
 mod feed;
+mod field_managers;
 mod fields;
 mod filter;
 mod generated_name;
-mod lease;
 mod listener;
 mod logs;
-mod managers;
 mod metrics;
 mod node;
 mod node_change;
@@ -32,7 +33,6 @@ mod reviews;
 mod rollout;
 mod routes;
 mod secret;
-mod sent;
 mod show;
 mod snapshot;
 mod streams;

@@ -10,7 +10,7 @@ const DAMAGED: &str = "the protobuf encoding is damaged";
 
 /// A value on the wire. Kubernetes uses no other wire types.
 #[derive(Clone, Copy)]
-enum Wire<'a> {
+pub(crate) enum Wire<'a> {
     Varint(u64),
     Bytes(&'a [u8]),
 }
@@ -50,6 +50,20 @@ fn field<'a>(bytes: &mut &'a [u8]) -> Result<(u64, Wire<'a>), String> {
         other => return Err(format!("field number {} has the wire type {other}", tag >> 3)),
     };
     Ok((tag >> 3, value.ok_or(DAMAGED)?))
+}
+
+/// The first field of a message with the number `wanted`. Later fields are not read.
+///
+/// # Errors
+/// When the message is damaged.
+pub(crate) fn first_field(mut bytes: &[u8], wanted: u64) -> Result<Option<Wire<'_>>, String> {
+    while !bytes.is_empty() {
+        let (number, value) = field(&mut bytes)?;
+        if number == wanted {
+            return Ok(Some(value));
+        }
+    }
+    Ok(None)
 }
 
 fn unknown(number: u64, message: &str) -> String {

@@ -7,12 +7,12 @@ use swarm_model::cluster::{ClusterSpec, WorkerChanges};
 use swarm_model::node::Role;
 use swarm_node::api::types::Info;
 
+use crate::body_fields::Sent;
 use crate::call::Call;
-use crate::lease::Lease;
+use crate::connection_lease::Lease;
 use crate::node::{Node, parse};
 use crate::reply::{self, Error, Reply};
 use crate::resource::Resource;
-use crate::sent::Sent;
 
 pub(crate) const AUTHENTICATION: &str = "authentication.k8s.io/v1";
 pub(crate) const AUTHORIZATION: &str = "authorization.k8s.io/v1";

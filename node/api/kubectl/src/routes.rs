@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 use crate::{
-    collection, complete, discovery, eviction, logs, node_change, streams, virtual_groups, write,
+    collection, discovery, enrichment, eviction, logs, node_change, streams, virtual_groups, write,
 };
 
 /// Answers a request. A change holds `write_lock` while it runs.
@@ -68,10 +68,10 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
         _ => return Err(unknown()),
     }
     if is_read {
-        return complete::answer(call, target).boxed().await;
+        return enrichment::answer(call, target).boxed().await;
     }
     let _permit = write_lock.acquire().await.map_err(Error::internal)?;
-    if let Some(reply) = crate::derived::write(&call, &target).boxed().await? {
+    if let Some(reply) = crate::derived_workloads::write(&call, &target).boxed().await? {
         return Ok(reply);
     }
     write::answer(&call, target).boxed().await

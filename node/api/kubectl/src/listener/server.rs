@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use crate::lease::Lease;
+use crate::connection_lease::Lease;
 use crate::reply::Reply;
 use crate::routes;
 

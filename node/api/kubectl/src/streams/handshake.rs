@@ -12,7 +12,7 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use super::link::{self, Reader, Transport};
 use crate::call::Call;
-use crate::lease::Lease;
+use crate::connection_lease::Lease;
 use crate::reply::{Error, Reply};
 
 /// The suffix of the client's key in the digest that accepts a WebSocket (RFC 6455, section 1.3).

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::call::Call;
+use crate::protobuf::{self, Wire};
 use crate::reply::Error;
 
 /// A message in a body.
@@ -10,13 +11,6 @@ use crate::reply::Error;
 pub(crate) enum Sent<'a> {
     Json(Value),
     Protobuf(&'a [u8]),
-}
-
-/// The value of a field in protobuf.
-enum Field<'a> {
-    Missing,
-    Number(u64),
-    Bytes(&'a [u8]),
 }
 
 impl<'a> Sent<'a> {
@@ -41,9 +35,9 @@ impl<'a> Sent<'a> {
     pub(crate) fn part(&self, name: &str, number: u64) -> Result<Self, Error> {
         Ok(match self {
             Self::Json(value) => Self::Json(value[name].clone()),
-            Self::Protobuf(bytes) => match field(bytes, number).ok_or_else(damaged)? {
-                Field::Bytes(bytes) => Self::Protobuf(bytes),
-                Field::Missing | Field::Number(_) => Self::Protobuf(&[]),
+            Self::Protobuf(bytes) => match field(bytes, number)? {
+                Some(Wire::Bytes(bytes)) => Self::Protobuf(bytes),
+                None | Some(Wire::Varint(_)) => Self::Protobuf(&[]),
             },
         })
     }
@@ -59,39 +53,18 @@ impl<'a> Sent<'a> {
                 Value::Number(number) => number.to_string(),
                 _ => String::new(),
             },
-            Self::Protobuf(bytes) => match field(bytes, number).ok_or_else(damaged)? {
-                Field::Missing => String::new(),
-                Field::Number(number) => number.to_string(),
-                Field::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+            Self::Protobuf(bytes) => match field(bytes, number)? {
+                None => String::new(),
+                Some(Wire::Varint(number)) => number.to_string(),
+                Some(Wire::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
             },
         })
     }
 }
 
-fn damaged() -> Error {
-    Error::bad("the body is not valid protobuf")
-}
-
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    let length = bytes.iter().take(10).position(|byte| *byte < 0x80)? + 1;
-    let digits = bytes.split_off(..length)?;
-    Some(digits.iter().rev().fold(0, |number, byte| number << 7 | u64::from(byte & 0x7f)))
-}
-
-/// The first field with this number; `None` if the message is damaged.
-fn field(mut bytes: &[u8], wanted: u64) -> Option<Field<'_>> {
-    while !bytes.is_empty() {
-        let (tag, number) = (varint(&mut bytes)?, varint(&mut bytes)?);
-        let value = match tag & 7 {
-            0 => Field::Number(number),
-            2 => Field::Bytes(bytes.split_off(..usize::try_from(number).ok()?)?),
-            _ => return None,
-        };
-        if tag >> 3 == wanted {
-            return Some(value);
-        }
-    }
-    Some(Field::Missing)
+fn field(bytes: &[u8], number: u64) -> Result<Option<Wire<'_>>, Error> {
+    protobuf::first_field(bytes, number)
+        .map_err(|_why| Error::bad("the body is not valid protobuf"))
 }
 
 #[cfg(test)]
