@@ -206,7 +206,10 @@ mod tests {
         let failed = node.run(&format!("apply --timeout 30s {}", file.path().display())).await;
         let failed = failed.expect_err("web does not run");
         assert_eq!(failed.message, "service web does not run");
-        assert_eq!(failed.others, ["service client waits for service web"]);
+        assert_eq!(
+            failed.others,
+            ["gave up waiting for service client: its dependency web failed"]
+        );
     }
 
     #[tokio::test]

@@ -80,7 +80,10 @@ async fn all<F: Future<Output = (usize, Result<(), Failure>)>>(
         while let Some(name) = lost.pop() {
             for (at, service) in services.iter().enumerate() {
                 if service.needs.contains(name) && open.remove(&at) {
-                    let message = format!("service {} waits for service {name}", service.name);
+                    let message = format!(
+                        "gave up waiting for service {}: its dependency {name} failed",
+                        service.name
+                    );
                     failed.push(Failure::failed(message));
                     lost.push(&service.name);
                 }
