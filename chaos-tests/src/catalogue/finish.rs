@@ -12,7 +12,7 @@ use swarm_node::api::types::ServiceEntry;
 use super::stage::Stage;
 use super::verdict::invalid;
 use super::{Sheet, watch::Watched};
-use crate::history::{F, History, Kind, Record, blind, revisions};
+use crate::history::{F, History, Kind, Record, revisions, wing_gong};
 use crate::invariants::{every_program, programs, programs_are_tasks, removed_services_are_gone};
 use crate::load::{Churned, Done, Journal, updated};
 use crate::real::{Cluster, Stopwatch, processes, wait_until};
@@ -198,7 +198,7 @@ fn histories(
     let broken = |why: String| anyhow::anyhow!("L: {why} (history: {})", done.path.display());
     let history = History::new(&done.records).map_err(broken)?;
     let ordered = revisions::check(&history, revisions::Evidence::Nothing).map_err(broken)?;
-    let blind = blind::check(&history).map_err(broken)?;
+    let blind = wing_gong::check(&history).map_err(broken)?;
     let (registers, looked) = (blind.registers, ordered.placed);
     sheet.fact(
         "D L",

@@ -2,7 +2,6 @@
 //! treat the binary as a black box. `docs/reliability.md` explains how to run them.
 
 mod abuse;
-mod ask;
 mod disk;
 mod elsewhere;
 mod finish;
@@ -11,11 +10,12 @@ mod images;
 mod members;
 mod needs;
 mod network;
+mod options;
 mod overlay;
 mod power;
 mod process;
+mod report;
 mod services;
-mod sheet;
 mod soak;
 mod stage;
 mod tasks;
@@ -23,10 +23,10 @@ mod time;
 mod verdict;
 mod watch;
 
-pub use ask::Ask;
 pub use elsewhere::Place;
 pub use needs::Need;
-pub use sheet::{Figure, Sheet, percentile};
+pub use options::Ask;
+pub use report::{Figure, Sheet, percentile};
 pub use soak::soak;
 pub use stage::Stage;
 pub use verdict::{Off, Verdict, invalid, skipped};

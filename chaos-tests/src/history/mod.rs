@@ -2,9 +2,8 @@
 //! with a single copy of the state.
 //!
 //! There are two independent checks. [`revisions`] trusts the revisions in the answers and needs O(n log n).
-//! [`blind`] only uses times and values. How clients get their answers does not matter here.
+//! [`wing_gong`] only uses times and values. How clients get their answers does not matter here.
 
-pub mod blind;
 mod history_file;
 mod operation;
 mod record;
@@ -12,6 +11,7 @@ mod recorder;
 pub mod revisions;
 #[cfg(test)]
 mod tests;
+pub mod wing_gong;
 
 pub use history_file::{read, write};
 pub use operation::{History, Operation, Outcome};

@@ -7,7 +7,7 @@ use swarm_node::api::backend::Backend;
 use super::cluster::Cluster;
 use super::final_log::FinalLog;
 use super::ledger::{Ledger, shown};
-use crate::history::{History, Record, blind, revisions};
+use crate::history::{History, Record, revisions, wing_gong};
 
 /// Reads every register once more at the first running node. Then checks all answers, and the outcome of writes
 /// without an answer. The cluster must have converged.
@@ -33,7 +33,7 @@ pub(super) fn check(cluster: &Cluster, ledger: &Ledger) -> anyhow::Result<()> {
     world.count_many("check: answers in the order of revisions", ordered.placed);
     world.count_many("check: unanswered writes found in the log", ordered.resolved);
     world.count_many("check: unanswered writes without an effect", ordered.refuted);
-    let blind = blind::check(&history).map_err(|wrong| anyhow!("L: {wrong}"))?;
+    let blind = wing_gong::check(&history).map_err(|wrong| anyhow!("L: {wrong}"))?;
     world.count_many("check: operations linearizable", blind.operations);
     world.count_many("check: registers with too many concurrent operations", blind.given_up);
     Ok(())

@@ -2,7 +2,7 @@
 
 use super::notation::{history, log};
 use super::{blindly, by_log, by_revision};
-use crate::history::{History, Kind, Record, blind};
+use crate::history::{History, Kind, Record, wing_gong};
 
 /// Requires the same result from both checks.
 fn check(operations: &[&str], linearizable: bool) {
@@ -128,7 +128,7 @@ fn a_register_with_too_many_operations_is_not_judged() {
         records.extend([read.clone(), read.answered(u64::from(at) * 2 + 1, None, 1)]);
     }
     let history = History::new(&records).expect("a history");
-    assert_eq!(blind::check(&history).map(|checked| checked.given_up), Ok(1));
+    assert_eq!(wing_gong::check(&history).map(|checked| checked.given_up), Ok(1));
     assert_eq!(by_revision(&history), Ok(()));
 }
 

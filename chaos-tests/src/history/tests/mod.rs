@@ -6,7 +6,7 @@ mod notation;
 
 use super::History;
 use super::revisions::{Evidence, Written};
-use super::{blind, revisions};
+use super::{revisions, wing_gong};
 
 /// The result of the check with revisions, without a log.
 fn by_revision(history: &History) -> Result<(), String> {
@@ -20,7 +20,7 @@ fn by_log(history: &History, writes: &[Written]) -> Result<(), String> {
 
 /// The result of the check without revisions.
 fn blindly(history: &History) -> Result<(), String> {
-    let checked = blind::check(history)?;
+    let checked = wing_gong::check(history)?;
     assert_eq!(checked.given_up, 0, "small histories are judged");
     Ok(())
 }
