@@ -24,8 +24,8 @@ use crate::core::Core;
 use crate::reach::request::{ProgramFile, UpgradeAsk, UpgradeState};
 use crate::reach::upgrader::Upgrader;
 
-/// The largest program that is accepted, in bytes.
-const PROGRAM_MAX: u64 = 256 << 20;
+/// Maximum size of a program. A debug build has more than 256 MiB.
+const PROGRAM_MAX: u64 = 512 << 20;
 /// Number of buffered parts between the network and the disk.
 const PARTS: usize = 16;
 /// Held from the time a program starts to arrive until its upgrade has begun, because all programs are received
