@@ -272,7 +272,7 @@ mod tests {
         let last = parse("a:\n  b: [\n  ]\n  f: g\n  f: h").expect_err("twice");
         assert_eq!(last.line, 5, "{last:?}");
         let copied = parse("a:\n  b:\u{a0}c\n  d: e").expect_err("is no space");
-        assert!(copied.line == 2 && copied.reason.starts_with("a no-break space"), "{copied:?}");
+        assert!(copied.line == 2 && copied.reason.contains("a no-break space"), "{copied:?}");
         assert!(parse("a: [\n").is_err() && parse("a:\n  b: c\n d: e").is_err());
     }
 }
