@@ -91,11 +91,8 @@ impl Server {
         let facts = backend.facts();
         let node = facts.node_id;
         let api = Api::new(backend.clone(), tasks.clone(), closing.begun().clone());
-        let stop = tasks.token();
         let samples = api.disk_writes.clone().run(backend.clone());
-        tasks.spawn("disk writes", async move {
-            let _stopped = stop.run_until_cancelled(samples).await;
-        });
+        tasks.spawn("disk writes", tasks.token().run_until_cancelled_owned(samples).map(drop));
         let (replica, router) = (Replica::new(api.clone()), routes::router(api));
         let native = |caller| {
             Native::new(
@@ -147,11 +144,7 @@ impl Server {
             _ended = join_all(sockets.iter().map(accept)) => {}
         }
         // The files are removed first, so that no new client waits in the queue of a closed server.
-        for socket in &sockets {
-            if let Err(error) = std::fs::remove_file(&socket.path) {
-                tracing::debug!(%error, "the file of an api socket was not removed");
-            }
-        }
+        sockets.iter().for_each(remove_file);
         for socket in &sockets {
             while let Ok(slot) = slots.clone().try_acquire_owned()
                 && let Some(Ok((stream, _unnamed))) = socket.listener.accept().now_or_never()
@@ -162,6 +155,12 @@ impl Server {
         drop(sockets);
         let _all = slots.acquire_many(CONNECTIONS_MAX).await;
         closing.finish();
+    }
+}
+
+fn remove_file(socket: &Socket) {
+    if let Err(error) = std::fs::remove_file(&socket.path) {
+        tracing::debug!(%error, "the file of an api socket was not removed");
     }
 }
 
