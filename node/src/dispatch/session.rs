@@ -52,7 +52,15 @@ pub async fn serve(
         async move { sealing::open(core, secret, &sealed).await }.boxed()
     };
     let session = async {
-        if !introduce(&core, node, &hello).await {
+        let hello: Hello = match frame::decode(&hello) {
+            Ok(hello) => hello,
+            Err(error) => {
+                tracing::warn!(peer = %node, %error, "an agent's first message is invalid");
+                return;
+            }
+        };
+        let life = hello.incarnation;
+        if !introduce(&core, node, hello).await {
             return;
         }
         let record_key = async {
@@ -70,6 +78,7 @@ pub async fn serve(
             }
             () = collect(node, &leadership, up) => {}
             () = record_key => {}
+            () = overwritten(core.consensus.views(), node, life) => {}
         }
     };
     tokio::select! {
@@ -79,14 +88,7 @@ pub async fn serve(
 }
 
 /// Records the agent's description of its node.
-async fn introduce(core: &Core, node: NodeId, hello: &[u8]) -> bool {
-    let hello: Hello = match frame::decode(hello) {
-        Ok(hello) => hello,
-        Err(error) => {
-            tracing::warn!(peer = %node, %error, "an agent's first message is invalid");
-            return false;
-        }
-    };
+async fn introduce(core: &Core, node: NodeId, hello: Hello) -> bool {
     let view = core.consensus.view();
     let known = view.nodes.get(&node);
     if known.is_some_and(|known| is_superseded(&hello, known)) {
@@ -130,9 +132,21 @@ async fn introduce(core: &Core, node: NodeId, hello: &[u8]) -> bool {
 /// Whether `hello` is from an earlier process than the recorded one. Recording it would give the node the address
 /// of a process that is about to stop.
 fn is_superseded(hello: &Hello, known: &Node) -> bool {
+    is_earlier(hello.incarnation, known.status.incarnation)
+}
+
+/// Whether both incarnations have start numbers, and `one` has the lower one.
+fn is_earlier(one: Incarnation, other: Incarnation) -> bool {
     let count = |incarnation: Incarnation| start_count::counted(incarnation.boot());
-    let (told, recorded) = (count(hello.incarnation), count(known.status.incarnation));
-    told.zip(recorded).is_some_and(|(told, recorded)| told < recorded)
+    count(one).zip(count(other)).is_some_and(|(one, other)| one < other)
+}
+
+/// Waits until the record of `node` names an earlier process than `life`. A delayed proposal can cause that. The
+/// session must then end, so that the agent describes its node again.
+async fn overwritten(mut views: watch::Receiver<Arc<View>>, node: NodeId, life: Incarnation) {
+    let is_old = |known: &Arc<Node>| is_earlier(known.status.incarnation, life);
+    // The session also ends if consensus has stopped.
+    drop(views.wait_for(|view| view.nodes.get(&node).is_some_and(is_old)).await);
 }
 
 /// Whether the record already contains everything in `hello`. In that case nothing is proposed.
@@ -312,6 +326,21 @@ mod tests {
         check(4, 3, false);
         // Older versions did not count starts, and used random numbers instead.
         check(2, 1 << 60, false);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_session_ends_when_an_earlier_process_is_recorded() {
+        let views = watch::Sender::<Arc<View>>::default();
+        let life = Incarnation::of_boot(3, 1);
+        let mut ended = std::pin::pin!(overwritten(views.subscribe(), NODE, life));
+        for (boot, expect) in [(3, false), (4, false), (2, true)] {
+            let (mut view, mut node) = (View::default(), sample::node(NODE, Role::Manager));
+            node.status.incarnation = Incarnation::of_boot(boot, 1);
+            view.nodes.insert(NODE, Arc::new(node));
+            views.send_replace(Arc::new(view));
+            let waited = timeout(Duration::from_secs(1), ended.as_mut()).await;
+            assert_eq!(waited.is_ok(), expect, "start {boot} is recorded");
+        }
     }
 
     #[test]
