@@ -17,6 +17,7 @@ mod facts;
 pub mod forecast;
 mod gate;
 mod held_back;
+pub mod holds;
 mod lifecycle;
 mod orchestrator;
 mod outlook;

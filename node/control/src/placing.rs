@@ -114,6 +114,7 @@ impl<'a> Placing<'a> {
             let refusal = || self.scheduler.refusal(task, need.service, &need.wish);
             let reason = held_up.unwrap_or_else(refusal);
             reasons::tell(task, &reason, (turn, count), now, &mut self.draft);
+            reasons::tell_overdue(need.service, task, &reason, now, &mut self.draft);
         }
     }
 

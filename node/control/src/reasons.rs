@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_model::id::ServiceId;
+use swarm_model::service::Service;
 use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
 
 use crate::draft::Draft;
+use crate::holds;
 
 /// How often the reason of the first waiting task is updated.
 const EVERY: Duration = Duration::from_secs(5);
@@ -60,6 +62,22 @@ pub(crate) fn tell(
         draft.wake(task.service, again);
     } else {
         draft.explain(task, reason);
+    }
+}
+
+/// Records the reason once more when an update has waited too long for a node for `task`. This tells watchers
+/// that the time has passed.
+pub(crate) fn tell_overdue(
+    service: &Service,
+    task: &Task,
+    reason: &str,
+    now: Timestamp,
+    draft: &mut Draft,
+) {
+    match holds::overdue_at(service, task).filter(|at| task.meta.updated_at < *at) {
+        Some(at) if at > now => draft.wake(task.service, at),
+        Some(_) if !draft.has_touched(task) => draft.explain(task, reason),
+        Some(_) | None => {}
     }
 }
 

@@ -49,7 +49,8 @@ pub(crate) struct Due {
 
 /// When a scheduled job is due next.
 pub fn next_run(service: &Service, now: Timestamp) -> Option<Timestamp> {
-    let (spec, state) = (service.spec.schedule.as_ref()?, service.schedule?);
+    let spec = service.spec.schedule.as_ref().filter(|_| !crate::holds::is_suspended(service))?;
+    let state = service.schedule?;
     Schedule::new(spec).ok()?.next(state.cursor.max(now))
 }
 

@@ -14,6 +14,7 @@ use super::overlap::{Overlap, time_alone};
 use super::slot::{self, Next, SlotPlan};
 use crate::enforcer::{Stance, meets_constraints};
 use crate::facts::{Facts, Gate, is_current};
+use crate::holds;
 
 /// How long a rollback waits for a task to get a node, if the task's slot has no running task.
 const PLACE_WITHIN: Duration = Duration::from_secs(5);
@@ -173,7 +174,14 @@ fn start(
         Some(Gate::Open { since }) => *since,
         None => made_at,
     };
-    let begun = task.not_before.map_or(made_at, |at| at.max(made_at)).max(open_since);
+    let mut begun = task.not_before.map_or(made_at, |at| at.max(made_at)).max(open_since);
+    if holds::waits_for_nodes(service) {
+        if task.node.is_none() {
+            return Stage::Moving { until: None, proven: false };
+        }
+        // The time of the assignment is not stored, so the time-out counts from the last change of state.
+        begun = begun.max(task.meta.updated_at.min(task.status.since));
+    }
     let lacks_a_place = task.node.is_none() && plan.old.is_none() && !plan.ending;
     if update.kind == UpdateKind::Rollback && lacks_a_place {
         return match over_at(facts, begun, PLACE_WITHIN) {

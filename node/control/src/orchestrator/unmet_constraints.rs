@@ -37,6 +37,9 @@ pub(super) fn unmet_constraints(
     if constraints.is_empty() || wanted == 0 && !is_global || had_them_before(round, update) {
         return None;
     }
+    if crate::holds::waits_for_nodes(service) {
+        return None;
+    }
     let nodes = facts.view.nodes.values();
     let mut met = nodes.filter(|node| meets_constraints(service, node)).peekable();
     let (lack, until) = if met.peek().is_none() {

@@ -15,10 +15,11 @@ use super::need::Trial;
 use super::permits::{Missing, PlannedSlot, Turns, most_permits};
 use super::rule::{Standing, Step, step};
 use super::slot::{Next, SlotPlan};
-use super::stage::{Stage, holds_permit, stage, waits, wants_permit};
+use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits, wants_permit};
 use super::unmet_constraints::unmet_constraints;
 use super::{Round, retry};
 use crate::enforcer::Stance;
+use crate::holds;
 
 /// Number of slots that are replaced at the same time if no policy applies: for outdated tasks that remain after
 /// an update, and for updates that began under a version of `swarm` without update policies.
@@ -124,7 +125,9 @@ fn roll<'a>(
         return Some(Turns { over: true, ..Turns::default() });
     }
     let free = free_permits(round, update, &count, all);
-    Some(assign_permits(round, slots, missing.open, free))
+    // Under a hold, a new slot first gets the previous version, because its number is not known here.
+    let open = if holds::holds_update(service) { 0 } else { missing.open };
+    Some(assign_permits(round, slots, open, free))
 }
 
 /// Completes the update. From here on no task gets the previous version.
@@ -274,7 +277,7 @@ fn assign_permits<'a>(
             free -= missing.min(free);
         }
         // A task that could stay is not stopped for a new one that would have to wait for other services.
-        let stays = shut && could_stay(plan);
+        let stays = shut && could_stay(plan) || holds::is_held(service, plan.slot);
         if free == 0 || stays {
             refused += usize::from(!stays);
             if plan.turn.is_none() {
@@ -342,7 +345,12 @@ fn allow(service: &Service, slots: &mut [PlannedSlot<'_, '_>], most: usize) {
     let mut candidates = Vec::new();
     for PlannedSlot { plan, .. } in slots {
         in_progress += usize::from(plan.in_progress());
-        if matches!(plan.next, Next::Create { voluntary: true, .. }) && !waits(service, plan) {
+        if !matches!(plan.next, Next::Create { voluntary: true, .. }) || waits(service, plan) {
+            continue;
+        }
+        if holds::is_held(service, plan.slot) && is_served_as_before(plan) {
+            plan.next = Next::Nothing;
+        } else {
             candidates.push(&mut plan.next);
         }
     }

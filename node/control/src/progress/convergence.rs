@@ -57,7 +57,8 @@ pub(super) fn judge(
         ended || summary.task.desired <= DesiredState::Running
     };
     // While an update waits for a decision, tasks of both versions count as running.
-    let both = service.update.as_ref().is_some_and(UpdateState::awaits_user);
+    let both = service.update.as_ref().is_some_and(UpdateState::awaits_user)
+        || crate::holds::holds_update(service);
     let (counted, old): (Vec<&TaskSummary>, Vec<_>) =
         tasks.iter().partition(|summary| summary.current || both);
     let wanted: Vec<_> = counted.iter().copied().filter(is_wanted).collect();

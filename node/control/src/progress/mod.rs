@@ -25,6 +25,7 @@ use self::convergence::{Verdict, judge, settles_in};
 use self::reasons::{downloads, ended, held_back};
 use self::update::{UpdateProgress, is_replaced, update_progress};
 use crate::counts::{Counts, counts};
+use crate::holds::is_overdue;
 use crate::summary::{Summaries, TaskSummary};
 
 /// Reports the progress of `service`, for a caller that waits for `expect`.
@@ -78,6 +79,13 @@ fn of_service(
             return updating(Phase::Ended(ending), message, counts);
         }
         UpdateProgress::Rolling(phase, message) => {
+            if let Some(late) = tasks.iter().find(|it| is_overdue(service, &it.task)) {
+                let message = format!(
+                    "{message}; {} has found no node in time: {}; the update continues when a node takes it",
+                    late.name, late.task.status.error
+                );
+                return updating(Phase::Ended(Ending::Rejected), message, counts);
+            }
             let mut progress = updating(phase, message, counts);
             if let Verdict::Waiting { reasons, .. } = verdict {
                 progress.reasons = reasons;

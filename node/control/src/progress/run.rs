@@ -54,6 +54,9 @@ pub(super) fn progress(
     let running = run.is_active().then_some(running);
     let done = tally(run.succeeded.count(), run.completions, running, run.failures);
     let (phase, message) = match &run.phase {
+        RunPhase::Active if crate::holds::suspends_runs(service) => {
+            (Phase::Ended(Ending::NoRun), format!("run {number} of {name} is suspended: {done}"))
+        }
         RunPhase::Active => {
             let waits = waits_for(view, service).map(|whom| format!(": waits for {whom}"));
             let waits = waits.unwrap_or_default();

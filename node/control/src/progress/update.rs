@@ -7,6 +7,7 @@ use swarm_model::update::{UpdateKind, UpdatePhase, UpdateState};
 
 use super::report::{Cause, Ending, Expect, Phase, Seen};
 use crate::counts::Counts;
+use crate::holds;
 
 /// The progress of an update.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +28,9 @@ pub(super) enum UpdateProgress {
 pub(super) fn update_progress(service: &Service, counts: Counts, expect: Expect) -> UpdateProgress {
     let since = expect.since.unwrap_or(Version(u64::MAX));
     let Some(update) = &service.update else { return UpdateProgress::Free };
+    if let Some(held) = holds::held_slots(service).filter(|_| service.is_rolling()) {
+        return under_hold(&service.spec.name, held, counts);
+    }
     if update.id.0 < since.0 {
         return older(&service.spec.name, update);
     }
@@ -76,6 +80,17 @@ pub(super) fn update_progress(service: &Service, counts: Counts, expect: Expect)
         }
         (UpdateKind::Update | UpdateKind::Rollback, UpdatePhase::Completed) => UpdateProgress::Free,
     }
+}
+
+/// The progress of an update that leaves out the first `held` slots.
+fn under_hold(name: &Name, held: u32, counts: Counts) -> UpdateProgress {
+    let (done, all) = (counts.updated, counts.desired);
+    if done < all.saturating_sub(held) {
+        let message = format!("updating {name}: {done} of {all} tasks");
+        return UpdateProgress::Rolling(Phase::Updating, message);
+    }
+    let message = format!("the update of {name} is on hold: {done} of {all} tasks are updated");
+    UpdateProgress::Stands(Cause::UpdatePaused, message)
 }
 
 /// The progress of an update that began before the change: relevant only if it waits for a decision.

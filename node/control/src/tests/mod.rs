@@ -12,6 +12,7 @@ mod falling_back;
 mod faulty_leaders;
 mod forecasting;
 mod global;
+mod holding;
 mod jobs;
 mod jobs_property;
 mod lost;

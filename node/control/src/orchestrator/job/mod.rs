@@ -25,6 +25,7 @@ use super::need::{Need, Seed, Trial};
 use super::slot::{Next, SlotPlan};
 use super::{Round, by_slot};
 use crate::draft::CHANGES_MAX;
+use crate::holds;
 use crate::schedule::{Due, Schedule};
 use crate::scheduler::Wish;
 
@@ -72,7 +73,7 @@ fn fire(round: &mut Round<'_, '_>) -> bool {
     let (Some(spec), Some(state)) = (&service.spec.schedule, service.schedule) else {
         return false;
     };
-    if round.facts.still {
+    if round.facts.still || holds::is_suspended(service) {
         return false;
     }
     // The API refuses unknown time zones.
@@ -131,6 +132,10 @@ fn plan_run<'a>(
             finish(round, plan.slot, tasks);
         }
         round.draft.end_run(round.service, run.number, phase);
+        return;
+    }
+    if holds::suspends_runs(round.service) {
+        plans.into_iter().for_each(|(tasks, plan)| finish(round, plan.slot, tasks));
         return;
     }
     // Tasks of an earlier run may still be doing the same work.

@@ -1,0 +1,66 @@
+//! Labels of a service that make its update or its runs wait.
+//!
+//! They are part of the spec, so one atomic change can set a label together with a new template.
+
+use std::time::Duration;
+
+use swarm_model::service::Service;
+use swarm_model::slot::Slot;
+use swarm_model::task::Task;
+use swarm_model::units::Timestamp;
+use swarm_model::update::UpdateKind;
+
+/// With a number, the slots up to that number keep their version. With any other value, all slots do.
+const HOLD: &str = "swarm.update.hold";
+/// The start time-out of an update only begins when the new task has a node.
+const WAIT_FOR_NODES: &str = "swarm.update.wait-for-nodes";
+/// A schedule starts no runs. A job without a schedule stops its tasks, and keeps the progress of its run.
+const SUSPEND: &str = "swarm.job.suspend";
+
+/// The highest slot number that updates of `service` leave out; `None` if they change all slots.
+pub(crate) fn held_slots(service: &Service) -> Option<u32> {
+    let value = service.spec.labels.get(HOLD)?;
+    Some(value.parse().unwrap_or(u32::MAX)).filter(|it| *it > 0)
+}
+
+/// Whether updates of `service` leave out `slot`.
+pub(crate) fn is_held(service: &Service, slot: Slot) -> bool {
+    held_slots(service).is_some_and(|highest| slot.number() <= highest)
+}
+
+/// Whether the active update of `service` cannot complete because of its label.
+pub(crate) fn holds_update(service: &Service) -> bool {
+    service.is_rolling() && held_slots(service).is_some()
+}
+
+/// Whether the update of `service` waits for nodes without a time limit. A rollback never does.
+pub(crate) fn waits_for_nodes(service: &Service) -> bool {
+    service.spec.labels.contains_key(WAIT_FOR_NODES)
+        && service.update.as_ref().is_some_and(|it| it.kind == UpdateKind::Update)
+}
+
+/// When `task` has waited for a node as long as the start time-out; `None` unless an update waits for the task.
+pub(crate) fn overdue_at(service: &Service, task: &Task) -> Option<Timestamp> {
+    let is_awaited = waits_for_nodes(service)
+        && service.is_rolling()
+        && task.node.is_none()
+        && task.template_version == service.template_version;
+    let timeout = Duration::from_millis(service.update_policy().start_timeout_ms);
+    is_awaited.then(|| task.meta.created_at.after(timeout))
+}
+
+/// Whether the update of `service` has waited longer than its start time-out for a node for `task`. The leader
+/// writes the status of the task at that time, so the answer needs no clock.
+pub fn is_overdue(service: &Service, task: &Task) -> bool {
+    task.is_active() && overdue_at(service, task).is_some_and(|at| task.meta.updated_at >= at)
+}
+
+/// Whether the job `service` is suspended.
+pub(crate) fn is_suspended(service: &Service) -> bool {
+    service.spec.labels.contains_key(SUSPEND)
+}
+
+/// Whether the active runs of `service` get no tasks. A suspended schedule lets its active runs finish.
+pub(crate) fn suspends_runs(service: &Service) -> bool {
+    is_suspended(service) && service.spec.schedule.is_none()
+}

@@ -1,0 +1,183 @@
+//! Labels that make updates and runs wait.
+
+use std::time::Duration;
+
+use swarm_model::id::{NodeId, ServiceId};
+use swarm_model::job::RunPhase;
+use swarm_model::schedule::{CatchUp, Overlap};
+use swarm_model::task_template::TaskTemplate;
+use swarm_model::update::{FailureAction, UpdatePhase};
+
+use super::scheduled::scheduled;
+use crate::holds::is_overdue;
+use crate::schedule::next_run;
+use crate::testing::{Cluster, OFFERED_MEMORY, job, program, spec, template};
+
+const HOLD: &str = "swarm.update.hold";
+const SUSPEND: &str = "swarm.job.suspend";
+
+/// A running service with the update rules of a Kubernetes workload.
+fn workload(cluster: &mut Cluster, replicas: Option<u32>) -> ServiceId {
+    let mut spec = spec("web", replicas, template("old"));
+    spec.update.failure_action = Some(FailureAction::Pause);
+    spec.labels.insert("swarm.update.wait-for-nodes".to_owned(), String::new());
+    let web = cluster.create(spec);
+    cluster.settle();
+    web
+}
+
+fn label(cluster: &mut Cluster, id: ServiceId, key: &str, value: Option<&str>) {
+    cluster.update(id, |spec| {
+        spec.labels.remove(key);
+        spec.labels.extend(value.map(|it| (key.to_owned(), it.to_owned())));
+    });
+}
+
+fn roll_out(cluster: &mut Cluster, id: ServiceId, template: TaskTemplate) {
+    cluster.update(id, |spec| spec.task_template = template);
+    cluster.settle();
+}
+
+fn taint(cluster: &mut Cluster, node: NodeId) {
+    cluster.update_node(node, |spec| {
+        spec.labels.insert("swarm.taint/gpu".to_owned(), "NoSchedule".to_owned());
+    });
+}
+
+/// The programs of the running tasks, by slot.
+fn programs(cluster: &Cluster, id: ServiceId) -> Vec<&str> {
+    let mut tasks = cluster.running(id);
+    tasks.sort_by_key(|it| it.slot);
+    tasks.into_iter().map(program).collect()
+}
+
+fn phase(cluster: &Cluster, id: ServiceId) -> Option<UpdatePhase> {
+    cluster.view().services[&id].update.as_ref().map(|it| it.phase)
+}
+
+fn has_overdue_task(cluster: &Cluster, id: ServiceId) -> bool {
+    cluster.active(id).iter().any(|it| is_overdue(&cluster.view().services[&id], it))
+}
+
+#[test]
+fn a_held_update_replaces_nothing_and_new_slots_get_the_old_version() {
+    let mut cluster = Cluster::new(2);
+    let web = workload(&mut cluster, Some(2));
+    label(&mut cluster, web, HOLD, Some("all"));
+    roll_out(&mut cluster, web, template("skipped"));
+    roll_out(&mut cluster, web, template("new"));
+    cluster.scale(web, 3);
+    cluster.settle();
+    assert_eq!(programs(&cluster, web), ["old"; 3]);
+    label(&mut cluster, web, HOLD, None);
+    cluster.settle();
+    assert_eq!(programs(&cluster, web), ["new"; 3]);
+    assert_eq!(phase(&cluster, web), Some(UpdatePhase::Completed));
+}
+
+#[test]
+fn a_hold_with_a_number_keeps_only_the_lower_slots() {
+    let mut cluster = Cluster::new(2);
+    let web = workload(&mut cluster, Some(3));
+    label(&mut cluster, web, HOLD, Some("2"));
+    roll_out(&mut cluster, web, template("new"));
+    assert_eq!(programs(&cluster, web), ["old", "old", "new"]);
+    label(&mut cluster, web, HOLD, Some("1"));
+    cluster.settle();
+    assert_eq!(programs(&cluster, web), ["old", "new", "new"]);
+}
+
+#[test]
+fn an_update_waits_for_a_tainted_node_beyond_its_time_out_and_then_continues() {
+    let mut cluster = Cluster::new(1);
+    let (web, node) = (workload(&mut cluster, Some(2)), cluster.nodes[0]);
+    taint(&mut cluster, node);
+    cluster.update(web, |spec| spec.task_template = template("new"));
+    cluster.settle_now();
+    assert!(!has_overdue_task(&cluster, web));
+    cluster.settle();
+    assert!(has_overdue_task(&cluster, web));
+    assert_eq!(phase(&cluster, web), Some(UpdatePhase::Rolling));
+    assert_eq!(programs(&cluster, web), ["old"; 2]);
+    cluster.update_node(node, |spec| spec.labels.clear());
+    cluster.settle();
+    assert_eq!(programs(&cluster, web), ["new"; 2]);
+    assert_eq!(phase(&cluster, web), Some(UpdatePhase::Completed));
+}
+
+#[test]
+fn an_update_waits_for_memory_and_for_a_node_with_its_label() {
+    let mut large = template("new");
+    large.resources.reservations.memory = OFFERED_MEMORY;
+    let mut cluster = Cluster::new(1);
+    let (web, node) = (workload(&mut cluster, Some(1)), cluster.nodes[0]);
+    let other = cluster.create(spec("other", Some(1), large.clone()));
+    cluster.settle();
+    large.placement.constraints.push("node.labels.disk==ssd".parse().expect("is valid"));
+    roll_out(&mut cluster, web, large);
+    cluster.update_node(node, |spec| drop(spec.labels.insert("disk".into(), "ssd".into())));
+    cluster.settle();
+    assert_eq!(programs(&cluster, web), ["old"]);
+    cluster.scale(other, 0);
+    cluster.settle();
+    assert_eq!(programs(&cluster, web), ["new"]);
+    assert_eq!(phase(&cluster, web), Some(UpdatePhase::Completed));
+}
+
+#[test]
+fn a_task_that_has_a_node_and_does_not_start_still_fails_the_update() {
+    let mut cluster = Cluster::new(1);
+    let web = workload(&mut cluster, Some(1));
+    roll_out(&mut cluster, web, template("slow"));
+    assert_eq!(phase(&cluster, web), Some(UpdatePhase::Paused));
+}
+
+#[test]
+fn a_global_service_is_updated_on_a_tainted_node_when_the_taint_is_removed() {
+    for nodes in [1, 3] {
+        let mut cluster = Cluster::new(nodes);
+        let (web, node) = (workload(&mut cluster, None), cluster.nodes[0]);
+        taint(&mut cluster, node);
+        roll_out(&mut cluster, web, template("new"));
+        let mut old = cluster.running(web);
+        old.retain(|it| program(it) == "old");
+        assert_eq!(old.iter().map(|it| it.node).collect::<Vec<_>>(), [Some(node)]);
+        assert_eq!(cluster.running(web).len(), nodes);
+        cluster.update_node(node, |spec| spec.labels.clear());
+        cluster.settle();
+        assert_eq!(programs(&cluster, web), vec!["new"; nodes]);
+    }
+}
+
+#[test]
+fn a_suspended_schedule_starts_nothing_and_catches_up_afterwards() {
+    let mut cluster = Cluster::new(1);
+    let id = cluster.create(scheduled("ok", "0 * * * *", Overlap::Allow, CatchUp::Last));
+    let runs_after_hours = |cluster: &mut Cluster, hours: u64| {
+        cluster.now = cluster.now.after(Duration::from_secs(hours * 3600));
+        cluster.settle_now();
+        cluster.view().runs_of(id).count()
+    };
+    assert_eq!(runs_after_hours(&mut cluster, 1), 1);
+    label(&mut cluster, id, SUSPEND, Some(""));
+    assert_eq!(runs_after_hours(&mut cluster, 5), 1);
+    assert_eq!(cluster.running(id).len(), 1, "the active run continues");
+    assert_eq!(next_run(&cluster.view().services[&id], cluster.now), None);
+    label(&mut cluster, id, SUSPEND, None);
+    assert_eq!(runs_after_hours(&mut cluster, 0), 2);
+}
+
+#[test]
+fn a_suspended_job_stops_its_tasks_and_continues_the_same_run() {
+    let mut cluster = Cluster::new(1);
+    let id = cluster.create(job("batch", 3, 2, "ok"));
+    cluster.settle();
+    label(&mut cluster, id, SUSPEND, Some(""));
+    cluster.settle();
+    assert_eq!(cluster.active(id).len(), 0);
+    label(&mut cluster, id, SUSPEND, None);
+    cluster.settle();
+    assert_eq!(cluster.running(id).len(), 2);
+    let run = cluster.run(id);
+    assert_eq!((run.number, run.failures, &run.phase), (1, 0, &RunPhase::Active));
+}
