@@ -65,6 +65,7 @@ mod services;
 mod session;
 mod socket;
 mod state;
+mod task_removal;
 mod tasks;
 mod tokens;
 mod top;

@@ -93,6 +93,7 @@ use super::{
         tasks::list,
         tasks::inspect,
         super::replace::replace,
+        super::task_removal::remove,
         objects::list,
         objects::create,
         objects::inspect,

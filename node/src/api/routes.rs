@@ -114,6 +114,7 @@ pub(super) fn all() -> Vec<Route> {
         route("post", "/v1/rebalance", post(rebalance::rebalance)),
         route("get", "/v1/tasks", get(tasks::list)),
         route("get", "/v1/tasks/{ref}", get(tasks::inspect)),
+        route("delete", "/v1/tasks/{ref}", delete(super::task_removal::remove)),
         route("get", "/v1/top", get(top::of_all)),
         route("get", "/v1/services/{ref}/top", get(top::of_service)),
         route("get", "/v1/tasks/{ref}/top", get(top::of_task)),

@@ -4,6 +4,7 @@ use swarm_model::cluster::WorkerChanges;
 use swarm_model::command::Op;
 use swarm_model::node::Role;
 use swarm_model::plan::Change;
+use swarm_model::task_state::DesiredState;
 use swarm_net::rpc::{Refusal, RefusalCode};
 use swarm_net::transport::Peer;
 
@@ -22,8 +23,13 @@ enum Askers {
 
 fn askers(op: &Op) -> Askers {
     match op {
-        // A user replaces one task. All other plans are decisions of the leader.
-        Op::ApplyPlan { changes, .. } if matches!(changes[..], [Change::Yield { .. }]) => {
+        // A user replaces or removes one task. All other plans are decisions of the leader.
+        Op::ApplyPlan { changes, .. }
+            if matches!(
+                changes[..],
+                [Change::Yield { .. } | Change::SetDesired { desired: DesiredState::Remove, .. }]
+            ) =>
+        {
             Askers::Members
         }
         Op::CreateService { .. }
@@ -158,6 +164,9 @@ mod tests {
         check(&plan(vec![stop.clone()]), true, true);
         check(&plan(vec![stop, other.clone()]), false, false);
         check(&plan(vec![other]), false, false);
+        let set = |desired| plan(vec![Change::SetDesired { task, version, desired }]);
+        check(&set(DesiredState::Remove), true, true);
+        check(&set(DesiredState::Running), false, false);
     }
 
     #[test]
