@@ -15,6 +15,7 @@ page() { swarm exec shop-site.store.1 cat /index.html; }
 says 'STATUS: deployed' release install shop site -n store --create-namespace --set image.repository=site,image.tag=1
 kubectl -n store get deploy shop-site | grep -q ' 1/1 ' || fail "helm has not waited"
 says 'I am site:1' page
+says 'STATUS: deployed' helm status shop -n store
 says 'REVISION: 2' release upgrade shop site -n store --reuse-values --set image.tag=2,replicaCount=2,podLabels.new=one
 says 'shop-site +2/2 +2' kubectl -n store get deploy
 says 'I am site:2' page
@@ -25,6 +26,10 @@ if kubectl -n store get deploy shop-site -o yaml | grep 'new: one'; then fail "t
 says '^3\s.*deployed.*Rollback to 1' helm history shop -n store
 says '^shop\s+store\s+3\s' helm list -A
 says 'kind: Deployment' helm get manifest shop -n store
+# The pod of the test has the labels that the Service selects, but not its port. The second test replaces the pod.
+swarm image tag app:1 busybox:latest
+for _ in 1 2; do says 'Phase: +Succeeded' helm test shop -n store --logs --timeout 60s; done
+says 'index.html.* saved' kubectl -n store logs shop-site-test-connection
 
 # A manager shows the values of Kubernetes Secrets, and of no other secrets. No file has them in clear.
 says created kubectl create secret generic mine --from-literal a=tuna-fish
@@ -111,6 +116,10 @@ is 8081 svc/web '{.spec.ports[0].port}'
 refuses 'Conflict.*the object has been modified' kubectl replace -f stale.yaml
 says created kubectl run single --image app:1 --restart Never --env A=ran -- sh -c 'echo $A'
 says '^ran$' kubectl logs single
+mkdir overlay
+echo '{configMapGenerator: [{name: made, literals: [a=b]}]}' >overlay/kustomization.yaml
+says 'configmap/made-.* created' kubectl apply -k overlay
+says deleted kubectl delete -k overlay
 
 # kubectl sends these in protobuf since version 1.32. Each object has to equal the one that kubectl itself prints.
 made() {
@@ -160,6 +169,17 @@ says 'fieldManager must have.*BadRequest' send PATCH $deployments/web applicatio
 says 'Precondition failed.*Conflict' send DELETE $deployments/web application/json '{"preconditions": {"uid": "other"}}'
 printf 'k8s\0\x0a\x0c\x0a\x02v1\x12\x06Secret\x12\x07\x0a\x03\x0a\x01a\x78\x01' >unknown.pb
 says 'field number 15 of Secret is unknown.*BadRequest' send POST /api/v1/namespaces/default/secrets application/vnd.kubernetes.protobuf @unknown.pb
+seq -f '{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c%g"}}' 10000 | jq -s '{apiVersion: "v1", kind: "List", items: .}' >many.json
+says 'the body has 10000 objects.*BadRequest' send POST /api/v1/namespaces/default/configmaps application/json @many.json
+refuses '10000 objects are more than the 500' swarm apply -f many.json
+{
+    printf 'apiVersion: v1\nkind: ConfigMap\nmetadata: {name: bomb}\na0: &a0 [x, x]\n'
+    for n in $(seq 30); do echo "a$n: &a$n [*a$((n - 1)), *a$((n - 1))]"; done
+} >bomb.yaml
+says 'with aliases.*BadRequest' send PATCH '/api/v1/namespaces/default/configmaps/bomb?fieldManager=me' application/apply-patch+yaml @bomb.yaml
+refuses 'with aliases' swarm apply -f bomb.yaml
+refuses 'no matches for kind "Deployment" in version "extensions/v1beta1"' sh -c "sed 's|apps/v1|extensions/v1beta1|' web.yaml | kubectl apply -f -"
+refuses 'no matches for kind "Widget"' kubectl apply -f - <<<'{"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}}'
 jq --arg file "$(find "$SWARM_DATA_DIR" -name identity.pem)" '.users[0].user = {"client-certificate": $file, "client-key": $file}' "$KUBECONFIG" >node-config
 refuses 'remote error: tls|reset|broken pipe' kubectl --kubeconfig node-config get nodes
 

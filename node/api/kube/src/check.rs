@@ -27,6 +27,7 @@ pub(crate) fn object(root: &Cursor<'_>) -> bool {
         Effect::Ignored(reason) => root.warn(format!("has no effect: {reason}")),
         Effect::Same | Effect::Differs(_) => value(root, kind.name),
     }
+    crate::dependents::check(root);
     names(root, matches!(kind.effect, Effect::Ignored(_)));
     true
 }

@@ -22,6 +22,11 @@ pub struct Finding {
 /// The end of the reason if an object needs another one that does not exist.
 pub(crate) const MISSING: &str = "apply it first, or in the same command";
 
+/// The reason if the ConfigMap or Secret `title` lacks a key. Like a missing object, the key may still come.
+pub(crate) fn missing_key(title: &str, key: &str) -> String {
+    format!("needs the key {key} of {title}: {MISSING}")
+}
+
 impl Finding {
     /// Whether the cause is a reference to a missing object.
     pub(crate) fn is_about_missing(&self) -> bool {

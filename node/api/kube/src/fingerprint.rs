@@ -103,7 +103,8 @@ pub(crate) fn template_hash(template: &Json) -> String {
     short(&canonical(template, false))
 }
 
-fn canonical(value: &Json, is_quantity: bool) -> String {
+/// A text that is the same for values that only differ in empty fields and in the order of fields.
+pub(crate) fn canonical(value: &Json, is_quantity: bool) -> String {
     let parts: Vec<String> = match value {
         Json::Object(fields) => {
             let field = |(name, value): (&String, &Json)| {

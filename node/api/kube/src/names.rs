@@ -65,6 +65,11 @@ impl Key {
     }
 }
 
+/// The label of a container whose pod has a port with this name. The value is the number of the port.
+pub(crate) fn port_label(name: &str) -> String {
+    format!("io.kubernetes.pod.port.{name}")
+}
+
 /// The name of each pod of a workload, as a template.
 pub fn pod_name(kind: &str, name: &str) -> String {
     let start = |most: usize| name.chars().take(most).collect::<String>();

@@ -49,10 +49,14 @@ impl<'a> Ownership<'a> {
         if self.request.objects.iter().any(|it| it.key == *key) {
             return self.request.delete;
         }
+        self.is_pruned(Kind::Config, key.record()) || self.is_lost(key)
+    }
+
+    /// Whether the service or balancer of a recorded object was removed with a native command.
+    pub(crate) fn is_lost(&self, key: &Key) -> bool {
         let is_lost = |kind| self.label(kind, key.native(), OWNER_LABEL) != Some(&key.owner());
         let waits = self.label(Kind::Config, key.record(), WAITING_LABEL).is_some();
-        self.is_pruned(Kind::Config, key.record())
-            || WORKLOADS.contains(&key.kind.as_str()) && is_lost(Kind::Service) && !waits
+        WORKLOADS.contains(&key.kind.as_str()) && is_lost(Kind::Service) && !waits
             || key.kind == "Service" && is_lost(Kind::Balancer)
     }
 

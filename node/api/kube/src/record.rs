@@ -10,6 +10,7 @@ use swarm_model::kind::{Declaration as _, ObjectSpec};
 use swarm_model::name::Name;
 
 use crate::cursor::Cursor;
+use crate::dependents;
 use crate::names::{DEFAULT, OWNER_LABEL, RECORD_LABEL, WAITING_LABEL};
 use crate::object::{self, Object};
 use crate::table::TYPES;
@@ -56,7 +57,11 @@ pub fn typed(object: &Object) -> Json {
 pub(crate) fn of(object: &Object) -> ConfigSpec {
     let (key, mut json) = (&object.key, typed(object));
     if let Some(Json::Object(meta)) = json.get_mut("metadata") {
-        meta.retain(|name, _| ["name", "labels", "annotations"].contains(&name.as_str()));
+        let has_owner = dependents::owner(&Cursor::root(object, &Default::default())).is_some();
+        meta.retain(|name, _| {
+            ["name", "labels", "annotations"].contains(&name.as_str())
+                || has_owner && name == "ownerReferences"
+        });
         meta.extend(object.bookkeeping.clone());
         if !key.namespace.is_empty() {
             meta.insert("namespace".to_owned(), key.namespace.clone().into());

@@ -1,6 +1,6 @@
 //! Services: balancers over the pods with certain labels.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use swarm_model::balancer::{BalancerPort, BalancerSpec};
@@ -9,7 +9,7 @@ use swarm_model::kind::Declaration as _;
 use swarm_model::port::Protocol;
 
 use crate::cursor::Cursor;
-use crate::names::{NAMESPACE_LABEL, NETWORK, hash};
+use crate::names::{NAMESPACE_LABEL, NETWORK, hash, port_label};
 use crate::native::{Native, labels};
 use crate::pod::{named_port, protocol};
 use crate::selector::has_all;
@@ -18,6 +18,9 @@ use crate::world::{WORKLOADS, World, pod_labels, template};
 /// The range from which node ports are allocated.
 const NODE_PORTS: Range<u16> = 30000..32768;
 
+/// The selector of a Service that has none. No pod has this label, because it is not a valid one in Kubernetes.
+const NO_PODS: &str = "io.kubernetes.service:no-selector";
+
 /// The balancer of a Service. `chosen` has the node ports that were chosen for other Services.
 pub(crate) fn balancer(
     world: &World<'_>,
@@ -25,16 +28,11 @@ pub(crate) fn balancer(
     chosen: &mut BTreeSet<u16>,
 ) -> Vec<Native> {
     let (spec, key) = (root.get("spec"), root.key());
-    let selector = spec.get("selector");
     if spec.get("type").str() == "ExternalName" {
         spec.get("type").refuse("not supported: a Service only routes to the pods that it selects");
         return Vec::new();
     }
-    if selector.is_empty() {
-        selector.refuse("is required: a Service only routes to the pods that it selects");
-        return Vec::new();
-    }
-    let pods = selected(world, &selector);
+    let (selector, pods) = members(world, &spec);
     let is_headless = is_headless(&spec);
     if !is_headless && spec.get("ports").is_empty() {
         spec.get("ports").refuse("is required");
@@ -63,8 +61,6 @@ pub(crate) fn balancer(
             |published_port| BalancerPort { protocol, port: number, target_port, published_port };
         ports.extend(published.into_iter().map(port));
     }
-    let mut selector = selector.map();
-    selector.insert(NAMESPACE_LABEL.to_owned(), key.namespace.clone());
     let balancer = BalancerSpec {
         name: key.native(),
         labels: labels(root),
@@ -77,6 +73,46 @@ pub(crate) fn balancer(
         include_unready: spec.get("publishNotReadyAddresses").is_true(),
     };
     vec![Native::Object(balancer.into())]
+}
+
+/// The selector of a Service's balancer, and the specs of the pods that it routes to.
+fn members<'a>(
+    world: &'a World<'_>,
+    spec: &Cursor<'_>,
+) -> (BTreeMap<String, String>, Vec<Cursor<'a>>) {
+    let selector = spec.get("selector");
+    let mut labels = selector.map();
+    labels.insert(NAMESPACE_LABEL.to_owned(), spec.key().namespace.clone());
+    if selector.is_empty() {
+        selector.warn("is missing, so the Service leads nowhere: Endpoints cannot be applied");
+        labels.insert(NO_PODS.to_owned(), String::new());
+        return (labels, Vec::new());
+    }
+    let pods = selected(world, &selector);
+    // As in Kubernetes, a pod that has none of the Service's ports is not an endpoint.
+    let targets: Vec<_> = spec.get("ports").items().iter().map(|it| it.get("targetPort")).collect();
+    let serves = |pod: &Cursor<'_>| {
+        targets.iter().any(|it| port_name(it).is_none_or(|name| number(pod, name).is_some()))
+    };
+    let serving: Vec<Cursor<'a>> = pods.iter().filter(|it| serves(it)).cloned().collect();
+    let mark = |name| Some((port_label(name), number(serving.first()?, name)?.to_string()));
+    match targets.iter().filter_map(port_name).find_map(mark) {
+        Some((label, value)) if serving.len() < pods.len() => {
+            labels.insert(label, value);
+            (labels, serving)
+        }
+        Some(_) | None => (labels, pods),
+    }
+}
+
+/// The name in a `targetPort`; `None` if it is a number or missing.
+fn port_name<'a>(target: &Cursor<'a>) -> Option<&'a str> {
+    target.non_empty().filter(|_| target.port().is_none())
+}
+
+/// The number of a pod's port with this name.
+fn number(pod: &Cursor<'_>, name: &str) -> Option<u16> {
+    pod.get("containers").items().iter().find_map(|it| named_port(it, name))
 }
 
 /// The specs of the pods that a Service selects.
@@ -109,12 +145,8 @@ fn is_headless(spec: &Cursor<'_>) -> bool {
 
 /// The port on which the pods listen; `None` for a name that no pod has yet.
 fn target(target: &Cursor<'_>, port: u16, pods: &[Cursor<'_>]) -> Option<u16> {
-    let Some(name) = target.non_empty().filter(|_| target.port().is_none()) else {
-        return target.port().or(Some(port));
-    };
-    let number =
-        |pod: &Cursor<'_>| pod.get("containers").items().iter().find_map(|it| named_port(it, name));
-    let numbers: BTreeSet<Option<u16>> = pods.iter().map(number).collect();
+    let Some(name) = port_name(target) else { return target.port().or(Some(port)) };
+    let numbers: BTreeSet<Option<u16>> = pods.iter().map(|it| number(it, name)).collect();
     if numbers.len() > 1 {
         target.refuse(format!("not supported: the selected pods differ in their port {name}"));
     } else if numbers.contains(&None) {

@@ -9,6 +9,7 @@ use swarm_model::share::Share;
 use crate::table::{SCALARS, TYPES};
 use crate::{Changes, Request, State, matrix, read, translate};
 
+mod changes;
 mod history;
 mod mistakes;
 mod pods;

@@ -18,7 +18,9 @@ use crate::object::Object;
 use crate::ownership::Ownership;
 use crate::state::{Changes, Request, State};
 use crate::world::{WORKLOADS, World};
-use crate::{check, claim, data, history, record, scaling, service, workload};
+use crate::{
+    check, claim, data, dependents, history, holds, immutable, record, scaling, service, workload,
+};
 
 /// Maximum number of objects in a request. Most objects need two edits: the record and one native object.
 const OBJECTS_MAX: usize = EDITS_MAX / 2;
@@ -40,12 +42,9 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
     let mut ownership = Ownership::new(request, state);
     let records = state.objects.iter().filter_map(ConfigSpec::of);
     let stored: Vec<Object> = records.filter_map(record::read).collect();
-    let mut objects: Vec<&Object> = stored.iter().collect();
-    let before = World::new(&objects, state);
+    let before = World::new(&stored.iter().collect::<Vec<_>>(), state);
     let (old, given) = (natives(&before), checked(request, &before));
-    objects.retain(|it| !ownership.is_gone(&it.key));
-    objects.extend(given.values());
-    let after = World::new(&objects, state);
+    let after = World::new(&staying(&before, &given, &ownership), state);
     let new = natives(&after);
     let waiting = |it: &Finding| it.is_about_missing().then(|| it.object.clone());
     let waiting: BTreeSet<String> = after.findings.borrow().iter().filter_map(waiting).collect();
@@ -56,7 +55,7 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
     for (key, mut natives) in new {
         let (root, live) = (Cursor::root(after.objects[key], &after.findings), after.live(key));
         let mut record = given.get(key).map(|object| record::of(object));
-        let waits = waiting.contains(&key.title());
+        let waits = waiting.contains(&key.title()) || is_created_paused(&root, live);
         if record.is_none() && !waits {
             // The last missing object has come, so the whole record takes effect now, with its number of pods.
             record = after_wait.remove(&key.record());
@@ -89,8 +88,8 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
             }
         }
     }
-    let staying: Vec<&Key> = after.objects.keys().copied().collect();
-    changes.removed = ownership.unneeded(state, &staying, &changed);
+    let keys: Vec<&Key> = after.objects.keys().copied().collect();
+    changes.removed = ownership.unneeded(state, &keys, &changed);
     ownership.add_network(&mut changes);
     let mut found = new_findings(before.findings.take(), after.findings.take());
     for finding in found.iter_mut().filter(|it| request.may_wait && it.is_about_missing()) {
@@ -100,6 +99,36 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
     }
     let (refusals, warnings): (Vec<_>, _) = found.into_iter().partition(|it| it.is_refusal);
     if refusals.is_empty() { Ok(Changes { warnings, ..changes }) } else { Err(refusals) }
+}
+
+/// The objects that exist after the request. Reports changes of immutable fields to `before`.
+fn staying<'a>(
+    before: &World<'a>,
+    given: &BTreeMap<&Key, &'a Object>,
+    ownership: &Ownership<'_>,
+) -> Vec<&'a Object> {
+    let mut objects = Vec::new();
+    for (key, object) in &before.objects {
+        let old = Cursor::root(object, &before.findings);
+        if let Some(new) = given.get(*key).filter(|_| !ownership.is_lost(key)) {
+            immutable::check(&old, &Cursor::root(new, &before.findings));
+        }
+        let owner = dependents::owner(&old).filter(|it| before.objects.contains_key(it));
+        if !ownership.is_gone(key) && !owner.is_some_and(|it| ownership.is_gone(&it)) {
+            objects.push(*object);
+        }
+    }
+    objects.extend(given.values());
+    objects
+}
+
+/// Whether a Deployment is paused before it has a service. As in Kubernetes, it gets no pods.
+fn is_created_paused(root: &Cursor<'_>, live: Option<&ServiceSpec>) -> bool {
+    let waits = holds::is_paused(root) && live.is_none();
+    if waits && !root.is_recorded() {
+        root.get("spec.paused").warn("no pod starts until the Deployment is resumed");
+    }
+    waits
 }
 
 /// The objects to apply whose kinds are supported. Reports the errors of all objects to `world`.

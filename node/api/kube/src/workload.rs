@@ -10,7 +10,7 @@ use crate::native::{Native, labels};
 use crate::pod::Pod;
 use crate::selector::{has_all, selects};
 use crate::world::{World, pod_labels, template};
-use crate::{record, scaling, strategy};
+use crate::{holds, record, scaling, strategy};
 
 /// The configs that a workload needs, followed by its service.
 pub(crate) fn service(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
@@ -48,11 +48,15 @@ pub(crate) fn service(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
         policy.condition =
             if is_once { RestartCondition::None } else { RestartCondition::OnFailure };
         service.job.deadline_ms = deadline.millis();
-        job.iter().for_each(|job| limits(job, &mut service));
+        if let Some(job) = &job {
+            limits(job, &mut service);
+            holds::of_job(root, job, &mut service.labels);
+        }
     } else {
         deadline.given().inspect(|it| it.refuse("not supported: only jobs have a deadline"));
         check_selector(root);
         service.update = strategy::policy(root, mode);
+        holds::of_rollout(root, &mut service.labels);
         scaling::autoscale(world, root, &mut service);
         scaling::budget(world, root, &mut service);
     }
@@ -94,12 +98,9 @@ fn priority(class: &Cursor<'_>) -> Priority {
 }
 
 fn job_mode(job: &Cursor<'_>) -> ServiceMode {
-    let parallelism = job.get("parallelism");
-    let max_concurrent = parallelism.count().unwrap_or(1);
-    if max_concurrent == 0 {
-        parallelism.refuse("not supported: jobs cannot be suspended");
-    }
-    let completions = job.get("completions").count().unwrap_or(max_concurrent.max(1));
+    // A parallelism of 0 suspends the job.
+    let max_concurrent = job.get("parallelism").count().unwrap_or(1).max(1);
+    let completions = job.get("completions").count().unwrap_or(max_concurrent);
     ServiceMode::ReplicatedJob { completions, max_concurrent }
 }
 

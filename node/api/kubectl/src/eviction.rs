@@ -43,17 +43,22 @@ impl Options {
 /// Deletes a pod of a workload, regardless of its budget; `None` if the path names no such pod.
 ///
 /// # Errors
-/// When the pod has ended, or the node refuses.
+/// When the pod has ended and does not belong to a job, or the node refuses.
 pub(crate) async fn delete(call: &Call, target: &Target) -> Result<Option<Reply>, Error> {
     let Some(pod) = Located::read(&call.node, target).await?.filter(|it| !it.is_bare()) else {
         return Ok(None);
     };
     let options = Options::of(call, &Sent::of(call)?, target, &pod)?;
-    if pod.task.status.state.is_terminal() {
-        let what = "has ended: it is part of the history of its workload, and is deleted with that";
+    let query = format!("dry-run={}", options.is_dry);
+    if !pod.task.status.state.is_terminal() {
+        replace(call, &pod, &query).await?;
+    } else if pod.task.slot.run().is_some() {
+        let path = format!("/v1/tasks/{}?{query}", pod.task.id);
+        call.node.send(Method::DELETE, &path, Bytes::new()).await?;
+    } else {
+        let what = "has ended: it disappears when its workload replaces it";
         return Err(target.error(StatusCode::METHOD_NOT_ALLOWED, what));
     }
-    replace(call, &pod, &format!("dry-run={}", options.is_dry)).await?;
     Ok(Some(reply::warned(reply::ok(&pod.object), &options.warnings)))
 }
 

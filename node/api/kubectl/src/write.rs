@@ -99,7 +99,7 @@ fn find<'a>(
     let record = snapshot.records.iter().find(is_meant);
     if kind == "Pod" && record.is_none() {
         return Err(Error::unsupported(
-            "the pod belongs to a workload: change the workload, or use `kubectl rollout restart`",
+            "the pod belongs to a workload: change its template there, which replaces the pods",
         ));
     }
     Ok(Some((shown, record)))

@@ -11,6 +11,7 @@ use swarm_model::template::literal;
 use super::draft::Pod;
 use crate::cursor::Cursor;
 use crate::data::{Content, contents};
+use crate::finding::missing_key;
 
 /// The variables of a container.
 #[derive(Default)]
@@ -129,7 +130,7 @@ impl<'a> Pod<'a> {
             match contents(&found).remove(key.str()) {
                 Some(content) => env.take(name, content, variable),
                 None if is_optional => {}
-                None => key.refuse(format!("{} has no key {}", found.key().title(), key.str())),
+                None => key.refuse(missing_key(&found.key().title(), key.str())),
             }
         }
     }

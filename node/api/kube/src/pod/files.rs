@@ -7,6 +7,7 @@ use super::draft::Pod;
 use super::volumes::joined;
 use crate::cursor::Cursor;
 use crate::data::{Content, contents};
+use crate::finding::missing_key;
 
 /// A file in a volume.
 struct File {
@@ -98,7 +99,7 @@ impl<'a> Pod<'a> {
             let key = item.get("key");
             let content = contents.get(key.str()).cloned();
             if content.is_none() && !is_optional {
-                key.refuse(format!("{} has no key {}", found.key().title(), key.str()));
+                key.refuse(missing_key(&found.key().title(), key.str()));
             }
             Some(file(item, source(key.str()), content?))
         };

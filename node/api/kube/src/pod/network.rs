@@ -9,7 +9,7 @@ use swarm_model::template::literal;
 
 use super::draft::Pod;
 use crate::cursor::Cursor;
-use crate::names::NETWORK;
+use crate::names::{NETWORK, is_dns, port_label};
 
 /// The protocol of a port of a container or a Service.
 pub(crate) fn protocol(port: &Cursor<'_>) -> Protocol {
@@ -44,6 +44,14 @@ impl Pod<'_> {
                     Ok(entry) => container.hosts.push(entry),
                     Err(_invalid) => alias.get("ip").refuse("is not an IP address"),
                 }
+            }
+        }
+        for port in
+            self.spec.get("containers").items().iter().flat_map(|it| it.get("ports").items())
+        {
+            let (name, number) = (port.get("name").str(), port.get("containerPort").port());
+            if let Some(number) = number.filter(|_| is_dns(name, 63)) {
+                container.labels.entry(port_label(name)).or_insert_with(|| number.to_string());
             }
         }
         for port in self.containers().iter().flat_map(|it| it.get("ports").items()) {

@@ -48,7 +48,7 @@ fn what_would_change_the_meaning_is_refused_by_name() {
             web("", "").replace("Labels: {app: web}", "Labels: {app: other}"),
             "does not select the labels",
         ),
-        (object("Service", "a", "spec: {ports: [{port: 1}]}"), "spec.selector: is required"),
+        (object("Service", "a", "spec: {type: ExternalName}"), "spec.type: not supported"),
         (
             object("Service", "a", "spec: {}").replace("v1", "serving.knative.dev/v1"),
             "custom resources",

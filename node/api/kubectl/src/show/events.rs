@@ -82,7 +82,8 @@ pub(super) fn drafts(snapshot: &Snapshot) -> Vec<Draft<'_>> {
         of_workload(snapshot, record, &mut all);
         of_pods(snapshot, record, &mut all);
     }
-    for record in snapshot.records.iter().filter(|it| snapshot.is_behind(it)) {
+    let is_paused = |it: &Record| it.object.json["spec"]["paused"] == true;
+    for record in snapshot.records.iter().filter(|it| snapshot.is_behind(it) && !is_paused(it)) {
         let message = "waits for a missing ConfigMap, Secret or claim".to_owned();
         let source = source(record, Owner::of(record), "0", record.meta.version.0);
         all.push(source.draft(("FailedCreate", record.meta.updated_at, message)));

@@ -77,6 +77,9 @@ pub(super) fn status(snapshot: &Snapshot, record: &Record, run: &Run) -> Value {
         end["message"] = if is_complete { "" } else { failure(run) }.into();
         end
     });
+    let is_suspended = record.kind() == "Job" && record.object.json["spec"]["suspend"] == true;
+    let suspended = || condition("Suspended", true, "JobSuspended", record.meta.updated_at);
+    let end = end.or_else(|| is_suspended.then(suspended));
     json!({
         "active": tasks.iter().filter(|it| it.is_active()).count(),
         "ready": tasks.iter().filter(|it| it.takes_work()).count(),

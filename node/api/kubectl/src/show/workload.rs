@@ -1,6 +1,7 @@
 //! The status of workloads, from their services and tasks.
 
 use serde_json::{Value, json};
+use swarm_control::holds::is_overdue;
 use swarm_control::taints::admits;
 use swarm_model::task::Task;
 use swarm_node::api::types::ServiceEntry;
@@ -26,7 +27,8 @@ pub(super) fn complete(snapshot: &Snapshot, record: &Record, object: &mut Value)
             json!({"updateStrategy": rolling("updateStrategy", limits)})
         }
         "Job" => {
-            json!({"parallelism": 1, "selector": {"matchLabels": {"job-name": record.name()}}})
+            let selector = json!({"matchLabels": {"job-name": record.name()}});
+            json!({"parallelism": 1, "suspend": false, "selector": selector})
         }
         "CronJob" => json!({"concurrencyPolicy": "Allow", "suspend": false}),
         _ => json!({"replicas": 1}),
@@ -71,17 +73,22 @@ fn of_service(snapshot: &Snapshot, record: &Record, entry: &ServiceEntry) -> Val
             "numberMisscheduled": misscheduled.len(),
         });
     }
-    let progress = match (service.is_paused(), updated == all && ready >= desired) {
+    let is_late = service.is_paused() || tasks.iter().any(|it| is_overdue(service, it));
+    let progress = match (is_late, updated == all && ready >= desired) {
         (true, _) => "ProgressDeadlineExceeded",
         (false, true) => "NewReplicaSetAvailable",
         (false, false) => "ReplicaSetUpdated",
     };
+    let mut progress = condition("Progressing", !is_late, progress, since);
+    if record.object.json["spec"]["paused"] == true {
+        (progress["status"], progress["reason"]) = ("Unknown".into(), "DeploymentPaused".into());
+    }
     let mut status = json!({
         "observedGeneration": generation, "replicas": all, "updatedReplicas": updated, "readyReplicas": ready,
         "availableReplicas": ready, "unavailableReplicas": desired.saturating_sub(ready),
         "conditions": [
             condition("Available", ready >= desired, "", since),
-            condition("Progressing", !service.is_paused(), progress, since),
+            progress,
         ],
     });
     if record.kind() == "StatefulSet" {

@@ -1,0 +1,21 @@
+//! Jobs that name a CronJob as their owner, as those of `kubectl create job --from` do.
+
+use crate::cursor::Cursor;
+use crate::names::Key;
+
+/// The CronJob that the object belongs to; `None` unless it is a Job with exactly this owner.
+pub(crate) fn owner(root: &Cursor<'_>) -> Option<Key> {
+    let (key, references) = (root.key(), root.get("metadata.ownerReferences").items());
+    let [reference] = &references[..] else { return None };
+    let kind = reference.get("kind").text().filter(|it| *it == "CronJob" && key.kind == "Job")?;
+    let name = reference.get("name").non_empty()?.to_owned();
+    Some(Key { kind: kind.to_owned(), namespace: key.namespace.clone(), name })
+}
+
+/// Warns about all other owner references.
+pub(crate) fn check(root: &Cursor<'_>) {
+    let references = root.get("metadata.ownerReferences");
+    if !references.is_empty() && owner(root).is_none() {
+        references.warn("has no effect: only the Jobs of a CronJob are deleted with their owner");
+    }
+}

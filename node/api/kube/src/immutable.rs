@@ -1,0 +1,67 @@
+//! The fields that cannot change once their object exists.
+
+use serde_json::{Value as Json, json};
+
+use crate::cursor::Cursor;
+use crate::fingerprint::canonical;
+use crate::{data, record};
+
+const REASON: &str = "field is immutable: delete the object, and create it again";
+
+/// The immutable fields of a kind. Those that were empty can still be set, except the selector.
+fn fields(kind: &str) -> &'static [&'static str] {
+    match kind {
+        "Deployment" | "ReplicaSet" | "DaemonSet" | "Job" => &["selector"],
+        "StatefulSet" => &["selector", "serviceName"],
+        "PersistentVolumeClaim" => &["storageClassName", "volumeName"],
+        _ => &[],
+    }
+}
+
+/// Refuses each immutable field in which `new` differs from `old`.
+pub(crate) fn check(old: &Cursor<'_>, new: &Cursor<'_>) {
+    let kind = new.key().kind.as_str();
+    for field in fields(kind) {
+        let (was, at) = (value(old, field), new.get("spec").get(field));
+        // A missing selector is reported as required.
+        let is_missing = *field == "selector" && kind != "Job" && at.node.is_none();
+        if (!was.is_empty() || *field == "selector") && was != value(new, field) && !is_missing {
+            at.refuse(REASON);
+        }
+    }
+    if kind == "StatefulSet" && claims(old) != claims(new) {
+        new.get("spec.volumeClaimTemplates").refuse(REASON);
+    }
+    if kind == "Secret" && secret_type(old) != secret_type(new) {
+        new.get("type").refuse(REASON);
+    }
+    if kind == "ConfigMap" && old.get("immutable").is_true() {
+        if !new.get("immutable").is_true() {
+            new.get("immutable").refuse(REASON);
+        }
+        if data::bytes(old) != data::bytes(new) {
+            new.get("data").refuse(REASON);
+        }
+    }
+}
+
+/// A field of the spec with its default, in a form that ignores order and empty parts.
+fn value(root: &Cursor<'_>, field: &str) -> String {
+    let (key, at) = (root.key(), root.get("spec").get(field));
+    let json: Json = match (key.kind.as_str(), field) {
+        ("Job", _) if at.is_empty() => json!({"matchLabels": {"job-name": key.name}}),
+        (_, "selector") => record::json(&at, "Selector"),
+        _ => at.str().into(),
+    };
+    canonical(&json, false)
+}
+
+/// The names of a StatefulSet's claim templates. They decide which data its pods have.
+fn claims<'a>(root: &Cursor<'a>) -> Vec<&'a str> {
+    let templates = root.get("spec.volumeClaimTemplates").items();
+    templates.iter().map(|it| it.get("metadata.name").str()).collect()
+}
+
+fn secret_type<'a>(root: &Cursor<'a>) -> &'a str {
+    root.get("type").non_empty().unwrap_or("Opaque")
+}

@@ -1,0 +1,148 @@
+//! Changes of existing objects: immutable fields, pauses, and objects that depend on others.
+
+use super::{apply, balancer, change, object, request, service, web};
+use crate::{Request, State};
+
+const POD: &str = "template: {spec: {restartPolicy: Never, containers: [{name: a, image: a}]}}";
+
+fn batch(kind: &str, metadata: &str, spec: &str) -> String {
+    object(kind, metadata, &format!("spec: {{{spec}}}")).replacen("v1", "batch/v1", 1)
+}
+
+fn cron_job(fields: &str) -> String {
+    batch(
+        "CronJob",
+        "a",
+        &format!("schedule: '@daily', jobTemplate: {{spec: {{{POD}}}}}, {fields}"),
+    )
+}
+
+fn with_spec(workload: &str, fields: &str) -> String {
+    workload.replace("replicas: 2", fields)
+}
+
+/// The refusal of `new` in a cluster that has `old`; empty if it is accepted.
+fn refusal(old: &str, new: &str) -> String {
+    let mut state = State::default();
+    apply(&mut state, old);
+    change(&mut state, &request(new).expect("is read")).err().unwrap_or_default()
+}
+
+#[test]
+fn immutable_fields_are_refused_by_name() {
+    let of_kind = |kind| with_spec(&web("", ""), "").replace("Deployment", kind);
+    let set = |fields| with_spec(&web("", ""), fields).replace("Deployment", "StatefulSet");
+    let frozen = |fields| object("ConfigMap", "c", fields);
+    let claim = |spec| object("PersistentVolumeClaim", "c", spec);
+    let job = |selector| batch("Job", "a", &format!("{POD}, {selector}"));
+    let mut cases = vec![
+        (job(""), job("selector: {matchLabels: {a: b}}"), "spec.selector"),
+        (set("serviceName: a"), set("serviceName: b"), "spec.serviceName"),
+        (
+            set(""),
+            set("volumeClaimTemplates: [{metadata: {name: a}, spec: {}}]"),
+            "spec.volumeClaimTemplates",
+        ),
+        (claim("spec: {storageClassName: a}"), claim("spec: {}"), "spec.storageClassName"),
+        (frozen("immutable: true, data: {a: b}"), frozen("immutable: true"), "data"),
+        (frozen("immutable: true"), frozen(""), "immutable"),
+        (object("Secret", "s", ""), object("Secret", "s", "type: other"), "type"),
+    ];
+    for kind in ["Deployment", "ReplicaSet", "DaemonSet", "StatefulSet"] {
+        let old = of_kind(kind);
+        cases.push((old.clone(), old.replace("app: web", "app: other"), "spec.selector"));
+    }
+    for (old, new, field) in cases {
+        assert_eq!(refusal(&old, &old), "");
+        let refusal = refusal(&old, &new);
+        assert!(refusal.contains(&format!(": {field}: field is immutable")), "{new}: {refusal}");
+    }
+    assert_eq!(refusal(&job(""), &job("selector: {matchLabels: {job-name: a}}")), "");
+    let padded = web("", "").replace("{matchLabels:", "{matchExpressions: [], matchLabels:");
+    assert_eq!(refusal(&web("", ""), &padded), "");
+}
+
+#[test]
+fn a_workload_whose_service_was_removed_may_return_with_another_selector() {
+    let mut state = State::default();
+    apply(&mut state, &web("", ""));
+    state.services.clear();
+    assert_eq!(apply(&mut state, &web("", "").replace("app: web", "app: b")).services.len(), 1);
+}
+
+#[test]
+fn a_new_paused_deployment_has_no_service_until_it_is_resumed() {
+    let (paused, mut state) = (with_spec(&web("", ""), "paused: true"), State::default());
+    let hold = |state: &State| state.services[0].labels.get("swarm.update.hold").cloned();
+    assert_eq!(apply(&mut state, &paused).warnings[0].path, "spec.paused");
+    apply(&mut state, &object("ConfigMap", "other", ""));
+    assert!(state.services.is_empty());
+    apply(&mut state, &web("", ""));
+    assert_eq!(hold(&state), None);
+    let template = state.services[0].task_template.clone();
+    apply(&mut state, &paused);
+    assert_eq!(hold(&state).as_deref(), Some("all"));
+    assert_eq!(state.services[0].task_template, template);
+}
+
+#[test]
+fn partitions_and_suspensions_become_labels() {
+    let partition = "updateStrategy: {rollingUpdate: {partition: 2}}";
+    let set = with_spec(&web("", ""), partition).replace("Deployment", "StatefulSet");
+    assert_eq!(service(&set).labels["swarm.update.hold"], "2");
+    let job = |fields| batch("Job", "a", &format!("{POD}, {fields}"));
+    for (text, want) in [
+        (job("suspend: true"), true),
+        (job("parallelism: 0"), true),
+        (job("suspend: false"), false),
+        (cron_job("suspend: true"), true),
+        (cron_job(""), false),
+    ] {
+        assert_eq!(service(&text).labels.contains_key("swarm.job.suspend"), want, "{text}");
+    }
+    assert!(refusal("", &job("suspend: true, activeDeadlineSeconds: 9")).contains("spec.suspend"));
+    assert!(refusal("", &set.replace("StatefulSet", "DaemonSet")).contains("only a StatefulSet"));
+}
+
+#[test]
+fn a_job_from_a_cron_job_is_deleted_with_it() {
+    let owned = batch("Job", "b, ownerReferences: [{kind: CronJob, name: a, uid: x}]", POD);
+    let mut state = State::default();
+    let changes = apply(&mut state, &(cron_job("") + &owned + &batch("Job", "c", POD)));
+    assert_eq!(changes.warnings, []);
+    let delete = Request { delete: true, ..request(&cron_job("")).expect("is read") };
+    change(&mut state, &delete).expect("is deleted");
+    assert_eq!(state.services.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), ["c"]);
+}
+
+#[test]
+fn a_workload_that_may_wait_also_waits_for_a_key() {
+    let pods = web("env: [{name: A, valueFrom: {configMapKeyRef: {name: c, key: a}}}]", "");
+    let mut state = State::default();
+    apply(&mut state, &object("ConfigMap", "c", ""));
+    let waits = Request { may_wait: true, ..request(&pods).expect("is read") };
+    assert!(change(&mut state, &waits).expect("is recorded").services.is_empty());
+    assert_eq!(apply(&mut state, &object("ConfigMap", "c", "data: {a: b}")).services.len(), 1);
+}
+
+#[test]
+fn a_service_leaves_out_the_pods_without_its_named_port() {
+    let front = "spec: {selector: {app: web}, ports: [{port: 80, targetPort: http}]}";
+    let pods = web("ports: [{name: http, containerPort: 8080}]", "");
+    let test = "spec: {restartPolicy: Never, containers: [{name: a, image: a}]}";
+    let mut state = State::default();
+    apply(&mut state, &(pods + &object("Service", "front", front)));
+    let changes = apply(&mut state, &object("Pod", "test, labels: {app: web}", test));
+    assert_eq!(changes.services.len(), 1, "the other pods stay");
+    let selected = state.services.iter().filter(|it| balancer(&state).selects(&it.task_template));
+    assert_eq!(selected.map(|it| it.name.as_str()).collect::<Vec<_>>(), ["web"]);
+    assert_eq!(balancer(&state).ports[0].target_port, 8080);
+}
+
+#[test]
+fn a_service_without_a_selector_selects_nothing() {
+    let mut state = State::default();
+    let text = web("", "") + &object("Service", "a", "spec: {ports: [{port: 1}]}");
+    assert_eq!(apply(&mut state, &text).warnings[0].path, "spec.selector");
+    assert!(!balancer(&state).selects(&state.services[0].task_template));
+}
