@@ -37,7 +37,7 @@ def terminal():
     assert kubectl.wait() == 9
 
 
-def echo(port):
+def echo(port, mebibytes):
     """Many connections are open at once, and each gets its own data back, even after it has ended its input."""
 
     def exchange(connection, size):
@@ -54,7 +54,7 @@ def echo(port):
         assert connection.recv(1) == b"?"
         return connection
 
-    sizes = [20 << 20] + [100_000] * 99
+    sizes = [int(mebibytes) << 20] + [100_000] * 99
     with ThreadPoolExecutor(len(sizes)) as pool:
         list(pool.map(exchange, [connect() for _ in sizes], sizes))
 

@@ -16,6 +16,7 @@ pub mod gossip;
 mod late;
 pub mod quic;
 pub mod rpc;
+mod silence;
 pub mod sim;
 mod stream;
 pub mod task;

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 
 use crate::frame::{FrameError, MAX_FRAME};
 use crate::quic::{FrameReader, FrameWriter};
+use crate::silence;
 use crate::transport::CallError;
 
 /// Interval at which the sender checks whether an in-process stream has closed.
@@ -40,7 +41,8 @@ enum Sending {
 }
 
 enum Receiving {
-    Quic(FrameReader),
+    /// With its connection, if the peer has opened the stream.
+    Quic(FrameReader, Option<quinn::Connection>),
     Channel(mpsc::Receiver<Carried>),
 }
 
@@ -147,8 +149,8 @@ impl MessageSender {
 }
 
 impl MessageReceiver {
-    pub(crate) fn from_quic(reader: FrameReader) -> Self {
-        Self(Receiving::Quic(reader))
+    pub(crate) fn from_quic(reader: FrameReader, connection: Option<quinn::Connection>) -> Self {
+        Self(Receiving::Quic(reader, connection))
     }
 
     /// A receiver for the messages that an in-process transport puts into `channel`: an error breaks the stream, a
@@ -168,8 +170,26 @@ impl MessageReceiver {
     /// Cancel-safe: nothing is lost when the future is dropped.
     pub async fn recv(&mut self) -> Result<Option<Bytes>, CallError> {
         match &mut self.0 {
-            Receiving::Quic(reader) => reader.message().await,
+            Receiving::Quic(reader, _) => reader.message().await,
             Receiving::Channel(channel) => channel.recv().await.transpose(),
+        }
+    }
+
+    /// The next message of the caller that has opened this stream. `None` if the stream has ended or is broken, or
+    /// if the caller has sent nothing on any stream of the connection for about `limit`.
+    ///
+    /// # Cancel safety
+    /// Cancel-safe.
+    pub async fn recv_unless_silent(&mut self, limit: Duration) -> Option<Bytes> {
+        let connection = match &self.0 {
+            Receiving::Quic(_, connection) => connection.clone(),
+            Receiving::Channel(_) => None,
+        };
+        let packets = move || connection.as_ref().map_or(0, |it| it.stats().udp_rx.datagrams);
+        tokio::select! {
+            biased;
+            message = self.recv() => message.ok().flatten(),
+            () = silence::lasting(limit, packets) => None,
         }
     }
 }
@@ -186,7 +206,7 @@ impl fmt::Debug for MessageSender {
 impl fmt::Debug for MessageReceiver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.0 {
-            Receiving::Quic(_) => "MessageReceiver(quic)",
+            Receiving::Quic(..) => "MessageReceiver(quic)",
             Receiving::Channel(_) => "MessageReceiver(channel)",
         })
     }

@@ -48,7 +48,7 @@ impl Call {
         self.check(Kind::Stream)?;
         let (_empty, (writer, reader)) = self.exchange(&shared).await?;
         let (sender, receiver) =
-            (MessageSender::from_quic(writer), MessageReceiver::from_quic(reader));
+            (MessageSender::from_quic(writer), MessageReceiver::from_quic(reader, None));
         Ok(MessageStream::new(sender, receiver))
     }
 

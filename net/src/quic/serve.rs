@@ -79,7 +79,7 @@ pub(crate) async fn serve_stream(
             if matches!(timeout(limits::ANSWER_DEADLINE, admitted).await, Ok(Ok(()))) {
                 let stream = MessageStream::new(
                     MessageSender::from_quic(writer),
-                    MessageReceiver::from_quic(reader),
+                    MessageReceiver::from_quic(reader, Some(connection)),
                 );
                 shared.handler.stream(peer, method, body, stream).await;
             }

@@ -9,14 +9,13 @@ use bytes::Bytes;
 use swarm_model::id::TaskId;
 use swarm_net::frame;
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
-use tokio::time::timeout;
 
 use crate::core::Core;
 use crate::reach::request::ExecAsk;
 use swarm_runtime::chunk::{Chunk, Ended};
 use swarm_runtime::{ExecInput, ExecOutput, ExecRequest, ExecSession};
 
-/// Answers another node; `silence` is the maximum time without a message from it.
+/// Answers another node; `silence` is the maximum time without a packet from it.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(ExecAsk { task, request }) = frame::decode(&hello) else { return };
     carry(core, silence, task, request, stream).await;
@@ -68,7 +67,7 @@ pub(crate) async fn relay(
 
 /// Forwards the caller's input until the caller is gone.
 async fn listen(mut from: MessageReceiver, mut to: ExecInput, silence: Duration) {
-    while let Ok(Ok(Some(message))) = timeout(silence, from.recv()).await {
+    while let Some(message) = from.recv_unless_silent(silence).await {
         match Chunk::of_message(message) {
             Ok(Chunk::Ping) => {}
             Ok(chunk @ (Chunk::Input(_) | Chunk::InputEnd | Chunk::Resize(_))) => {

@@ -16,7 +16,7 @@ use crate::reach::request::FilesAsk;
 use swarm_runtime::ExecRequest;
 use swarm_runtime::archive::Transfer;
 
-/// Answers another node; `silence` is the maximum time without a message from it.
+/// Answers another node; `silence` is the maximum time without a packet from it.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(FilesAsk { task, transfer }) = frame::decode(&hello) else { return };
     exec::carry(core, silence, task, ExecRequest::copy(transfer), stream).await;

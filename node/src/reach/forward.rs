@@ -3,7 +3,6 @@
 //! [`Method::Forward`]: swarm_net::rpc::Method::Forward
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use swarm_model::id::TaskId;
@@ -11,7 +10,6 @@ use swarm_net::frame;
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
@@ -20,7 +18,10 @@ use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
 
 /// Connects and forwards data. The first message is a ping if the task has accepted the connection, otherwise the
 /// error.
-pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
+///
+/// Unlike a program, a connection does no harm while its caller is silent. It lasts as long as the mesh's
+/// connection, so it survives a caller that is slow for some seconds.
+pub(super) async fn serve(core: Arc<Core>, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<ForwardAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
     let ForwardAsk { task, port } = ask;
@@ -39,7 +40,7 @@ pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stre
     let unread = sender.closed();
     tokio::select! {
         () = tell(reading, sender, &input_over) => {}
-        () = listen(receiver, writing, silence, &input_over) => {}
+        () = listen(receiver, writing, &input_over) => {}
         () = unread => {}
         () = stop.cancelled() => {}
     }
@@ -53,13 +54,8 @@ async fn end(mut to: MessageSender, ended: Ended) {
 
 /// Forwards the client's data until the client is gone. When the client has sent all its data, the connection
 /// stays open.
-async fn listen(
-    mut from: MessageReceiver,
-    mut to: OwnedWriteHalf,
-    silence: Duration,
-    over: &CancellationToken,
-) {
-    while let Ok(Ok(Some(message))) = timeout(silence, from.recv()).await {
+async fn listen(mut from: MessageReceiver, mut to: OwnedWriteHalf, over: &CancellationToken) {
+    while let Ok(Some(message)) = from.recv().await {
         match Chunk::of_message(message) {
             Ok(Chunk::Ping) => {}
             // The task no longer reads, but may still send data.

@@ -34,11 +34,13 @@ const OPEN_DEADLINE: Duration = Duration::from_secs(5);
 const LOCAL_MESSAGES: usize = 4;
 /// Interval of the caller's keep-alive messages.
 pub const PING: Duration = Duration::from_millis(400);
-/// A caller counts as gone once it has been silent for this time plus [`ROUND_TRIPS`] round trips. On a local
-/// network, the program then ends within two seconds.
+/// A caller counts as gone once its connection has been silent for this time plus [`ROUND_TRIPS`] round trips. On
+/// a local network, the program then ends within two seconds.
 const SILENCE: Duration = Duration::from_millis(1600);
 /// Number of round trips that are added to [`SILENCE`], because messages may be lost and sent again.
 const ROUND_TRIPS: u32 = 8;
+/// The limit for a caller in this process. It cannot disappear without closing its stream.
+const LOCAL_SILENCE: Duration = Duration::from_secs(3600);
 
 /// Opens a request to `node`, which may be this one; the stream then carries chunks.
 pub(crate) async fn open(
@@ -89,7 +91,7 @@ pub(crate) async fn serve(
     match method {
         Method::Exec => exec::serve(core, silence, hello, stream).await,
         Method::Files => files::serve(core, silence, hello, stream).await,
-        Method::Forward => forward::serve(core, silence, hello, stream).await,
+        Method::Forward => forward::serve(core, hello, stream).await,
         Method::Volume => volumes::serve(core, silence, hello, stream).await,
         Method::Upgrade => upgrade::serve(core, silence, hello, stream).await,
         other => tracing::warn!(method = ?other, "this method does not access a task"),
@@ -98,6 +100,6 @@ pub(crate) async fn serve(
 
 /// Maximum silence of the requesting end.
 fn patience(core: &Core, from: Option<NodeId>) -> Duration {
-    let round_trip = from.and_then(|node| core.transport.round_trip(node)).unwrap_or_default();
-    SILENCE + ROUND_TRIPS * round_trip
+    let Some(node) = from else { return LOCAL_SILENCE };
+    SILENCE + ROUND_TRIPS * core.transport.round_trip(node).unwrap_or_default()
 }

@@ -18,7 +18,6 @@ use swarm_net::frame;
 use swarm_net::transport::{MessageReceiver, MessageStream};
 use swarm_runtime::chunk::{Chunk, Ended};
 use tokio::sync::{Mutex, mpsc};
-use tokio::time::timeout;
 
 use crate::core::Core;
 use crate::reach::request::{ProgramFile, UpgradeAsk, UpgradeState};
@@ -40,7 +39,7 @@ pub fn digest(program: &Path) -> io::Result<String> {
     Digest::of_reader(File::open(program)?).map(|digest| digest.hex())
 }
 
-/// Answers another node; `silence` is the maximum time without a message from it.
+/// Answers another node; `silence` is the maximum time without a packet from it.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<UpgradeAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
@@ -119,7 +118,7 @@ async fn receive(
             false => Err(io::Error::other("its digest is wrong after the transfer")),
         }
     });
-    while let Ok(Ok(Some(message))) = timeout(silence, from.recv()).await {
+    while let Some(message) = from.recv_unless_silent(silence).await {
         match Chunk::of_message(message) {
             Ok(Chunk::Ping) => {}
             Ok(Chunk::Input(part)) => {

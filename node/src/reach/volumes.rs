@@ -25,7 +25,7 @@ const PARTS: usize = 16;
 /// Time for the cluster to record where the files are.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Answers another node; `silence` is the maximum time without a message from it.
+/// Answers another node; `silence` is the maximum time without a packet from it.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<VolumeAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();
@@ -87,7 +87,7 @@ async fn import(
     let input = PackedReader { parts: arriving, part: Bytes::new(), is_over: false };
     let called = name.clone();
     let unpacking = tokio::task::spawn_blocking(move || store.import(before, &called, input));
-    while let Ok(Ok(Some(message))) = timeout(silence, from.recv()).await {
+    while let Some(message) = from.recv_unless_silent(silence).await {
         let part = match Chunk::of_message(message) {
             Ok(Chunk::Ping) => continue,
             Ok(Chunk::Input(part)) => Some(part),
