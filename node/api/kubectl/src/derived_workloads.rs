@@ -1,5 +1,5 @@
-//! Changes of workloads that have no record: native services, the ReplicaSets of Deployments, and the Jobs of
-//! CronJobs. Native services can be scaled. All other changes are refused.
+//! Changes of workloads that have no record: native services, the ReplicaSets of Deployments, the Jobs of
+//! CronJobs, and the claims of StatefulSets. Native services can be scaled. All other changes are refused.
 
 use http::{Method, StatusCode};
 use serde_json::Value;
@@ -19,8 +19,10 @@ use crate::snapshot::{Record, Snapshot};
 /// When the change is not possible. The message names the command to use.
 pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>, Error> {
     let (kind, name) = (target.resource.kind, &target.name);
-    let may_be_derived =
-        matches!(kind, "Deployment" | "DaemonSet" | "CronJob" | "ReplicaSet" | "Job");
+    let may_be_derived = matches!(
+        kind,
+        "Deployment" | "DaemonSet" | "CronJob" | "ReplicaSet" | "Job" | "PersistentVolumeClaim"
+    );
     if call.method == Method::POST || !may_be_derived {
         return Ok(None);
     }
@@ -44,6 +46,10 @@ pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>,
         None if kind == "Job" => {
             format!("is a run of the CronJob {owner}: change that, or use `swarm service stop-run`")
         }
+        None if kind == "PersistentVolumeClaim" => format!(
+            "comes from a claim template of the StatefulSet {owner}: to remove the data, delete the StatefulSet, \
+             and use `swarm volume rm`"
+        ),
         None => format!("is a revision of the Deployment {owner}: change that"),
     };
     Err(target.error(StatusCode::FORBIDDEN, &advice))

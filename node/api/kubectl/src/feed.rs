@@ -32,7 +32,8 @@ pub(crate) struct Change {
     pub(crate) new: Option<Arc<Item>>,
     /// The `resourceVersion` for clients. It is above the revision of the previous step.
     pub(crate) version: u64,
-    /// The revision of its step.
+    /// The revisions at which its step begins and ends.
+    previous: u64,
     revision: u64,
 }
 
@@ -58,6 +59,11 @@ impl Item {
         Some(Self { namespace, name, uid, version, stamp, json: object.to_string().into() })
     }
 
+    /// Its position in a list.
+    pub(crate) fn key(&self) -> [&str; 3] {
+        [&self.namespace, &self.name, &self.uid]
+    }
+
     pub(crate) fn value(&self) -> Value {
         serde_json::from_str(&self.json).unwrap_or_default()
     }
@@ -73,7 +79,8 @@ impl Item {
 impl Change {
     /// The change that tells a new client about an existing object.
     pub(crate) fn initial(item: Arc<Item>) -> Self {
-        Self { old: None, version: item.version, revision: item.version, new: Some(item) }
+        let version = item.version;
+        Self { old: None, new: Some(item), version, previous: version, revision: version }
     }
 
     fn bytes(&self) -> usize {
@@ -96,6 +103,23 @@ impl Feed {
     pub(crate) fn since(&self, revision: u64) -> Option<impl Iterator<Item = &Change>> {
         let first = self.changes.partition_point(|it| it.revision <= revision);
         (self.oldest..=self.revision()).contains(&revision).then(|| self.changes.range(first..))
+    }
+
+    /// The objects as they were at a revision, in the order of their keys; `None` if that is not known. It needs
+    /// no copies of earlier lists, because it undoes the later changes.
+    pub(crate) fn items_at(&self, revision: u64) -> Option<Vec<Arc<Item>>> {
+        let later: Vec<&Change> = self.since(revision)?.collect();
+        if later.first().is_some_and(|it| it.previous < revision) {
+            return None;
+        }
+        let mut items: BTreeMap<_, _> = self.items.iter().map(|it| (it.key(), it)).collect();
+        for change in later.into_iter().rev() {
+            if let Some(new) = &change.new {
+                items.remove(&new.key());
+            }
+            items.extend(change.old.as_ref().map(|old| (old.key(), old)));
+        }
+        Some(items.into_values().cloned().collect())
     }
 
     /// Advances to a snapshot, unless the feed is there already or is newer.
@@ -155,7 +179,8 @@ fn changes(before: &[Arc<Item>], after: &[Arc<Item>], previous: u64, revision: u
         };
         if !old.is_some_and(|old| Arc::ptr_eq(old, new) || is_same(old)) {
             let version = if has_risen { new.version } else { revision };
-            all.push(Change { old: old.cloned(), new: Some(new.clone()), version, revision });
+            let (old, new) = (old.cloned(), Some(new.clone()));
+            all.push(Change { old, new, version, previous, revision });
         }
     }
     // Removals come first, because a new object can have the name of a removed one.
@@ -164,6 +189,7 @@ fn changes(before: &[Arc<Item>], after: &[Arc<Item>], previous: u64, revision: u
         old: Some(old.clone()),
         new: None,
         version,
+        previous,
         revision,
     }));
     all.sort_by_key(|it| (it.version, it.new.is_some()));
@@ -208,6 +234,29 @@ mod tests {
             (31, None),
         ] {
             assert_eq!(since(&feed, revision).as_deref(), want, "{revision}");
+        }
+    }
+
+    #[test]
+    fn an_earlier_list_is_restored_unless_its_revision_is_inside_a_step() {
+        let mut feed = Feed::default();
+        step(&mut feed, 10, &[("a", "a1", 3, ""), ("b", "b1", 4, ""), ("c", "c1", 5, "")]);
+        step(&mut feed, 20, &[("a", "a1", 15, "x"), ("b", "b2", 11, ""), ("d", "d1", 12, "")]);
+        step(&mut feed, 25, &[("a", "a1", 15, "x"), ("b", "b2", 11, ""), ("d", "d1", 12, "")]);
+        step(&mut feed, 30, &[("a", "a1", 28, "y"), ("b", "b2", 11, "")]);
+        for (revision, want) in [
+            (9, None),
+            (10, Some("a1@3 b1@4 c1@5")),
+            (15, None),
+            (20, Some("a1@15 b2@11 d1@12")),
+            (25, Some("a1@15 b2@11 d1@12")),
+            (30, Some("a1@28 b2@11")),
+            (31, None),
+        ] {
+            let word = |it: Arc<Item>| format!("{}@{}", it.uid, it.version);
+            let items = feed.items_at(revision);
+            let words = items.map(|all| all.into_iter().map(word).collect::<Vec<_>>().join(" "));
+            assert_eq!(words.as_deref(), want, "{revision}");
         }
     }
 

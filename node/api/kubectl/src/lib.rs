@@ -23,6 +23,7 @@ mod logs;
 mod metrics;
 mod node;
 mod node_change;
+mod page;
 mod patch;
 mod pods;
 mod protobuf;

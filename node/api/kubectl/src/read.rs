@@ -7,6 +7,7 @@ use crate::cache::Shared;
 use crate::call::Call;
 use crate::feed::Feed;
 use crate::filter::Filter;
+use crate::page::Page;
 use crate::reply::{self, Error, PIECE_BYTES, Reply};
 use crate::resource::{Resource, Target};
 use crate::snapshot::Snapshot;
@@ -32,20 +33,37 @@ pub(crate) async fn answer(call: Call, target: Target) -> Result<Reply, Error> {
     feed.lock().advance(&snapshot, resource.kind);
     match call.is("watch") {
         true => watch::start(&call, resource, filter, feed),
-        false => list(&call, resource, filter, &feed.lock()),
+        false => list(&call, resource, &filter, &feed),
     }
 }
 
-fn list(call: &Call, resource: Resource, filter: Filter, feed: &Feed) -> Result<Reply, Error> {
-    let (kind, wants_table, revision) =
-        (resource.kind, call.wants_table, feed.revision().to_string());
-    if call.get("resourceVersionMatch") == "Exact" && call.get("resourceVersion") != revision {
-        return Err(Error::new(
-            StatusCode::GONE,
-            format!("only the present version {revision} can be listed"),
-        ));
+fn list(
+    call: &Call,
+    resource: Resource,
+    filter: &Filter,
+    feed: &Shared<Feed>,
+) -> Result<Reply, Error> {
+    let (kind, wants_table, page) = (resource.kind, call.wants_table, Page::of(|it| call.get(it))?);
+    let (revision, items) = {
+        let feed = feed.lock();
+        let revision = page.revision.unwrap_or(feed.revision());
+        (revision, feed.items_at(revision))
+    };
+    let items = items.ok_or_else(|| {
+        let message = format!(
+            "the resource version {revision} is too old, or unknown to this node: start a new list without \
+             continue and resourceVersion"
+        );
+        Error::new(StatusCode::GONE, message)
+    })?;
+    let mut selected = items.into_iter().filter(|it| {
+        page.is_ahead(it.key()) && filter.allows_named(&it.namespace, &it.name, || it.value())
+    });
+    let items: Vec<_> = selected.by_ref().take(page.limit).collect();
+    let mut metadata = json!({"resourceVersion": revision.to_string()});
+    if let Some((last, _next)) = items.last().zip(selected.next()) {
+        metadata["continue"] = Page::token(revision, last.key()).into();
     }
-    let metadata = json!({"resourceVersion": revision});
     let (head, field) = match wants_table {
         true => (show::table_head(kind, metadata), "rows"),
         false => (
@@ -55,14 +73,9 @@ fn list(call: &Call, resource: Resource, filter: Filter, feed: &Feed) -> Result<
     };
     let mut head = head.to_string();
     head.pop();
-    let items = feed.items();
-    let entries = (0..items.len()).filter_map(move |at| {
-        let item = &items[at];
-        filter.allows_named(&item.namespace, &item.name, || item.value()).then(|| match wants_table
-        {
-            true => show::table_row(kind, item.value()).to_string(),
-            false => item.json.to_string(),
-        })
+    let entries = items.into_iter().map(move |item| match wants_table {
+        true => show::table_row(kind, item.value()).to_string(),
+        false => item.json.to_string(),
     });
     let entries = entries.enumerate().map(|(at, it)| if at == 0 { it } else { format!(",{it}") });
     let mut texts =

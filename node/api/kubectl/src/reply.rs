@@ -45,6 +45,7 @@ impl Error {
     pub(crate) fn status(&self) -> Value {
         let reason = match self.code.as_u16() {
             409 if self.message.ends_with("already exists") => "AlreadyExists".to_owned(),
+            410 => "Expired".to_owned(),
             422 => "Invalid".to_owned(),
             500 => "InternalError".to_owned(),
             _ => self.code.canonical_reason().unwrap_or_default().replace(' ', ""),

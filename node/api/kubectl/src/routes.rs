@@ -17,6 +17,10 @@ use crate::{
     collection, discovery, enrichment, eviction, logs, node_change, streams, virtual_groups, write,
 };
 
+/// The answer to `kubectl debug POD`.
+const NO_DEBUG: &str = "containers cannot be added to a running pod: use `kubectl exec -it POD -c CONTAINER`, or \
+    debug a copy of the pod with `kubectl debug POD -it --copy-to NAME --container FIRST --image IMAGE -- sh`";
+
 /// Answers a request. A change holds `write_lock` while it runs.
 pub(crate) fn answer(
     native: Native,
@@ -49,6 +53,7 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
         ("Pod", "exec") => return streams::exec(&call, &target).boxed().await,
         ("Pod", "attach") => return streams::attach(&call, &target).boxed().await,
         ("Pod", "portforward") => return streams::forward(&call, &target).boxed().await,
+        ("Pod", "ephemeralcontainers") => return Err(Error::unsupported(NO_DEBUG)),
         ("Pod", "eviction") if call.method == Method::POST => {
             return eviction::evict(call, target, write_lock).boxed().await;
         }

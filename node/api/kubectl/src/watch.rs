@@ -149,8 +149,7 @@ impl Watch {
             self.pending.extend(changes.cloned());
         } else {
             let message = format!("too old resource version: {since} ({})", feed.revision());
-            let mut status = Error::new(StatusCode::GONE, message).status();
-            status["reason"] = "Expired".into();
+            let status = Error::new(StatusCode::GONE, message).status();
             (self.last, self.is_over) = (Some(json!({"type": "ERROR", "object": status})), true);
         }
         self.revision = feed.revision();

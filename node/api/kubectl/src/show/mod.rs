@@ -1,5 +1,6 @@
 //! Renders objects for clients: records with their defaults and status, and objects derived from the cluster.
 
+mod claims;
 mod cluster;
 mod draft;
 mod endpoints;
@@ -32,6 +33,7 @@ pub(crate) fn drafts<'a>(snapshot: &'a Snapshot, kind: &str) -> Vec<Draft<'a>> {
         "ReplicaSet" => revisions::replica_sets(snapshot),
         "ControllerRevision" => revisions::controller_revisions(snapshot),
         "Job" => jobs::of_cron_jobs(snapshot),
+        "PersistentVolumeClaim" => claims::drafts(snapshot),
         "Event" => events::drafts(snapshot),
         "Node" => snapshot.nodes.iter().map(cluster::node).map(Draft::of).collect(),
         "Namespace" => cluster::implied_namespaces(snapshot).into_iter().map(Draft::of).collect(),

@@ -36,6 +36,13 @@ pub(super) fn drafts<'a>(snapshot: &'a Snapshot) -> Vec<Draft<'a>> {
     Pod::all(snapshot).into_iter().filter(|it| it.record.kind() != "Pod").map(draft).collect()
 }
 
+/// Adds a default of Kubernetes that clients rely on: `kubectl debug` crashes without it.
+fn add_defaults(pod: &mut Value) {
+    if pod["spec"]["securityContext"].is_null() {
+        pod["spec"]["securityContext"] = json!({});
+    }
+}
+
 impl<'a> Pod<'a> {
     pub(crate) fn all(snapshot: &'a Snapshot) -> Vec<Self> {
         snapshot.workloads().flat_map(|record| Self::of(snapshot, record)).collect()
@@ -106,6 +113,16 @@ impl<'a> Pod<'a> {
         }
     }
 
+    /// For each claim template of its workload: the name of the volume, the name of its claim, and the template.
+    pub(super) fn claims(&self) -> Vec<(&'a str, String, &'a Value)> {
+        let templates = self.record.object.json["spec"]["volumeClaimTemplates"].as_array();
+        let entry = |template: &'a Value| {
+            let volume = template["metadata"]["name"].as_str()?;
+            Some((volume, format!("{volume}-{}", self.name), template))
+        };
+        templates.into_iter().flatten().filter_map(entry).collect()
+    }
+
     /// Its address in the network of pods.
     pub(super) fn address(&self) -> Option<String> {
         self.task.addresses.first().map(ToString::to_string)
@@ -114,6 +131,7 @@ impl<'a> Pod<'a> {
     /// An object of the kind Pod, with the status of its task.
     pub(super) fn bare(snapshot: &Snapshot, record: &Record, mut object: Value) -> Value {
         object["status"] = json!({"phase": "Pending"});
+        add_defaults(&mut object);
         if let Some(pod) = Pod::of(snapshot, record).first() {
             pod.add_status(&mut object);
         }
@@ -139,6 +157,14 @@ impl<'a> Pod<'a> {
         let mut object = json!({
             "kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"],
         });
+        for (name, claim, _template) in self.claims() {
+            // A claim template replaces a volume with the same name.
+            let mut volumes = object["spec"]["volumes"].as_array().cloned().unwrap_or_default();
+            volumes.retain(|it| it["name"] != name);
+            volumes.push(json!({"name": name, "persistentVolumeClaim": {"claimName": claim}}));
+            object["spec"]["volumes"] = volumes.into();
+        }
+        add_defaults(&mut object);
         self.add_status(&mut object);
         object
     }
