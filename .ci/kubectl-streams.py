@@ -13,20 +13,28 @@ import termios
 from concurrent.futures import ThreadPoolExecutor
 
 
-def terminal():
-    """`kubectl exec -it` passes on the size of the terminal, its changes, Ctrl-C and the exit code."""
+def on_terminal(*arguments):
+    """Starts kubectl on a terminal. Returns its process, the terminal, and a function that waits for a text."""
     master, slave = pty.openpty()
     fcntl.ioctl(master, termios.TIOCSWINSZ, struct.pack("4H", 31, 111, 0, 0))
-    script = "trap 'exit 9' INT; stty size; read word; echo got $word; while sleep 0.1; do stty size; done"
-    command = ["kubectl", "exec", "-it", "box", "--", "sh", "-c", script]
-    kubectl = subprocess.Popen(command, stdin=slave, stdout=slave, stderr=slave)
+    kubectl = subprocess.Popen(["kubectl", *arguments], stdin=slave, stdout=slave, stderr=slave)
     os.close(slave)
 
     def expect(text):
         seen = b""
         while text not in seen:
-            seen += os.read(master, 1)
+            try:
+                seen += os.read(master, 1)
+            except OSError:
+                sys.exit(f"kubectl has ended without {text}: {seen}")
 
+    return kubectl, master, expect
+
+
+def terminal():
+    """`kubectl exec -it` passes on the size of the terminal, its changes, Ctrl-C and the exit code."""
+    script = "trap 'exit 9' INT; stty size; read word; echo got $word; while sleep 0.1; do stty size; done"
+    kubectl, master, expect = on_terminal("exec", "-it", "box", "--", "sh", "-c", script)
     expect(b"31 111")
     os.write(master, b"it\r")
     expect(b"got it")
@@ -35,6 +43,18 @@ def terminal():
     expect(b"42 122")
     os.write(master, b"\x03")
     assert kubectl.wait() == 9
+
+
+def shell(overrides):
+    """`kubectl run -it --rm` shows the first prompt, passes on the size and the exit code, and deletes its pod."""
+    options = ["--rm", "--restart", "Never", "--image", "app:1", "--env", "PS1=ready>", "--overrides", overrides]
+    kubectl, master, expect = on_terminal("run", "shell", "-it", *options, "--", "sh")
+    expect(b"ready>")
+    os.write(master, b"until stty size | grep ^31; do sleep 0.1; done\r")
+    expect(b"31 111")
+    os.write(master, b"exit 6\r")
+    expect(b"deleted")
+    assert kubectl.wait() == 6
 
 
 def echo(port, mebibytes):
@@ -91,5 +111,5 @@ def client():
 
 
 signal.alarm(90)
-{"terminal": terminal, "echo": echo, "client": client}[sys.argv[1]](*sys.argv[2:])
+{"terminal": terminal, "shell": shell, "echo": echo, "client": client}[sys.argv[1]](*sys.argv[2:])
 print("ok:", *sys.argv[1:])

@@ -78,6 +78,7 @@ pub const TARGETS: &[Target] = &[
         let none: Result<Vec<TaskLine>, _> = Err("gone".to_owned());
         vec![frame_of(&none), frame_of(&lines())]
     }),
+    reach::enter::fuzz::ASK,
     reach::exec::fuzz::ASK,
     reach::files::fuzz::ASK,
     reach::forward::fuzz::ASK,

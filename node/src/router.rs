@@ -78,7 +78,12 @@ impl Handler for Router {
             }
             Method::TaskLogs => logs::serve(core, hello, stream).boxed(),
             Method::ImageBlob => images::serve::blob(core, hello, stream).boxed(),
-            Method::Exec | Method::Files | Method::Forward | Method::Volume | Method::Upgrade => {
+            Method::Exec
+            | Method::Enter
+            | Method::Files
+            | Method::Forward
+            | Method::Volume
+            | Method::Upgrade => {
                 reach::serve(core, Some(from.node_id), method, hello, stream).boxed()
             }
             other => {
@@ -139,6 +144,7 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         | Method::TaskLogs
         | Method::ImageBlob
         | Method::Exec
+        | Method::Enter
         | Method::Files
         | Method::Forward
         | Method::Volume

@@ -36,6 +36,9 @@ pub(crate) struct Exec {
     /// Give the program a terminal
     #[arg(short, long)]
     tty: bool,
+    /// Run in this sidecar or companion of the task, with its files, user and privileges
+    #[arg(short, long, value_name = "NAME")]
+    container: Option<String>,
     /// Run as this user instead of the task's
     #[arg(short, long, value_name = "USER[:GROUP]")]
     user: Option<String>,
@@ -101,6 +104,7 @@ impl Exec {
             work_dir: self.workdir.clone(),
             terminal: self.tty.then(|| terminal::size().unwrap_or_default()),
             input: self.interactive,
+            container: self.container.clone(),
         })
     }
 }
@@ -190,6 +194,9 @@ mod tests {
         assert_eq!(exec.command, ["ls", "-t", "--user", "x"]);
         let spec = exec.spec().expect("is valid");
         assert!(spec.env.contains(&"A=1".to_owned()) && spec.input && spec.terminal.is_some());
+        let line = Line::try_parse_from(["exec", "-c", "proxy", "web.1", "sh", "-c", "id"]);
+        let spec = line.expect("is valid").exec.spec().expect("is valid");
+        assert_eq!((spec.container.as_deref(), spec.command.len()), (Some("proxy"), 3));
         assert!(Line::try_parse_from(["exec", "web.1"]).is_err(), "nothing to run");
         let nameless =
             Line::try_parse_from(["exec", "-e", "=1", "web.1", "ls"]).expect("is a line");

@@ -184,6 +184,8 @@ methods! {
     Volume = 43, Bulk Stream Manager;
     /// The caller sends a program that replaces the callee's daemon, or asks about the progress.
     Upgrade = 44, Bulk Stream Manager;
+    /// The caller runs a program in a sidecar or init container of a task, or attaches to the task's program.
+    Enter = 50, Rpc Stream Manager;
     /// Gossip's push/pull.
     GossipSync = 40, Gossip Unary Certified;
 }
@@ -197,7 +199,7 @@ impl Method {
             // The status maps of all nodes, in parts of 512 KiB, with the heads of a few thousand nodes.
             Self::GossipSync => 2 << 20,
             // A program with all of its arguments and variables.
-            Self::Exec => 512 << 10,
+            Self::Exec | Self::Enter => 512 << 10,
             // A secret.
             Self::Seal => (512 << 10) + LITTLE,
             // The ids of all tasks of a node, or of all members.
@@ -243,6 +245,7 @@ mod tests {
         }
         let reach = [Method::Exec, Method::Files, Method::Forward, Method::Volume, Method::Upgrade];
         let asked = [
+            Method::Enter,
             Method::ManagerKeys,
             Method::HoldSealingKey,
             Method::HoldCa,

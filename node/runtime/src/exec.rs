@@ -34,6 +34,20 @@ pub enum Errand {
     Copy(Transfer),
 }
 
+/// The way into a task for a session other than an action in the task's own container.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Entrance {
+    /// The input and output of the task's program. Dropping the session does not end the program.
+    Console,
+    /// An action in a running sidecar or init container, with its files, processes, user and privileges.
+    Companion {
+        /// The name of the container.
+        name: String,
+        /// The action.
+        request: ExecRequest,
+    },
+}
+
 impl ExecRequest {
     /// Copies files in the task's working directory, as the task's user.
     pub fn copy(transfer: Transfer) -> Self {

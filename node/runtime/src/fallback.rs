@@ -240,6 +240,14 @@ impl TaskRuntime for Fallback {
     ) -> BoxFuture<'static, Result<ExecSession, Failure>> {
         self.of(task).exec(task, request)
     }
+
+    fn enter(
+        &self,
+        task: TaskId,
+        entrance: crate::Entrance,
+    ) -> BoxFuture<'static, Result<ExecSession, Failure>> {
+        self.of(task).enter(task, entrance)
+    }
 }
 
 impl Fallback {

@@ -14,6 +14,7 @@ use swarm_model::name::Name;
 use swarm_model::port::Port;
 use swarm_model::resources::Limits;
 use swarm_model::runtime::{Namespace, Signal};
+use swarm_model::standalone::Input;
 
 use crate::container::{CONFIGS, SECRETS};
 use crate::logs::LogLimits;
@@ -71,6 +72,9 @@ pub struct Launch {
     pub stop_grace: Duration,
     /// How much of its output is kept.
     pub log: LogLimits,
+    /// The standard input of a container's program. A standalone container has it in [`Kept`](crate::Kept)
+    /// instead.
+    pub input: Input,
     /// The container's settings; `None` for a program of the host. In a container, all other fields apply inside
     /// it: users, programs and directories are those of the image, configs are below `/` and secrets below
     /// `/run/secrets`, unless their path is absolute.
@@ -154,6 +158,7 @@ impl Launch {
             stop_signal: Signal::TERM,
             stop_grace: STOP_GRACE,
             log: LogLimits::default(),
+            input: Input::Closed,
             container: None,
             companions: BTreeMap::new(),
         }

@@ -44,7 +44,7 @@ pub use container::{
     Owner, Propagation, SHARED, Seccomp, Sharing, Source, Ulimit, check_names, check_user,
     is_half_filled, remove as remove_tree,
 };
-pub use exec::{Errand, ExecInput, ExecOutput, ExecRequest, ExecSession};
+pub use exec::{Entrance, Errand, ExecInput, ExecOutput, ExecRequest, ExecSession};
 pub use failure::Failure;
 pub use fallback::Fallback;
 pub use interface::Interface;
@@ -280,5 +280,22 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         let _inside = (task, request);
         let runtime = self.name();
         Box::pin(async move { Err(Failure::Unsupported { what: "exec", runtime }) })
+    }
+
+    /// Opens a session with the program of a running task, or with an action in another of its containers.
+    ///
+    /// # Errors
+    /// The same as for `exec`. Also when the container does not run, or the task has no [`Launch::input`].
+    fn enter(
+        &self,
+        task: TaskId,
+        entrance: Entrance,
+    ) -> BoxFuture<'static, Result<ExecSession, Failure>> {
+        let what = match entrance {
+            Entrance::Console => "attach",
+            Entrance::Companion { .. } => "exec",
+        };
+        let (_inside, runtime) = (task, self.name());
+        Box::pin(async move { Err(Failure::Unsupported { what, runtime }) })
     }
 }

@@ -12,6 +12,7 @@ use swarm_model::lifecycle::{Hook, Sidecar};
 use swarm_model::mount::MountSource;
 use swarm_model::probe::{Check, Probe};
 use swarm_model::runtime::SecretReference;
+use swarm_model::standalone::Input;
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::template::{self, Context};
 
@@ -195,9 +196,20 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
         stop_signal: assignment.template.stop_signal,
         stop_grace: Duration::from_millis(assignment.template.stop_grace_ms),
         log: StandaloneOptions::of(&assignment.template).log.unwrap_or_default(),
+        input: input(&assignment.template),
         container: container.transpose()?,
         companions: BTreeMap::new(),
     })
+}
+
+/// The standard input of a task. It is set by a label of the container.
+fn input(template: &TaskTemplate) -> Input {
+    let container = template.runtime.container().filter(|it| it.standalone.is_none());
+    match container.and_then(|it| it.labels.get("swarm.stdin")).map(String::as_str) {
+        Some("open") => Input::Open,
+        Some("once") => Input::Once,
+        Some(_) | None => Input::Closed,
+    }
 }
 
 /// The container of a task of `service` for the runtime, with expanded templates.

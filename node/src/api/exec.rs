@@ -1,4 +1,5 @@
-//! `/v1/tasks/{ref}/exec`: runs an additional program in a running task.
+//! `/v1/tasks/{ref}/exec`: runs an additional program in a running task. `/v1/tasks/{ref}/attach`: connects to
+//! the task's own program.
 
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
@@ -11,9 +12,9 @@ use super::request::Params;
 use super::session::Client;
 use super::state::Api;
 use super::types::ErrorBody;
-use crate::reach::request::{ExecAsk, Reach};
+use crate::reach::request::{EnterAsk, ExecAsk, Reach};
 use swarm_runtime::chunk::Size;
-use swarm_runtime::{Errand, ExecRequest};
+use swarm_runtime::{Entrance, Errand, ExecRequest};
 
 /// Size limit for all arguments and variables.
 const WORDS_MAX: usize = 256 << 10;
@@ -41,6 +42,9 @@ pub struct ExecSpec {
     /// Whether the program gets input.
     #[serde(default)]
     pub input: bool,
+    /// The sidecar or init container in which the program runs, instead of the task's own container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container: Option<String>,
 }
 
 impl ExecSpec {
@@ -88,9 +92,36 @@ pub(super) async fn exec(
     request: Request,
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
-    let (client, spec) = Client::asking::<ExecSpec>(request, &api).await?;
-    let request = spec.into_request()?;
-    let ask = |task| Reach::Exec(ExecAsk { task, request });
+    let (client, mut spec) = Client::asking::<ExecSpec>(request, &api).await?;
+    let (container, request) = (spec.container.take(), spec.into_request()?);
+    let ask = |task| match container {
+        Some(name) => {
+            Reach::Enter(EnterAsk { task, entrance: Entrance::Companion { name, request } })
+        }
+        None => Reach::Exec(ExecAsk { task, request }),
+    };
+    client.open_and_forward(&api, &read, &reference, ask).await
+}
+
+/// Attaches to the input and output of a task whose container has the label `swarm.stdin`.
+///
+/// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data after the answer.
+#[utoipa::path(post, path = "/v1/tasks/{ref}/attach", tag = "tasks",
+    params(("ref" = String, Path,
+            description = "id, unique prefix of the id, or name like web.1"),
+        ("stale" = Option<bool>, Query)),
+    responses((status = 101, description = "the connection carries chunks from now on"),
+        (status = "default", description = "failed", body = ErrorBody)))]
+pub(super) async fn attach_to_task(
+    State(api): State<Api>,
+    Path(reference): Path<String>,
+    params: Params,
+    read: Read,
+    request: Request,
+) -> Result<Response, ApiError> {
+    params.allow(&["stale"])?;
+    let client = Client::of(&mut request.into_parts().0, &api)?;
+    let ask = |task| Reach::Enter(EnterAsk { task, entrance: Entrance::Console });
     client.open_and_forward(&api, &read, &reference, ask).await
 }
 

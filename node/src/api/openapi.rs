@@ -66,6 +66,7 @@ use super::{
         logs::of_service,
         logs::of_task,
         exec::exec,
+        exec::attach_to_task,
         files::copy,
         forward::to_service,
         forward::to_task,

@@ -120,6 +120,7 @@ pub(super) fn all() -> Vec<Route> {
         route("get", "/v1/tasks/{ref}/logs", get(logs::of_task)),
         route("post", "/v1/tasks/{ref}/replace", post(super::replace::replace)),
         route("post", "/v1/tasks/{ref}/exec", post(exec::exec)),
+        route("post", "/v1/tasks/{ref}/attach", post(exec::attach_to_task)),
         route("post", "/v1/services/{ref}/forward", post(forward::to_service)),
         route("post", "/v1/tasks/{ref}/forward", post(forward::to_task)),
         route("post", "/v1/tasks/{ref}/files", post(files::copy)),

@@ -13,7 +13,7 @@ use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
 use crate::core::Core;
 use crate::reach::request::ExecAsk;
 use swarm_runtime::chunk::{Chunk, Ended};
-use swarm_runtime::{ExecInput, ExecOutput, ExecRequest, ExecSession};
+use swarm_runtime::{ExecInput, ExecOutput, ExecRequest, ExecSession, Failure};
 
 /// Answers another node; `silence` is the maximum time without a packet from it.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
@@ -30,6 +30,16 @@ pub(super) async fn carry(
     stream: MessageStream,
 ) {
     let session = super::of_its_runtime(&core, task, |it| it.exec(task, request.clone())).await;
+    answer(&core, silence, session, stream).await;
+}
+
+/// Connects a request with its session, or reports why there is none.
+pub(super) async fn answer(
+    core: &Core,
+    silence: Duration,
+    session: Result<ExecSession, Failure>,
+    stream: MessageStream,
+) {
     let session = match session {
         Ok(session) => session,
         Err(failure) => {
@@ -37,7 +47,7 @@ pub(super) async fn carry(
             return refuse(stream.split().0, ended).await;
         }
     };
-    relay(&core, silence, session, stream.split()).await;
+    relay(core, silence, session, stream.split()).await;
 }
 
 /// Ends a request whose action was not started.

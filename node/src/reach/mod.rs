@@ -4,6 +4,7 @@
 //! chooses the node and the task.
 
 pub mod busy;
+pub(crate) mod enter;
 pub mod exec;
 pub mod files;
 pub mod forward;
@@ -90,6 +91,7 @@ pub(crate) async fn serve(
     let silence = patience(&core, from);
     match method {
         Method::Exec => exec::serve(core, silence, hello, stream).await,
+        Method::Enter => enter::serve(core, silence, hello, stream).await,
         Method::Files => files::serve(core, silence, hello, stream).await,
         Method::Forward => forward::serve(core, hello, stream).await,
         Method::Volume => volumes::serve(core, silence, hello, stream).await,

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use swarm_model::id::{ObjectId, RequestId, TaskId};
 use swarm_net::frame;
 use swarm_net::rpc::Method;
-use swarm_runtime::ExecRequest;
 use swarm_runtime::archive::Transfer;
+use swarm_runtime::{Entrance, ExecRequest};
 use utoipa::ToSchema;
 
 /// A request to a node about a task, a volume or the node's program.
@@ -14,6 +14,8 @@ use utoipa::ToSchema;
 pub enum Reach {
     /// Run an additional program.
     Exec(ExecAsk),
+    /// Run a program in another container of the task, or attach to its own program.
+    Enter(EnterAsk),
     /// Copy files from or to the task's working directory.
     Files(FilesAsk),
     /// Connect to a port of the task.
@@ -29,6 +31,7 @@ impl Reach {
     pub(crate) fn to_hello(&self) -> (Method, Bytes) {
         match self {
             Self::Exec(ask) => (Method::Exec, frame::encode(ask)),
+            Self::Enter(ask) => (Method::Enter, frame::encode(ask)),
             Self::Files(ask) => (Method::Files, frame::encode(ask)),
             Self::Forward(ask) => (Method::Forward, frame::encode(ask)),
             Self::Volume(ask) => (Method::Volume, frame::encode(ask)),
@@ -60,6 +63,15 @@ pub struct ExecAsk {
     pub task: TaskId,
     /// The program.
     pub request: ExecRequest,
+}
+
+/// A session with one of the programs of a task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EnterAsk {
+    /// The task.
+    pub task: TaskId,
+    /// The kind of session.
+    pub entrance: Entrance,
 }
 
 /// A copy of a task's files.

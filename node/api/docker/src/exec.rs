@@ -113,6 +113,7 @@ pub(crate) async fn start(call: &mut Call, id: &str) -> Result<Reply, Error> {
         work_dir: Some(config.working_dir).filter(|dir| !dir.is_empty()),
         terminal: config.tty.then(|| *sizes.borrow()),
         input: streams.stdin,
+        container: None,
     };
     let (input, output) =
         session::open(&call.node, &format!("/v1/tasks/{task}/exec"), &json!(spec)).await?;

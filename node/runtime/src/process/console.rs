@@ -1,12 +1,14 @@
-//! The supervisor's side of attached clients: sends them the output of a standalone container, and forwards their
-//! input to its program.
+//! The supervisor's side of attached clients: sends them the output of a container, and forwards their input to
+//! its program. Standalone containers have a console, and so do tasks with an open input.
 //!
 //! Nothing here blocks; `pump` polls. A client that does not read slows the program down, so no output is lost.
 
+use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::PathBuf;
 
 use bytes::{Bytes, BytesMut};
 use rustix::event::{PollFd, PollFlags};
@@ -17,6 +19,7 @@ use swarm_model::standalone::Input;
 
 use super::container_dirs::{CONSOLE, KeptDir, WAITING};
 use super::launch_record::LaunchRecord;
+use super::record::RunDir;
 use super::terminal;
 use crate::chunk::{Chunk, DATA_MAX, Ended};
 use crate::logs::LogStream;
@@ -25,6 +28,10 @@ use crate::logs::LogStream;
 const CLIENTS_MAX: usize = 64;
 /// The size of a socket's buffer for the last output. It exceeds what the two pipes of a program can hold.
 const LAST_OUTPUT: usize = 4 << 20;
+/// Size limit for the output that waits for the first client. The oldest output is dropped.
+const EARLY_MAX: usize = 256 << 10;
+/// The memory that each chunk of that output needs besides its bytes.
+const CHUNK_COST: usize = 64;
 
 /// The attached clients of one program.
 #[derive(Debug)]
@@ -35,9 +42,21 @@ pub(super) struct Console {
     input: Option<File>,
     /// Whether the program's input is closed when the input of a client ends.
     is_once: bool,
+    /// Whether the input is also closed when a client disconnects. The clients of a standalone container may only
+    /// want its output.
+    ends_with_client: bool,
     terminal: Option<OwnedFd>,
     /// Input that the program has not taken yet.
     pending: Bytes,
+    /// Set while a task waits for the client that has created it, which can only attach after the start.
+    early: Option<Early>,
+}
+
+/// The newest output, as encoded chunks.
+#[derive(Debug, Default)]
+struct Early {
+    chunks: VecDeque<BytesMut>,
+    bytes: usize,
 }
 
 #[derive(Debug)]
@@ -54,10 +73,9 @@ impl Console {
         launch: &LaunchRecord,
         terminal: Option<&OwnedFd>,
     ) -> io::Result<(Option<Self>, Option<OwnedFd>)> {
-        let Some(kept) = launch.kept().filter(|kept| !kept.is_idle) else {
-            return Ok((None, None));
-        };
-        let (stdin, input) = match (kept.input, terminal) {
+        let Some((dir, mode)) = place(launch)? else { return Ok((None, None)) };
+        let has_one_client = mode == Input::Once && launch.kept().is_none();
+        let (stdin, input) = match (mode, terminal) {
             (Input::Closed, _) => (None, None),
             (Input::Open | Input::Once, Some(terminal)) => (None, Some(terminal.try_clone()?)),
             (Input::Open | Input::Once, None) => {
@@ -66,7 +84,7 @@ impl Console {
             }
         };
         input.iter().try_for_each(|input| ioctl_fionbio(input, true))?;
-        let dir = KeptDir::open(&kept.dir)?;
+        let dir = KeptDir::open(&dir)?;
         // The previous task may have left its socket.
         fs::remove_file(dir.path(CONSOLE)).ok();
         let listener = UnixListener::bind(dir.path(CONSOLE))?;
@@ -75,9 +93,11 @@ impl Console {
             listener,
             clients: Vec::new(),
             input: input.map(File::from),
-            is_once: kept.input == Input::Once && terminal.is_none(),
+            is_once: mode == Input::Once && terminal.is_none(),
+            ends_with_client: has_one_client && terminal.is_none(),
             terminal: terminal.map(OwnedFd::try_clone).transpose()?,
             pending: Bytes::new(),
+            early: has_one_client.then(Early::default),
         };
         for waiting in fs::read_dir(dir.path(WAITING))?.flatten() {
             // The daemon that was waiting on this socket may be gone.
@@ -89,8 +109,9 @@ impl Console {
 
     fn add(&mut self, socket: UnixStream) {
         if self.clients.len() < CLIENTS_MAX && socket.set_nonblocking(true).is_ok() {
-            let (incoming, outgoing) = Default::default();
-            self.clients.push(Client { socket, incoming, outgoing });
+            let outgoing =
+                self.early.take().into_iter().flat_map(|it| it.chunks).flatten().collect();
+            self.clients.push(Client { socket, incoming: BytesMut::new(), outgoing });
         }
     }
 
@@ -122,7 +143,11 @@ impl Console {
         let mut clients = std::mem::take(&mut self.clients);
         clients.retain_mut(|client| {
             client.flush();
-            self.listen(client)
+            let is_connected = self.listen(client);
+            if !is_connected && self.ends_with_client {
+                self.input = None;
+            }
+            is_connected
         });
         self.clients = clients;
     }
@@ -171,6 +196,9 @@ impl Console {
             LogStream::Stdout => Chunk::Output,
             LogStream::Stderr => Chunk::Errors,
         };
+        if let Some(early) = &mut self.early {
+            output.chunks(DATA_MAX).for_each(|it| early.push(&chunk(Bytes::copy_from_slice(it))));
+        }
         for client in &mut self.clients {
             for part in output.chunks(DATA_MAX) {
                 chunk(Bytes::copy_from_slice(part)).put(&mut client.outgoing);
@@ -191,6 +219,30 @@ impl Console {
     }
 }
 
+/// The directory for the socket of a task's console, and the task's input; `None` if it has no console.
+fn place(launch: &LaunchRecord) -> io::Result<Option<(PathBuf, Input)>> {
+    if let Some(kept) = launch.kept() {
+        return Ok((!kept.is_idle).then(|| (kept.dir.clone(), kept.input)));
+    }
+    let Some(inside) = &launch.inside else { return Ok(None) };
+    let input = RunDir::new(inside.dir.clone()).input()?;
+    Ok((input != Input::Closed).then(|| (inside.dir.clone(), input)))
+}
+
+impl Early {
+    fn push(&mut self, chunk: &Chunk) {
+        let mut encoded = BytesMut::new();
+        chunk.put(&mut encoded);
+        self.bytes += encoded.len() + CHUNK_COST;
+        self.chunks.push_back(encoded);
+        while self.bytes > EARLY_MAX
+            && let Some(oldest) = self.chunks.pop_front()
+        {
+            self.bytes -= oldest.len() + CHUNK_COST;
+        }
+    }
+}
+
 impl Client {
     fn flush(&mut self) {
         write_some(&mut self.socket, &mut self.outgoing);
@@ -205,5 +257,20 @@ fn write_some(to: &mut dyn io::Write, data: &mut dyn bytes::Buf) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => return,
             Ok(0) | Err(_) => data.advance(data.remaining()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_newest_early_output_is_kept_in_whole_chunks() {
+        let chunk = |number: u8| Chunk::Output(vec![number; DATA_MAX].into());
+        let mut early = Early::default();
+        (0..20).for_each(|number| early.push(&chunk(number)));
+        let mut all: BytesMut = early.chunks.into_iter().flatten().collect();
+        let kept: Vec<_> = std::iter::from_fn(|| Chunk::take(&mut all).unwrap()).collect();
+        assert_eq!(kept, (13..20).map(chunk).collect::<Vec<_>>());
     }
 }

@@ -177,10 +177,15 @@ impl Attachment {
                 UnixListener::from_std(self.waiting.try_clone()?)?.accept().await?.0
             }
         };
-        let (output, input) = stream.into_split();
-        let output = ChunkReader::new(Box::new(output) as _, &[]);
-        Ok(ExecSession { input: ChunkWriter::new(Box::new(input)), output })
+        Ok(session_on(stream))
     }
+}
+
+/// The session on a connection to a supervisor.
+pub(super) fn session_on(stream: UnixStream) -> ExecSession {
+    let (output, input) = stream.into_split();
+    let output = ChunkReader::new(Box::new(output) as _, &[]);
+    ExecSession { input: ChunkWriter::new(Box::new(input)), output }
 }
 
 impl Drop for Attachment {

@@ -188,7 +188,8 @@ fn begin(
             let terminal = if terminal { container::terminal_path(&stdin).ok() } else { None };
             settle(launch, inside, None, terminal.as_deref())?;
         }
-        Some(program) if inside.is_beside => settle(launch, inside, Some(program), None)?,
+        // Later processes of such a container join it.
+        Some(program) if inside.is_beside && first => settle(launch, inside, Some(program), None)?,
         Some(program) => {
             enter(program, first).map_err(|error| Step::Namespaces.failed(&error.into()))?;
         }

@@ -24,9 +24,9 @@ use crate::{Errand, ExecRequest, ExecSession, Failure};
 /// The program that a keeper starts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ExecRecord {
-    /// The launch record of the task's own program, with the requested changes.
+    /// The launch record of the container's own program, with the requested changes.
     pub(super) launch: LaunchRecord,
-    /// The task's program. The keeper exits when this program ends.
+    /// The program of the task, or of the container that is entered. The keeper exits when this program ends.
     pub(super) task: ProcessRef,
     /// The size of its terminal, if it has one.
     pub(super) terminal: Option<Size>,
@@ -36,14 +36,15 @@ pub(super) struct ExecRecord {
     pub(super) copy: Option<Transfer>,
 }
 
-/// Starts a keeper.
+/// Starts a keeper. `companion` names a sidecar or init container to enter instead of the task's own container.
 pub(super) async fn exec(
     inner: Arc<Inner>,
     task: TaskId,
+    companion: Option<String>,
     request: ExecRequest,
 ) -> Result<ExecSession, Failure> {
     let asked = Arc::clone(&inner);
-    let record = blocking(move || record(&asked, task, request)).await?;
+    let record = blocking(move || record(&asked, task, companion.as_deref(), request)).await?;
     let failed = |source: io::Error| Failure::io("start a keeper".to_owned(), source);
     let mut keeper = Command::new(inner.supervisor().path())
         .arg0("swarm")
@@ -67,15 +68,47 @@ pub(super) async fn exec(
     Ok(session)
 }
 
-/// Checks the request against this machine and the task.
-fn record(inner: &Inner, task: TaskId, request: ExecRequest) -> Result<ExecRecord, Failure> {
+/// The launch record and the process of the container that is entered.
+fn entered(
+    inner: &Inner,
+    task: TaskId,
+    companion: Option<&str>,
+) -> Result<(LaunchRecord, ProcessRef), Failure> {
     let dir = inner.run_dir(task);
-    let start = running(task, control::settled(&dir)?)?;
+    let start = match control::settled(&dir)? {
+        // Init containers run before the task's program.
+        State::Running { start, .. } if companion.is_some() => start,
+        state => running(task, state)?,
+    };
     let own =
         dir.launch().map_err(|error| Failure::at("read launch record in", dir.path(), error))?;
+    let refuse = |state: String| Failure::NotRunning { task, state };
     if own.is_paused() {
-        return Err(Failure::NotRunning { task, state: "is paused: unpause it first".to_owned() });
+        return Err(refuse("is paused: unpause it first".to_owned()));
     }
+    let Some(name) = companion else { return Ok((own, start.program)) };
+    let Some((_, apart)) = own.companions().find(|(known, _)| *known == name) else {
+        let names: Vec<&str> = own.companions().map(|(name, _)| name).collect();
+        let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+        return Err(refuse(format!("has no sidecar or init container {name}: it has {names}")));
+    };
+    let process = dir.companion(name).ok().filter(|it| it.open().is_some()).ok_or_else(|| {
+        refuse(format!(
+            "has no running container {name}: it has not started yet, has ended, or was started by an older \
+             version of swarm"
+        ))
+    })?;
+    Ok((own.with(&own.program, &own.arguments, apart, &[]), process))
+}
+
+/// Checks the request against this machine and the task.
+fn record(
+    inner: &Inner,
+    task: TaskId,
+    companion: Option<&str>,
+    request: ExecRequest,
+) -> Result<ExecRecord, Failure> {
+    let (own, process) = entered(inner, task, companion)?;
     let mut env = own.env.clone();
     let mut account = own.account.clone();
     if let Some(user) = request.user.as_ref().filter(|_user| own.inside.is_none()) {
@@ -101,7 +134,7 @@ fn record(inner: &Inner, task: TaskId, request: ExecRequest) -> Result<ExecRecor
             Errand::Copy(transfer) => Some(transfer),
         };
         let (terminal, input) = (request.terminal, request.input);
-        return Ok(ExecRecord { launch, task: start.program, terminal, input, copy });
+        return Ok(ExecRecord { launch, task: process, terminal, input, copy });
     }
     let workdir = request.workdir.as_deref().map(resolve::workdir).transpose()?;
     let own_workdir = own.own_workdir && workdir.is_none();
@@ -118,7 +151,7 @@ fn record(inner: &Inner, task: TaskId, request: ExecRequest) -> Result<ExecRecor
     };
     Ok(ExecRecord {
         launch: LaunchRecord { program, arguments, env, account, workdir, own_workdir, ..own },
-        task: start.program,
+        task: process,
         terminal: request.terminal,
         input: request.input,
         copy,

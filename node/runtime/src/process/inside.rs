@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use swarm_model::companion::{self, COMPANIONS};
 use swarm_model::lifecycle::{HOOK_TIME_MAX_MS, Hook, Sidecar};
+use swarm_model::standalone::Input;
 
 use super::launch_record::{
     Apart, HookRecord, Inside, LaunchRecord, Peers, SidecarRecord, StopRecord,
@@ -79,7 +80,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch, spec: &Container) -> Resul
         interface: inner.interface(launch),
         files_version: launch.files_version.clone(),
     };
-    write(&inner.config.root, &dir, &record).map_err(|source| {
+    write(&inner.config.root, &dir, &record, launch.input).map_err(|source| {
         record.group.remove().ok();
         container::remove(dir.path()).ok();
         Failure::at("create run directory", dir.path(), source)
@@ -130,7 +131,7 @@ fn apart(launch: &Launch, spec: &Container, which: &Beside) -> Option<Apart> {
     Some(Apart { image, layers, root, env, user, workdir, dir: which.to_string(), own })
 }
 
-fn write(root: &Path, dir: &RunDir, record: &LaunchRecord) -> io::Result<()> {
+fn write(root: &Path, dir: &RunDir, record: &LaunchRecord, input: Input) -> io::Result<()> {
     search_permission::make(root)?;
     // Files of an earlier run with this id must not be used.
     container::remove(dir.path())?;
@@ -142,6 +143,7 @@ fn write(root: &Path, dir: &RunDir, record: &LaunchRecord) -> io::Result<()> {
     if record.has_pre() {
         dir.want()?;
     }
+    dir.write_input(input)?;
     dir.write_launch(record)
 }
 

@@ -119,6 +119,12 @@ impl LaunchRecord {
         self.inside.iter().cloned().chain(beside).map(|inside| inside.spec)
     }
 
+    /// The sidecars and init containers by name, each with its container if it has its own.
+    pub(super) fn companions(&self) -> impl Iterator<Item = (&str, Option<&Apart>)> {
+        let sidecars = self.sidecars.iter().map(|it| (it.name.as_str(), it.apart.as_ref()));
+        sidecars.chain(self.inits.iter().map(|it| (it.init_name(), it.apart.as_ref())))
+    }
+
     /// The node port that a program really gets when it listens on this TCP port.
     pub(super) fn real_port(&self, port: u16) -> u16 {
         let mut tcp = self.ports.iter().filter(|it| it.protocol == Protocol::Tcp);
@@ -217,6 +223,13 @@ pub(super) struct HookRecord {
     /// The container of the hook, if it has its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) apart: Option<Apart>,
+}
+
+impl HookRecord {
+    /// The name of an init container, which also marks its lines in the log.
+    pub(super) fn init_name(&self) -> &str {
+        self.apart.as_ref().and_then(|it| it.dir.strip_prefix("sidecar-")).unwrap_or("init")
+    }
 }
 
 /// The user and groups of a program.

@@ -5,6 +5,7 @@
 
 mod account;
 mod adjust;
+mod attach;
 mod census;
 mod children;
 mod config;
@@ -69,8 +70,8 @@ use tokio::sync::Semaphore;
 
 use self::inner::{Inner, blocking};
 use super::{
-    Adopted, Answer, Cpu, CpuTimes, ExecRequest, ExecSession, Exit, Failure, FileDirs, Launch,
-    Samples, Started, TaskRuntime, free_ports,
+    Adopted, Answer, Cpu, CpuTimes, Entrance, ExecRequest, ExecSession, Exit, Failure, FileDirs,
+    Launch, Samples, Started, TaskRuntime, free_ports,
 };
 pub use config::{DATA_PLANE, ProcessConfig};
 pub use container_dirs::{Attachment, KeptFiles, WritableLayer};
@@ -286,6 +287,20 @@ impl TaskRuntime for ProcessRuntime {
         task: TaskId,
         request: ExecRequest,
     ) -> BoxFuture<'static, Result<ExecSession, Failure>> {
-        exec::exec(Arc::clone(&self.inner), task, request).boxed()
+        exec::exec(Arc::clone(&self.inner), task, None, request).boxed()
+    }
+
+    fn enter(
+        &self,
+        task: TaskId,
+        entrance: Entrance,
+    ) -> BoxFuture<'static, Result<ExecSession, Failure>> {
+        let inner = Arc::clone(&self.inner);
+        match entrance {
+            Entrance::Console => attach::attach(inner, task).boxed(),
+            Entrance::Companion { name, request } => {
+                exec::exec(inner, task, Some(name), request).boxed()
+            }
+        }
     }
 }

@@ -2,8 +2,9 @@
 //!
 //! The daemon writes `launch`; the supervisor writes `start` and `exit`, and holds `lock` while it lives. `wanted`
 //! is removed to stop a task whose program waits for its pre hook. `shutdown` exists if the task ended because its
-//! machine shut down. Nothing is synced: after a power cut no process of the task is running, and a missing or
-//! damaged record then means "lost".
+//! machine shut down. `start-NAME.pid` names the process of a sidecar or init container, and `input` exists if
+//! clients can attach to the program. Nothing is synced: after a power cut no process of the task is running,
+//! and a missing or damaged record then means "lost".
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -14,6 +15,7 @@ use rustix::fs::{FallocateFlags, FlockOperation, fallocate, flock};
 use rustix::io::retry_on_intr;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use swarm_model::standalone::Input;
 use swarm_model::units::Timestamp;
 
 use super::launch_record::LaunchRecord;
@@ -114,6 +116,27 @@ impl RunDir {
 
     pub(super) fn write_start(&self, record: &StartRecord) -> io::Result<()> {
         write(&self.0, "start", record)
+    }
+
+    /// The process with which a sidecar or init container was last started.
+    pub(super) fn companion(&self, name: &str) -> io::Result<ProcessRef> {
+        read(&self.0.join(format!("start-{name}.pid")))
+    }
+
+    pub(super) fn write_companion(&self, name: &str, process: ProcessRef) -> io::Result<()> {
+        write(&self.0, &format!("start-{name}.pid"), &process)
+    }
+
+    /// The standard input of the task's program.
+    pub(super) fn input(&self) -> io::Result<Input> {
+        match read(&self.0.join("input")) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Input::Closed),
+            input => input,
+        }
+    }
+
+    pub(super) fn write_input(&self, input: Input) -> io::Result<()> {
+        if input == Input::Closed { Ok(()) } else { write(&self.0, "input", &input) }
     }
 
     pub(super) fn end(&self) -> io::Result<End> {

@@ -107,7 +107,7 @@ impl Relay {
         }
         let task_ended = || Ended {
             code: KILLED,
-            message: "this program ended because the task has ended".to_owned(),
+            message: "this program ended because its container or the task has ended".to_owned(),
         };
         let ended = match (stop, self.status) {
             (Stop::Exited, Some(status)) => of_status(status),

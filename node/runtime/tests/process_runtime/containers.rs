@@ -1,5 +1,7 @@
 //! Tasks in containers: root file system, isolation, and all features of processes.
 
+#[path = "containers/entering.rs"]
+mod entering;
 #[path = "containers/options.rs"]
 mod options;
 #[path = "containers/parts.rs"]

@@ -10,8 +10,8 @@ use crate::cursor::Cursor;
 use crate::names::{is_dns, valid_name};
 
 /// The fields that only have an effect in the first container.
-const FIRST_CONTAINER_ONLY: [&str; 5] =
-    ["livenessProbe", "readinessProbe", "startupProbe", "lifecycle", "tty"];
+const FIRST_CONTAINER_ONLY: [&str; 6] =
+    ["livenessProbe", "readinessProbe", "startupProbe", "lifecycle", "tty", "stdin"];
 
 impl<'a> Pod<'a> {
     /// Translates a container. Its mounts and files are added to the pod.

@@ -28,6 +28,8 @@ use crate::world::{World, pod_labels, template};
 
 /// The label of a container that changes with the annotations of its pod.
 const ANNOTATIONS_LABEL: &str = "io.kubernetes.pod.annotations";
+/// The label of a container whose standard input stays open for attached clients.
+const STDIN_LABEL: &str = "swarm.stdin";
 
 impl<'a> Pod<'a> {
     /// The task of the workload at `root`, and the configs that it needs; `None` if it has no containers.
@@ -61,6 +63,10 @@ impl<'a> Pod<'a> {
         let mut container = pod.first(own);
         container.companions = companions;
         container.tty = first.get("tty").is_true();
+        if first.get("stdin").is_true() {
+            let mode = if first.get("stdinOnce").is_true() { "once" } else { "open" };
+            container.labels.insert(STDIN_LABEL.to_owned(), mode.to_owned());
+        }
         pod.network(&mut container, &mut task);
         task.runtime = RuntimeSpec::Container(Box::new(container));
         Some((task, pod.configs))

@@ -104,6 +104,23 @@ fn a_cron_job_in_a_list_has_the_defaults_of_kubernetes() {
 }
 
 #[test]
+fn an_open_input_becomes_a_label() {
+    for (field, label) in [
+        ("stdinOnce: true", None),
+        ("stdin: true", Some("open")),
+        ("stdin: true, stdinOnce: true", Some("once")),
+    ] {
+        let pod = format!(
+            "apiVersion: v1\nkind: Pod\nmetadata: {{name: a}}\n\
+             spec: {{containers: [{{name: a, image: b, {field}}}]}}\n"
+        );
+        let changes = apply(&mut State::default(), &pod);
+        let written = container(&changes.services[0]).labels.get("swarm.stdin");
+        assert_eq!(written.map(String::as_str), label, "{field}");
+    }
+}
+
+#[test]
 fn tolerations_become_one_label() {
     let pod = |list: &str| web("", &format!("tolerations: [{list}]"));
     let down = "{key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 300}";

@@ -1,7 +1,8 @@
-//! `exec`, which runs a program in a pod, and `attach`, which shows the output of a container.
+//! `exec`, which runs a program in a pod, and `attach`, which connects to the program of a container.
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::pending;
 use futures::{FutureExt as _, StreamExt as _};
 use swarm_model::id::TaskId;
@@ -12,7 +13,7 @@ use tokio::time::timeout;
 use super::console::{self, Console, Wanted};
 use super::handshake::{self, Protocol};
 use super::link::Transport;
-use super::session::{self, LOST};
+use super::session::{self, LOST, Session};
 use crate::call::Call;
 use crate::logs::{self, Lines};
 use crate::node::Node;
@@ -28,26 +29,22 @@ const PROTOCOLS: [Protocol; 3] = [
 ];
 /// How long the start of a program waits for the size of the client's terminal.
 const FIRST_SIZE: Duration = Duration::from_millis(500);
-const NO_INPUT: &str = "the containers of a pod take no input: start the pod with a command like \
-    `sleep infinity`, and use `kubectl exec -it`";
+const NO_INPUT: &str = "only the first container of a pod takes input, and only with `stdin: true`: \
+    use `kubectl exec -it`";
 
-/// Runs a program in the first container of a pod.
+/// Runs a program in a container of a pod.
 ///
 /// # Errors
-/// When the pod does not run, or the request is for another container.
+/// When the pod does not run, or has no such container.
 pub(crate) async fn exec(call: &Call, target: &Target) -> Result<Reply, Error> {
     let pod = Located::read(&call.node, target).await?.ok_or_else(|| target.not_found())?;
-    if pod.container(call.get("container"))? != Container::First {
-        return Err(Error::bad(format!(
-            "programs only run in the first container of a pod: use `-c {}`",
-            pod.first_name()
-        )));
-    }
+    let container = pod.container(call.get("container"))?.name().map(str::to_owned);
     let (task, node, wanted) = (pod.running()?, call.node.clone(), Wanted::of(call)?);
     let spec = ExecSpec {
         command: call.all("command"),
         terminal: wanted.tty.then(Size::default),
         input: wanted.stdin,
+        container,
         ..ExecSpec::default()
     };
     if spec.command.is_empty() {
@@ -61,7 +58,7 @@ pub(crate) async fn exec(call: &Call, target: &Target) -> Result<Reply, Error> {
 }
 
 async fn run(
-    Console { input, screen }: &mut Console,
+    console: &mut Console,
     node: Node,
     task: TaskId,
     mut spec: ExecSpec,
@@ -69,14 +66,27 @@ async fn run(
     // Many programs read the size of their terminal only once, when they start.
     let mut first = None;
     if spec.terminal.is_some() {
-        first = timeout(FIRST_SIZE, input.recv()).await.ok().flatten();
+        first = timeout(FIRST_SIZE, console.input.recv()).await.ok().flatten();
     }
     if let Some(Chunk::Resize(size)) = first {
         (spec.terminal, first) = (Some(size), None);
     }
     let body = serde_json::to_vec(&spec).map_err(Error::internal)?;
     let path = format!("/v1/tasks/{task}/exec");
-    let (mut to, mut from) = session::open(&node, &path, body.into()).await?;
+    let session = session::open(&node, &path, body.into()).await?;
+    let Ended { code, message } = relay(console, first, session).await?;
+    if !message.is_empty() {
+        console.screen.note(&message).await;
+    }
+    Ok(code)
+}
+
+/// Connects a client with a session until the session ends. `first` precedes the client's input.
+async fn relay(
+    Console { input, screen }: &mut Console,
+    first: Option<Chunk>,
+    (mut to, mut from): Session,
+) -> Result<Ended, Error> {
     let feed = async {
         let mut chunks = futures::stream::iter(first)
             .chain(futures::stream::poll_fn(|context| input.poll_recv(context)));
@@ -91,12 +101,7 @@ async fn run(
             match from.next().await.ok().flatten().ok_or_else(|| Error::internal(LOST))? {
                 Chunk::Output(bytes) => screen.stdout(&bytes).await,
                 Chunk::Errors(bytes) => screen.stderr(&bytes).await,
-                Chunk::Ended(Ended { code, message }) => {
-                    if !message.is_empty() {
-                        screen.note(&message).await;
-                    }
-                    return Ok(code);
-                }
+                Chunk::Ended(ended) => return Ok(ended),
                 _ => {}
             }
         }
@@ -107,27 +112,41 @@ async fn run(
     }
 }
 
-/// Shows the new lines of a container until it ends. The session fails as soon as the client sends input.
+/// Connects a client with the program of a container, if both have an input. Otherwise shows the new lines of the
+/// container's log, and fails as soon as the client sends input.
 ///
 /// # Errors
-/// When the container does not exist, or the client wants to type on a terminal.
+/// When the container does not exist or does not run, or the client wants a terminal for an input that is closed.
 pub(crate) async fn attach(call: &Call, target: &Target) -> Result<Reply, Error> {
     let pod = Located::read(&call.node, target).await?.ok_or_else(|| target.not_found())?;
     let (container, wanted) = (pod.container(call.get("container"))?, Wanted::of(call)?);
     let is_set = |name: &str| {
         container == Container::First && pod.object["spec"]["containers"][0][name] == true
     };
+    let protocol = handshake::choose(call, &PROTOCOLS)?;
+    if wanted.stdin && is_set("stdin") {
+        let (task, node) = (pod.running()?, call.node.clone());
+        return handshake::accept(call, protocol, move |from| {
+            console::serve(from, protocol.0, wanted, move |it| join(it, node, task).boxed()).boxed()
+        });
+    }
     if wanted.stdin && (wanted.tty || is_set("tty")) {
         return Err(Error::bad(NO_INPUT));
     }
-    let protocol = handshake::choose(call, &PROTOCOLS)?;
-    // `kubectl run -i` sets `stdinOnce`, and attaches when the program has already started.
-    let is_whole = is_set("stdinOnce");
-    let query = logs::Query { follow: true, tail: (!is_whole).then_some(0), ..Default::default() };
+    let query = logs::Query { follow: true, tail: Some(0), ..Default::default() };
     let lines = logs::read(&call.node, &pod, &container, query).await?;
     handshake::accept(call, protocol, move |from| {
         console::serve(from, protocol.0, wanted, move |it| follow(it, lines).boxed()).boxed()
     })
+}
+
+/// As in Kubernetes, the result is not the program's exit code. kubectl reads that from the pod.
+async fn join(console: &mut Console, node: Node, task: TaskId) -> Result<u8, Error> {
+    let session = session::open(&node, &format!("/v1/tasks/{task}/attach"), Bytes::new()).await?;
+    match relay(console, None, session).await? {
+        Ended { code: 0, .. } => Ok(0),
+        Ended { message, .. } => Err(Error::bad(message)),
+    }
 }
 
 async fn follow(Console { input, screen }: &mut Console, mut lines: Lines) -> Result<u8, Error> {

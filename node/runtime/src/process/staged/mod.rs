@@ -23,7 +23,7 @@ use super::children::{Children, Wake};
 use super::fork::{self, SpawnOptions};
 use super::isolate::{self, Init};
 use super::launch_record::{HookRecord, Inside, LaunchRecord, SIDECAR_GRACE, SidecarRecord};
-use super::processes::{end_others, now};
+use super::processes::{ProcessRef, end_others, now};
 use super::record::{End, RunDir, Stage, StartRecord};
 use super::report::{NotStarted, Report, StartError, Step};
 use super::shutdown::Shutdown;
@@ -55,8 +55,7 @@ pub(super) fn run(
     task: SupervisedTask,
 ) -> Result<io::Result<()>, StartError> {
     let SupervisedTask { mut launch, log, exit_file } = task;
-    let names = launch.sidecars.iter().map(|sidecar| sidecar.name.as_str());
-    let names = names.chain(launch.inits.iter().map(init_name));
+    let names = launch.companions().map(|(name, _apart)| name);
     let on_terminal = launch.inside.as_ref().is_some_and(|inside| inside.spec.tty);
     let output =
         Output::open(&launch, log, on_terminal, names).map_err(|error| Step::Log.failed(&error))?;
@@ -70,11 +69,6 @@ pub(super) fn run(
         Staged { dir, launch, children, output, shared, sidecars, foremost, shutdown, is_told };
     let end = task.live();
     Ok(task.end(end, exit_file))
-}
-
-/// The name of an init container, which marks its lines in the log.
-fn init_name(init: &HookRecord) -> &str {
-    init.apart.as_ref().and_then(|it| it.dir.strip_prefix("sidecar-")).unwrap_or("init")
 }
 
 impl Staged<'_> {
@@ -106,6 +100,9 @@ impl Staged<'_> {
         let launch = self.launch.with(&hook.program, &hook.arguments, hook.apart.as_ref(), &[]);
         let ends = pipes.and_then(|it| self.output.beside(it)).unwrap_or(self.output.own());
         let child = self.spawn(&launch, ends).map_err(NotStarted::PreHook)?;
+        if pipes.is_some() {
+            self.record_companion(hook.init_name(), child);
+        }
         self.record(child, Stage::Pre)?;
         self.tell(&Report::Starting);
         // The daemon may be stopping the task at this moment. Either the daemon has seen the hook's record, or
@@ -186,7 +183,10 @@ impl Staged<'_> {
             };
             let ends = self.output.beside(place).unwrap_or(self.output.own());
             match self.spawn(&launch, ends) {
-                Ok(pid) => self.sidecars[place].started(pid, now()),
+                Ok(pid) => {
+                    self.record_companion(name, pid);
+                    self.sidecars[place].started(pid, now());
+                }
                 Err(error) => {
                     let why = error.into_failure(&launch).to_line();
                     self.end_sidecar(place, &format!("was not started ({why})"));
@@ -353,6 +353,13 @@ impl Staged<'_> {
         let recorded = record_start(self.dir, child, at, stage);
         recorded.map_err(|error| NotStarted::Program(Step::Record.failed(&error)))?;
         Ok(at)
+    }
+
+    /// Records the process of a sidecar or init container. If that fails, it runs but cannot be entered.
+    fn record_companion(&self, name: &str, child: Pid) {
+        if let Some(process) = ProcessRef::of(child) {
+            self.dir.write_companion(name, process).ok();
+        }
     }
 
     fn check_wanted(&self) -> Result<(), NotStarted> {

@@ -15,7 +15,8 @@ use swarm_runtime::chunk::{Chunk, Size};
 use swarm_runtime::logs::LogStream;
 use swarm_runtime::process::containers;
 use swarm_runtime::{
-    Answer, Beside, Companion, ConfigFile, ExecRequest, Launch, Mount, Source, TaskRuntime,
+    Answer, Beside, Companion, ConfigFile, ExecRequest, ExecSession, Launch, Mount, Source,
+    TaskRuntime,
 };
 
 use super::super::execs::{copied, told, well};
@@ -24,7 +25,7 @@ use super::super::{GRACE, ProcessBench, conformance};
 use super::{Image, can_run};
 
 /// Prints all privileges of a program, one per line.
-const WALLS: &str = "grep -E '^(Uid|Gid|Groups|Cap|NoNew|Seccomp)' /proc/self/status; \
+pub(super) const WALLS: &str = "grep -E '^(Uid|Gid|Groups|Cap|NoNew|Seccomp)' /proc/self/status; \
     grep ^0:: /proc/self/cgroup; umask; ulimit -Sn; \
     for kind in mnt pid net ipc uts; do readlink /proc/self/ns/$kind; done; echo $HOME";
 
@@ -51,7 +52,11 @@ async fn programs_and_probes_have_the_isolation_of_the_container() {
 
 /// The output of a request, and its result.
 async fn exec(bench: &ProcessBench, launch: &Launch, asked: ExecRequest) -> (u8, String) {
-    let mut session = within(bench.runtime.exec(launch.task, asked)).await.unwrap();
+    result(within(bench.runtime.exec(launch.task, asked)).await.unwrap()).await
+}
+
+/// The remaining output of a session, and its result.
+pub(super) async fn result(mut session: ExecSession) -> (u8, String) {
     let mut said = String::new();
     loop {
         match within(session.output.next()).await.unwrap().expect("the last chunk has the result") {

@@ -1,0 +1,89 @@
+//! Sessions with the other containers of a task, and with the input of its own program.
+
+use std::collections::BTreeMap;
+
+use conformance::{begin, within};
+use swarm_model::id::TaskId;
+use swarm_model::lifecycle::Sidecar;
+use swarm_model::name::Name;
+use swarm_model::standalone::Input;
+use swarm_runtime::chunk::Chunk;
+use swarm_runtime::{
+    Beside, Capabilities, Companion, Container, Entrance, ExecRequest, Launch, Seccomp, TaskRuntime,
+};
+
+use super::super::execs::told;
+use super::super::probes::ends;
+use super::super::{ProcessBench, conformance};
+use super::parts::{WALLS, result};
+use super::{Image, can_run};
+
+/// The result of a script in a companion, or the reason why it was not started.
+async fn inside(
+    bench: &ProcessBench,
+    task: TaskId,
+    name: &str,
+    script: &str,
+) -> Result<(u8, String), String> {
+    let (name, request) = (name.to_owned(), ExecRequest::run(["sh", "-c", script]));
+    let session = within(bench.runtime.enter(task, Entrance::Companion { name, request })).await;
+    Ok(result(session.map_err(|failure| failure.to_line())?).await)
+}
+
+#[tokio::test]
+async fn a_program_in_a_companion_has_the_isolation_of_that_companion() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    let name: Name = "side".parse().unwrap();
+    let script =
+        format!("({WALLS}) >/dev/shm/new; mv /dev/shm/new /dev/shm/walls; exec sleep 1000");
+    let capabilities = Capabilities { add: Vec::new(), drop: vec!["ALL".to_owned()] };
+    let companion = Companion {
+        layers: vec![image.layer()],
+        user: Some("web".to_owned()),
+        own: Some(Box::new(Container { capabilities, read_only: true, ..image.spec() })),
+        ..Companion::default()
+    };
+    let launch = Launch {
+        sidecars: vec![Sidecar::new(name.clone(), vec!["sh".into(), "-c".into(), script])],
+        companions: BTreeMap::from([(Beside::Sidecar(name), companion)]),
+        ..image.with("exec sleep 1000", |it| it.seccomp = Seccomp::Unconfined)
+    };
+    let task = begin(&*bench.runtime, launch).await.task;
+    let same = format!(
+        "cd /dev/shm; while [ ! -e walls ]; do :; done; ({WALLS}) | diff walls - 2>&1 && id -u"
+    );
+    assert_eq!(inside(&bench, task, "side", &same).await, Ok((0, "33\n".to_owned())));
+    assert_eq!(told(&bench, task, "id -u").await.1, "0\n");
+    let unknown = inside(&bench, task, "../other", "true").await;
+    assert!(unknown.as_ref().is_err_and(|why| why.ends_with("it has side")), "{unknown:?}");
+    let closed = within(bench.runtime.enter(task, Entrance::Console)).await;
+    assert!(closed.is_err_and(|it| it.to_line().contains("open input")));
+    ends(&bench, task).await;
+}
+
+#[tokio::test]
+async fn the_first_client_gets_the_early_output_and_ends_the_input() {
+    if !can_run() {
+        return;
+    }
+    let (bench, image) = (ProcessBench::new(), Image::new());
+    // A task with an init process has a supervisor for several programs.
+    for (init, says_end) in [(false, true), (true, true), (false, false)] {
+        let script = "echo early; touch /begun; cat; echo late";
+        let launch = Launch { input: Input::Once, ..image.with(script, |it| it.init = init) };
+        let task = begin(&*bench.runtime, launch).await.task;
+        told(&bench, task, "while [ ! -e /begun ]; do :; done").await;
+        let mut session = within(bench.runtime.enter(task, Entrance::Console)).await.unwrap();
+        session.input.send(&Chunk::Input("typed\n".into())).await.unwrap();
+        if says_end {
+            session.input.send(&Chunk::InputEnd).await.unwrap();
+            assert_eq!(result(session).await, (0, "early\ntyped\nlate\n".to_owned()));
+        } else {
+            drop(session);
+        }
+        assert_eq!(within(bench.runtime.wait(task)).await.code, Some(0));
+    }
+}

@@ -1,0 +1,39 @@
+//! Runs a program in a sidecar or init container of a task on this node, or attaches to the task's program: the
+//! answering end of [`Method::Enter`].
+//!
+//! [`Method::Enter`]: swarm_net::rpc::Method::Enter
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use swarm_net::frame;
+use swarm_net::transport::MessageStream;
+
+use super::exec;
+use crate::core::Core;
+use crate::reach::request::EnterAsk;
+
+/// Answers another node; `silence` is the maximum time without a packet from it.
+pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
+    let Ok(EnterAsk { task, entrance }) = frame::decode(&hello) else { return };
+    let session = super::of_its_runtime(&core, task, |it| it.enter(task, entrance.clone())).await;
+    exec::answer(&core, silence, session, stream).await;
+}
+
+/// The request, for the fuzz driver.
+pub(crate) mod fuzz {
+    use swarm_model::fuzz::Target;
+    use swarm_model::id::TaskId;
+    use swarm_net::fuzz::message;
+    use swarm_runtime::{Entrance, ExecRequest};
+
+    use super::*;
+
+    /// Both kinds of session.
+    pub(crate) const ASK: Target = Target::new("node.enter-ask", message::<EnterAsk>, || {
+        let (name, request) = ("proxy".to_owned(), ExecRequest::run(["/bin/sh"]));
+        let ask = |entrance| frame::encode(&EnterAsk { task: TaskId::from_raw(3), entrance });
+        [Entrance::Console, Entrance::Companion { name, request }].map(|it| ask(it).to_vec()).into()
+    });
+}
