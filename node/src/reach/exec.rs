@@ -9,14 +9,13 @@ use bytes::Bytes;
 use swarm_model::id::TaskId;
 use swarm_net::frame;
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
-use tokio::time::timeout;
 
 use crate::core::Core;
 use crate::reach::request::ExecAsk;
 use swarm_runtime::chunk::{Chunk, Ended};
-use swarm_runtime::{ExecInput, ExecOutput, ExecRequest, ExecSession};
+use swarm_runtime::{ExecInput, ExecOutput, ExecRequest, ExecSession, Failure};
 
-/// Answers another node; `silence` is the maximum time without a message from it.
+/// Answers another node; `silence` is the maximum time without a packet from it.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(ExecAsk { task, request }) = frame::decode(&hello) else { return };
     carry(core, silence, task, request, stream).await;
@@ -31,6 +30,16 @@ pub(super) async fn carry(
     stream: MessageStream,
 ) {
     let session = super::of_its_runtime(&core, task, |it| it.exec(task, request.clone())).await;
+    answer(&core, silence, session, stream).await;
+}
+
+/// Connects a request with its session, or reports why there is none.
+pub(super) async fn answer(
+    core: &Core,
+    silence: Duration,
+    session: Result<ExecSession, Failure>,
+    stream: MessageStream,
+) {
     let session = match session {
         Ok(session) => session,
         Err(failure) => {
@@ -38,7 +47,7 @@ pub(super) async fn carry(
             return refuse(stream.split().0, ended).await;
         }
     };
-    relay(&core, silence, session, stream.split()).await;
+    relay(core, silence, session, stream.split()).await;
 }
 
 /// Ends a request whose action was not started.
@@ -68,7 +77,7 @@ pub(crate) async fn relay(
 
 /// Forwards the caller's input until the caller is gone.
 async fn listen(mut from: MessageReceiver, mut to: ExecInput, silence: Duration) {
-    while let Ok(Ok(Some(message))) = timeout(silence, from.recv()).await {
+    while let Some(message) = from.recv_unless_silent(silence).await {
         match Chunk::of_message(message) {
             Ok(Chunk::Ping) => {}
             Ok(chunk @ (Chunk::Input(_) | Chunk::InputEnd | Chunk::Resize(_))) => {
