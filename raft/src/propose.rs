@@ -62,7 +62,8 @@ impl Consensus {
         let bytes = codec::encode_command(command).map_err(|error| too_large(&error))?;
         let format = codec::format_of_command(&bytes).unwrap_or(Format::NEWEST);
         let own = self.node_id();
-        if let Some(reason) = readers::unreadable(&self.view(), own, format, command) {
+        let refusal = readers::unreadable(&self.view(), own, format, command);
+        if let Some(reason) = refusal.or_else(|| readers::misread(&self.view(), own, &command.op)) {
             return Err(Error::Unreadable { reason });
         }
         let encoded = Encoded::new(&bytes);

@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use serde::Serialize;
+use swarm_model::chosen;
+use swarm_model::command::Op;
+use swarm_model::edit::Edit;
 use swarm_model::encoding::{Format, beyond};
 use swarm_model::id::NodeId;
 use swarm_model::node::Node;
@@ -26,13 +29,39 @@ pub fn unreadable<T: Serialize>(
         (node.id != own && reads < format).then(|| beyond(reads, value)).flatten()
     };
     let (node, part) = view.nodes.values().find_map(|node| Some((node, beyond_it(node)?)))?;
+    Some(upgrade_first(view, node, &part))
+}
+
+/// Why `op` must not be proposed: it chooses addresses, and a member would ignore that choice. The replica of that
+/// member would then differ from the others.
+pub fn misread(view: &View, own: NodeId, op: &Op) -> Option<String> {
+    let edit_chooses = |edit: &Edit| match edit {
+        Edit::CreateService { spec, .. } | Edit::UpdateService { spec, .. } => {
+            spec.chooses_addresses()
+        }
+        Edit::CreateObject { .. }
+        | Edit::UpdateObject { .. }
+        | Edit::RemoveObject { .. }
+        | Edit::RemoveService { .. } => false,
+    };
+    let chooses = match op {
+        Op::CreateService { spec, .. } | Op::UpdateService { spec, .. } => spec.chooses_addresses(),
+        Op::EditAll { edits } => edits.iter().any(edit_chooses),
+        _ => false,
+    };
+    let mut others = chooses.then(|| view.nodes.values().filter(|node| node.id != own))?;
+    let old = others.find(|node| !chosen::is_known_by(&node.description.version))?;
+    Some(upgrade_first(view, old, "chosen addresses"))
+}
+
+fn upgrade_first(view: &View, node: &Node, part: &str) -> String {
     let (hostname, version) = (&node.description.hostname, &node.description.version);
     let same = view.nodes.values().filter(|other| other.description.hostname == *hostname);
     let name = if same.count() == 1 { hostname.clone() } else { node.id.to_string() };
-    Some(format!(
+    format!(
         "upgrade {name} first: it runs version {version}, which cannot read {part}; if the node is lost for good, \
          remove it with `swarm node rm {name}`"
-    ))
+    )
 }
 
 /// Whether every member but this node, `own`, can read `value`, including members that are down.
@@ -89,6 +118,21 @@ mod tests {
             "upgrade {id} first: it runs version 0.1.0, which cannot read ClusterSpec.WorkerChanges"
         );
         assert!(reason.starts_with(&start), "{reason}");
+    }
+
+    #[test]
+    fn a_member_that_would_ignore_a_chosen_address_has_to_be_upgraded() {
+        let mut all = sample::ops().into_iter();
+        let mut op = all.find(|op| matches!(op, Op::CreateService { .. })).expect("is a sample");
+        let reason = |op: &Op, version| {
+            misread(cluster(&["0.1.0", version]).view(), NodeId::from_raw(1), op)
+        };
+        assert_eq!(reason(&op, "0.5.1"), None);
+        if let Op::CreateService { spec, .. } = &mut op {
+            spec.labels.insert(chosen::address_key("shop"), "10.0.0.2".to_owned());
+        }
+        assert!(reason(&op, "0.5.1").is_some_and(|it| it.contains("runs version 0.5.1")));
+        assert_eq!(reason(&op, env!("CARGO_PKG_VERSION")), None);
     }
 
     #[test]

@@ -98,8 +98,9 @@ pub async fn serve(core: Arc<Core>, from: SocketAddr, body: Bytes) -> Result<Byt
         refuse(RefusalCode::Unavailable, "the leader has no CA key yet: try again shortly")
     })?;
     check_clock(core.clock.now(), request.now)?;
-    check_program(&request.description.version)?;
     let view = core.consensus.view();
+    let has_chosen = view.services.values().any(|service| service.spec.chooses_addresses());
+    check_program(&request.description.version, has_chosen)?;
     let cluster = view.cluster.as_deref().ok_or_else(|| {
         refuse(RefusalCode::Unavailable, "the cluster is still being set up: try again")
     })?;
@@ -168,9 +169,10 @@ fn check_clock(ours: Timestamp, theirs: Timestamp) -> Result<(), Refusal> {
 }
 
 /// Refuses a program that cannot read the cluster's state. Such a program would stop at the first command that it
-/// cannot read.
-fn check_program(version: &str) -> Result<(), Refusal> {
-    if Format::of_program(version) == Format::NEWEST {
+/// cannot read. If the state `has_chosen` addresses, the program also has to know these.
+fn check_program(version: &str, has_chosen: bool) -> Result<(), Refusal> {
+    let would_ignore = has_chosen && !swarm_model::chosen::is_known_by(version);
+    if Format::of_program(version) == Format::NEWEST && !would_ignore {
         return Ok(());
     }
     let message = format!(
@@ -276,9 +278,10 @@ mod tests {
 
     #[test]
     fn a_program_that_cannot_read_the_state_is_told_to_upgrade() {
-        let refused = check_program("0.1.0").expect_err("the program is too old");
+        let refused = check_program("0.1.0", false).expect_err("the program is too old");
         assert!(refused.message.contains("runs swarm 0.1.0"), "{refused:?}");
-        assert_eq!(check_program(env!("CARGO_PKG_VERSION")), Ok(()));
+        assert_eq!(check_program(env!("CARGO_PKG_VERSION"), true), Ok(()));
+        assert!(check_program("0.5.1", false).is_ok() && check_program("0.5.1", true).is_err());
     }
 
     #[test]

@@ -64,6 +64,12 @@ impl View {
         networks.into_iter().filter_map(address)
     }
 
+    /// The holders of an address; none if it is free.
+    pub fn holders(&self, network: ObjectId, address: Ipv4Addr) -> impl Iterator<Item = Holder> {
+        let all = self.taken.range((network, address, Holder::Last)..);
+        all.take_while(move |it| (it.0, it.1) == (network, address)).map(|it| it.2)
+    }
+
     /// Assigns an address to `holder`; `None` removes its address.
     pub fn set_address(&mut self, network: ObjectId, holder: Holder, address: Option<Ipv4Addr>) {
         let before = match address {
@@ -72,10 +78,10 @@ impl View {
         };
         if holder != Holder::Last {
             if let Some(before) = before {
-                self.taken.remove(&(network, before));
+                self.taken.remove(&(network, before, holder));
             }
             if let Some(address) = address {
-                self.taken.insert((network, address));
+                self.taken.insert((network, address, holder));
             }
         }
     }

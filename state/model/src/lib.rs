@@ -9,6 +9,7 @@ pub mod address;
 pub mod assignment;
 pub mod authority;
 pub mod autoscale;
+pub mod chosen;
 pub mod clock;
 pub mod cluster;
 pub mod command;

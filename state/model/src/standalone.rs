@@ -25,6 +25,9 @@ pub struct StandaloneSpec {
     pub annotations: BTreeMap<String, String>,
 }
 
+/// A task with this variable and value has a standard input that never ends, although no client can write to it.
+pub const OPEN_INPUT: (&str, &str) = ("SWARM_STDIN", "open");
+
 /// The standard input of a program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

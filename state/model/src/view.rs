@@ -66,8 +66,8 @@ pub struct View {
     pub addresses: OrdMap<(ObjectId, Holder), Ipv4Addr>,
     /// Ids of removed nodes, which can never join again.
     pub removed_nodes: OrdSet<NodeId>,
-    /// Index: the addresses that are in use, by network.
-    pub taken: OrdSet<(ObjectId, Ipv4Addr)>,
+    /// Index: the addresses that are in use, by network, with their holders. Only a chosen address has several.
+    pub taken: OrdSet<(ObjectId, Ipv4Addr, Holder)>,
     /// Index: services by name, without those that are being removed.
     pub service_names: OrdMap<Name, ServiceId>,
     /// Index: the services that depend on a name, without those that are being removed.

@@ -9,6 +9,7 @@ mod autoscale;
 mod balancer;
 mod capacity;
 mod change;
+mod chosen;
 mod cluster;
 mod dependencies;
 mod due;

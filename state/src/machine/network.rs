@@ -124,13 +124,14 @@ impl Change<'_> {
 
     /// Assigns addresses to a new task, and releases them when the task has ended.
     pub(super) fn address_task(&mut self, task: &Task) {
-        for network in task.template.runtime.program().networks.iter().map(|it| it.network) {
-            if task.takes_slot() {
-                self.give(network, Holder::Task(task.id));
-            }
-        }
         if !task.takes_slot() {
-            self.forget_task_addresses(task);
+            return self.forget_task_addresses(task);
+        }
+        for joined in &task.template.runtime.program().networks {
+            match task.template.standalone().and_then(|it| it.chosen_address(&joined.name)) {
+                Some(address) => self.give_chosen(task, joined.network, address),
+                None => self.give(joined.network, Holder::Task(task.id)),
+            }
         }
     }
 
@@ -165,7 +166,7 @@ impl Change<'_> {
             let place = (offset + step) % usable + 1;
             u32::try_from(start + place).ok().map(Ipv4Addr::from)
         };
-        let is_free = |it: &Ipv4Addr| !self.view.taken.contains(&(network, *it));
+        let is_free = |it: &Ipv4Addr| self.view.holders(network, *it).next().is_none();
         (0..usable).filter_map(address).find(is_free)
     }
 }

@@ -27,6 +27,7 @@ impl Change<'_> {
         spec.validate().map_err(invalid)?;
         self.check_cycle(spec).map_err(invalid)?;
         self.check_uses(&spec.task_template).map_err(invalid)?;
+        self.check_chosen(id, spec).map_err(invalid)?;
         self.check_ports(id, &spec.task_template.ports)
     }
 
@@ -140,6 +141,7 @@ impl Change<'_> {
             attributes.push(("reason", scaling.reason.clone()));
         }
         attributes.extend(super::standalone::event_attributes(&service.template));
+        self.reserve_chosen(&service);
         self.address_service(service.id, &service.template);
         self.emit(Subject::Service(service.id), action, &name, &attributes);
         let done = Done::Service(service.id, service.meta.version);

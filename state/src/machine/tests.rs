@@ -25,6 +25,7 @@ use super::*;
 
 mod authority;
 mod capacity;
+mod chosen;
 mod dependencies;
 mod edits;
 mod event_details;

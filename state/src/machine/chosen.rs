@@ -1,0 +1,203 @@
+//! Addresses that users choose: checks them, reserves them, and gives them to the tasks of standalone containers.
+//!
+//! The service holds its chosen address, so nothing else is given that address. Several standalone containers may
+//! choose the same one, as long as only one of them runs: Compose creates a container before it removes
+//! the old one.
+
+use core::net::Ipv4Addr;
+
+use swarm_model::address::Holder;
+use swarm_model::endpoint::EndpointMode;
+use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::service::{Service, ServiceSpec};
+use swarm_model::spec_error::SpecError;
+use swarm_model::task::Task;
+use swarm_model::task_template::TaskTemplate;
+
+use super::Change;
+
+/// The service that wants an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Chooser {
+    /// It wants a virtual address.
+    Service(ServiceId),
+    /// A standalone container that only reserves the address.
+    Stopped(ServiceId),
+    /// A standalone container that runs, or is being started.
+    Running(ServiceId),
+}
+
+impl Chooser {
+    fn id(self) -> ServiceId {
+        let (Self::Service(id) | Self::Stopped(id) | Self::Running(id)) = self;
+        id
+    }
+}
+
+/// What the holder of an address does when a service chooses it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Response {
+    /// Both hold the address.
+    Shares,
+    /// It gets another address.
+    Yields,
+    /// The address cannot be chosen.
+    Refuses,
+}
+
+/// The name by which `template` refers to a network; `None` if it is not in that network.
+fn name_in(template: &TaskTemplate, network: ObjectId) -> Option<&str> {
+    let joined = template.runtime.program().networks.iter().find(|it| it.network == network);
+    joined.map(|it| it.name.as_str())
+}
+
+impl Change<'_> {
+    /// Refuses chosen addresses that are invalid, outside of their subnet, or in use.
+    pub(super) fn check_chosen(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), SpecError> {
+        let template = &spec.task_template;
+        template.listen_addresses().map_err(|reason| SpecError::new("Ports", reason))?;
+        let old = self.view.services.get(&id);
+        let starts = old.is_some_and(|old| old.template.force_update != template.force_update);
+        let chooser = match template.standalone() {
+            None => Chooser::Service(id),
+            Some(_) if starts || self.is_started(id) => Chooser::Running(id),
+            Some(_) => Chooser::Stopped(id),
+        };
+        for (name, text) in spec.chosen_addresses() {
+            let checked = self.check_address(chooser, spec, name, text);
+            checked.map_err(|reason| SpecError::new("Networks", reason))?;
+        }
+        Ok(())
+    }
+
+    fn check_address(
+        &self,
+        chooser: Chooser,
+        spec: &ServiceSpec,
+        name: &str,
+        text: &str,
+    ) -> Result<(), String> {
+        let address: Ipv4Addr =
+            text.parse().map_err(|_text| format!("\"{text}\" is not an IPv4 address"))?;
+        let joined =
+            spec.task_template.runtime.program().networks.iter().find(|it| it.name == name);
+        let found = joined.and_then(|it| Some((it.network, self.view.subnet(it.network)?)));
+        let (network, subnet) = found.ok_or_else(|| {
+            format!("{address} is chosen in network {name}, which it does not join")
+        })?;
+        if !subnet.contains(address) {
+            return Err(format!("{address} is outside of {subnet}, the subnet of network {name}"));
+        }
+        let offset = u64::from(u32::from(address) - u32::from(subnet.first()));
+        if offset == 0 || offset == subnet.size() - 1 {
+            return Err(format!("{address} is reserved: it is the first or last one of {subnet}"));
+        }
+        let is_service = spec.task_template.standalone().is_none();
+        if is_service != (spec.endpoint.mode == EndpointMode::Vip) {
+            let mode = if is_service { "vip" } else { "dnsrr" };
+            return Err(format!("choosing {address} needs the endpoint mode {mode}"));
+        }
+        match self.opponent(chooser, network, address) {
+            None => Ok(()),
+            Some(holder) => {
+                Err(format!("{address} is already in use by {}", self.describe(holder)))
+            }
+        }
+    }
+
+    fn describe(&self, holder: Holder) -> String {
+        let name = match holder {
+            Holder::Last => None,
+            Holder::Balancer(id) => self.view.objects.get(&id).map(|it| it.spec.name().to_string()),
+            Holder::Service(id) => self.view.services.get(&id).map(|it| it.spec.name.to_string()),
+            Holder::Task(id) => self.view.tasks.get(&id).map(|it| self.task_name(it)),
+        };
+        name.unwrap_or_default()
+    }
+
+    /// Whether a standalone container runs, or will be restarted.
+    fn is_started(&self, id: ServiceId) -> bool {
+        self.view.newest_run(id).is_some_and(|run| run.is_active())
+    }
+
+    /// The holder that keeps `chooser` from getting `address`, if any.
+    fn opponent(&self, chooser: Chooser, network: ObjectId, address: Ipv4Addr) -> Option<Holder> {
+        let mut holders = self.view.holders(network, address);
+        holders.find(|it| self.response(*it, chooser, (network, address)) == Response::Refuses)
+    }
+
+    fn response(&self, holder: Holder, chooser: Chooser, wanted: (ObjectId, Ipv4Addr)) -> Response {
+        match (holder, chooser) {
+            (Holder::Last, _) | (Holder::Task(_), Chooser::Stopped(_)) => Response::Shares,
+            // During a restart, the new task waits for the old one.
+            (Holder::Task(task), Chooser::Running(id))
+                if self.view.tasks.get(&task).is_some_and(|it| it.service == id) =>
+            {
+                Response::Shares
+            }
+            (Holder::Task(_) | Holder::Balancer(_), _) => Response::Refuses,
+            (Holder::Service(id), _) if id == chooser.id() => Response::Shares,
+            (Holder::Service(id), _) => {
+                let other = self.view.services.get(&id).filter(|it| !it.removing);
+                other.map_or(Response::Yields, |it| self.response_of_service(it, chooser, wanted))
+            }
+        }
+    }
+
+    fn response_of_service(
+        &self,
+        other: &Service,
+        chooser: Chooser,
+        (network, address): (ObjectId, Ipv4Addr),
+    ) -> Response {
+        let Some(name) = name_in(&other.template, network) else { return Response::Yields };
+        if other.spec.chosen_address(name) == Some(address) {
+            let shares = match chooser {
+                Chooser::Service(_) => false,
+                Chooser::Stopped(_) => true,
+                Chooser::Running(_) => !self.is_started(other.id),
+            };
+            let shares = shares && other.template.standalone().is_some();
+            return if shares { Response::Shares } else { Response::Refuses };
+        }
+        // No client knows an address that this command has assigned, so the order of a stack does not matter.
+        let before =
+            other.previous_spec.as_ref().and_then(|it| name_in(&it.task_template, network));
+        let is_new = other.meta.version == self.at.into() && before.is_none();
+        let is_unused = is_new || other.spec.endpoint.mode == EndpointMode::Dnsrr;
+        if is_unused { Response::Yields } else { Response::Refuses }
+    }
+
+    /// Reserves the addresses that `service` has chosen.
+    pub(super) fn reserve_chosen(&mut self, service: &Service) {
+        let chooser = match service.template.standalone() {
+            _ if service.removing => return,
+            None => Chooser::Service(service.id),
+            Some(_) => Chooser::Stopped(service.id),
+        };
+        for joined in &service.template.runtime.program().networks {
+            let (network, address) = (joined.network, service.spec.chosen_address(&joined.name));
+            let address = address.filter(|it| self.opponent(chooser, network, *it).is_none());
+            let Some(address) = address else { continue };
+            let yields =
+                |it: &Holder| self.response(*it, chooser, (network, address)) == Response::Yields;
+            let displaced: Vec<_> = self.view.holders(network, address).filter(yields).collect();
+            self.view.set_address(network, Holder::Service(service.id), Some(address));
+            for holder in displaced {
+                self.view.set_address(network, holder, None);
+                self.give(network, holder);
+            }
+        }
+    }
+
+    /// Gives the task of a standalone container its chosen address. While that address is in use, the task has
+    /// none, and its node reports that.
+    pub(super) fn give_chosen(&mut self, task: &Task, network: ObjectId, address: Ipv4Addr) {
+        let holder = Holder::Task(task.id);
+        if !self.view.addresses.contains_key(&(network, holder))
+            && self.opponent(Chooser::Running(task.service), network, address).is_none()
+        {
+            self.view.set_address(network, holder, Some(address));
+        }
+    }
+}
