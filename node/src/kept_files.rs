@@ -1,4 +1,5 @@
-//! Deletes the files of standalone containers that the cluster has removed.
+//! Deletes the files of standalone containers that the cluster has removed, and ends the pause of a commit that
+//! the previous daemon did not finish.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use swarm_runtime::process::KeptFiles;
 
 use crate::core::Core;
 use crate::propose;
+use crate::standalone::LocalContainers;
 use crate::standalone_options::StandaloneOptions;
 
 /// Pause before a failed deletion is repeated.
@@ -16,6 +18,7 @@ const RETRY: Duration = Duration::from_secs(2);
 
 /// Deletes the files of removed containers, until the daemon ends.
 pub(crate) async fn run(core: Arc<Core>) {
+    LocalContainers(core.clone()).end_commit().await;
     let mut views = core.consensus.views();
     let follow = async {
         loop {

@@ -52,11 +52,44 @@ impl LocalContainers {
         self.runtime()?.set_paused(task, is_paused).await.map_err(|failure| failure.to_line())
     }
 
-    /// Pauses `task` for a commit. Returns `false` if it is paused already, or has just ended.
-    pub(crate) async fn pause_if_running(&self, task: TaskId) -> Result<bool, String> {
-        match self.runtime()?.set_paused(task, true).await {
+    /// Pauses `task` for a commit. Returns `false` if it is paused already, or has just ended. Otherwise
+    /// [`Self::end_commit`] has to follow, in this daemon or in the next one.
+    pub(crate) async fn pause_for_commit(&self, task: TaskId) -> Result<bool, String> {
+        if !self.paused(vec![task]).await.is_empty() {
+            return Ok(false);
+        }
+        let (runtime, files) = (self.runtime()?, KeptFiles::of(&self.0.data_dir));
+        let recorded = self.0.work.run(move || files.set_committing(Some(task))).await;
+        recorded.map_err(|error| format!("cannot record the pause of the container: {error}"))?;
+        let paused = match runtime.set_paused(task, true).await {
             Err(Failure::NotRunning { .. } | Failure::UnknownTask { .. }) => Ok(false),
             result => result.map_err(|failure| failure.to_line()),
+        };
+        if paused != Ok(true) {
+            self.forget_commit().await;
+        }
+        paused
+    }
+
+    /// Unpauses the task that a commit has paused, if there is one.
+    pub(crate) async fn end_commit(&self) {
+        let files = KeptFiles::of(&self.0.data_dir);
+        let Some(task) = self.0.work.run(move || files.committing()).await else { return };
+        let Ok(runtime) = self.runtime() else { return };
+        match runtime.set_paused(task, false).await {
+            Ok(_) | Err(Failure::NotRunning { .. } | Failure::UnknownTask { .. }) => {
+                self.forget_commit().await;
+            }
+            Err(error) => {
+                tracing::warn!(task_id = %task, %error, "cannot unpause the container after a commit");
+            }
+        }
+    }
+
+    async fn forget_commit(&self) {
+        let files = KeptFiles::of(&self.0.data_dir);
+        if let Err(error) = self.0.work.run(move || files.set_committing(None)).await {
+            tracing::warn!(%error, "cannot record the end of a commit");
         }
     }
 

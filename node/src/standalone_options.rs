@@ -15,6 +15,8 @@ use swarm_runtime::{Borrowed, Cpu, Sharing};
 
 /// The key of the annotation.
 const KEY: &str = "swarm.options";
+/// The annotation with the MAC address that a user has chosen for the container's interface.
+pub const MAC_ADDRESS: &str = "swarm.mac";
 
 /// The settings. Their fields are a stored format.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -70,6 +72,16 @@ impl StandaloneOptions {
             let text = serde_json::to_string(self).expect("the keys of all maps are texts");
             spec.annotations.insert(KEY.to_owned(), text);
         }
+    }
+
+    /// The settings for the ports of any task. Services name the addresses of their ports in labels.
+    ///
+    /// # Errors
+    /// When they cannot be read. No port may be published in that case.
+    pub fn for_ports(template: &TaskTemplate) -> Result<Self, String> {
+        let mut options = Self::read(template.standalone())?;
+        options.bound.extend(template.listen_addresses()?);
+        Ok(options)
     }
 
     /// The addresses at which a `declared` port answers; empty if it answers at all addresses.

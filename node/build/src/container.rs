@@ -44,7 +44,7 @@ pub struct Commit {
     pub changes: Vec<String>,
     /// Its author.
     pub author: Option<String>,
-    /// The text of its entry in the history.
+    /// The comment of its entry in the history.
     pub comment: String,
     /// The current time.
     pub now: Timestamp,
@@ -116,6 +116,7 @@ impl ContainerFiles {
             config.shell = std::mem::take(&mut draft.config.shell);
         }
         config.volumes.append(&mut draft.config.volumes);
+        let command = [&config.entrypoint[..], &config.cmd].concat().join(" ");
         draft.config = changed(config, &commit.changes, &draft.platform)?;
         draft.author = commit.author;
         let layer = match self.upper()? {
@@ -131,7 +132,8 @@ impl ContainerFiles {
             }
             Some(_) | None => None,
         };
-        draft.add(&commit.comment, Some(StepResult { layer, created: commit.now.to_string() }));
+        let made = StepResult { layer, created: commit.now.to_string() };
+        draft.add_commit(self.image.digest, (&command, &commit.comment), made);
         Ok(workspace.commit(&draft, commit.name.as_slice())?)
     }
 }

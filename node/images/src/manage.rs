@@ -40,6 +40,12 @@ pub struct Details {
     pub config: ImageConfig,
     /// Digests of its uncompressed layers, the lowest one first.
     pub layers: Vec<Digest>,
+    /// The image of the container that it was created from; empty for other images.
+    pub parent: String,
+    /// Its author; may be empty.
+    pub author: String,
+    /// A remark of its author; may be empty.
+    pub comment: String,
 }
 
 /// The result of removing images.
@@ -114,7 +120,11 @@ impl Images {
         let tags = self.tags().remove(&digest).unwrap_or_default();
         let source = self.names().images().remove(&digest).and_then(|known| known.source);
         let summary = self.summary(digest, tags, source);
-        Ok(Details { summary, config, layers: rootfs.diff_ids })
+        let whole = self.blobs().document("configuration", manifest.config.digest)?;
+        let whole: serde_json::Value = serde_json::from_slice(&whole).unwrap_or_default();
+        let [parent, author, comment] = ["parent", "author", "comment"]
+            .map(|field| whole[field].as_str().unwrap_or_default().to_owned());
+        Ok(Details { summary, config, layers: rootfs.diff_ids, parent, author, comment })
     }
 
     /// Adds a tag to the image `source`.

@@ -22,6 +22,7 @@ pub use change::Change;
 pub use dns::DNS_SERVER;
 pub use frames::{Cipher, Start, Ticket};
 pub use plane::{ARGUMENT, interface, readdress, run_if_asked};
+pub use plane::{parse_mac, set_mac};
 pub use start::start;
 pub use topology::hostname;
 

@@ -9,6 +9,11 @@ use swarm_model::id::ObjectId;
 
 use crate::path_text;
 
+pub use swarm_network::parse_mac;
+
+/// If a task has this variable, its interface gets that MAC address.
+pub const MAC_VARIABLE: &str = "SWARM_MAC_ADDRESS";
+
 /// The interface of a task in the networks of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Interface {

@@ -47,7 +47,7 @@ pub use container::{
 pub use exec::{Errand, ExecInput, ExecOutput, ExecRequest, ExecSession};
 pub use failure::Failure;
 pub use fallback::Fallback;
-pub use interface::Interface;
+pub use interface::{Interface, MAC_VARIABLE, parse_mac};
 pub use launch::{Beside, Companion, ConfigFile, FileDirs, Launch};
 pub use mock::{Behaviour, Condition, MockEvent, MockEventKind, MockRuntime};
 pub use outcome::{Adopted, AdoptedState, Exit, HookEnd, Started};

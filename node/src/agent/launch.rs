@@ -19,7 +19,7 @@ use super::container::isolation;
 use super::devices;
 use super::probe::Probes;
 use super::record::Record;
-use crate::standalone_options::StandaloneOptions;
+use crate::standalone_options::{MAC_ADDRESS, StandaloneOptions};
 use swarm_runtime::{ConfigFile, FileDirs, Interface, Launch, Source, TaskRuntime};
 use swarm_state::store::SecretVersion;
 
@@ -107,6 +107,11 @@ fn environment(
     }
     if let Some(run) = assignment.slot.run() {
         env.insert("SWARM_TASK_RUN".to_owned(), run.to_string());
+    }
+    if let Some(mac) =
+        assignment.template.standalone().and_then(|it| it.annotations.get(MAC_ADDRESS))
+    {
+        env.insert(swarm_runtime::MAC_VARIABLE.to_owned(), mac.clone());
     }
     env.extend(devices::variables(devices));
     let mut ports = record.ports().to_vec();

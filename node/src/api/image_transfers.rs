@@ -133,7 +133,8 @@ pub(super) async fn load(
 /// Creates an image from an archive of files in the format of `docker export`.
 #[utoipa::path(post, path = "/v1/images/import", tag = "images",
     params(("name" = String, Query, description = "the name of the image"),
-        ("config" = Option<String>, Query, description = "its `Config` as JSON: `Cmd`, `Env` and so on")),
+        ("config" = Option<String>, Query, description = "its `Config` as JSON: `Cmd`, `Env` and so on"),
+        ("dated" = Option<bool>, Query, description = "give it the current date, and thus a new id")),
     request_body(content = Vec<u8>, description = "the archive, which may be compressed",
         content_type = "application/x-tar"),
     responses((status = 200, description = "the image", body = ImageName),
@@ -143,15 +144,16 @@ pub(super) async fn import(
     params: Params,
     archive: Body,
 ) -> Result<Response, ApiError> {
-    let name = params.allow(&["config", "name"])?.text("name");
+    let name = params.allow(&["config", "dated", "name"])?.text("name");
     let missing =
         || ApiError::invalid("the parameter `name` is missing: give the name of an image");
     let name = parse(name.ok_or_else(missing)?)?;
     let config = serde_json::from_str::<ImageConfig>(params.text("config").unwrap_or("{}"));
     let config = config.map_err(|error| ApiError::invalid(format!("parameter config: {error}")))?;
+    let created = params.switch("dated")?.unwrap_or(false).then(|| api.backend.now().to_string());
     let archive = BodyReader::new(archive, &api.tasks);
     let import = move |images: &swarm_images::Images| {
-        let digest = images.import(archive, &name, config).map_err(failed)?;
+        let digest = images.import_at(archive, &name, config, created).map_err(failed)?;
         Ok(image(Some(&name), digest))
     };
     Ok(answer::json(StatusCode::OK, &with_images(&api, import).await?))

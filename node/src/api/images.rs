@@ -106,9 +106,10 @@ pub(super) async fn inspect(State(api): State<Api>, params: Params) -> Result<Re
     let name = one_name(&params)?;
     let inspect =
         move |images: &swarm_images::Images| images.inspect(&named(images, &name)?).map_err(failed);
-    let Details { summary, config, layers } = with_images(&api, inspect).await?;
+    let Details { summary, config, layers, parent, author, comment } =
+        with_images(&api, inspect).await?;
     let layers = layers.iter().map(Digest::to_string).collect();
-    let details = ImageDetails { image: entry(summary), config, layers };
+    let details = ImageDetails { image: entry(summary), config, layers, parent, author, comment };
     Ok(answer::json(StatusCode::OK, &details))
 }
 

@@ -58,7 +58,7 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
     };
     for task in view.tasks.values().filter(|task| task.holds_node() && !task.ports().is_empty()) {
         let Some((_, address)) = addresses(view, task).next() else { continue };
-        let Ok(options) = StandaloneOptions::read(task.template.standalone()) else { continue };
+        let Ok(options) = StandaloneOptions::for_ports(&task.template) else { continue };
         // The ports that a node has chosen are at the positions of the declared ones.
         for (at, port) in task.ports().iter().enumerate().filter(|(_, port)| !port.is_free()) {
             let (leads_there, is_ready) = match port.mode {

@@ -35,7 +35,7 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
         };
         topology.networks.insert(id, network);
     }
-    for task in view.tasks.values().filter(|task| task.holds_node()) {
+    for task in view.tasks.values().filter(|task| task.holds_node() && !waits(view, task)) {
         let addresses: BTreeMap<_, _> = addresses(view, task).collect();
         match task.node {
             _ if addresses.is_empty() => {}
@@ -52,6 +52,19 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
     topology.ports = ports::of(view, own, heard);
     balancers::add(&mut topology, view, &|task| takes_connections(task, own, heard));
     topology
+}
+
+/// Whether an earlier task of the same standalone container still has the chosen address of `task`.
+fn waits(view: &View, task: &Task) -> bool {
+    let age = |task: &Task| (task.slot.run(), task.meta.created_at, task.id);
+    let is_earlier = |holder| match holder {
+        Holder::Task(id) => {
+            view.tasks.get(&id).is_some_and(|it| it.holds_node() && age(it) < age(task))
+        }
+        Holder::Last | Holder::Service(_) | Holder::Balancer(_) => false,
+    };
+    task.template.standalone().is_some()
+        && addresses(view, task).any(|(network, it)| view.holders(network, it).any(is_earlier))
 }
 
 /// The addresses of a task, by network.

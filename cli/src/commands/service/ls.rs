@@ -7,6 +7,7 @@ use swarm_model::autoscale::Autoscale;
 use swarm_model::port::Port;
 use swarm_model::units::Timestamp;
 use swarm_node::api::types::{RunEntry, ServiceEntry};
+use swarm_node::standalone_options::StandaloneOptions;
 
 use crate::client::Client;
 use crate::clock::now;
@@ -76,7 +77,9 @@ impl From<ServiceEntry> for ServiceRow {
         };
         let state =
             if state.is_empty() { String::new() } else { format!(" ({})", state.join(", ")) };
-        let ports = published(&service.spec.task_template.ports, &entry.chosen_ports);
+        let template = &service.spec.task_template;
+        let options = StandaloneOptions::for_ports(template).unwrap_or_default();
+        let ports = published(&template.ports, &entry.chosen_ports, &options);
         let there = job.map_or(status.running_tasks, |run| run.succeeded);
         Self {
             id: service.id.to_string(),
@@ -94,8 +97,8 @@ impl From<ServiceEntry> for ServiceRow {
 }
 
 /// The ports of a service. Ports that the nodes chose are grouped by target, and consecutive numbers are shown as
-/// a range.
-fn published(ports: &[Port], chosen: &[Port]) -> Vec<String> {
+/// a range. A port that answers only at some addresses is shown once for each of them.
+fn published(ports: &[Port], chosen: &[Port], options: &StandaloneOptions) -> Vec<String> {
     let text = |port: &Port| {
         let fixed = |number: u16| ports.iter().any(|it| it.published == number);
         let same = |it: &&Port| {
@@ -118,7 +121,13 @@ fn published(ports: &[Port], chosen: &[Port]) -> Vec<String> {
         let numbers = ranges.collect::<Vec<_>>().join(",");
         format!("*:{numbers}->{}/{}", port.target, port.protocol)
     };
-    ports.iter().map(text).collect()
+    let at_addresses = |port: &Port| match (text(port), &options.addresses(port)[..]) {
+        (text, []) => vec![text],
+        (text, addresses) => {
+            addresses.iter().map(|it| text.replace('*', &it.to_string())).collect()
+        }
+    };
+    ports.iter().flat_map(at_addresses).collect()
 }
 
 /// The text after the number of succeeded tasks in a job's newest run.
@@ -166,8 +175,13 @@ mod tests {
         };
         let ports = [port(8080, 80), port(0, 80), port(0, 443)];
         let chosen = [port(8080, 80), port(30_001, 80), port(30_002, 80), port(30_009, 80)];
-        let shown = published(&ports, &chosen);
-        assert_eq!(shown, ["*:8080->80/tcp", "*:30001-30002,30009->80/tcp", "*:free->443/tcp"]);
+        let bound = vec![(ports[0], [127, 0, 0, 1].into())];
+        let options = StandaloneOptions { bound, ..StandaloneOptions::default() };
+        let shown = published(&ports, &chosen, &options);
+        assert_eq!(
+            shown,
+            ["127.0.0.1:8080->80/tcp", "*:30001-30002,30009->80/tcp", "*:free->443/tcp"]
+        );
     }
 
     #[test]

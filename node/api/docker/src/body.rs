@@ -22,7 +22,7 @@ const REASONS: [(&str, &str); 8] = [
     ("NamedResourceSpec", "resources are reserved by their number, with DiscreteResourceSpec"),
     ("LogDriver", "each node keeps the output of its tasks, and `service logs` shows it"),
     ("DriverOpts", "networks have no options, and are always encrypted"),
-    ("IPAMConfig", "the cluster chooses the addresses of containers"),
+    ("LinkLocalIPs", "containers share no link, so they cannot reach such addresses"),
     ("OpenStdin", "programs read an empty standard input"),
     ("NonRecursive", "mounts below the source are mounted as well"),
     ("SwapBytes", "only memory, processors and processes are limited"),

@@ -65,7 +65,7 @@ async fn filtered(
     for image in
         node.get::<Vec<ImageEntry>>("/v1/images", &[("filters", &native.to_text())]).await?
     {
-        // An imported image has no date. It may be new, so `prune` must not take it for old.
+        // An image of `swarm image import` has no date. It may be new, so `prune` must not take it for old.
         if until.is_some() && image.created_at.is_none() {
             continue;
         }
@@ -121,7 +121,8 @@ pub(crate) async fn history(call: &Call, name: &str) -> Result<Reply, Error> {
 
 /// Shows one image.
 pub(crate) async fn inspect(call: &Call, name: &str) -> Result<Reply, Error> {
-    let ImageDetails { image, config, layers } = find(&call.node, name).await?;
+    let ImageDetails { image, config, layers, parent, author, comment } =
+        find(&call.node, name).await?;
     let own = format!("linux/{}", super::system::architecture());
     let platform =
         image.platforms.iter().find(|it| it.starts_with(&own)).or(image.platforms.first());
@@ -142,9 +143,9 @@ pub(crate) async fn inspect(call: &Call, name: &str) -> Result<Reply, Error> {
         "Id": image.id,
         "RepoTags": image.repo_tags,
         "RepoDigests": image.repo_digests,
-        "Parent": "",
-        "Comment": "",
-        "Author": "",
+        "Parent": parent,
+        "Comment": comment,
+        "Author": author,
         "Created": image.created_at.unwrap_or_default(),
         "Os": platform.next(),
         "Architecture": platform.next(),

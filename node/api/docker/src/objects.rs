@@ -34,10 +34,14 @@ pub(crate) struct Object {
     pub(crate) addresses: Option<NetworkAddresses>,
     /// Only for networks with IPv6.
     #[serde(default, rename = "IPv6Subnet")]
-    ipv6_subnet: Option<String>,
+    pub(crate) ipv6_subnet: Option<String>,
 }
 
 impl Object {
+    pub(crate) fn name(&self) -> &str {
+        self.spec["Name"].as_str().unwrap_or_default()
+    }
+
     pub(crate) fn labels(&self) -> BTreeMap<String, String> {
         serde_json::from_value(self.spec["Labels"].clone()).unwrap_or_default()
     }

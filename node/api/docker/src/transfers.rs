@@ -127,7 +127,7 @@ async fn import(call: &mut Call) -> Result<Reply, Error> {
         .ok_or_else(|| Error::unsupported("an import without a name", ": add REPOSITORY[:TAG]"))?;
     let (config, archive) =
         (import_config(&call.query.texts("changes"))?.to_string(), call.take_body());
-    let query = [("name", &*name), ("config", &*config)];
+    let query = [("name", &*name), ("config", &*config), ("dated", "true")];
     let image: ImageName =
         read(call.node.stream(Method::POST, "/v1/images/import", &query, archive).await?).await?;
     Ok(reply::with_body(

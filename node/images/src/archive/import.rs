@@ -40,7 +40,8 @@ impl<R: Read> Read for Hashed<R> {
 }
 
 impl Images {
-    /// Creates an image for this node's platform from the files in `archive`, which may be compressed.
+    /// Creates an image for this node's platform from the files in `archive`, which may be compressed. The image
+    /// has no date, so the same archive gives the same image on all nodes.
     ///
     /// # Errors
     /// When it is not an archive, or the disk fails. No image is created in that case.
@@ -49,6 +50,20 @@ impl Images {
         archive: impl Read + Send,
         name: &Reference,
         config: ImageConfig,
+    ) -> Result<Digest, Error> {
+        self.import_at(archive, name, config, None)
+    }
+
+    /// The same as [`Images::import`], for an image with the date `created` in RFC 3339.
+    ///
+    /// # Errors
+    /// The same as for [`Images::import`].
+    pub fn import_at(
+        &self,
+        archive: impl Read + Send,
+        name: &Reference,
+        config: ImageConfig,
+        created: Option<String>,
     ) -> Result<Digest, Error> {
         self.need_writes("import an image")?;
         let mut lease = self.lease();
@@ -66,7 +81,7 @@ impl Images {
         lease.add(layer);
         let rootfs = RootFs { kind: "layers".to_owned(), diff_ids: vec![diff_id] };
         let platform = self.settings().platform.clone();
-        let config = ConfigFile { created: None, platform, config, rootfs };
+        let config = ConfigFile { created, platform, config, rootfs };
         let kind = if is_gzip { "+gzip" } else { "" };
         let mut document = |kind: &str, bytes: &[u8]| {
             lease.add(Digest::of(bytes));

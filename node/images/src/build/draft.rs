@@ -49,6 +49,8 @@ pub struct Draft {
     /// The time of its newest step, so that a fully cached build produces the same image again.
     created: Option<String>,
     pub(super) history: Vec<Value>,
+    /// The image of the container that it is created from, and the comment. Images built on it inherit neither.
+    commit: Option<(Digest, String)>,
 }
 
 impl Draft {
@@ -74,7 +76,7 @@ impl Draft {
         }
         let author = whole["author"].as_str().map(str::to_owned);
         let ConfigFile { created, platform, config, .. } = file;
-        Ok(Self { platform, config, author, layers, created, history })
+        Ok(Self { platform, config, author, layers, created, history, commit: None })
     }
 
     /// Its configuration as JSON.
@@ -91,6 +93,10 @@ impl Draft {
         whole["history"] = history.into();
         if let Some(author) = author {
             whole["author"] = author.into();
+        }
+        if let Some((parent, comment)) = &self.commit {
+            whole["parent"] = parent.to_string().into();
+            whole["comment"] = comment.as_str().into();
         }
         whole.to_string().into_bytes()
     }
@@ -109,6 +115,18 @@ impl Draft {
         self.history.push(json!({ "comment": "squashed layers", "created": self.created }));
         self.layers.truncate(kept);
         self.layers.push(layer);
+    }
+
+    /// Adds the changes of a container of the image `parent`, which has run `command`.
+    pub fn add_commit(
+        &mut self,
+        parent: Digest,
+        (command, comment): (&str, &str),
+        made: StepResult,
+    ) {
+        self.add(command, Some(made));
+        self.history.last_mut().expect("a step was added")["comment"] = comment.into();
+        self.commit = Some((parent, comment.to_owned()));
     }
 
     /// Adds the result of `instruction`. `made` is `None` if the instruction only changes settings.

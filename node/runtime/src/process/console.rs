@@ -13,7 +13,7 @@ use rustix::event::{PollFd, PollFlags};
 use rustix::io::ioctl_fionbio;
 use rustix::net::sockopt::set_socket_send_buffer_size_force;
 use rustix::pipe::{PipeFlags, pipe_with};
-use swarm_model::standalone::Input;
+use swarm_model::standalone::{Input, OPEN_INPUT};
 
 use super::container_dirs::{CONSOLE, KeptDir, WAITING};
 use super::launch_record::LaunchRecord;
@@ -47,6 +47,13 @@ struct Client {
     outgoing: BytesMut,
 }
 
+/// A pipe that is never written to. The descriptor is also its writing end, so a reader sees no end of file.
+fn endless_input() -> io::Result<OwnedFd> {
+    let (reader, _writer) = pipe_with(PipeFlags::CLOEXEC)?;
+    let path = format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&reader));
+    Ok(File::options().read(true).write(true).open(path)?.into())
+}
+
 impl Console {
     /// Opens the console of a task, if it has one. `terminal` is the user's end of the program's terminal. Also
     /// returns the program's standard input, if that is a pipe.
@@ -55,7 +62,8 @@ impl Console {
         terminal: Option<&OwnedFd>,
     ) -> io::Result<(Option<Self>, Option<OwnedFd>)> {
         let Some(kept) = launch.kept().filter(|kept| !kept.is_idle) else {
-            return Ok((None, None));
+            let is_open = launch.variable(OPEN_INPUT.0) == Some(OPEN_INPUT.1) && terminal.is_none();
+            return Ok((None, is_open.then(endless_input).transpose()?));
         };
         let (stdin, input) = match (kept.input, terminal) {
             (Input::Closed, _) => (None, None),

@@ -11,12 +11,14 @@ use std::os::unix::net;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use swarm_model::id::ServiceId;
+use swarm_model::id::{ServiceId, TaskId};
 use tokio::net::{UnixListener, UnixStream};
 
 use crate::chunk::{ChunkReader, ChunkWriter};
 use crate::{Container, ExecSession, Failure, Source, container};
 
+/// The file with the task that a commit has paused, next to the directories of the containers.
+const COMMITTING: &str = "committing";
 /// The directory of all containers in a data directory.
 const CONTAINERS: &str = "containers";
 /// The socket on which the supervisor listens.
@@ -80,6 +82,24 @@ impl KeptFiles {
     pub fn list(&self) -> Vec<ServiceId> {
         let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
         entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
+    }
+
+    /// Records the task that a commit is about to pause, or that there is none. A pause ends with a reboot, so the
+    /// record is not synced.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn set_committing(&self, task: Option<TaskId>) -> io::Result<()> {
+        let path = self.0.join(COMMITTING);
+        match task {
+            Some(task) => fs::write(path, task.to_string()),
+            None => fs::remove_file(path),
+        }
+    }
+
+    /// The task that a commit has paused.
+    pub fn committing(&self) -> Option<TaskId> {
+        fs::read_to_string(self.0.join(COMMITTING)).ok()?.parse().ok()
     }
 
     /// Deletes the files of a container.

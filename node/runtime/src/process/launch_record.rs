@@ -100,6 +100,11 @@ impl LaunchRecord {
         self.inside.as_ref()?.spec.kept.as_ref()
     }
 
+    /// The value of one of the program's variables.
+    pub(super) fn variable(&self, name: &str) -> Option<&str> {
+        self.env.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
     /// Whether a user has paused the task. Other tasks are only frozen while they are being killed.
     pub(super) fn is_paused(&self) -> bool {
         self.kept().is_some() && self.group.is_frozen()

@@ -15,7 +15,7 @@ use swarm_network::control::Client;
 
 use super::isolate::{set_loopback_up, unshare};
 use super::launch_record::LaunchRecord;
-use crate::{Interface, container};
+use crate::{Interface, MAC_VARIABLE, container};
 
 /// The host's files that programs use to look up names.
 const FILES: [&str; 4] =
@@ -32,7 +32,8 @@ const STAGE: &str = "/proc";
 /// When the data plane does not answer, or refuses it.
 pub(super) fn connect(launch: &LaunchRecord) -> io::Result<()> {
     let Some(Interface { addresses, data_plane }) = &launch.interface else { return Ok(()) };
-    Ok(Client::new(data_plane).attach(launch.task, addresses.clone())?)
+    Client::new(data_plane).attach(launch.task, addresses.clone())?;
+    launch.variable(MAC_VARIABLE).map_or(Ok(()), swarm_network::set_mac)
 }
 
 /// Removes the interface of an ended task. It usually disappears with the task's network namespace. If another

@@ -120,10 +120,10 @@ pub(in crate::api) async fn commit(
             let Some(task) = task else { return Blocking::Threads.run(store).await };
             // Otherwise an earlier commit would unpause the container during this one.
             let _turn = commits.acquire().await.expect("the semaphore is never closed");
-            let was_running = local.pause_if_running(task).await.map_err(Error::Failed)?;
+            let was_running = local.pause_for_commit(task).await.map_err(Error::Failed)?;
             let stored = Blocking::Threads.run(store).await;
-            if was_running && let Err(error) = local.set_paused(task, false).await {
-                tracing::warn!(task_id = %task, error, "cannot unpause the container after a commit");
+            if was_running {
+                local.end_commit().await;
             }
             stored
         };

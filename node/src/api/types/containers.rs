@@ -123,7 +123,7 @@ pub struct CommitRequest {
     pub changes: Vec<String>,
     /// Its author.
     pub author: Option<String>,
-    /// The text of its entry in the history.
+    /// The comment of its entry in the history.
     pub comment: String,
     /// Whether a running container is paused while its files are read.
     pub pause: bool,

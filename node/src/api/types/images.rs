@@ -39,6 +39,15 @@ pub struct ImageDetails {
     pub config: ImageConfig,
     /// Digests of its uncompressed layers, the lowest one first.
     pub layers: Vec<String>,
+    /// The id of the image of the container that it was created from; missing for other images.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub parent: String,
+    /// Its author, if it names one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub author: String,
+    /// A remark of its author, if it has one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub comment: String,
 }
 
 /// A step in the history of an image.

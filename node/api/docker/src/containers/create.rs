@@ -7,15 +7,17 @@ use swarm_model::mount::{Mount, MountSource, VolumeSource};
 use swarm_model::name::Name;
 use swarm_model::runtime::{NetworkReference, RuntimeSpec};
 use swarm_node::api::types::{ContainerRequest, Written};
+use swarm_node::standalone_options::MAC_ADDRESS;
 use swarm_runtime::Borrowed;
 
 use super::request::{Endpoint, Request};
 use super::sharing::{self, is_mounted};
-use super::{ignored, links, template};
+use super::{chosen, ignored, links, reworded, template};
 use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
 use crate::node::Node;
+use crate::objects::Object;
 use crate::reply::{self, Reply};
 use crate::volumes::ANONYMOUS;
 use crate::{images, networks};
@@ -64,7 +66,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
         let targets = request.volumes.keys().chain(&image.config.volumes);
         add_volumes(container, targets, &options.borrowed);
         sharing::resolve(node, &mut options.sharing, container).await.map_err(missing_reference)?;
-        connect(node, &request, container).await.map_err(missing_reference)?;
+        connect(node, &request, container, &mut warnings).await.map_err(missing_reference)?;
         let own = (
             name.as_ref().map_or("container", Name::as_str),
             container.program.networks.as_slice(),
@@ -80,7 +82,7 @@ pub(crate) async fn create(call: &mut Call) -> Result<Reply, Error> {
     }
     let wanted = ContainerRequest { name, task_template };
     let done = node.post::<Written>("/v1/containers/create", &[], &wanted).await;
-    let done = done.map_err(name_conflict(given_name.unwrap_or_default()))?;
+    let done = done.map_err(reworded).map_err(name_conflict(given_name.unwrap_or_default()))?;
     warnings.extend(done.warnings);
     reply::json(StatusCode::CREATED, &json!({ "Id": done.id, "Warnings": warnings }))
 }
@@ -114,13 +116,12 @@ pub(super) fn add_volumes<'a>(
     }
 }
 
-/// Looks up a network, and returns a reference to it with the aliases of `endpoint`.
-pub(super) async fn network_reference(
-    node: &Node,
-    network: &str,
+/// A reference to a network with the aliases of `endpoint`.
+pub(super) fn network_reference(
+    object: &Object,
     endpoint: &Endpoint,
 ) -> Result<NetworkReference, Error> {
-    let (network, name) = networks::find(node, network).await?;
+    let (network, name) = (object.id.parse().unwrap_or_default(), object.name().to_owned());
     let mut aliases = Vec::new();
     for alias in &endpoint.aliases {
         let alias =
@@ -137,6 +138,7 @@ async fn connect(
     node: &Node,
     request: &Request,
     container: &mut ContainerSpec,
+    warnings: &mut Vec<String>,
 ) -> Result<(), Error> {
     let endpoints = &request.networking_config.endpoints_config;
     let first = match request.host_config.network_mode.as_str() {
@@ -150,17 +152,31 @@ async fn connect(
         shared if shared.starts_with("container:") => Some(Network::None),
         _ => None,
     };
+    let standalone = container.standalone.get_or_insert_default();
+    let macs = endpoints.values().map(|it| &it.mac_address).chain([&request.mac_address]);
+    for mac in macs {
+        chosen::set_mac(standalone, mac)?;
+    }
     if container.network.is_some() {
+        let chooses = |it: &Endpoint| !it.chosen.ipv4.is_empty() || !it.chosen.ipv6.is_empty();
+        if standalone.annotations.remove(MAC_ADDRESS).is_some() || endpoints.values().any(chooses) {
+            warnings.push(format!("a chosen address has no effect in the network mode {first}"));
+        }
         return Ok(());
     }
     let (plain, joined) = (Endpoint::default(), &mut container.program.networks);
     let first = (first, endpoints.get(first).unwrap_or(&plain));
     for (network, endpoint) in [first]
         .into_iter()
-        .chain(endpoints.iter().map(|(name, it)| (name.as_str(), it)))
+        .chain(endpoints.iter().map(|(name, it)| (name.as_str(), it)).filter(|it| it.0 != first.0))
         .collect::<Vec<_>>()
     {
-        let member = network_reference(node, network, endpoint).await?;
+        let network = networks::find_object(node, network).await?;
+        let member = network_reference(&network, endpoint)?;
+        chosen::set_address(standalone, &network, &endpoint.chosen, warnings)?;
+        if network.ipv6_subnet.is_some() && standalone.annotations.remove(MAC_ADDRESS).is_some() {
+            warnings.push(format!("the MAC address has no effect: {}", chosen::MAC_WITH_IPV6));
+        }
         match joined.iter_mut().find(|known| known.network == member.network) {
             Some(known) => *known = member,
             None => joined.push(member),

@@ -14,8 +14,8 @@ use swarm_node::standalone_options::StandaloneOptions;
 
 use super::ignored::DRIVER_OPTIONS;
 use super::summary::{
-    annotation, command, container, health, image, labels, mounts, network_mode, networks,
-    published, state, with_addresses, words,
+    annotation, command, container, health, image, labels, mac_address, mounts, network_mode,
+    networks, published, state, with_addresses, words,
 };
 use super::template::UNSET_VARIABLES;
 use crate::spec;
@@ -184,6 +184,7 @@ pub(super) fn to_docker(entry: &ContainerEntry) -> Value {
         "NetworkSettings": {
             "Ports": ports,
             "IPAddress": address.unwrap_or_default(),
+            "MacAddress": mac_address(entry),
             "Networks": networks,
         },
         "Mounts": mounts(entry),

@@ -83,7 +83,7 @@ pub(crate) async fn commit(call: &mut Call) -> Result<Reply, Error> {
         config: Some(body::parse(config(&entry, &given).to_string().as_bytes())?.value),
         changes: query.texts("changes").into_iter().map(str::to_owned).collect(),
         author: query.text("author").map(str::to_owned),
-        comment: query.text("comment").unwrap_or("docker commit").to_owned(),
+        comment: query.text("comment").unwrap_or_default().to_owned(),
         pause: query.text("pause").is_none() || query.flag("pause"),
     });
     let image: ImageName = call.node.post(&route(&entry.id, "commit"), &[], &request).await?;

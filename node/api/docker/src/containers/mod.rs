@@ -4,6 +4,7 @@
 //! `details` translate back, for lists and for `inspect`.
 
 pub(crate) mod archive;
+mod chosen;
 pub(crate) mod create;
 mod details;
 mod host;
@@ -41,6 +42,25 @@ pub(crate) fn missing(container: &str) -> impl Fn(Error) -> Error {
         true => Error::not_found(format!("No such container: {container}")),
         false => error,
     }
+}
+
+/// The fields of the job behind a container, each with the words that replace it in messages.
+const FIELDS: [(&str, &str); 4] = [
+    ("TaskTemplate.Resources.Limits.MemoryBytes: ", "the memory limit "),
+    ("TaskTemplate.Resources.Limits.CPUMilli: ", "the CPU limit "),
+    ("TaskTemplate.Resources.Limits.Pids: ", "the limit of processes "),
+    ("Networks: ", ""),
+];
+
+/// Rewords an error about the job behind a container, because Docker's clients do not know its fields.
+fn reworded(mut error: Error) -> Error {
+    let reason = error.message.strip_prefix("invalid service: ").unwrap_or(&error.message);
+    let plain =
+        |(field, words): &(&str, &str)| Some(format!("{words}{}", reason.strip_prefix(field)?));
+    if let Some(message) = FIELDS.iter().find_map(plain) {
+        error.message = message;
+    }
+    error
 }
 
 /// Reads a container.

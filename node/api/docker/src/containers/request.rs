@@ -34,6 +34,8 @@ pub(super) struct Request {
     /// In seconds; negative is no limit.
     pub(super) stop_timeout: Option<i64>,
     pub(super) network_disabled: bool,
+    /// Clients before API 1.44 send it here, later ones in the endpoint.
+    pub(super) mac_address: String,
     pub(super) host_config: Host,
     pub(super) networking_config: Networking,
 }
@@ -127,6 +129,23 @@ pub(super) struct Networking {
 pub(super) struct Endpoint {
     pub(super) aliases: Vec<String>,
     pub(super) links: Vec<String>,
+    #[serde(rename = "IPAMConfig")]
+    pub(super) chosen: Chosen,
+    pub(super) mac_address: String,
+    // Ignored without a warning, as in Docker: Compose repeats the chosen addresses in these two fields.
+    #[serde(rename = "IPAddress")]
+    _ip_address: String,
+    #[serde(rename = "IPv6Gateway")]
+    _ipv6_gateway: String,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Chosen {
+    #[serde(rename = "IPv4Address")]
+    pub(super) ipv4: String,
+    #[serde(rename = "IPv6Address")]
+    pub(super) ipv6: String,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]

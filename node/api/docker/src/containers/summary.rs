@@ -119,13 +119,18 @@ pub(super) fn published(entry: &ContainerEntry) -> &[Port] {
 
 /// Each of `ports` with each address at which it answers. They are the container's declared or published ports.
 pub(super) fn with_addresses(entry: &ContainerEntry, ports: &[Port]) -> Vec<(Port, Ipv4Addr)> {
-    let options = StandaloneOptions::of(&entry.task_template);
+    let options = StandaloneOptions::for_ports(&entry.task_template).unwrap_or_default();
     let pairs = ports.iter().zip(&entry.task_template.ports).flat_map(|(port, declared)| {
         let mut addresses = options.addresses(declared);
         addresses.extend(addresses.is_empty().then_some(Ipv4Addr::UNSPECIFIED));
         addresses.into_iter().map(|address| (*port, address))
     });
     pairs.collect()
+}
+
+/// The MAC address of a container; empty unless a user has chosen it.
+pub(super) fn mac_address(entry: &ContainerEntry) -> &str {
+    entry.task_template.standalone().and_then(super::chosen::mac).unwrap_or_default()
 }
 
 /// The container's networks by name.
@@ -138,12 +143,14 @@ pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
         // Docker shows the links of its own networks only in `HostConfig`.
         let has_links = !links.is_empty() && ![BRIDGE, "host", "none"].contains(&name);
         let address = entry.addresses.get(name).map(ToString::to_string).unwrap_or_default();
+        let chosen = container.standalone.as_ref().and_then(|it| it.chosen_address(name));
         let endpoint = json!({
             "NetworkID": id,
             "EndpointID": "",
             "IPAddress": address,
             "IPPrefixLen": if address.is_empty() { 0 } else { 32 },
-            "Gateway": "", "MacAddress": "", "Aliases": aliases, "IPAMConfig": null,
+            "Gateway": "", "MacAddress": mac_address(entry), "Aliases": aliases,
+            "IPAMConfig": chosen.map(|address| json!({ "IPv4Address": address })),
             "Links": has_links.then_some(&links),
         });
         (name.to_owned(), endpoint)

@@ -11,12 +11,13 @@ use swarm_node::api::types::{ServiceEntry, Written};
 use swarm_node::standalone_options::StandaloneOptions;
 
 use super::request::{Endpoint, Request};
-use super::{create, find, host, ignored, links, options, route};
+use super::{chosen, create, find, host, ignored, links, options, reworded, route};
 use crate::body::{self, Parsed};
 use crate::call::Call;
 use crate::error::Error;
 use crate::networks;
 use crate::node::Node;
+use crate::objects::Object;
 use crate::reply::{self, Reply};
 
 /// An editable copy of the job behind a standalone container.
@@ -44,7 +45,7 @@ impl Draft {
 
     async fn store(&self, node: &Node) -> Result<(), Error> {
         let (path, query) = (format!("{}/update", self.path), [("version", self.version.as_str())]);
-        node.post::<Written>(&path, &query, &self.spec).await.map(drop)
+        node.post::<Written>(&path, &query, &self.spec).await.map(drop).map_err(reworded)
     }
 }
 
@@ -159,6 +160,38 @@ async fn link(
     Ok(())
 }
 
+/// Stores the addresses that a container chooses in `network`. It has just joined or left that network.
+async fn choose(
+    node: &Node,
+    draft: &mut Draft,
+    network: &Object,
+    wanted: &Endpoint,
+) -> Result<(), Error> {
+    let RuntimeSpec::Container(container) = &mut draft.spec.task_template.runtime else {
+        return Ok(());
+    };
+    let (standalone, mut warnings) = (container.standalone.get_or_insert_default(), Vec::new());
+    chosen::set_address(standalone, network, &wanted.chosen, &mut warnings)?;
+    if let Some(warning) = warnings.pop() {
+        return Err(Error::invalid(warning));
+    }
+    if chosen::set_mac(standalone, &wanted.mac_address)? && draft.is_active {
+        return Err(Error::conflict("a running container keeps its MAC address: stop it first"));
+    }
+    if chosen::mac(standalone).is_some() {
+        let all: Vec<Object> = node.get("/v1/networks", &[]).await?;
+        let joined = &container.program.networks;
+        let is_joined = |it: &Object| joined.iter().any(|own| own.network.to_string() == it.id);
+        if all.iter().any(|it| it.ipv6_subnet.is_some() && is_joined(it)) {
+            let reason = chosen::MAC_WITH_IPV6;
+            return Err(Error::conflict(format!(
+                "the container chooses its MAC address, but {reason}"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Connects a container to a network, or disconnects it.
 pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Result<Reply, Error> {
     let Parsed { value: wanted, warnings } = call.body::<Connection>().await?;
@@ -166,7 +199,15 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
     if let Some(warning) = warnings.into_iter().next() {
         return Err(Error::invalid(warning));
     }
-    let member = create::network_reference(&call.node, network, &wanted.endpoint_config).await?;
+    let object = match networks::find_object(&call.node, network).await {
+        Err(error) if error.is_not_found() && ["host", "none"].contains(&network) => {
+            return Err(Error::invalid(format!(
+                "{network} is a network mode, which only `--network {network}` of a new container can set"
+            )));
+        }
+        other => other?,
+    };
+    let member = create::network_reference(&object, &wanted.endpoint_config)?;
     let mut draft = Draft::of(&call.node, &wanted.container).await?;
     if StandaloneOptions::of(&draft.spec.task_template).sharing.network.is_some() {
         let name = &wanted.container;
@@ -201,6 +242,8 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
             ));
         }
     }
+    let endpoint = if joins { wanted.endpoint_config } else { Endpoint::default() };
+    choose(&call.node, &mut draft, &object, &endpoint).await?;
     draft.store(&call.node).await?;
     Ok(reply::empty(StatusCode::OK))
 }

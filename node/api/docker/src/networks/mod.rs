@@ -13,6 +13,7 @@ use swarm_manifest::docker::IPV6_LABEL;
 use swarm_model::id::ObjectId;
 use swarm_model::ingress::INGRESS;
 use swarm_node::api::types::{ContainerEntry, ServiceEntry, Written};
+use swarm_node::standalone_options::MAC_ADDRESS;
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::create::create;
@@ -135,10 +136,12 @@ pub(crate) async fn inspect(call: &Call, network: &str) -> Result<Reply, Error> 
         if let Some(address) = entry.addresses.get(&name) {
             let ipv6 = object.as_ref().and_then(|it| it.ipv6_address(*address));
             let ipv6 = ipv6.map(|(address, length)| format!("{address}/{length}"));
-            shown["Containers"][entry.id] = json!({
+            let mac =
+                entry.task_template.standalone().and_then(|it| it.annotations.get(MAC_ADDRESS));
+            shown["Containers"][&entry.id] = json!({
                 "Name": entry.name,
                 "EndpointID": "",
-                "MacAddress": "",
+                "MacAddress": mac.map_or("", String::as_str),
                 "IPv4Address": format!("{address}/{prefix}"),
                 "IPv6Address": ipv6.unwrap_or_default(),
             });
@@ -160,20 +163,27 @@ fn missing(network: &str, error: Error) -> Error {
 /// # Errors
 /// When the network does not exist.
 pub(crate) async fn find(node: &Node, network: &str) -> Result<(ObjectId, String), Error> {
+    let object = find_object(node, network).await?;
+    Ok((object.id.parse().unwrap_or_default(), object.name().to_owned()))
+}
+
+/// The network that a container wants to join. Creates the default network if it is missing.
+///
+/// # Errors
+/// When the network does not exist.
+pub(crate) async fn find_object(node: &Node, network: &str) -> Result<Object, Error> {
     let network = if network == "default" { BRIDGE } else { network };
     let target = path("networks", network);
-    let object: Object = match node.get(&target, &[]).await {
+    match node.get(&target, &[]).await {
         Err(error) if error.is_not_found() && network == BRIDGE => {
             match node.post::<Written>("/v1/networks/create", &[], &json!({ "Name": BRIDGE })).await
             {
-                Err(error) if error.code != "name_taken" => return Err(error),
-                _exists => node.get(&target, &[]).await?,
+                Err(error) if error.code != "name_taken" => Err(error),
+                _exists => node.get(&target, &[]).await,
             }
         }
-        other => other.map_err(|error| missing(network, error))?,
-    };
-    let name = object.spec["Name"].as_str().unwrap_or(network).to_owned();
-    Ok((object.id.parse().unwrap_or_default(), name))
+        other => other.map_err(|error| missing(network, error)),
+    }
 }
 
 /// Removes a network, and retries while only stopping tasks use it. `docker stack rm` removes networks right after

@@ -1,0 +1,113 @@
+//! The addresses that a container chooses with `--ip`, `--ip6` and `--mac-address`. Pure.
+//!
+//! They are stored as annotations. The cluster checks that an IPv4 address is in the subnet and free.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use swarm_model::chosen::address_key;
+use swarm_model::standalone::StandaloneSpec;
+use swarm_node::standalone_options::MAC_ADDRESS;
+
+use super::request::Chosen;
+use crate::error::Error;
+use crate::objects::Object;
+
+/// Why a container cannot have both.
+pub(super) const MAC_WITH_IPV6: &str = "in networks with IPv6, the cluster chooses the MAC address";
+
+/// Stores the address that is `wanted` in `network`, or that there is none.
+///
+/// # Errors
+/// When an address is malformed.
+pub(super) fn set_address(
+    spec: &mut StandaloneSpec,
+    network: &Object,
+    wanted: &Chosen,
+    warnings: &mut Vec<String>,
+) -> Result<(), Error> {
+    let mut address = parse::<Ipv4Addr>(&wanted.ipv4, "IPv4")?;
+    if let Some(ipv6) = parse::<Ipv6Addr>(&wanted.ipv6, "IPv6")? {
+        // An IPv6 address ends with the IPv4 address of the container, so choosing one of them chooses both.
+        let [.., a, b, c, d] = ipv6.octets();
+        let ipv4 = address.unwrap_or(Ipv4Addr::new(a, b, c, d));
+        let reason = match (network.ipv6_address(ipv4), network.ipv6_subnet.as_deref()) {
+            (Some((own, _)), _) if own == ipv6 => None,
+            (_, Some(subnet)) => {
+                Some(format!("it has to be in {subnet}, and end with the IPv4 address"))
+            }
+            (_, None) => Some("the network has no IPv6".to_owned()),
+        };
+        match reason {
+            None => address = Some(ipv4),
+            Some(reason) => warnings.push(format!("the address {ipv6} has no effect: {reason}")),
+        }
+    }
+    let key = address_key(network.name());
+    spec.annotations.remove(&key);
+    spec.annotations.extend(address.map(|address| (key, address.to_string())));
+    Ok(())
+}
+
+fn parse<T: std::str::FromStr>(text: &str, kind: &str) -> Result<Option<T>, Error> {
+    let address = (!text.is_empty()).then(|| text.parse::<T>()).transpose();
+    address.map_err(|_text| Error::invalid(format!("invalid {kind} address: {text}")))
+}
+
+/// The MAC address that a container has chosen.
+pub(super) fn mac(spec: &StandaloneSpec) -> Option<&str> {
+    spec.annotations.get(MAC_ADDRESS).map(String::as_str)
+}
+
+/// Stores the MAC address in `text`, unless that is empty. Returns whether the container had none before.
+///
+/// # Errors
+/// When the address is invalid, or the container has another one.
+pub(super) fn set_mac(spec: &mut StandaloneSpec, text: &str) -> Result<bool, Error> {
+    if text.is_empty() {
+        return Ok(false);
+    }
+    let bytes = swarm_runtime::parse_mac(text).map_err(Error::invalid)?;
+    let wanted = bytes.map(|byte| format!("{byte:02x}")).join(":");
+    if let Some(other) = mac(spec).filter(|other| *other != wanted) {
+        return Err(Error::invalid(format!(
+            "a container has one interface for all its networks, so it cannot have both {other} and {wanted}"
+        )));
+    }
+    Ok(spec.annotations.insert(MAC_ADDRESS.to_owned(), wanted).is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarm_model::meta::{Meta, Revision};
+    use swarm_model::units::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn an_ipv6_address_chooses_the_ipv4_address_at_its_end() {
+        let meta = Meta::new(Revision(1), Timestamp::default());
+        let network = json!({"ID": "1", "Meta": meta, "Spec": {"Name": "a"}, "IPv6Subnet": "fd00::a00:0/120"});
+        let network: Object = serde_json::from_value(network).expect("is a network");
+        let chosen = |ipv4: &str, ipv6: &str| {
+            let (mut spec, mut warnings) = (StandaloneSpec::default(), Vec::new());
+            let wanted = Chosen { ipv4: ipv4.to_owned(), ipv6: ipv6.to_owned() };
+            set_address(&mut spec, &network, &wanted, &mut warnings).ok()?;
+            Some((spec.chosen_address("a").map(|it| it.octets()[3]), warnings.len()))
+        };
+        assert_eq!(chosen("", ""), Some((None, 0)));
+        assert_eq!(chosen("", "fd00::a00:9"), Some((Some(9), 0)));
+        assert_eq!(chosen("10.0.0.7", "fd00::a00:9"), Some((Some(7), 1)));
+        assert_eq!(chosen("", "2001:db8::1"), Some((None, 1)));
+        assert_eq!(chosen("10.0.0", ""), None);
+    }
+
+    #[test]
+    fn a_container_has_one_mac_address() {
+        let mut spec = StandaloneSpec::default();
+        assert_eq!(set_mac(&mut spec, "02-42-AC-11-00-02"), Ok(true));
+        assert_eq!(set_mac(&mut spec, "02:42:ac:11:00:02"), Ok(false));
+        assert!(set_mac(&mut spec, "02:42:ac:11:00:03").is_err());
+        assert_eq!(mac(&spec), Some("02:42:ac:11:00:02"));
+    }
+}
