@@ -139,9 +139,8 @@ pub(super) const SERVICE: &[Key] = &[
     ("shm_size", Same),
     (
         "stdin_open",
-        Without(
-            "no client can write to the standard input, which is empty or, with `tty`, a terminal \
-             that stays open; `swarm exec -it` starts a shell",
+        Differs(
+            "the standard input stays open, but no client can attach to it; `swarm exec -it` starts a shell",
         ),
     ),
     ("stop_grace_period", Same),
@@ -255,7 +254,13 @@ pub(super) const HEALTH: &[Key] = &[
 /// In `services.NAME.ports`.
 pub(super) const PORT: &[Key] = &[
     ("app_protocol", Same),
-    ("host_ip", Differs("a port bound to a single address is not published")),
+    (
+        "host_ip",
+        Differs(
+            "the port answers at that address on the nodes that run a task; with an IPv6 address, it is \
+             not published",
+        ),
+    ),
     ("mode", Same),
     ("name", Same),
     ("protocol", Same),
@@ -299,7 +304,10 @@ pub(super) const MEMBERSHIP: &[Key] = &[
     ("driver_opts", Without("the driver has no options")),
     ("gw_priority", Without("containers reach the outside through their node")),
     ("interface_name", Without("the cluster chooses the names")),
-    ("ipv4_address", Without("the cluster chooses the addresses: use the name of the service")),
+    (
+        "ipv4_address",
+        Differs("it is the virtual address of the service; its tasks have other addresses"),
+    ),
     ("ipv6_address", Without("the cluster chooses the addresses: use the name of the service")),
     ("link_local_ips", Without("the cluster chooses the addresses")),
     ("mac_address", Without("the cluster chooses the addresses")),

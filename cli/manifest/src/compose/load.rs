@@ -235,7 +235,9 @@ impl<'a> Loader<'a, '_> {
         let Some(extends) = take(&mut service, "extends") else { return Some(service) };
         let here = (from.file.clone(), name.to_owned());
         if ancestors.contains(&here) || ancestors.len() > DEPTH_MAX {
-            self.notes.refuse(extends.fault(format!("service {name} extends itself")));
+            let chain: Vec<_> = ancestors.iter().map(|it| it.1.as_str()).chain([name]).collect();
+            let reason = format!("service {name} extends itself: {}", chain.join(" → "));
+            self.notes.refuse(extends.fault(reason));
             return None;
         }
         ancestors.push(here);

@@ -1,5 +1,9 @@
 //! The networks that a service joins, and its aliases in them.
 
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use swarm_model::chosen::address_key;
 use swarm_model::container;
 use swarm_model::id::ObjectId;
 use swarm_model::name::Name;
@@ -16,8 +20,8 @@ use super::section::Section;
 pub(super) enum Joined {
     /// The node's network, or no network.
     Own(container::Network),
-    /// Networks of the cluster.
-    Cluster(Vec<NetworkReference>),
+    /// Networks of the cluster, and the service labels that choose its addresses in them.
+    Cluster(Vec<NetworkReference>, BTreeMap<String, String>),
 }
 
 /// The networks of the service `key`. `links` holds the aliases that other services use for it.
@@ -52,19 +56,15 @@ pub(super) fn joined(
     let mut given = notes.kept(given.map_err(|it| service.fault(&it.place, &it.reason)));
     let default = [(DEFAULT.to_owned(), service.place(), None)];
     let given = given.take().filter(|given| !given.is_empty()).unwrap_or(default.into());
-    let (mut joined, count) = (Vec::new(), given.len());
+    let (mut joined, mut labels, count) = (Vec::new(), BTreeMap::new(), given.len());
     for (name, place, item) in given {
         let network = network_named(&name, objects, place).map_err(|it| it.within("networks"));
         let network = network.map_err(|fault| service.fault(&fault.place, &fault.reason));
         let mut aliases = aliases.clone();
         if let Some(item) = item {
             let section = service.entry("networks", item, MEMBERSHIP, notes);
-            let own = section.read("aliases", notes, |item, _| {
-                let alias =
-                    |item: &Item| item.parsed(|text| text.parse().map_err(|it| format!("{it}")));
-                item.items().iter().map(alias).collect::<Result<Vec<Name>, _>>()
-            });
-            aliases.extend(own.into_iter().flatten());
+            aliases.extend(own_aliases(&section, notes));
+            labels.extend(address_label(&section, network.as_ref().ok().copied(), notes));
         }
         match notes.kept(network) {
             Some(Network::Own(own)) if count == 1 => return Joined::Own(*own),
@@ -87,7 +87,36 @@ pub(super) fn joined(
             None => {}
         }
     }
-    Joined::Cluster(joined)
+    Joined::Cluster(joined, labels)
+}
+
+fn own_aliases(section: &Section<'_>, notes: &mut Notes) -> Vec<Name> {
+    let alias = |item: &Item| item.parsed(|text| text.parse().map_err(|it| format!("{it}")));
+    let all = section.read("aliases", notes, |item, _| item.items().iter().map(alias).collect());
+    all.unwrap_or_default()
+}
+
+/// The label for `ipv4_address`. The cluster checks the address as well, but cannot name the line.
+fn address_label(
+    section: &Section<'_>,
+    network: Option<&Network>,
+    notes: &mut Notes,
+) -> Option<(String, String)> {
+    let network = network?;
+    section.parsed("ipv4_address", notes, |text| {
+        let address: Ipv4Addr =
+            text.parse().map_err(|_text| format!("\"{text}\" is not an IPv4 address"))?;
+        let Network::Cluster(network) = network else {
+            return Err("the service has no network of its own".to_owned());
+        };
+        match network.spec.as_ref().map(|spec| spec.subnet) {
+            Some(None) => Err("the network needs a subnet in ipam.config".to_owned()),
+            Some(Some(subnet)) if !subnet.contains(address) => {
+                Err(format!("{address} is outside of {subnet}, the subnet of the network"))
+            }
+            Some(Some(_)) | None => Ok((address_key(network.name.as_str()), address.to_string())),
+        }
+    })
 }
 
 /// The network that a service names.

@@ -1,8 +1,10 @@
 //! The published ports of a service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
+use swarm_model::chosen::listen_label;
 use swarm_model::port::{ANY, HostPort, Port, Protocol, PublishMode};
 
 use super::item::{Field, Item, Value};
@@ -24,14 +26,25 @@ struct Published<'a> {
     mode: PublishMode,
 }
 
-/// The ports of a service. Duplicates are dropped.
-pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> Vec<Port> {
-    let mut ports: Vec<Port> = Vec::new();
+impl Published<'_> {
+    /// The only address at which the port answers.
+    fn bound(&self) -> Option<Ipv4Addr> {
+        self.address.parse().ok().filter(|address: &Ipv4Addr| !address.is_unspecified())
+    }
+}
+
+/// The ports of a service, and the container labels that bind some of them to addresses. Duplicates are dropped.
+pub(super) fn ports(
+    service: &Section<'_>,
+    notes: &mut Notes,
+) -> (Vec<Port>, BTreeMap<String, String>) {
+    let (mut ports, mut bound) = (Vec::new(), BTreeMap::<_, BTreeSet<String>>::new());
     for item in service.item("ports").map(Item::items).unwrap_or_default() {
         let found = match &item.value {
             Value::Fields(_) => long(&service.entry("ports", item, PORT, notes), item, notes),
             _ => item.text().and_then(|text| short(text).map_err(|reason| item.fault(reason))),
         };
+        let address = found.as_ref().ok().and_then(Published::bound);
         let found = found.and_then(|port| each(&port, item, notes));
         let found = found.map_err(|fault| fault.within("ports"));
         let found = found.map_err(|fault| service.fault(&fault.place, &fault.reason));
@@ -39,9 +52,13 @@ pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> Vec<Port> {
             if !ports.contains(&port) {
                 ports.push(port);
             }
+            if let Some(address) = address {
+                bound.entry(listen_label(&port)).or_default().insert(address.to_string());
+            }
         }
     }
-    ports
+    let labels = bound.into_iter().map(|(label, all)| (label, Vec::from_iter(all).join(",")));
+    (ports, labels.collect())
 }
 
 /// The ports that the services of a stack publish, each with the first service that does.
@@ -69,10 +86,11 @@ impl<'a> Taken<'a> {
 fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port>, Fault> {
     let Published { address, published, target, protocol, mode } = port;
     let all = ["", "0.0.0.0", "::", "[::]", "*"];
-    if !all.contains(address) {
+    let is_bound = port.bound().is_some();
+    if !all.contains(address) && !is_bound {
         let reason = format!(
-            "the port is not published, because nodes publish ports on all their addresses, not \
-             only on {address}: `swarm forward` reaches it from one machine"
+            "the port is not published, because {address} is not an IPv4 address: `swarm forward` \
+             reaches it from one machine"
         );
         notes.warn(&item.place, reason);
         return Ok(Vec::new());
@@ -81,8 +99,8 @@ fn each(port: &Published<'_>, item: &Item, notes: &mut Notes) -> Result<Vec<Port
         protocol: *protocol,
         target,
         published,
-        // Each node chooses a free port independently.
-        mode: if published == ANY { PublishMode::Host } else { *mode },
+        // Each node chooses a free port independently, and has its own addresses.
+        mode: if published == ANY || is_bound { PublishMode::Host } else { *mode },
     };
     let Some(published) = published else {
         return Ok(target.clone().map(|target| one(ANY, target)).collect());
@@ -169,7 +187,8 @@ mod tests {
         let mut notes = Notes::default();
         let item = Item::written(&Place::file("a"), text);
         let ports = each(&short(text)?, &item, &mut notes).map_err(|fault| fault.reason)?;
-        assert!(ports.iter().all(|port| port.is_ingress() != port.is_free()), "{text}");
+        let is_local = |port: &Port| port.is_free() || text.starts_with("127.");
+        assert!(ports.iter().all(|port| port.is_ingress() != is_local(port)), "{text}");
         Ok((ports.iter().map(ToString::to_string).collect(), notes.warnings.len()))
     }
 
@@ -184,7 +203,7 @@ mod tests {
             ("0.0.0.0:8080:80", vec!["*:8080->80/tcp"], 0),
             ("[::]:8080:80", vec!["*:8080->80/tcp"], 0),
             ("0.0.0.0::80", vec!["*:free->80/tcp"], 0),
-            ("127.0.0.1:8080:80", vec![], 1),
+            ("127.0.0.1:8080:80", vec!["*:8080->80/tcp"], 0),
             ("[::1]:8080:80", vec![], 1),
             ("7000-7005:70", vec!["*:7000->70/tcp"], 1),
         ] {

@@ -1,10 +1,13 @@
 //! Translates a service of a Compose file.
 
+use std::collections::BTreeMap;
+
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::name::Name;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::service::ServiceSpec;
 use swarm_model::spec_error::SpecError;
+use swarm_model::standalone::OPEN_INPUT;
 use swarm_model::task_template::TaskTemplate;
 
 use super::container::container;
@@ -63,11 +66,13 @@ impl Scope<'_> {
         let named = |name: &str| self.name(name).map_err(|it| section.fault(&field.place, &it));
         let name = notes.kept(named(key))?;
         let image = self.image(key, &section, notes)?;
-        let template = self.template(key, image, &section, &deploy, (objects, others), notes);
+        let (template, addresses) =
+            self.template(key, image, &section, &deploy, (objects, others), notes);
         let is_awaited = others.awaited.contains(key);
         let mode = deploy::mode(&section, &deploy, is_awaited, notes);
         let mut spec = ServiceSpec::new(name, mode, template);
         spec.labels = self.labels(deploy.labels("labels", notes));
+        spec.labels.extend(addresses);
         let needs = others.needs.get(key).into_iter().flatten();
         let needs: Result<Vec<Name>, _> = needs.map(|name| named(name)).collect();
         spec.depends_on = notes.kept(needs)?;
@@ -106,6 +111,7 @@ impl Scope<'_> {
         image
     }
 
+    /// The template of a service, and the labels with its chosen addresses.
     fn template(
         &self,
         key: &str,
@@ -114,14 +120,17 @@ impl Scope<'_> {
         deploy: &Section<'_>,
         (objects, others): (&Objects, &Dependencies<'_>),
         notes: &mut Notes,
-    ) -> TaskTemplate {
+    ) -> (TaskTemplate, BTreeMap<String, String>) {
         let mut container = container(image, service, self.host, notes);
         container.program.env = self.environment(service, notes);
+        if service.flag("stdin_open", notes) {
+            container.program.env.insert(OPEN_INPUT.0.to_owned(), OPEN_INPUT.1.to_owned());
+        }
         container.program.mounts = mounts(service, objects, notes);
         container.program.configs = files::configs(service, objects, notes);
         container.program.secrets = files::secrets(service, objects, notes);
         let links = others.links.get(key).map_or(&[][..], Vec::as_slice);
-        let mut ports = ports(service, notes);
+        let ((mut ports, listen_labels), mut addresses) = (ports(service, notes), BTreeMap::new());
         match joined(key, service, links, objects, notes) {
             Joined::Own(network) => {
                 container.network = Some(network);
@@ -131,7 +140,10 @@ impl Scope<'_> {
                     ports.clear();
                 }
             }
-            Joined::Cluster(networks) => container.program.networks = networks,
+            Joined::Cluster(networks, labels) => {
+                (container.program.networks, addresses) = (networks, labels);
+                container.labels.extend(listen_labels);
+            }
         }
         let mut template = TaskTemplate::default();
         match health(service, notes) {
@@ -148,7 +160,7 @@ impl Scope<'_> {
         let grace = service.parsed("stop_grace_period", notes, duration::parse);
         template.stop_grace_ms = grace.map_or(template.stop_grace_ms, duration::millis);
         template.ports = ports;
-        template
+        (template, addresses)
     }
 }
 

@@ -237,16 +237,33 @@ fn deploy_has_the_fields_of_docker_swarm() {
 }
 
 #[test]
+fn chosen_addresses_and_an_open_input_reach_the_spec() {
+    check("stdin_open: true", "@/Env", &json!({"SWARM_STDIN": "open"}), &[]);
+    let keys = "ports: ['127.0.0.1:80:81', '127.0.0.2:80:81', '90:91']";
+    check(keys, "%/Labels", &json!({"swarm.listen.80:81/tcp": "127.0.0.1,127.0.0.2"}), &[]);
+    let file = |address: &str, network: &str| {
+        format!(
+            "services:\n  web: {{image: a, networks: {{n: {{ipv4_address: {address}}}}}}}\nnetworks: {{n: {network}}}"
+        )
+    };
+    let network = "{ipam: {config: [{subnet: 10.9.0.0/24}]}}";
+    let stack = stack_of(&[("c.yaml", &file("10.9.0.7", network))], &[]);
+    assert_eq!(stack.services[0].chosen_address("shop_n"), Some([10, 9, 0, 7].into()));
+    refused(&[("c.yaml", &file("10.8.0.7", network))], &["line 2", "outside of 10.9.0.0/24"]);
+    refused(&[("c.yaml", &file("ten", network))], &["line 2", "not an IPv4 address"]);
+    refused(&[("c.yaml", &file("10.9.0.7", "{}"))], &["line 2", "needs a subnet"]);
+}
+
+#[test]
 fn what_is_different_is_said_with_its_line() {
     let any = json!("shop_web");
     for (keys, said) in [
         ("memswap_limit: 1g", "c.yaml, line 4: memswap_limit has no effect: "),
-        ("stdin_open: true\ntty: true", "with `tty`, a terminal that stays open"),
         ("memswap_limit: 0\nlogging: {}", ""),
-        ("networks: {default: {ipv4_address: 10.0.0.2}}", "networks.ipv4_address has no effect"),
+        ("networks: {default: {ipv6_address: 'fd00::2'}}", "networks.ipv6_address has no effect"),
         ("restart: ${NONE}", "these variables are not set, and count as empty: NONE"),
         ("environment: {V: 1.10}", "1.10 is a number and becomes \"1.1\""),
-        ("ports: ['127.0.0.1:80:80']", "not published"),
+        ("ports: ['[::1]:80:80']", "not published"),
         ("network_mode: host\nports: [80]", "ports has no effect"),
         ("build: {cache_from: [a]}", "cache_from has no effect"),
         ("exclude_from_hc: true", "exclude_from_hc is unknown and has no effect"),
@@ -589,7 +606,7 @@ services:
     assert_eq!(container("shop_other")["Image"], "other:1");
     assert_eq!(container("shop_other")["Program"]["User"], "7");
     for (text, said) in [
-        ("services: {a: {extends: b}, b: {extends: a}}", "extends itself"),
+        ("services: {a: {extends: b}, b: {extends: a}}", "extends itself: a → b → a"),
         ("services: {a: {extends: {file: none.yaml, service: a}}}", "none.yaml does not exist"),
         ("services: {a: {extends: b}}", "has no service b"),
         ("include: [c.yaml]\nservices: {a: {image: a}}", "includes itself"),
