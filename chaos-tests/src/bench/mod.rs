@@ -4,6 +4,8 @@ mod build;
 mod containers;
 mod crash;
 mod create;
+mod docker;
+mod dockerd;
 mod endpoints;
 mod etcd;
 mod failover;
@@ -30,7 +32,7 @@ pub use samples::Samples;
 use anyhow::{Result, bail};
 
 /// All benchmarks, in the order in which they run.
-pub const NAMES: [&str; 18] = [
+pub const NAMES: [&str; 19] = [
     "size",
     "view",
     "scheduler",
@@ -40,6 +42,7 @@ pub const NAMES: [&str; 18] = [
     "pull",
     "sharing",
     "build",
+    "docker",
     "overlay",
     "endpoints",
     "crash",
@@ -67,6 +70,7 @@ pub async fn run(name: &str, runs: usize, report: &mut Report) -> Result<()> {
         "pull" => Box::pin(pull::run(runs, report)).await,
         "sharing" => Box::pin(sharing::run(report)).await,
         "build" => Box::pin(build::run(runs, report)).await,
+        "docker" => Box::pin(docker::run(runs, report)).await,
         "overlay" => overlay::run(runs, report),
         "endpoints" => Box::pin(endpoints::run(runs, report)).await,
         "crash" => Box::pin(crash::run(runs, report)).await,

@@ -1,0 +1,59 @@
+//! Runs Docker's engine for comparisons, in namespaces of its own: it sees no network and no other engine.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use anyhow::Result;
+
+/// The engine writes to these directories whatever its options are.
+const PREPARE: &str =
+    "mount -t tmpfs run /run && mount -t tmpfs opt /opt && busybox ip link set lo up";
+
+/// A running `dockerd`. It ends with all its containers when this value is dropped.
+#[derive(Debug)]
+pub(super) struct Dockerd {
+    /// The socket of its API. It appears a moment after the start.
+    pub(super) socket: PathBuf,
+    /// The parent of the first process in its pid namespace.
+    unshare: Child,
+    /// The parent cgroup of its containers.
+    cgroup: String,
+}
+
+impl Dockerd {
+    /// Starts the `dockerd` in `PATH` with its files in `home`; `None` if there is none.
+    pub(super) fn start(home: &Path) -> Result<Option<Self>> {
+        if Command::new("dockerd").arg("--version").output().is_err() {
+            return Ok(None);
+        }
+        fs::create_dir_all(home)?;
+        let (socket, cgroup) = (home.join("socket"), format!("swarm-bench-{}", std::process::id()));
+        let config = serde_json::json!({
+            "hosts": [format!("unix://{}", socket.display())],
+            "data-root": home.join("data"),
+            "deprecated-key-path": home.join("key.json"),
+            "exec-opts": ["native.cgroupdriver=cgroupfs"],
+            "cgroup-parent": cgroup,
+            "bridge": "none",
+            "iptables": false,
+        });
+        fs::write(home.join("daemon.json"), config.to_string())?;
+        let mut command = Command::new("unshare");
+        command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+        command.args(["sh", "-c", &format!("{PREPARE} && exec dockerd --config-file daemon.json")]);
+        command.current_dir(home).stdin(Stdio::null()).stdout(Stdio::null());
+        let unshare = command.stderr(File::create(home.join("log"))?).spawn()?;
+        Ok(Some(Self { socket, unshare, cgroup }))
+    }
+}
+
+impl Drop for Dockerd {
+    fn drop(&mut self) {
+        // Nothing can be done about a failure here.
+        self.unshare.kill().and_then(|()| self.unshare.wait()).ok();
+        let mut find = Command::new("find");
+        find.args(["/sys/fs/cgroup", "-depth", "-type", "d", "-name", &self.cgroup, "-delete"]);
+        find.output().ok();
+    }
+}
