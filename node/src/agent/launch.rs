@@ -12,7 +12,7 @@ use swarm_model::lifecycle::{Hook, Sidecar};
 use swarm_model::mount::MountSource;
 use swarm_model::probe::{Check, Probe};
 use swarm_model::runtime::SecretReference;
-use swarm_model::standalone::Input;
+use swarm_model::standalone::{Input, STDIN_LABEL};
 use swarm_model::task_template::TaskTemplate;
 use swarm_model::template::{self, Context};
 
@@ -20,7 +20,7 @@ use super::container::isolation;
 use super::devices;
 use super::probe::Probes;
 use super::record::Record;
-use crate::standalone_options::StandaloneOptions;
+use crate::standalone_options::{MAC_ADDRESS, StandaloneOptions};
 use swarm_runtime::{ConfigFile, FileDirs, Interface, Launch, Source, TaskRuntime};
 use swarm_state::store::SecretVersion;
 
@@ -108,6 +108,11 @@ fn environment(
     }
     if let Some(run) = assignment.slot.run() {
         env.insert("SWARM_TASK_RUN".to_owned(), run.to_string());
+    }
+    if let Some(mac) =
+        assignment.template.standalone().and_then(|it| it.annotations.get(MAC_ADDRESS))
+    {
+        env.insert(swarm_runtime::MAC_VARIABLE.to_owned(), mac.clone());
     }
     env.extend(devices::variables(devices));
     let mut ports = record.ports().to_vec();
@@ -205,7 +210,7 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
 /// The standard input of a task. It is set by a label of the container.
 fn input(template: &TaskTemplate) -> Input {
     let container = template.runtime.container().filter(|it| it.standalone.is_none());
-    match container.and_then(|it| it.labels.get("swarm.stdin")).map(String::as_str) {
+    match container.and_then(|it| it.labels.get(STDIN_LABEL)).map(String::as_str) {
         Some("open") => Input::Open,
         Some("once") => Input::Once,
         Some(_) | None => Input::Closed,

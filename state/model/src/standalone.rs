@@ -25,6 +25,9 @@ pub struct StandaloneSpec {
     pub annotations: BTreeMap<String, String>,
 }
 
+/// The label of a container whose standard input stays open for attached clients. Its value is `open` or `once`.
+pub const STDIN_LABEL: &str = "swarm.stdin";
+
 /// The standard input of a program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

@@ -19,6 +19,7 @@ use swarm_model::companion::CompanionSpec;
 use swarm_model::container::ContainerSpec;
 use swarm_model::runtime::{Program, RuntimeSpec};
 use swarm_model::service::ServiceMode;
+use swarm_model::standalone::STDIN_LABEL;
 use swarm_model::task_template::TaskTemplate;
 
 use crate::cursor::Cursor;
@@ -28,8 +29,6 @@ use crate::world::{World, pod_labels, template};
 
 /// The label of a container that changes with the annotations of its pod.
 const ANNOTATIONS_LABEL: &str = "io.kubernetes.pod.annotations";
-/// The label of a container whose standard input stays open for attached clients.
-const STDIN_LABEL: &str = "swarm.stdin";
 
 impl<'a> Pod<'a> {
     /// The task of the workload at `root`, and the configs that it needs; `None` if it has no containers.
