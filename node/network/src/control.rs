@@ -281,7 +281,8 @@ pub(crate) fn read<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T
     if length > MESSAGE_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    let mut body = Vec::new();
+    // Small messages need one call, and a wrong length reserves little memory.
+    let mut body = Vec::with_capacity(usize::try_from(length.min(1 << 20)).unwrap_or_default());
     stream.take(length.into()).read_to_end(&mut body)?;
     Ok(serde_json::from_slice(&body)?)
 }

@@ -1,6 +1,7 @@
 //! The state that the threads of a data plane share: DNS names and resolvers of the newest topology.
 
 use std::collections::BTreeMap;
+use std::mem::replace;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError, RwLock};
@@ -38,15 +39,16 @@ fn resolvers(topology: &Topology) -> impl Iterator<Item = (Ipv4Addr, Vec<IpAddr>
 }
 
 impl Shared {
-    /// Replaces the topology. Routes and rules for it must exist already.
-    pub(crate) fn set(&self, topology: &Topology) {
+    /// Replaces the topology, whose names are `zone`. Routes and rules for it must exist already.
+    pub(crate) fn set(&self, topology: &Topology, zone: Zone) {
         let networks = topology.networks.values().map(|it| (it.name.clone(), it.subnet));
         let current = Current {
-            zone: Arc::new(Zone::new(topology)),
+            zone: Arc::new(zone),
             resolvers: resolvers(topology).collect(),
             networks: networks.collect(),
         };
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
+        // The old names are freed at the end, so that no query waits for that.
+        let _old = replace(&mut *self.current.write().unwrap_or_else(PoisonError::into_inner), current);
         let known = topology.tasks.keys().copied().collect();
         *self.known.lock().unwrap_or_else(PoisonError::into_inner) = known;
         self.changed.notify_all();

@@ -22,3 +22,9 @@ pub(crate) fn pause_after_failed_accept() {
 pub(crate) fn pause_before_connect() {
     std::thread::sleep(Duration::from_millis(20));
 }
+
+/// Waits before the next search of the conntrack table.
+#[expect(clippy::disallowed_methods, reason = "the calling thread does nothing but search")]
+pub(crate) fn pause_before_sweep(time: Duration) {
+    std::thread::sleep(time);
+}

@@ -69,7 +69,8 @@ impl Topology {
         Self { networks, tasks, remote, forwards, ..Self::default() }
     }
 
-    /// A copy in which the tasks on `nodes` are not ready. A port only leads to such tasks if it has no others.
+    /// A copy in which the tasks on `nodes` are not ready. A service or a port only leads to such tasks if it has
+    /// no others.
     pub(crate) fn avoiding(&self, nodes: &BTreeSet<NodeId>) -> Cow<'_, Self> {
         if nodes.is_empty() {
             return Cow::Borrowed(self);
@@ -78,8 +79,11 @@ impl Topology {
             |task: &Ipv4Addr| self.remote.get(task).is_some_and(|node| nodes.contains(node));
         let mut topology = self.clone();
         let services = topology.networks.values_mut().flat_map(|network| &mut network.services);
-        for task in services.flat_map(|service| &mut service.tasks) {
-            task.is_ready &= !is_there(&task.address);
+        for Service { tasks, .. } in services {
+            let has_ready = tasks.iter().any(|task| task.is_ready && !is_there(&task.address));
+            for task in tasks {
+                task.is_ready = (task.is_ready || !has_ready) && !is_there(&task.address);
+            }
         }
         let forwards = topology.forwards.iter_mut().map(|(_, port)| port);
         for port in topology.ports.iter_mut().chain(forwards) {
@@ -198,6 +202,29 @@ pub fn hostname(service: &str, slot: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_task_that_is_not_ready_is_better_than_one_on_a_silent_node() {
+        let (id, silent) = (ObjectId::from_raw(1), NodeId::from_raw(1));
+        let address = |last| Ipv4Addr::new(10, 0, 0, last);
+        let chosen = |tasks: &[(u8, bool)]| {
+            let endpoint = |&(last, is_ready): &(u8, bool)| {
+                Endpoint { slot: last.to_string(), address: address(last), is_ready, hostname: None }
+            };
+            let (name, aliases, balance, ports) = Default::default();
+            let tasks = tasks.iter().map(endpoint).collect();
+            let services = vec![Service { name, address: None, aliases, balance, tasks, ports }];
+            let (name, subnet) = (String::new(), Subnet::ALL);
+            let network = Network { name, subnet, is_internal: false, is_isolated: false, services };
+            let (networks, remote) = ([(id, network)].into(), [(address(1), silent)].into());
+            let topology = Topology { networks, remote, ..Topology::default() };
+            let avoiding = topology.avoiding(&[silent].into());
+            avoiding.networks[&id].services[0].ready().map(|it| it.octets()[3]).collect::<Vec<_>>()
+        };
+        assert_eq!(chosen(&[(1, true), (2, true), (3, false)]), [2]);
+        assert_eq!(chosen(&[(1, true), (2, false), (3, false)]), [2, 3]);
+        assert_eq!(chosen(&[(1, true)]), [1]);
+    }
 
     #[test]
     fn host_names_are_valid_labels() {

@@ -1,8 +1,8 @@
-//! Deletes stale conntrack entries of UDP. Otherwise the kernel keeps an entry, and its old destination, for as
-//! long as the client sends packets.
+//! Deletes stale conntrack entries. Otherwise the kernel keeps an entry, and its old destination, for as long as
+//! the client sends packets.
 
 use std::io;
-use std::net::SocketAddrV4;
+use std::net::{IpAddr, SocketAddr};
 
 use super::family::Family;
 use super::netlink::{Attributes, Netlink, Request, attribute};
@@ -12,31 +12,45 @@ const CONNECTIONS: u16 = 1;
 const LIST: u16 = CONNECTIONS << 8 | 1;
 const DELETE: u16 = CONNECTIONS << 8 | 2;
 const UDP: u8 = 17;
-/// `struct nfgenmsg` for IPv4.
-const HEADER: [u8; 4] = [2, 0, 0, 0];
+/// Length of `struct nfgenmsg`.
+const HEADER: usize = 4;
+/// The two directions of a connection, and its status.
+const ORIGINAL: u16 = 1;
+const REPLY: u16 = 2;
+const STATUS: u16 = 3;
+/// The parts of a direction, and the number of its protocol.
+const ADDRESSES: u16 = 1;
+const PROTOCOL: u16 = 2;
+const NUMBER: u16 = 1;
+
+/// A kind of conntrack entries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Flows {
+    /// Those of UDP.
+    Datagrams,
+    /// Those of any protocol that have not seen a reply.
+    Unanswered,
+}
 
 /// The connections of the network namespace in which this value was created.
 #[derive(Debug)]
 pub(crate) struct Connections(Netlink, Family);
 
 impl Connections {
-    /// The connections of IPv4.
-    pub(crate) fn here() -> io::Result<Self> {
-        Self::of(Family::Ipv4)
-    }
-
     pub(crate) fn of(family: Family) -> io::Result<Self> {
         Ok(Self(Netlink::firewall()?, family))
     }
 
-    /// Deletes the UDP entries whose reply source `is_gone` selects. Of IPv6 addresses, it gets the last
-    /// four bytes.
-    pub(crate) fn forget(&mut self, is_gone: &dyn Fn(SocketAddrV4) -> bool) -> io::Result<()> {
-        let mut header = HEADER;
-        header[0] = self.1.number();
-        let request = Request::new(LIST, 0, &header, &Attributes::default());
-        for connection in self.0.list(request)? {
-            let Some(tuple) = to_delete(&connection, is_gone) else { continue };
+    /// Deletes the entries of a kind whose reply source `is_stale` selects. This takes milliseconds even without
+    /// entries, because the kernel searches one hash table for all network namespaces.
+    pub(crate) fn forget(
+        &mut self,
+        flows: Flows,
+        is_stale: &dyn Fn(SocketAddr) -> bool,
+    ) -> io::Result<()> {
+        let header: [u8; HEADER] = [self.1.number(), 0, 0, 0];
+        for connection in self.0.list(Request::new(LIST, 0, &header, &filter(flows)))? {
+            let Some(tuple) = to_delete(&connection, flows, is_stale) else { continue };
             let mut attributes = Attributes::default();
             attributes.nest(ORIGINAL, |inner| {
                 inner.raw(tuple);
@@ -51,27 +65,47 @@ impl Connections {
     }
 }
 
-/// The two directions of a connection, and the parts of one.
-const ORIGINAL: u16 = 1;
-const REPLY: u16 = 2;
-const ADDRESSES: u16 = 1;
-const PROTOCOL: u16 = 2;
+/// Makes the kernel leave the entries of other protocols out of a list.
+fn filter(flows: Flows) -> Attributes {
+    const FILTER: u16 = 25;
+    const BY_PROTOCOL: u32 = 1 << 3;
+    let mut attributes = Attributes::default();
+    if flows == Flows::Datagrams {
+        attributes.nest(ORIGINAL, |tuple| {
+            tuple.nest(PROTOCOL, |protocol| {
+                protocol.bytes(NUMBER, &[UDP]);
+            });
+        });
+        attributes.nest(FILTER, |flags| {
+            flags.number(ORIGINAL, BY_PROTOCOL).number(REPLY, 0);
+        });
+    }
+    attributes
+}
 
-/// The original tuple of a connection, if it uses UDP and its reply source is gone.
-fn to_delete(connection: &[u8], is_gone: impl Fn(SocketAddrV4) -> bool) -> Option<&[u8]> {
+/// The original tuple of a connection, if it is of this kind and its reply source is stale.
+fn to_delete(
+    connection: &[u8],
+    flows: Flows,
+    is_stale: impl Fn(SocketAddr) -> bool,
+) -> Option<&[u8]> {
     const SOURCE: u16 = 1;
     const IPV6_SOURCE: u16 = 3;
-    const NUMBER: u16 = 1;
     const SOURCE_PORT: u16 = 2;
-    let attributes = connection.get(HEADER.len()..)?;
+    const SEEN_REPLY: u8 = 2;
+    let attributes = connection.get(HEADER..)?;
     let (original, reply) = (attribute(attributes, ORIGINAL)?, attribute(attributes, REPLY)?);
-    let addresses = attribute(reply, ADDRESSES)?;
-    let from = attribute(addresses, SOURCE).or_else(|| attribute(addresses, IPV6_SOURCE))?;
-    let from: [u8; 4] = *from.last_chunk()?;
-    let protocol = attribute(reply, PROTOCOL)?;
+    let (addresses, protocol) = (attribute(reply, ADDRESSES)?, attribute(reply, PROTOCOL)?);
+    let from = match attribute(addresses, SOURCE) {
+        Some(ipv4) => IpAddr::from(*ipv4.first_chunk::<4>()?),
+        None => IpAddr::from(*attribute(addresses, IPV6_SOURCE)?.first_chunk::<16>()?),
+    };
     let port = u16::from_be_bytes(attribute(protocol, SOURCE_PORT)?.try_into().ok()?);
-    let is_udp = attribute(protocol, NUMBER)? == [UDP];
-    (is_udp && is_gone(SocketAddrV4::new(from.into(), port))).then_some(original)
+    let is_of_kind = match flows {
+        Flows::Datagrams => attribute(protocol, NUMBER)? == [UDP],
+        Flows::Unanswered => attribute(attributes, STATUS)?.last()? & SEEN_REPLY == 0,
+    };
+    (is_of_kind && is_stale(SocketAddr::new(from, port))).then_some(original)
 }
 
 #[cfg(test)]
@@ -79,10 +113,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_datagrams_to_tasks_that_are_gone_are_selected() {
-        let connection = |protocol: u8, task: [u8; 4]| {
+    fn only_stale_entries_of_the_kind_are_selected() {
+        let is_selected = |flows, protocol: u8, status: u32, task: [u8; 4]| {
             let mut all = Attributes::default();
-            all.raw(&HEADER).nest(ORIGINAL, |one| {
+            all.raw(&[0; HEADER]).word(STATUS, status).nest(ORIGINAL, |one| {
                 one.raw(b"itself12");
             });
             all.nest(REPLY, |reply| {
@@ -93,11 +127,13 @@ mod tests {
                     inner.bytes(1, &[protocol]).bytes(2, &[0, 53]);
                 });
             });
-            all.as_slice().to_vec()
+            let is_stale = |task| task == SocketAddr::from(([10, 0, 0, 1], 53));
+            to_delete(all.as_slice(), flows, is_stale) == Some(&b"itself12"[..])
         };
-        let is_gone = |task| task == SocketAddrV4::new([10, 0, 0, 1].into(), 53);
-        assert_eq!(to_delete(&connection(UDP, [10, 0, 0, 1]), is_gone), Some(&b"itself12"[..]));
-        assert_eq!(to_delete(&connection(UDP, [10, 0, 0, 2]), is_gone), None);
-        assert_eq!(to_delete(&connection(6, [10, 0, 0, 1]), is_gone), None);
+        assert!(is_selected(Flows::Datagrams, UDP, 10, [10, 0, 0, 1]));
+        assert!(!is_selected(Flows::Datagrams, UDP, 10, [10, 0, 0, 2]));
+        assert!(!is_selected(Flows::Datagrams, 6, 8, [10, 0, 0, 1]));
+        assert!(is_selected(Flows::Unanswered, 6, 8, [10, 0, 0, 1]));
+        assert!(!is_selected(Flows::Unanswered, 6, 10, [10, 0, 0, 1]));
     }
 }

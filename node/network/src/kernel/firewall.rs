@@ -180,7 +180,7 @@ impl Firewall {
         self.chains.iter().for_each(|chain| all.chain(chain));
         self.chains.iter().for_each(|chain| all.rules(chain));
         for (name, map) in &self.maps {
-            all.elements(NEW_ELEMENT, name, &map.elements);
+            all.elements(NEW_ELEMENT, name, map.elements.iter());
         }
     }
 
@@ -198,11 +198,18 @@ impl Firewall {
     }
 
     /// The elements of a map that `other` lacks, or has with another value.
-    fn beyond(&self, other: &Self, map: &str) -> BTreeMap<Vec<u8>, Value> {
-        let theirs = other.maps.get(map).map(|map| &map.elements);
-        let own = self.maps.get(map).into_iter().flat_map(|map| &map.elements);
-        let beyond = own.filter(|(key, value)| theirs.and_then(|it| it.get(*key)) != Some(*value));
-        beyond.map(|(key, value)| (key.clone(), value.clone())).collect()
+    fn beyond<'a>(
+        &'a self,
+        other: &'a Self,
+        map: &str,
+    ) -> impl Iterator<Item = (&'a Vec<u8>, &'a Value)> + use<'a> {
+        let elements = |of: &'a Self| of.maps.get(map).into_iter().flat_map(|map| &map.elements);
+        // Both are sorted, so one pass compares them.
+        let mut theirs = elements(other).peekable();
+        elements(self).filter(move |own| {
+            while theirs.next_if(|(key, _)| *key < own.0).is_some() {}
+            theirs.peek() != Some(own)
+        })
     }
 
     /// Adds the messages that replace a part of this content, or all of it. Chains are only added.
@@ -212,8 +219,8 @@ impl Firewall {
             all.rules(chain);
         }
         for name in self.maps.keys() {
-            all.elements(DELETE_ELEMENT, name, &before.beyond(after, name));
-            all.elements(NEW_ELEMENT, name, &after.beyond(before, name));
+            all.elements(DELETE_ELEMENT, name, before.beyond(after, name));
+            all.elements(NEW_ELEMENT, name, after.beyond(before, name));
         }
     }
 
@@ -222,8 +229,9 @@ impl Firewall {
         let new: Vec<_> = after.chains.iter().filter(|chain| !self.has(chain)).cloned().collect();
         self.chains.extend(new);
         for (name, map) in &mut self.maps {
-            before.beyond(after, name).keys().for_each(|key| drop(map.elements.remove(key)));
-            map.elements.extend(after.beyond(before, name));
+            before.beyond(after, name).for_each(|(key, _)| drop(map.elements.remove(key)));
+            let new = after.beyond(before, name);
+            map.elements.extend(new.map(|(key, value)| (key.clone(), value.clone())));
         }
     }
 }

@@ -21,7 +21,7 @@ mod transaction;
 mod tun;
 mod watch;
 
-pub(crate) use conntrack::Connections;
+pub(crate) use conntrack::{Connections, Flows};
 pub(crate) use events::{LinkEvents, Wake, wait};
 pub(crate) use expression::{Expression, Field, Reply};
 pub(crate) use family::Family;

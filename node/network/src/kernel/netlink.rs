@@ -54,9 +54,13 @@ impl Attributes {
     }
 
     pub(super) fn nest(&mut self, kind: u16, fill: impl FnOnce(&mut Self)) -> &mut Self {
-        let mut inner = Self::default();
-        fill(&mut inner);
-        self.bytes(kind | NESTED, &inner.0)
+        // The content is written in place, and its length afterwards.
+        let start = self.0.len();
+        fill(self.bytes(kind | NESTED, &[]));
+        let length = u16::try_from(self.0.len() - start).unwrap_or(u16::MAX);
+        self.0[start..start + 2].copy_from_slice(&length.to_ne_bytes());
+        self.0.resize(self.0.len().next_multiple_of(4), 0);
+        self
     }
 
     /// Bytes without a header of their own, like the struct before the attributes of a nested interface.
@@ -142,8 +146,8 @@ impl Netlink {
             }
         }
         let awaited = first + u32::try_from(last).unwrap_or_default();
-        let bytes: Vec<u8> = requests.iter().flat_map(|request| &request.0).copied().collect();
-        send(&self.socket, &bytes, SendFlags::empty())?;
+        let parts: Vec<&[u8]> = requests.iter().map(|request| &request.0[..]).collect();
+        send(&self.socket, &parts.concat(), SendFlags::empty())?;
         let mut answer = vec![0; 8192];
         loop {
             let (length, _) = recv(&self.socket, &mut *answer, RecvFlags::empty())?;

@@ -1,6 +1,5 @@
 //! An nftables transaction: a batch of messages that changes one table atomically.
 
-use std::collections::BTreeMap;
 use std::io;
 
 use super::family::Family;
@@ -127,8 +126,13 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    pub(super) fn elements(&mut self, kind: u16, set: &str, all: &BTreeMap<Vec<u8>, Value>) {
-        let mut rest = all.iter().peekable();
+    pub(super) fn elements<'e>(
+        &mut self,
+        kind: u16,
+        set: &str,
+        all: impl Iterator<Item = (&'e Vec<u8>, &'e Value)>,
+    ) {
+        let mut rest = all.peekable();
         while rest.peek().is_some() {
             let mut list = Attributes::default();
             while list.as_slice().len() < ELEMENTS_BYTES

@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use rustix::event::{PollFd, PollFlags, poll};
+use rustix::net::sockopt::set_socket_send_buffer_size_force;
 
 use super::entry;
 use super::network::Devices;
@@ -52,8 +53,12 @@ impl Forwarder {
         let any = SocketAddr::new(listen.ip(), 0);
         let socket = UdpSocket::bind(listen).or_else(|_taken| UdpSocket::bind(any))?;
         let state = UdpSocketState::new((&socket).into())?;
-        // Smaller buffers work, too.
-        state.set_send_buffer_size((&socket).into(), SOCKET_BUFFER).ok();
+        // Frames to a dead neighbour stay in the send buffer until ARP gives up. A buffer that is limited to
+        // `wmem_max` could fill up with them, and stop the frames to all other nodes.
+        if set_socket_send_buffer_size_force(&socket, SOCKET_BUFFER).is_err() {
+            state.set_send_buffer_size((&socket).into(), SOCKET_BUFFER).ok();
+        }
+        // A smaller buffer works, too.
         state.set_recv_buffer_size((&socket).into(), SOCKET_BUFFER).ok();
         allow_fragments(&socket)?;
         let (is_ipv6, lost) = (socket.local_addr()?.is_ipv6(), AtomicU64::new(0));

@@ -1,13 +1,13 @@
 //! Reserves the published ports of this host. A port that another program already uses is not published.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
 use std::{fs, io};
 
 use swarm_model::port::Protocol;
 
 use crate::control::TakenPort;
-use crate::kernel::{Connections, Reservation, holder};
+use crate::kernel::{Connections, Family, Flows, Reservation, holder};
 use crate::topology::PublishedPort;
 
 /// Whether the program that has a port still runs.
@@ -52,7 +52,7 @@ impl HostPorts {
     /// For the network namespace of the calling thread.
     pub(super) fn here() -> io::Result<Self> {
         let (datagrams, reserved, taken) = Default::default();
-        Ok(Self { connections: Connections::here()?, datagrams, reserved, taken })
+        Ok(Self { connections: Connections::of(Family::Ipv4)?, datagrams, reserved, taken })
     }
 
     /// Reserves those of `ports` that are free, and releases all others. The node's own UDP ports `of_node` are
@@ -115,7 +115,9 @@ impl HostPorts {
         let before = &self.datagrams;
         // Only addresses of this host can be bound.
         let is_local = |address: Ipv4Addr| UdpSocket::bind((address, 0)).is_ok();
-        self.connections.forget(&|from| is_stale([before, &now], from, behind, is_local))?;
+        self.connections.forget(Flows::Datagrams, &|from| {
+            matches!(from, SocketAddr::V4(from) if is_stale([before, &now], from, behind, is_local))
+        })?;
         self.datagrams = now;
         Ok(())
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use swarm_model::subnet::Subnet;
 
@@ -14,7 +14,7 @@ use super::rules::{self, Interfaces};
 use crate::control::NO_IPV6;
 use crate::ipv6::Prefix;
 use crate::kernel::{
-    Connections, Ethernet, Family, Ipv6Route, Links, Namespace, Table, disable_ipv6, ipv6_setting,
+    Ethernet, Family, Ipv6Route, Links, Namespace, Table, disable_ipv6, ipv6_setting,
     set_ipv6, within,
 };
 use crate::topology::Topology;
@@ -27,7 +27,6 @@ const HOP: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 pub(super) struct Ipv6Network {
     links: Links,
     table: Table,
-    connections: Connections,
     /// The name of the overlay device.
     overlay: &'static str,
     /// With the prefix, this is the source of ICMPv6 errors and of hairpin NAT.
@@ -60,7 +59,6 @@ impl Ipv6Network {
         Ok(Self {
             links: Links::here()?,
             table: Table::of(Family::Ipv6, table.to_owned())?,
-            connections: Connections::of(Family::Ipv6)?,
             overlay,
             gateway,
             is_on: is_enabled(overlay),
@@ -124,11 +122,6 @@ impl Ipv6Network {
         let Some(prefix) = self.prefix else { return Ok(()) };
         let [before, after] = parts.map(|part| rules::ipv6(part, prefix, interfaces));
         self.table.patch(&before, &after)
-    }
-
-    /// Deletes the UDP conntrack entries whose reply source `is_gone` selects by its IPv4 address.
-    pub(super) fn forget(&mut self, is_gone: &dyn Fn(SocketAddrV4) -> bool) -> io::Result<()> {
-        if self.prefix.is_some() { self.connections.forget(is_gone) } else { Ok(()) }
     }
 
     /// Whether containers can get IPv6 addresses.

@@ -19,6 +19,7 @@ mod reconciler;
 mod rules;
 mod serve;
 mod signal;
+mod sweeper;
 mod watcher;
 
 use std::ffi::OsString;

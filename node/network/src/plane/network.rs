@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::Ipv4Addr;
 use std::os::fd::AsFd as _;
 
 use swarm_model::id::{ObjectId, TaskId};
@@ -19,7 +19,7 @@ use super::ipv6::{Ipv6Network, Link};
 use super::rules::{self, Interfaces};
 use crate::control::TakenPort;
 use crate::kernel::{
-    Connections, Links, Namespace, Route, Table, Tap, Tun, VethPair, disable_ipv6, ipv6_setting,
+    Links, Namespace, Route, Table, Tap, Tun, VethPair, disable_ipv6, ipv6_setting,
     set, within,
 };
 use crate::topology::Topology;
@@ -62,11 +62,7 @@ pub(super) struct ContainerNetwork {
     /// Links and rules in the containers' network, and in the host's.
     links: Links,
     table: Table,
-    connections: Connections,
     ipv6: Ipv6Network,
-    /// The addresses that UDP conntrack entries may point to; `None` while entries of an earlier process may
-    /// exist.
-    tasks: Option<BTreeSet<Ipv4Addr>>,
     /// The numbers of the nodes for which this process has added policy routes.
     policy_routes: BTreeSet<u32>,
     host_links: Links,
@@ -115,7 +111,7 @@ impl ContainerNetwork {
     pub(super) fn open(node: &str) -> io::Result<(Self, Devices)> {
         let device = interface(node);
         let namespace = Namespace::named(&device)?;
-        let (devices, links, table, connections) = within(&namespace, || {
+        let (devices, links, table) = within(&namespace, || {
             set_up_forwarding()?;
             let devices =
                 Devices { overlay: Tun::open(OVERLAY)?, ingress: Tap::open(entry::INTERFACE)? };
@@ -129,7 +125,7 @@ impl ContainerNetwork {
                 links.set_mtu(device, MTU)?;
                 links.set_up(device)?;
             }
-            Ok((devices, links, Table::here(TABLE.to_owned())?, Connections::here()?))
+            Ok((devices, links, Table::here(TABLE.to_owned())?))
         })?;
         let ipv6 = within(&namespace, || Ipv6Network::here(TABLE, OVERLAY, GATEWAY))?;
         let host_links = Links::here()?;
@@ -139,9 +135,7 @@ impl ContainerNetwork {
             interfaces: Interfaces::default(),
             links,
             table,
-            connections,
             ipv6,
-            tasks: None,
             policy_routes: BTreeSet::new(),
             host_links,
             host_table,
@@ -184,14 +178,13 @@ impl ContainerNetwork {
     }
 
     /// Changes the routes and rules of containers for a topology, which may be the same as before.
-    /// [`Self::set_host`] and [`Self::forget_ended`] have to follow.
+    /// [`Self::set_host`] has to follow.
     pub(super) fn set_inside(&mut self, topology: &Topology, note: Note<'_>) {
         note("set the routes to other nodes", self.set_routes(topology));
         note("set the return routes to other nodes", self.set_policy_routes(topology));
         let inside = rules::inside(topology, self.interfaces);
         note("set the firewall rules of containers", self.table.set(inside));
         note("set up IPv6", self.ipv6.set(&self.namespace, topology, self.interfaces));
-        self.tasks.iter_mut().for_each(|tasks| tasks.extend(topology.addresses()));
     }
 
     /// Changes the rules and the reserved ports of the host for a topology.
@@ -208,9 +201,8 @@ impl ContainerNetwork {
         );
     }
 
-    /// Changes the rules from one part of the topology to another. [`Self::forget_ended`] has to follow.
+    /// Changes the rules from one part of the topology to another.
     pub(super) fn change(&mut self, [before, after]: [&Topology; 2]) -> io::Result<()> {
-        self.tasks.iter_mut().for_each(|tasks| tasks.extend(after.addresses()));
         self.ipv6.change([before, after], self.interfaces)?;
         let [before, after] = [before, after].map(|part| rules::inside(part, self.interfaces));
         self.table.patch(&before, &after)
@@ -219,6 +211,11 @@ impl ContainerNetwork {
     /// Whether the kernel has the rules that keep containers apart, and away from the ports of nodes.
     pub(super) fn has_rules(&self) -> bool {
         self.table.is_known() && self.host_table.is_known()
+    }
+
+    /// Whether the kernel has the rules of the last topology for packets between containers.
+    pub(super) fn has_inside_rules(&self) -> bool {
+        self.table.is_known()
     }
 
     /// Whether containers can get IPv6 addresses.
@@ -239,23 +236,6 @@ impl ContainerNetwork {
     /// Records that another program has changed the rules of the host.
     pub(super) fn forget_rules(&mut self) {
         self.host_table.forget();
-    }
-
-    /// Deletes the UDP conntrack entries of ended tasks, so that their clients reach other tasks. A rule resets
-    /// TCP connections.
-    pub(super) fn forget_ended(&mut self, topology: &Topology) -> io::Result<()> {
-        let tasks: BTreeSet<Ipv4Addr> = topology.addresses().collect();
-        if self.tasks.as_ref() == Some(&tasks) {
-            return Ok(());
-        }
-        let subnets: Vec<Subnet> = topology.networks.values().map(|it| it.subnet).collect();
-        let is_gone = |from: SocketAddrV4| {
-            !tasks.contains(from.ip()) && subnets.iter().any(|subnet| subnet.contains(*from.ip()))
-        };
-        self.connections.forget(&is_gone)?;
-        self.ipv6.forget(&is_gone)?;
-        self.tasks = Some(tasks);
-        Ok(())
     }
 
     /// Routes the subnets of all networks to the overlay device. Local containers have more specific routes.

@@ -63,8 +63,10 @@ impl Paths {
                 }
                 // The long pauses for a silent node must not delay the checks of the others.
                 let rests = next.is_none_or(|next| next > now() + CHECK_INTERVAL);
-                self.rests.store(rests, Ordering::Relaxed);
-                let next = next.into_iter().chain(peers.retire(now())).min();
+                let has_rested = self.rests.swap(rests, Ordering::Relaxed);
+                // A packet that was sent during these checks has not been counted, and has woken nobody.
+                let again = (rests && !has_rested).then(|| now() + CHECK_INTERVAL);
+                let next = [next, again, peers.retire(now())].into_iter().flatten().min();
                 known = self.news.wait(known, next);
             }
         };

@@ -44,6 +44,8 @@ pub(super) struct Peer {
     heard: AtomicU64,
     born: Instant,
     sent: AtomicU64,
+    /// The value of `sent` when the last frame arrived.
+    answered: AtomicU64,
     large: AtomicU64,
     received: AtomicU64,
     pub(super) refused: AtomicU64,
@@ -74,6 +76,7 @@ impl Peer {
             heard: AtomicU64::new(0),
             born: now(),
             sent: AtomicU64::new(0),
+            answered: AtomicU64::new(0),
             large: AtomicU64::new(0),
             received: AtomicU64::new(0),
             refused: AtomicU64::new(0),
@@ -105,6 +108,7 @@ impl Peer {
 
     /// Records authentic frames with this ticket.
     pub(super) fn heard(&self, ticket: u32, bytes: u64) {
+        self.answered.store(self.sent.load(Ordering::Relaxed), Ordering::Relaxed);
         self.received.fetch_add(bytes, Ordering::Relaxed);
         self.heard.store(millis(self.born).max(1), Ordering::Relaxed);
         if self.confirms.load(Ordering::Relaxed) == ticket {
@@ -191,6 +195,7 @@ impl Peer {
         let traffic = Traffic {
             sent: load(&self.sent),
             received: load(&self.received),
+            answered: load(&self.answered),
             large: load(&self.large),
         };
         self.change_path(|path| path.check(now(), traffic, sealer.count()))

@@ -15,9 +15,11 @@ use super::fatal::fail;
 use super::host_forwarding::HostForwarding;
 use super::network::ContainerNetwork;
 use super::peers::Peers;
+use super::sweeper::Sweeper;
 use super::watcher::Watcher;
 use crate::Change;
 use crate::control::{NO_IPV6, TakenPort};
+use crate::dns::Zone;
 use crate::kernel::{LinkEvents, Wake, Watch, wait};
 use crate::shared::Shared;
 use crate::topology::Topology;
@@ -38,20 +40,11 @@ struct State {
     avoided: BTreeSet<NodeId>,
     /// The number of tasks on other nodes at the last complete change.
     size: usize,
-    /// Whether ended tasks may still have UDP conntrack entries. Deleting them is slow, so it is deferred.
-    has_ended: bool,
     problems: Vec<String>,
     is_removed: bool,
 }
 
 impl State {
-    fn forget_ended(&mut self) {
-        let wanted = self.wanted.as_ref().filter(|_| std::mem::take(&mut self.has_ended));
-        if let Some(Err(error)) = wanted.map(|topology| self.network.forget_ended(topology)) {
-            self.problems.push(format!("delete conntrack entries of ended tasks: {error}"));
-        }
-    }
-
     fn has_problems(&self) -> bool {
         needs_retry(&self.problems) || !self.network.taken().is_empty()
     }
@@ -66,6 +59,18 @@ fn needs_forwarding(topology: &Topology) -> bool {
     !topology.tasks.is_empty() || !topology.ports.is_empty()
 }
 
+/// Performs `work`, and returns the names of a topology. Both take about the same time, so another thread
+/// computes the names of a large topology.
+fn with_zone(topology: &Topology, work: impl FnOnce()) -> Zone {
+    let zone = || Zone::new(topology);
+    thread::scope(|scope| {
+        let start = || thread::Builder::new().name("zone".to_owned()).spawn_scoped(scope, zone);
+        let thread = (topology.remote.len() >= MANY).then(start).and_then(Result::ok);
+        work();
+        thread.and_then(|thread| thread.join().ok()).unwrap_or_else(zone)
+    })
+}
+
 /// Applies topologies and changes, and repairs the kernel's state in a thread.
 #[derive(Debug)]
 pub(super) struct Reconciler {
@@ -73,6 +78,7 @@ pub(super) struct Reconciler {
     peers: Arc<Peers>,
     shared: Arc<Shared>,
     watcher: Arc<Watcher>,
+    sweeper: Arc<Sweeper>,
     tables: Watch,
     wake: Wake,
 }
@@ -88,19 +94,19 @@ impl Reconciler {
         let forwarding = HostForwarding::here(format!("{}-guard", network.name()))?;
         let links = [LinkEvents::here()?, network.within(LinkEvents::here)?];
         let tables = Watch::new(&[network.host_table(), forwarding.table()])?;
-        let (wanted, avoided, size, has_ended, problems, is_removed) = Default::default();
+        let (wanted, avoided, size, problems, is_removed) = Default::default();
+        let sweeper = network.within(Sweeper::start)?;
         let state = Mutex::new(State {
             network,
             forwarding,
             wanted,
             avoided,
             size,
-            has_ended,
             problems,
             is_removed,
         });
         let reconciler =
-            Arc::new(Self { state, peers, shared, watcher, tables, wake: Wake::new()? });
+            Arc::new(Self { state, peers, shared, watcher, sweeper, tables, wake: Wake::new()? });
         let repairing = reconciler.clone();
         let repair = move || repairing.repair(&links);
         thread::Builder::new().name("reconciler".to_owned()).spawn(repair)?;
@@ -128,7 +134,6 @@ impl Reconciler {
             if is_changed || state.has_problems() {
                 self.apply(&mut state);
             }
-            state.forget_ended();
             timeout = state.has_problems().then_some(RETRY);
         }
     }
@@ -139,9 +144,9 @@ impl Reconciler {
 
     /// Adapts the kernel and the names to the wanted topology. Tasks on silent nodes get no new connections.
     fn apply(&self, state: &mut State) {
-        let State { network, forwarding, wanted, avoided, size, has_ended, problems, .. } = state;
+        let State { network, forwarding, wanted, avoided, size, problems, .. } = state;
         let Some(topology) = wanted else { return };
-        *avoided = self.peers.silent();
+        let avoided_before = std::mem::replace(avoided, self.peers.silent());
         let topology = topology.avoiding(avoided);
         let before = network.taken().to_vec();
         problems.clear();
@@ -153,7 +158,7 @@ impl Reconciler {
         if is_large {
             note("stop watching the firewall rules of this host", self.tables.listen(false));
         }
-        network.set_inside(&topology, note);
+        let zone = with_zone(&topology, || network.set_inside(&topology, note));
         if is_large {
             note("watch the firewall rules of this host", self.tables.listen(true));
             network.forget_rules();
@@ -164,8 +169,11 @@ impl Reconciler {
             "let this host forward the packets of containers",
             forwarding.set(needs_forwarding(&topology)),
         );
-        *has_ended = true;
-        self.shared.set(&topology);
+        if network.has_inside_rules() {
+            self.sweeper.set(&topology);
+            self.sweeper.avoid(&topology, &(&*avoided - &avoided_before));
+        }
+        self.shared.set(&topology, zone);
         if network.taken() != before {
             self.watcher.notify();
         }
@@ -183,21 +191,20 @@ impl Reconciler {
     /// Like [`Self::set`] for a change of the topology; `None` if there is no topology yet.
     pub(super) fn change(&self, change: &Change) -> Option<Vec<String>> {
         let mut state = self.lock();
-        let State { network, forwarding, wanted, avoided, has_ended, problems, .. } = &mut *state;
+        let State { network, forwarding, wanted, avoided, problems, .. } = &mut *state;
         let topology = wanted.as_mut()?;
         let [before, after] = change.apply(topology);
         self.peers.change_tasks([&before, &after], &topology.peers);
-        *has_ended |= before.addresses().ne(after.addresses());
         let (before, after) = (before.avoiding(avoided), after.avoiding(avoided));
         let parts = [&*before, &*after];
         let is_done = !needs_retry(problems)
             && network.change(parts).is_ok()
             && forwarding.set(needs_forwarding(topology)).is_ok();
-        match is_done {
-            true => self.shared.change(change, parts),
-            false => self.apply(&mut state),
-        }
-        if state.has_ended {
+        if is_done {
+            self.shared.change(change, parts);
+            self.sweeper.change(parts);
+        } else {
+            self.apply(&mut state);
             self.wake.notify();
         }
         Some(state.problems.clone())
@@ -212,7 +219,8 @@ impl Reconciler {
     /// The current failures, and the published ports that other programs use.
     pub(super) fn problems(&self) -> (Vec<String>, Vec<TakenPort>) {
         let state = self.lock();
-        (state.problems.clone(), state.network.taken().to_vec())
+        let problems = state.problems.iter().cloned().chain(self.sweeper.problem());
+        (problems.collect(), state.network.taken().to_vec())
     }
 
     /// Creates the interface of a container. `inside` is its network namespace.

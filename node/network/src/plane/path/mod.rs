@@ -25,6 +25,8 @@ pub(super) struct Traffic {
     /// Bytes in both directions.
     pub(super) sent: u64,
     pub(super) received: u64,
+    /// The value of `sent` when the last frame arrived.
+    pub(super) answered: u64,
     /// The number of frames that were as large as possible.
     pub(super) large: u64,
 }
@@ -143,10 +145,12 @@ impl Path {
         let last = std::mem::replace(&mut self.last, traffic);
         let (has_sent, has_received) =
             (traffic.sent != last.sent, traffic.received != last.received);
-        match has_received {
-            true => self.silence.end(),
-            false if has_sent => self.silence.wait(now, round_trip),
-            false => {}
+        if has_received {
+            self.silence.end();
+        }
+        // These packets may be the last ones for a second: their senders wait for an answer, too.
+        if has_sent && traffic.sent != traffic.answered {
+            self.silence.wait(now, round_trip);
         }
         let mut sizes = Vec::new();
         if self.silence.asks(now, round_trip) | std::mem::take(&mut self.is_probe_requested) {
@@ -246,5 +250,20 @@ mod tests {
         assert!((1000..2000).contains(&time), "{time}");
         path.check(at(time), Traffic { received: 1, ..Traffic::default() }, 102);
         assert!(!path.is_silent());
+    }
+
+    #[test]
+    fn packets_after_the_last_answer_are_enough_to_notice_silence() {
+        let start = now();
+        let is_silent = |answered| {
+            let (mut path, mut time) = (Path::new(true, start), Some(start));
+            let traffic = Traffic { sent: 200, received: 100, answered, large: 0 };
+            while let Some(now) = time.filter(|time| *time <= start + Duration::from_secs(1)) {
+                time = path.check(now, traffic, 0).1;
+            }
+            path.is_silent()
+        };
+        assert!(is_silent(100));
+        assert!(!is_silent(200), "the node had the last word");
     }
 }

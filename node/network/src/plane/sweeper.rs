@@ -1,0 +1,172 @@
+//! A thread that deletes the conntrack entries which keep clients from reaching a running task.
+//!
+//! Each search takes milliseconds, so changes of the topology do not wait for it, and several share one search.
+
+use std::collections::BTreeSet;
+use std::mem::take;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use std::{io, thread};
+
+use swarm_model::id::NodeId;
+use swarm_model::subnet::Subnet;
+
+use crate::ipv6::Prefix;
+use crate::kernel::{Connections, Family, Flows};
+use crate::time::pause_before_sweep;
+use crate::topology::Topology;
+
+/// The least time between two searches.
+const PAUSE: Duration = Duration::from_millis(200);
+/// The same after a failure.
+const RETRY: Duration = Duration::from_secs(2);
+
+/// The addresses that the rules in the kernel know, and the searches that are due.
+#[derive(Debug, Default)]
+struct State {
+    /// `None` until the first topology: an earlier process may have left entries.
+    tasks: Option<BTreeSet<Ipv4Addr>>,
+    subnets: Vec<Subnet>,
+    prefix: Option<Prefix>,
+    /// Whether a task has ended since the last search.
+    has_ended: bool,
+    /// The tasks on the nodes that have become silent since the last search.
+    silent: BTreeSet<Ipv4Addr>,
+    problem: Option<String>,
+}
+
+impl State {
+    fn is_gone(&self, address: Ipv4Addr) -> bool {
+        self.tasks.as_ref().is_some_and(|tasks| !tasks.contains(&address))
+            && self.subnets.iter().any(|subnet| subnet.contains(address))
+    }
+
+    fn is_due(&self) -> bool {
+        self.has_ended || !self.silent.is_empty()
+    }
+}
+
+/// The handle of the thread. Call its methods after the rules have changed, or packets restore the entries.
+#[derive(Debug, Default)]
+pub(super) struct Sweeper {
+    state: Mutex<State>,
+    due: Condvar,
+}
+
+impl Sweeper {
+    /// Starts the thread for the network namespace of the calling thread.
+    pub(super) fn start() -> io::Result<Arc<Self>> {
+        let mut both = [Connections::of(Family::Ipv4)?, Connections::of(Family::Ipv6)?];
+        let sweeper = Arc::new(Self::default());
+        let own = sweeper.clone();
+        let work = move || {
+            loop {
+                let is_done = own.sweep(&mut both);
+                pause_before_sweep(if is_done { PAUSE } else { RETRY });
+            }
+        };
+        thread::Builder::new().name("sweeper".to_owned()).spawn(work)?;
+        Ok(sweeper)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn update(&self, change: impl FnOnce(&mut State)) {
+        let mut state = self.lock();
+        change(&mut state);
+        if state.is_due() {
+            self.due.notify_one();
+        }
+    }
+
+    /// Replaces the topology. The UDP clients of ended tasks then reach other tasks; a rule resets TCP
+    /// connections.
+    pub(super) fn set(&self, topology: &Topology) {
+        let tasks: BTreeSet<Ipv4Addr> = topology.addresses().collect();
+        self.update(|state| {
+            state.has_ended |= state.tasks.as_ref().is_none_or(|old| !old.is_subset(&tasks));
+            state.tasks = Some(tasks);
+            state.subnets = topology.networks.values().map(|network| network.subnet).collect();
+            state.prefix = topology.ipv6.as_ref().map(|ipv6| ipv6.prefix);
+        });
+    }
+
+    /// Replaces one part of the topology by another.
+    pub(super) fn change(&self, [before, after]: [&Topology; 2]) {
+        let after: BTreeSet<Ipv4Addr> = after.addresses().collect();
+        self.update(|state| {
+            let Some(tasks) = &mut state.tasks else { return };
+            for ended in before.addresses().filter(|address| !after.contains(address)) {
+                state.has_ended |= tasks.remove(&ended);
+            }
+            tasks.extend(after);
+        });
+    }
+
+    /// Deletes the entries of unanswered connection attempts to tasks on `nodes`. The client sends its first
+    /// packet again, which then reaches another task.
+    pub(super) fn avoid(&self, topology: &Topology, nodes: &BTreeSet<NodeId>) {
+        let there = topology.remote.iter().filter(|(_, node)| nodes.contains(node));
+        self.update(|state| state.silent.extend(there.map(|(address, _)| *address)));
+    }
+
+    /// The failure of the last search.
+    pub(super) fn problem(&self) -> Option<String> {
+        self.lock().problem.clone()
+    }
+
+    /// Waits until a search is due, and performs it. Returns whether it has succeeded.
+    fn sweep(&self, both: &mut [Connections; 2]) -> bool {
+        let waited = self.due.wait_while(self.lock(), |state| !state.is_due());
+        let mut state = waited.unwrap_or_else(PoisonError::into_inner);
+        let (has_ended, silent) = (take(&mut state.has_ended), take(&mut state.silent));
+        let prefix = state.prefix;
+        drop(state);
+        let task = |from: SocketAddr| match from.ip() {
+            IpAddr::V4(address) => Some(address),
+            IpAddr::V6(address) => prefix?.ipv4(address),
+        };
+        let is_silent = |from| task(from).is_some_and(|task| silent.contains(&task));
+        let is_gone = |from| task(from).is_some_and(|task| self.lock().is_gone(task));
+        let mut families = both.iter_mut().take(if prefix.is_some() { 2 } else { 1 });
+        let done = families.try_for_each(|connections| {
+            if !silent.is_empty() {
+                connections.forget(Flows::Unanswered, &is_silent)?;
+            }
+            if has_ended { connections.forget(Flows::Datagrams, &is_gone) } else { Ok(()) }
+        });
+        let mut state = self.lock();
+        state.has_ended |= has_ended && done.is_err();
+        state.problem = done.err().map(|error| format!("delete stale conntrack entries: {error}"));
+        state.problem.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_ended_task_causes_a_search() {
+        let with = |tasks: &[u8]| {
+            let remote = tasks.iter().map(|it| (Ipv4Addr::new(10, 0, 0, *it), NodeId::from_raw(1)));
+            Topology { remote: remote.collect(), ..Topology::default() }
+        };
+        let sweeper = Sweeper::default();
+        let is_due = || take(&mut sweeper.lock().has_ended);
+        sweeper.set(&with(&[1, 2]));
+        assert!(is_due(), "an earlier process may have left entries");
+        sweeper.set(&with(&[1, 2, 3]));
+        sweeper.change([&with(&[2]), &with(&[2, 4])]);
+        assert!(!is_due());
+        sweeper.change([&with(&[2, 4]), &with(&[4])]);
+        assert!(is_due());
+        sweeper.set(&with(&[1, 3, 4]));
+        assert!(!is_due());
+        sweeper.set(&with(&[1, 3]));
+        assert!(is_due());
+    }
+}
