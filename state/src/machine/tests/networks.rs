@@ -1,6 +1,8 @@
-//! The subnets of networks.
+//! The subnets of networks, and the addresses in them.
 
+use swarm_model::address::Holder;
 use swarm_model::network::NetworkSpec;
+use swarm_model::runtime::NetworkReference;
 
 use super::*;
 
@@ -21,4 +23,33 @@ fn subnets_do_not_contain_the_addresses_of_nodes() {
     assert!(refused.contains("contains 10.128.0.7, the address of node n1"), "{refused}");
     log.apply(create(None)).expect("there are others");
     assert_eq!(log.machine.view().subnet(id), "10.129.0.0/20".parse().ok());
+}
+
+#[test]
+fn addresses_are_given_in_turn_and_a_full_network_has_none() {
+    let (mut log, network) = (Log::with_cluster(), ObjectId::from_raw(9));
+    let (labels, driver, internal) = Default::default();
+    let (name, subnet) = ("shop".parse().unwrap(), "10.9.0.0/29".parse().ok());
+    let shop = Box::new(NetworkSpec { name, labels, driver, subnet, internal }.into());
+    log.apply(Op::CreateObject { id: network, spec: shop, key: None }).expect("is new");
+    let last = |log: &Log, id| {
+        let holder = Holder::Service(ServiceId::from_raw(id));
+        log.machine.view().addresses.get(&(network, holder)).map(|address| address.octets()[3])
+    };
+    let add = |log: &mut Log, id: u128| {
+        let mut spec = spec(&format!("s{id}"), 1);
+        let shop = NetworkReference { network, name: "shop".to_owned(), aliases: Vec::new() };
+        spec.task_template.runtime.program_mut().networks = vec![shop];
+        log.apply(Op::CreateService { id: ServiceId::from_raw(id), spec }).expect("is new");
+        last(log, id)
+    };
+    assert_eq!([1, 2].map(|id| add(&mut log, id)), [Some(1), Some(2)]);
+    let service = ServiceId::from_raw(1);
+    log.apply(Op::RemoveService { id: service }).expect("exists");
+    assert_eq!(last(&log, 1), Some(1), "its tasks may still run");
+    let version = log.machine.view().services[&service].meta.version;
+    assert_eq!(log.plan(Decision::DeleteService { service, version }), APPLIED);
+    let given = [3, 4, 5, 6, 7, 8].map(|id| add(&mut log, id));
+    assert_eq!(given, [Some(3), Some(4), Some(5), Some(6), Some(1), None]);
+    assert_eq!(last(&log, 2), Some(2));
 }
