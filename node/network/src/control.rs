@@ -15,10 +15,10 @@ use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::port::Protocol;
 use swarm_model::subnet::Subnet;
 
-use crate::Change;
 use crate::frames::{Start, Ticket};
 use crate::time::pause_before_connect;
 use crate::topology::Topology;
+use crate::{Change, device};
 
 /// The socket in the data plane's directory.
 const SOCKET: &str = "socket";
@@ -232,13 +232,13 @@ impl Client {
         self.ask_when_up(&request, TIMEOUT, pause_before_connect).map(drop)
     }
 
-    /// Removes the interface of `task`, if it exists. Waits like [`Client::attach`].
+    /// Removes the interface of `task`, if it exists. If the data plane does not do that, this process does.
     ///
     /// # Errors
-    /// See [`Error`].
-    pub fn detach(&self, task: TaskId) -> Result<(), Error> {
-        const TIMEOUT: Duration = Duration::from_secs(6);
-        self.ask_when_up(&Request::Detach(task), TIMEOUT, pause_before_connect).map(drop)
+    /// When the kernel refuses it.
+    pub fn detach(&self, task: TaskId) -> io::Result<()> {
+        const TIMEOUT: Duration = Duration::from_secs(2);
+        self.ask(&Request::Detach(task), TIMEOUT).map(drop).or_else(|_down| device::remove(task))
     }
 
     /// Performs a request. While no process listens on the socket, tries again after each `pause`.

@@ -73,6 +73,9 @@ pub struct Ipv6Subnet {
 }
 
 impl Ipv6Subnet {
+    /// All addresses.
+    pub(crate) const ALL: Self = Self { first: Ipv6Addr::UNSPECIFIED, length: 0 };
+
     pub(crate) fn contains(self, address: Ipv6Addr) -> bool {
         (u128::from(self.first) ^ u128::from(address)).leading_zeros() >= u32::from(self.length)
     }

@@ -6,6 +6,7 @@
 
 mod change;
 pub mod control;
+mod device;
 mod dns;
 mod frames;
 pub mod fuzz;

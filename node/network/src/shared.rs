@@ -48,7 +48,8 @@ impl Shared {
             networks: networks.collect(),
         };
         // The old names are freed at the end, so that no query waits for that.
-        let _old = replace(&mut *self.current.write().unwrap_or_else(PoisonError::into_inner), current);
+        let _old =
+            replace(&mut *self.current.write().unwrap_or_else(PoisonError::into_inner), current);
         let known = topology.tasks.keys().copied().collect();
         *self.known.lock().unwrap_or_else(PoisonError::into_inner) = known;
         self.changed.notify_all();

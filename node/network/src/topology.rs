@@ -56,7 +56,7 @@ impl Topology {
         self.ipv6.as_ref().filter(|it| it.networks.contains(&network)).map(|it| it.prefix)
     }
 
-    /// A copy with only the networks that have IPv6, and the addresses in them. It has no published ports.
+    /// A copy with only the networks that have IPv6, and the addresses in them.
     pub(crate) fn with_ipv6(&self) -> Self {
         let networks = self.networks.iter().filter(|(id, _)| self.prefix(**id).is_some());
         let networks: BTreeMap<_, _> = networks.map(|(id, it)| (*id, it.clone())).collect();
@@ -66,7 +66,18 @@ impl Topology {
         let remote = self.remote.iter().filter(|(address, _)| is_inside(**address));
         let remote = remote.map(|(address, node)| (*address, *node)).collect();
         let forwards = self.forwards.iter().filter(|it| is_inside(it.0)).cloned().collect();
-        Self { networks, tasks, remote, forwards, ..Self::default() }
+        let mut ports: Vec<_> =
+            self.ports.iter().filter(|it| it.addresses.is_empty()).cloned().collect();
+        ports.iter_mut().for_each(|port| port.targets.retain(|target| is_inside(*target.ip())));
+        Self { networks, tasks, remote, ports, forwards, ..Self::default() }
+    }
+
+    /// Whether a published port leads to a task with IPv6. A port that is bound to IPv4 addresses does not.
+    pub(crate) fn leads_to_ipv6(&self, port: &PublishedPort) -> bool {
+        let networks = self.ipv6.iter().flat_map(|ipv6| &ipv6.networks);
+        let mut subnets = networks.filter_map(|id| Some(self.networks.get(id)?.subnet));
+        port.addresses.is_empty()
+            && subnets.any(|subnet| port.targets.iter().any(|target| subnet.contains(*target.ip())))
     }
 
     /// A copy in which the tasks on `nodes` are not ready. A service or a port only leads to such tasks if it has
@@ -208,14 +219,18 @@ mod tests {
         let (id, silent) = (ObjectId::from_raw(1), NodeId::from_raw(1));
         let address = |last| Ipv4Addr::new(10, 0, 0, last);
         let chosen = |tasks: &[(u8, bool)]| {
-            let endpoint = |&(last, is_ready): &(u8, bool)| {
-                Endpoint { slot: last.to_string(), address: address(last), is_ready, hostname: None }
+            let endpoint = |&(last, is_ready): &(u8, bool)| Endpoint {
+                slot: last.to_string(),
+                address: address(last),
+                is_ready,
+                hostname: None,
             };
             let (name, aliases, balance, ports) = Default::default();
             let tasks = tasks.iter().map(endpoint).collect();
             let services = vec![Service { name, address: None, aliases, balance, tasks, ports }];
             let (name, subnet) = (String::new(), Subnet::ALL);
-            let network = Network { name, subnet, is_internal: false, is_isolated: false, services };
+            let network =
+                Network { name, subnet, is_internal: false, is_isolated: false, services };
             let (networks, remote) = ([(id, network)].into(), [(address(1), silent)].into());
             let topology = Topology { networks, remote, ..Topology::default() };
             let avoiding = topology.avoiding(&[silent].into());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use swarm_model::endpoint::Balance;
-use swarm_model::id::NodeId;
+use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -56,8 +56,11 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
         let owner = owners.get(&key(port));
         owner.map_or_else(|| !is_removed(view, task), |owner| owner.id == task.service)
     };
+    let with_ipv6 = super::ipv6::of(view).map(|ipv6| ipv6.networks).unwrap_or_default();
     for task in view.tasks.values().filter(|task| task.holds_node() && !task.ports().is_empty()) {
-        let Some((_, address)) = addresses(view, task).next() else { continue };
+        // The task's default route has the same source, so UDP replies come from the address that was asked.
+        let rank = |(id, _): &(ObjectId, _)| (!with_ipv6.contains(id), *id);
+        let Some((_, address)) = addresses(view, task).min_by_key(rank) else { continue };
         let Ok(options) = StandaloneOptions::read(task.template.standalone()) else { continue };
         // The ports that a node has chosen are at the positions of the declared ones.
         for (at, port) in task.ports().iter().enumerate().filter(|(_, port)| !port.is_free()) {
@@ -97,7 +100,7 @@ mod tests {
     use std::sync::Arc;
 
     use swarm_model::address::Holder;
-    use swarm_model::id::{ObjectId, ServiceId, TaskId};
+    use swarm_model::id::{ServiceId, TaskId};
     use swarm_model::meta::{Meta, Version};
     use swarm_model::reference::NetworkReference;
     use swarm_model::service::{ServiceMode, ServiceSpec};

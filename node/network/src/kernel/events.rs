@@ -11,8 +11,8 @@ use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, bind, recv,
 
 use super::watch::Watch;
 
-/// `RTNLGRP_LINK` and `RTNLGRP_IPV4_NETCONF` as bits: interfaces, and their settings for IPv4.
-const GROUPS: u32 = 1 | 1 << 23;
+/// `RTNLGRP_LINK`, `RTNLGRP_IPV4_NETCONF` and `RTNLGRP_IPV6_NETCONF` as bits: interfaces, and their settings.
+const GROUPS: u32 = 1 | 1 << 23 | 1 << 24;
 /// Changes within this time are reported together.
 const DEBOUNCE: Duration = Duration::from_millis(20);
 /// Maximum number of events that are reported together.

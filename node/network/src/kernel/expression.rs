@@ -97,8 +97,8 @@ pub(crate) enum Expression {
     Goto { map: String, at: u32 },
     /// A random number below `below`.
     Random { below: u32, at: u32 },
-    /// A hash of the value at `from`, modulo `below`. It is the same on every node.
-    Hash { from: u32, below: u32, at: u32 },
+    /// A hash of `length` bytes at `from`, modulo `below`. It is the same on every node.
+    Hash { from: u32, length: u32, below: u32, at: u32 },
     /// Sends the connection to the address at `at`, and to the port in the register after it if `has_port`.
     Dnat { at: u32, has_port: bool },
     /// Replaces the source address by that of the outgoing interface.
@@ -170,7 +170,9 @@ impl Expression {
             | Self::FindInto { map: name, at, .. }
             | Self::Goto { map: name, at } => return self.lookup(name, register(at)),
             Self::Random { below, at } => return random(*below, register(at)),
-            Self::Hash { from, below, at } => return hash(register(from), *below, register(at)),
+            Self::Hash { from, length, below, at } => {
+                return hash((register(from), *length), *below, register(at));
+            }
             Self::Dnat { at, has_port } => {
                 const DESTINATION: u32 = 1;
                 data.word(1, DESTINATION).word(2, family.number().into()).word(3, register(at));
@@ -218,11 +220,10 @@ fn random(below: u32, to: u32) -> (&'static str, Attributes) {
     ("numgen", data)
 }
 
-fn hash(from: u32, below: u32, to: u32) -> (&'static str, Attributes) {
-    const LENGTH: u32 = 4;
+fn hash((from, length): (u32, u32), below: u32, to: u32) -> (&'static str, Attributes) {
     const SEED: u32 = 1;
     let mut data = Attributes::default();
-    data.word(1, from).word(2, to).word(3, LENGTH).word(4, below).word(5, SEED);
+    data.word(1, from).word(2, to).word(3, length).word(4, below).word(5, SEED);
     ("hash", data)
 }
 

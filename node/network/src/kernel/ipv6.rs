@@ -4,8 +4,10 @@ use std::fs;
 use std::io;
 use std::net::Ipv6Addr;
 
+use super::family::Family;
 use super::link::{Ethernet, Links, unless_missing};
 use super::netlink::{Attributes, Request, attribute, number};
+use super::route::PolicyRoute;
 use crate::ipv6::Ipv6Subnet;
 
 /// The directory of the settings of interfaces.
@@ -17,6 +19,7 @@ const NEW_ROUTE: u16 = 24;
 const DELETE_ROUTE: u16 = 25;
 const LIST_ROUTES: u16 = 26;
 const NEW_NEIGHBOUR: u16 = 28;
+const DELETE_NEIGHBOUR: u16 = 29;
 const CREATE_OR_REPLACE: u16 = 0x400 | 0x100;
 const IPV6: u8 = 10;
 /// The attributes of routes.
@@ -24,6 +27,9 @@ const TO: u16 = 1;
 const INTERFACE: u16 = 4;
 const VIA: u16 = 5;
 const FROM: u16 = 7;
+const TABLE: u16 = 15;
+/// The routing table for everything without a table of its own.
+const MAIN: u32 = 254;
 /// Marks routes as those of this program, like its routes for IPv4.
 const OWN_PROTOCOL: u8 = 83;
 
@@ -31,6 +37,13 @@ const OWN_PROTOCOL: u8 = 83;
 pub(crate) fn ipv6_setting(interface: &str, name: &str) -> Option<String> {
     let value = fs::read_to_string(format!("{SETTINGS}/{interface}/{name}"));
     Some(value.ok()?.trim().to_owned())
+}
+
+/// The names of the interfaces that have such settings.
+pub(crate) fn ipv6_interfaces() -> io::Result<Vec<String>> {
+    let names =
+        fs::read_dir(SETTINGS)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    Ok(names.filter(|name| !["all", "default", "lo"].contains(&name.as_str())).collect())
 }
 
 /// Changes such a setting, unless it has this value.
@@ -46,7 +59,8 @@ pub(crate) fn set_ipv6(interface: &str, name: &str, value: &str) -> io::Result<(
 pub(crate) struct Ipv6Route<'a> {
     pub(crate) to: Ipv6Subnet,
     pub(crate) interface: &'a str,
-    /// The next hop, and the source address for packets of this namespace.
+    /// The next hop, and the source address for packets of this namespace. The kernel chooses that address if it
+    /// is unspecified.
     pub(crate) via: Option<(Ipv6Addr, Ipv6Addr)>,
 }
 
@@ -87,22 +101,54 @@ impl Links {
         address: Ipv6Addr,
         ethernet: Ethernet,
     ) -> io::Result<()> {
+        self.change_ipv6_neighbour((NEW_NEIGHBOUR, CREATE_OR_REPLACE), name, address, ethernet)
+    }
+
+    fn change_ipv6_neighbour(
+        &mut self,
+        (kind, flags): (u16, u16),
+        name: &str,
+        address: Ipv6Addr,
+        ethernet: Ethernet,
+    ) -> io::Result<()> {
         const PERMANENT: u16 = 0x80;
         let index = self.known_index(name)?.to_ne_bytes();
         let header = [&[IPV6, 0, 0, 0][..], &index, &PERMANENT.to_ne_bytes(), &[0, 0]].concat();
         let mut attributes = Attributes::default();
         attributes.bytes(1, &address.octets()).bytes(2, &ethernet);
-        self.netlink.one(Request::new(NEW_NEIGHBOUR, CREATE_OR_REPLACE, &header, &attributes))
+        self.netlink.one(Request::new(kind, flags, &header, &attributes))
     }
 
     /// Adds a route, or replaces the one to the same subnet.
     pub(crate) fn add_ipv6_route(&mut self, route: &Ipv6Route<'_>) -> io::Result<()> {
-        self.change_ipv6_route(NEW_ROUTE, CREATE_OR_REPLACE, route)
+        self.change_ipv6_route((NEW_ROUTE, CREATE_OR_REPLACE), route, MAIN)
     }
 
     /// Removes a route, if there is one.
     pub(crate) fn remove_ipv6_route(&mut self, route: &Ipv6Route<'_>) -> io::Result<()> {
-        unless_missing(self.change_ipv6_route(DELETE_ROUTE, 0, route))
+        unless_missing(self.change_ipv6_route((DELETE_ROUTE, 0), route, MAIN))
+    }
+
+    /// Like [`Self::add_policy_route`] for IPv6. The next hop becomes the end of a link-local address.
+    pub(crate) fn add_ipv6_policy_route(&mut self, policy: &PolicyRoute<'_>) -> io::Result<()> {
+        let (hop, route) = default_route(policy);
+        self.add_ipv6_neighbour(policy.interface, hop, policy.ethernet)?;
+        self.change_ipv6_route((NEW_ROUTE, CREATE_OR_REPLACE), &route, policy.mark)?;
+        self.add_rule(Family::Ipv6, policy.mark)
+    }
+
+    /// Removes the existing parts of such a route.
+    pub(crate) fn remove_ipv6_policy_route(&mut self, policy: &PolicyRoute<'_>) -> io::Result<()> {
+        let ((hop, route), PolicyRoute { mark, interface, ethernet, .. }) =
+            (default_route(policy), *policy);
+        unless_missing(self.change_ipv6_route((DELETE_ROUTE, 0), &route, mark))?;
+        unless_missing(self.change_ipv6_neighbour(
+            (DELETE_NEIGHBOUR, 0),
+            interface,
+            hop,
+            ethernet,
+        ))?;
+        self.remove_rule(Family::Ipv6, mark)
     }
 
     /// The subnets that this program has routed to the interface with this index.
@@ -121,19 +167,26 @@ impl Links {
 
     fn change_ipv6_route(
         &mut self,
-        kind: u16,
-        flags: u16,
+        (kind, flags): (u16, u16),
         route: &Ipv6Route<'_>,
+        table: u32,
     ) -> io::Result<()> {
-        const MAIN: u8 = 254;
         const UNICAST: u8 = 1;
         let Ipv6Route { to, interface, via } = *route;
-        let header = [IPV6, to.length, 0, 0, MAIN, OWN_PROTOCOL, 0, UNICAST, 0, 0, 0, 0];
+        let header = [IPV6, to.length, 0, 0, 0, OWN_PROTOCOL, 0, UNICAST, 0, 0, 0, 0];
         let mut attributes = Attributes::default();
         attributes.bytes(TO, &to.first.octets()).number(INTERFACE, self.known_index(interface)?);
+        attributes.number(TABLE, table);
         if let Some((hop, from)) = via {
             attributes.bytes(VIA, &hop.octets()).bytes(FROM, &from.octets());
         }
         self.netlink.one(Request::new(kind, flags, &header, &attributes))
     }
+}
+
+/// The next hop and the only route of a policy route.
+fn default_route<'a>(policy: &PolicyRoute<'a>) -> (Ipv6Addr, Ipv6Route<'a>) {
+    let hop = Ipv6Addr::from(0xfe80_u128 << 112 | u128::from(u32::from(policy.hop)));
+    let via = Some((hop, Ipv6Addr::UNSPECIFIED));
+    (hop, Ipv6Route { to: Ipv6Subnet::ALL, interface: policy.interface, via })
 }

@@ -27,7 +27,7 @@ pub(crate) use expression::{Expression, Field, Reply};
 pub(crate) use family::Family;
 pub(crate) use firewall::{Chain, Firewall, Hook, Map, Table, Value};
 pub(crate) use fragments::{allow_fragments, forbid_fragments};
-pub(crate) use ipv6::{Ipv6Route, ipv6_setting, set_ipv6};
+pub(crate) use ipv6::{Ipv6Route, ipv6_interfaces, ipv6_setting, set_ipv6};
 pub(crate) use link::{Ethernet, Links, VethPair};
 pub(crate) use namespace::{Namespace, in_new_namespace, within};
 pub(crate) use ports::{Reservation, holder};

@@ -39,6 +39,17 @@ impl Namespace {
         Ok(Self(File::open(&path)?))
     }
 
+    /// Opens the namespaces whose names begin with `prefix`.
+    pub(crate) fn all(prefix: &str) -> io::Result<Vec<Self>> {
+        let entries = match fs::read_dir(NAMES) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries?.filter_map(Result::ok),
+        };
+        let own = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
+        let files = own.filter_map(|entry| File::open(entry.path()).ok());
+        Ok(files.filter(is_namespace).map(Self).collect())
+    }
+
     /// Removes a namespace with all its interfaces. Processes in it keep it alive.
     pub(crate) fn remove(name: &str) -> io::Result<()> {
         let path = Path::new(NAMES).join(name);

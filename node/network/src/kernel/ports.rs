@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
-use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_reuseaddr};
+use rustix::net::sockopt::{set_ipv6_v6only, set_socket_recv_buffer_size, set_socket_reuseaddr};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
 use swarm_model::port::Protocol;
+
+use super::family::Family;
 
 /// A port that no program can take while this value exists. Nothing listens there.
 #[derive(Debug)]
@@ -17,20 +19,27 @@ pub(crate) struct Reservation {
 }
 
 impl Reservation {
-    /// Reserves a port on all addresses.
+    /// Reserves a port on all addresses of a family.
     ///
     /// # Errors
     /// [`io::ErrorKind::AddrInUse`] if a program has it.
-    pub(crate) fn new(protocol: Protocol, port: u16) -> io::Result<Self> {
+    pub(crate) fn new(family: Family, protocol: Protocol, port: u16) -> io::Result<Self> {
         let kind = match protocol {
             Protocol::Tcp => SocketType::STREAM,
             Protocol::Udp => SocketType::DGRAM,
         };
-        let socket = socket_with(AddressFamily::INET, kind, SocketFlags::CLOEXEC, None)?;
+        let (domain, any): (_, IpAddr) = match family {
+            Family::Ipv4 => (AddressFamily::INET, Ipv4Addr::UNSPECIFIED.into()),
+            Family::Ipv6 => (AddressFamily::INET6, Ipv6Addr::UNSPECIFIED.into()),
+        };
+        let socket = socket_with(domain, kind, SocketFlags::CLOEXEC, None)?;
+        if family == Family::Ipv6 {
+            set_ipv6_v6only(&socket, true)?;
+        }
         // `SO_REUSEADDR` ignores connections in TIME_WAIT. It is turned off again so that nobody can share the
         // port.
         set_socket_reuseaddr(&socket, protocol == Protocol::Tcp)?;
-        bind(&socket, &SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port))?;
+        bind(&socket, &SocketAddr::new(any, port))?;
         set_socket_reuseaddr(&socket, false)?;
         // Nobody reads from it.
         set_socket_recv_buffer_size(&socket, 0)?;
@@ -39,13 +48,15 @@ impl Reservation {
 }
 
 /// The name and the id of the process that has a port; `None` if it cannot be found.
-pub(crate) fn holder(protocol: Protocol, port: u16) -> Option<(String, u32)> {
+pub(crate) fn holder(family: Family, protocol: Protocol, port: u16) -> Option<(String, u32)> {
     let tables = match protocol {
         Protocol::Tcp => ["tcp", "tcp6"],
         Protocol::Udp => ["udp", "udp6"],
     };
+    // An IPv6 socket can also have a port of IPv4.
+    let tables = tables.into_iter().skip(usize::from(family == Family::Ipv6));
     let read = |table| fs::read_to_string(format!("/proc/thread-self/net/{table}"));
-    let read = tables.into_iter().filter_map(|table| read(table).ok());
+    let read = tables.filter_map(|table| read(table).ok());
     let sockets: BTreeSet<String> =
         read.flat_map(|table| sockets(&table, protocol, port)).collect();
     let processes = fs::read_dir("/proc").ok()?.filter_map(Result::ok);
@@ -82,13 +93,13 @@ mod tests {
     fn a_port_is_reserved_or_belongs_to_a_program() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
         let port = listener.local_addr().expect("it is bound").port();
-        let refused = Reservation::new(Protocol::Tcp, port).expect_err("it is taken");
+        let refused = Reservation::new(Family::Ipv4, Protocol::Tcp, port).expect_err("it is taken");
         assert_eq!(refused.kind(), io::ErrorKind::AddrInUse);
-        let (_, process) = holder(Protocol::Tcp, port).expect("this process has it");
+        let (_, process) = holder(Family::Ipv4, Protocol::Tcp, port).expect("this process has it");
         assert_eq!(process, std::process::id());
-        assert_eq!(holder(Protocol::Udp, port), None);
+        assert_eq!(holder(Family::Ipv4, Protocol::Udp, port), None);
         drop(listener);
-        let reservation = Reservation::new(Protocol::Tcp, port).expect("it is free");
+        let reservation = Reservation::new(Family::Ipv4, Protocol::Tcp, port).expect("it is free");
         assert!(TcpListener::bind(("127.0.0.1", port)).is_err(), "it is reserved");
         drop(reservation);
         assert!(TcpListener::bind(("127.0.0.1", port)).is_ok());

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 use swarm_model::subnet::Subnet;
 
+use super::family::Family;
 use super::link::{Ethernet, Links, unless_missing};
 use super::netlink::{Attributes, Request, attribute, number};
 
@@ -105,7 +106,8 @@ impl Links {
         const TO: u16 = 1;
         const INTERFACE: u16 = 4;
         const TABLE: u16 = 15;
-        let all = self.netlink.list(request(LIST_ROUTES, 0, [0; 8], 0, &Attributes::default()))?;
+        let header = [IPV4, 0, 0, 0, 0, 0, 0, 0];
+        let all = self.netlink.list(request(LIST_ROUTES, 0, header, 0, &Attributes::default()))?;
         let known = |message: &Vec<u8>| {
             let (header, attributes) = message.split_first_chunk::<12>()?;
             let to = attribute(attributes, TO).and_then(|to| <[u8; 4]>::try_from(to).ok());
@@ -139,10 +141,11 @@ impl Links {
     }
 
     /// The marks that have a policy route.
-    pub(crate) fn policy_routes(&mut self) -> io::Result<Vec<u32>> {
+    pub(crate) fn policy_routes(&mut self, family: Family) -> io::Result<Vec<u32>> {
         const MARK: u16 = 10;
         const PROTOCOL: u16 = 21;
-        let all = self.netlink.list(request(LIST_RULES, 0, [0; 8], 0, &Attributes::default()))?;
+        let header = [family.number(), 0, 0, 0, 0, 0, 0, 0];
+        let all = self.netlink.list(request(LIST_RULES, 0, header, 0, &Attributes::default()))?;
         let mark = |message: &Vec<u8>| {
             let attributes = message.get(12..)?;
             let is_own = attribute(attributes, PROTOCOL) == Some(&[OWN_PROTOCOL]);
@@ -153,13 +156,22 @@ impl Links {
 
     /// Adds a policy route: its neighbour entry, its routing table and its rule.
     pub(crate) fn add_policy_route(&mut self, policy_route: &PolicyRoute<'_>) -> io::Result<()> {
-        unless_existing(self.change_rule(NEW_RULE, FIRST, 0, MAIN))?;
         let PolicyRoute { mark, interface, hop, ethernet } = *policy_route;
         self.change_neighbour(NEW_NEIGHBOUR, interface, hop, &ethernet)?;
         let route = Route { table: mark, ..Route::new(Subnet::ALL, interface).via(hop) };
         self.add_route(&route)?;
-        // The rule comes last: it shows that the policy route is complete.
-        unless_existing(self.change_rule(NEW_RULE, OTHERS, mark, mark))
+        self.add_rule(Family::Ipv4, mark)
+    }
+
+    /// Adds the rule of a policy route. It comes last, and so shows that the policy route is complete.
+    pub(super) fn add_rule(&mut self, family: Family, mark: u32) -> io::Result<()> {
+        unless_existing(self.change_rule(NEW_RULE, (family, FIRST), 0, MAIN))?;
+        unless_existing(self.change_rule(NEW_RULE, (family, OTHERS), mark, mark))
+    }
+
+    /// Removes such a rule, if it exists.
+    pub(super) fn remove_rule(&mut self, family: Family, mark: u32) -> io::Result<()> {
+        unless_missing(self.change_rule(DELETE_RULE, (family, OTHERS), mark, mark))
     }
 
     /// Removes the existing parts of a policy route.
@@ -168,15 +180,21 @@ impl Links {
         let route = Route { table: mark, ..Route::new(Subnet::ALL, interface).via(hop) };
         self.remove_route(&route)?;
         unless_missing(self.change_neighbour(DELETE_NEIGHBOUR, interface, hop, &ethernet))?;
-        unless_missing(self.change_rule(DELETE_RULE, OTHERS, mark, mark))
+        self.remove_rule(Family::Ipv4, mark)
     }
 
-    fn change_rule(&mut self, kind: u16, order: u32, mark: u32, table: u32) -> io::Result<()> {
+    fn change_rule(
+        &mut self,
+        kind: u16,
+        (family, order): (Family, u32),
+        mark: u32,
+        table: u32,
+    ) -> io::Result<()> {
         const TO_TABLE: u8 = 1;
         let mut attributes = Attributes::default();
         attributes.number(6, order).number(10, mark).number(16, u32::MAX).number(15, table);
         attributes.bytes(21, &[OWN_PROTOCOL]);
-        let header = [IPV4, 0, 0, 0, 0, 0, 0, TO_TABLE];
+        let header = [family.number(), 0, 0, 0, 0, 0, 0, TO_TABLE];
         let flags = if kind == NEW_RULE { CREATE | EXCLUSIVE } else { 0 };
         self.netlink.one(request(kind, flags, header, 0, &attributes))
     }
@@ -202,11 +220,10 @@ impl Links {
 fn request(
     kind: u16,
     flags: u16,
-    mut header: [u8; 8],
+    header: [u8; 8],
     number: u32,
     attributes: &Attributes,
 ) -> Request {
-    header[0] = IPV4;
     Request::new(kind, flags, &[&header[..], &number.to_ne_bytes()].concat(), attributes)
 }
 

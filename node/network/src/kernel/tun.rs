@@ -36,9 +36,10 @@ impl Tun {
     }
 }
 
-/// Length of the Ethernet header, and its end: IPv4.
+/// Length of the Ethernet header, and its last field: the type of the packet.
 const LINK_HEADER: usize = 14;
 const IPV4: [u8; 2] = [8, 0];
+const IPV6: [u8; 2] = [0x86, 0xdd];
 
 /// A packet from a TAP device, with the MAC address of its next hop and its virtio header.
 pub(crate) type TapPacket<'a> = (Ethernet, [u8; HEADER], &'a [u8]);
@@ -56,7 +57,7 @@ impl Tap {
     }
 
     /// Waits for a packet. Returns the address of its next hop, the header as a TUN device gives it, and the
-    /// packet; `None` if it is not IPv4.
+    /// packet; `None` if it is not IP.
     pub(crate) fn read<'a>(&self, buffer: &'a mut [u8]) -> io::Result<Option<TapPacket<'a>>> {
         let length = (&self.0).read(buffer)?;
         Ok(without_link(&buffer[..length]))
@@ -69,7 +70,8 @@ impl Tap {
         header: &[u8; HEADER],
         packet: &[u8],
     ) -> io::Result<()> {
-        let link = [&to[..], &hop, &IPV4].concat();
+        let kind = if packet.first().is_some_and(|first| first >> 4 == 6) { IPV6 } else { IPV4 };
+        let link = [&to[..], &hop, &kind].concat();
         let header = moved(*header, |place, length| place + length);
         let parts = [IoSlice::new(&header), IoSlice::new(&link), IoSlice::new(packet)];
         (&self.0).write_vectored(&parts).map(drop)
@@ -81,7 +83,8 @@ fn without_link(frame: &[u8]) -> Option<TapPacket<'_>> {
     let (header, frame) = frame.split_first_chunk::<HEADER>()?;
     let (link, packet) = frame.split_first_chunk::<LINK_HEADER>()?;
     let (to, _) = link.split_first_chunk()?;
-    link.ends_with(&IPV4).then(|| (*to, moved(*header, u16::saturating_sub), packet))
+    let is_ip = link.ends_with(&IPV4) || link.ends_with(&IPV6);
+    is_ip.then(|| (*to, moved(*header, u16::saturating_sub), packet))
 }
 
 /// Shifts the offsets in a virtio header by the length of the Ethernet header.

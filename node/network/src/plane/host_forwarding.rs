@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::{fs, io};
 
+use crate::device::PREFIX;
 use crate::kernel::{
     Chain, Expression, Field, Firewall, Hook, Links, Map, SETTINGS, Table, Value, set,
 };
@@ -14,8 +15,6 @@ use crate::kernel::{
 /// Marks interfaces that forward only for containers.
 const OWN: &str = "83";
 const OFF: &str = "0";
-/// The links to containers' networks, also those of other nodes on this machine, have names like this.
-const LINK: &str = "swarm-";
 
 /// Turns the forwarding of containers' packets on and off.
 #[derive(Debug)]
@@ -66,7 +65,8 @@ impl HostForwarding {
             let setting = format!("conf/{name}/forwarding");
             let value = fs::read_to_string(format!("{SETTINGS}/{setting}")).unwrap_or_default();
             match value.trim() {
-                _ if name.starts_with(LINK) => {
+                // The links to containers' networks, also those of other nodes on this machine.
+                _ if name.starts_with(PREFIX) => {
                     links.insert(index);
                     changes.push((setting, "1"));
                 }
@@ -98,7 +98,7 @@ impl HostForwarding {
 }
 
 /// Drops packets that come from the interfaces `own` and do not leave through one of `links`.
-fn guard(own: &BTreeSet<u32>, links: &BTreeSet<u32>) -> Firewall {
+pub(super) fn guard(own: &BTreeSet<u32>, links: &BTreeSet<u32>) -> Firewall {
     let set = |key, elements: Vec<Vec<u8>>| {
         let elements = elements.into_iter().map(|element| (element, Value::None)).collect();
         Map { key, value: None, elements }

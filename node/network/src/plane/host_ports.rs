@@ -76,7 +76,7 @@ impl HostPorts {
             if self.reserved.contains_key(&(protocol, port)) {
                 continue;
             }
-            match Reservation::new(protocol, port) {
+            match Reservation::new(Family::Ipv4, protocol, port) {
                 Ok(reservation) => drop(self.reserved.insert((protocol, port), reservation)),
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
                     // Searching for the program is expensive, so reuse the last result.
@@ -85,7 +85,7 @@ impl HostPorts {
                         self.taken.push(known.clone());
                         continue;
                     }
-                    let holder = holder(protocol, port);
+                    let holder = holder(Family::Ipv4, protocol, port);
                     // Another node on this machine publishes it, too: its data plane has the same name.
                     if holder.as_ref().is_none_or(|(name, _)| *name != own) {
                         let (program, process) = holder.unzip();

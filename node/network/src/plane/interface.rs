@@ -13,6 +13,7 @@ use swarm_model::subnet::Subnet;
 
 use super::ipv6::{Link, is_enabled};
 use super::network::OVERLAY;
+use crate::device::task_device;
 use crate::dns::DNS_SERVER;
 use crate::ipv6::{Ipv6, Ipv6Subnet};
 use crate::kernel::{Ipv6Route, Links, Namespace, Route, set, within};
@@ -22,17 +23,15 @@ pub(super) const GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
 /// The name of the interface in a container.
 pub(super) const INSIDE: &str = "eth0";
 
-/// The name of the other end of a container's interface. Names of interfaces have at most 15 characters.
-pub(super) fn task_device(task: TaskId) -> String {
-    let id = task.to_string();
-    format!("t{}", &id[id.len().saturating_sub(13)..])
-}
-
 /// Sets the routes of a container that has `addresses`. Call it in the container's namespace.
+///
+/// Published ports lead to the first address that is `with_ipv6`, or else to the first one of all. A UDP server
+/// has to reply from that address, so it is the source of the default route.
 pub(super) fn set_routes_inside(
     links: &mut Links,
     addresses: &BTreeMap<ObjectId, Ipv4Addr>,
     subnets: &BTreeMap<ObjectId, Subnet>,
+    with_ipv6: &[(Ipv4Addr, Subnet)],
 ) -> io::Result<()> {
     links.add_route(&Route::new(Subnet::one(GATEWAY), INSIDE))?;
     let through = |to, from| Route::new(to, INSIDE).via(GATEWAY).from(from);
@@ -40,7 +39,8 @@ pub(super) fn set_routes_inside(
         let Some(to) = subnets.get(network) else { continue };
         links.add_route(&through(*to, *address))?;
     }
-    let first = addresses.values().next().copied().unwrap_or(GATEWAY);
+    let first = with_ipv6.iter().map(|(address, _)| address).chain(addresses.values()).next();
+    let first = first.copied().unwrap_or(GATEWAY);
     links.add_route(&through(Subnet::ALL, first))?;
     set(&format!("conf/{INSIDE}/route_localnet"), "1")?;
     links.add_route(&through(Subnet::one(DNS_SERVER), first).in_local_table())
@@ -95,10 +95,17 @@ pub fn readdress(
         }
         after.difference(&before).try_for_each(|new| links.add_address(INSIDE, *new))?;
         if !after.is_empty() {
-            set_routes_inside(&mut links, addresses, subnets)?;
+            set_routes_inside(&mut links, addresses, subnets, &with_ipv6)?;
         }
         // The kernel removes the routes that have these addresses as their source.
         before.difference(&after).try_for_each(|old| links.remove_address(INSIDE, *old))?;
+        if ipv6_after.is_empty() && !ipv6_before.is_empty() {
+            links.remove_ipv6_route(&Ipv6Route {
+                to: Ipv6Subnet::ALL,
+                interface: INSIDE,
+                via: None,
+            })?;
+        }
         ipv6_before.difference(&ipv6_after).try_for_each(|old| remove_ipv6(&mut links, old.first))
     })?;
     after.difference(&before).try_for_each(|new| outside.add_route(&route_to(*new, &device)))?;

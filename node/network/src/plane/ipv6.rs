@@ -1,7 +1,7 @@
 //! IPv6 in the containers' network on this node: its rules, its routes, and the addresses of containers.
 //!
-//! IPv6 is off on every interface, except on the overlay device and on the links to containers in networks with
-//! IPv6. It is never on towards the host. No interface of this namespace has a link-local address.
+//! IPv6 is off on every interface until a network has it. It stays off on the links to containers in other
+//! networks. No interface of this namespace has a link-local address.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -10,17 +10,18 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use swarm_model::subnet::Subnet;
 
+use super::entry;
 use super::rules::{self, Interfaces};
 use crate::control::NO_IPV6;
-use crate::ipv6::Prefix;
+use crate::ipv6::{Ipv6Subnet, Prefix};
 use crate::kernel::{
-    Ethernet, Family, Ipv6Route, Links, Namespace, Table, disable_ipv6, ipv6_setting,
-    set_ipv6, within,
+    Ethernet, Family, Ipv6Route, Links, Namespace, Table, disable_ipv6, ipv6_setting, set_ipv6,
+    within,
 };
 use crate::topology::Topology;
 
-/// The next hop of containers. It only stands for a MAC address: no interface has it.
-const HOP: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
+/// The next hop of default routes. It only stands for a MAC address: no interface has it.
+pub(super) const HOP: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 
 /// The parts of the containers' network that IPv6 needs.
 #[derive(Debug)]
@@ -31,6 +32,8 @@ pub(super) struct Ipv6Network {
     overlay: &'static str,
     /// With the prefix, this is the source of ICMPv6 errors and of hairpin NAT.
     gateway: Ipv4Addr,
+    /// The numbers of the nodes for which this process has added policy routes.
+    policy_routes: BTreeSet<u32>,
     /// Whether IPv6 may be on. An earlier process may have turned it on.
     is_on: bool,
     /// `Some` while the kernel has all rules and routes.
@@ -47,7 +50,7 @@ pub(super) struct Link<'a> {
 }
 
 /// Turns IPv6 on for an interface, without a link-local address.
-fn enable(interface: &str) -> io::Result<()> {
+pub(super) fn enable(interface: &str) -> io::Result<()> {
     const NONE: &str = "1";
     set_ipv6(interface, "addr_gen_mode", NONE)?;
     set_ipv6(interface, "disable_ipv6", "0")
@@ -61,17 +64,20 @@ impl Ipv6Network {
             table: Table::of(Family::Ipv6, table.to_owned())?,
             overlay,
             gateway,
+            policy_routes: BTreeSet::new(),
             is_on: is_enabled(overlay),
             prefix: None,
         })
     }
 
-    /// Applies a topology. IPv6 is only on while the kernel has rules for it.
+    /// Applies a topology. IPv6 is only on while the kernel has rules for it. `host` is the name of the
+    /// interface to the host, and `behind` its IPv4 address.
     pub(super) fn set(
         &mut self,
         namespace: &Namespace,
         topology: &Topology,
         interfaces: Interfaces,
+        (host, behind): (&str, Ipv4Addr),
     ) -> io::Result<()> {
         let before = self.prefix.take();
         let Some(ipv6) = &topology.ipv6 else { return self.turn_off(namespace) };
@@ -89,9 +95,13 @@ impl Ipv6Network {
         if before != Some(prefix) {
             within(namespace, || {
                 set_ipv6("all", "forwarding", "1")?;
-                [overlay, "lo"].into_iter().try_for_each(enable)
+                [overlay, "lo", entry::INTERFACE, host].into_iter().try_for_each(enable)
             })?;
             self.links.add_ipv6_address("lo", prefix.address(self.gateway))?;
+            self.links.add_ipv6_address(host, prefix.address(behind))?;
+            // Only replies to clients use this route. It also lets the rules refuse all other packets.
+            let via = Some((HOP, Ipv6Addr::UNSPECIFIED));
+            self.links.add_ipv6_route(&Ipv6Route { to: Ipv6Subnet::ALL, interface: host, via })?;
         }
         let there: BTreeSet<_> = self.links.ipv6_routes(interfaces.overlay)?.into_iter().collect();
         let networks = ipv6.networks.iter().filter_map(|id| topology.networks.get(id));
@@ -103,9 +113,26 @@ impl Ipv6Network {
         Ok(())
     }
 
+    /// Routes replies to outside clients through the nodes with these numbers. Call it while IPv6 is ready.
+    pub(super) fn set_policy_routes(&mut self, wanted: &BTreeSet<u32>) -> io::Result<()> {
+        // A kernel without policy routing for IPv6 has no rules either.
+        let there = self.links.policy_routes(Family::Ipv6).unwrap_or_default();
+        for old in there.iter().filter(|number| !wanted.contains(number)) {
+            self.links.remove_ipv6_policy_route(&entry::policy_route(*old))?;
+        }
+        for new in
+            wanted.iter().filter(|it| !there.contains(it) || !self.policy_routes.contains(it))
+        {
+            self.links.add_ipv6_policy_route(&entry::policy_route(*new))?;
+        }
+        self.policy_routes.clone_from(wanted);
+        Ok(())
+    }
+
     /// Turns IPv6 off on all interfaces, which also removes their addresses and routes.
     fn turn_off(&mut self, namespace: &Namespace) -> io::Result<()> {
         if self.is_on {
+            self.set_policy_routes(&BTreeSet::new())?;
             within(namespace, || disable_ipv6("all"))?;
             self.table.remove()?;
             self.is_on = false;
@@ -124,9 +151,9 @@ impl Ipv6Network {
         self.table.patch(&before, &after)
     }
 
-    /// Whether containers can get IPv6 addresses.
-    pub(super) fn is_ready(&self) -> bool {
-        self.prefix.is_some()
+    /// The prefix, while containers can get IPv6 addresses.
+    pub(super) fn prefix(&self) -> Option<Prefix> {
+        self.prefix
     }
 
     /// Adds IPv6 to the link of a container that has these IPv4 addresses in networks with IPv6.
@@ -145,8 +172,8 @@ impl Ipv6Network {
 
 impl Link<'_> {
     /// Adds the IPv6 addresses that belong to these IPv4 addresses, and their routes. `router` has the links of
-    /// the containers' network. The container gets no default route, so its connections to other IPv6 addresses
-    /// fail at once. Safe to repeat.
+    /// the containers' network. The default route is for replies to the clients of published ports. Safe to
+    /// repeat.
     pub(super) fn add_ipv6(
         &self,
         router: &mut Links,
@@ -167,13 +194,10 @@ impl Link<'_> {
             for (address, _) in addresses {
                 links.add_ipv6_address(inside, prefix.address(*address))?;
             }
-            for (from, to) in addresses.iter().copied().chain([(first, Subnet::one(gateway))]) {
+            let routes = addresses.iter().map(|(from, to)| (*from, prefix.subnet(*to)));
+            for (from, to) in routes.chain([(first, Ipv6Subnet::ALL)]) {
                 let via = Some((HOP, prefix.address(from)));
-                links.add_ipv6_route(&Ipv6Route {
-                    to: prefix.subnet(to),
-                    interface: inside,
-                    via,
-                })?;
+                links.add_ipv6_route(&Ipv6Route { to, interface: inside, via })?;
             }
             Ok(())
         })?;
@@ -194,7 +218,7 @@ pub(super) fn is_enabled(interface: &str) -> bool {
 }
 
 /// The MAC address of the interface with this IPv4 address. It is locally administered.
-fn ethernet(address: Ipv4Addr) -> Ethernet {
+pub(super) fn ethernet(address: Ipv4Addr) -> Ethernet {
     let [a, b, c, d] = address.octets();
     [2, 6, a, b, c, d]
 }

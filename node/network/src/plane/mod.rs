@@ -7,6 +7,8 @@ mod entry;
 mod fatal;
 mod forward;
 mod host_forwarding;
+mod host_forwarding_ipv6;
+mod host_ipv6;
 mod host_ports;
 mod interface;
 mod ipv6;

@@ -13,14 +13,16 @@ use swarm_model::id::{ObjectId, TaskId};
 use swarm_model::subnet::Subnet;
 
 use super::entry;
+use super::host_ipv6::{HostIpv6, HostLink};
 use super::host_ports::HostPorts;
-use super::interface::{GATEWAY, INSIDE, route_to, set_routes_inside, task_device};
+use super::interface::{GATEWAY, INSIDE, route_to, set_routes_inside};
 use super::ipv6::{Ipv6Network, Link};
 use super::rules::{self, Interfaces};
 use crate::control::TakenPort;
+use crate::device::{PREFIX, task_device};
 use crate::kernel::{
-    Links, Namespace, Route, Table, Tap, Tun, VethPair, disable_ipv6, ipv6_setting,
-    set, within,
+    Family, Links, Namespace, Route, Table, Tap, Tun, VethPair, disable_ipv6, ipv6_setting, set,
+    within,
 };
 use crate::topology::Topology;
 
@@ -68,6 +70,7 @@ pub(super) struct ContainerNetwork {
     host_links: Links,
     host_table: Table,
     host_ports: HostPorts,
+    host_ipv6: HostIpv6,
     /// The host's end of the link to the containers' network, and the address of the other end.
     device: String,
     behind: Ipv4Addr,
@@ -82,7 +85,7 @@ pub(super) struct Devices {
 
 /// The name of a node's interface on the host. Its namespace and its nftables table have the same name.
 pub fn interface(node: &str) -> String {
-    format!("swarm-{}", node.chars().take(8).collect::<String>())
+    format!("{PREFIX}{}", node.chars().take(8).collect::<String>())
 }
 
 /// Makes this namespace a router. It sets every relevant value, because a new namespace inherits the host's.
@@ -140,6 +143,7 @@ impl ContainerNetwork {
             host_links,
             host_table,
             host_ports: HostPorts::here()?,
+            host_ipv6: HostIpv6::here(device.clone())?,
             device,
             behind: GATEWAY,
         };
@@ -153,6 +157,7 @@ impl ContainerNetwork {
             let peer_in = self.namespace.as_fd();
             let pair = VethPair { name: &self.device, peer: HOST, peer_in, mtu: LINK_MTU };
             self.host_links.add_pair(&pair)?;
+            disable_ipv6(&self.device)?;
         }
         let missing = || io::Error::from(io::ErrorKind::NotFound);
         let index = self.host_links.index(&self.device).ok_or_else(missing)?;
@@ -161,7 +166,6 @@ impl ContainerNetwork {
         let to = |address| Subnet::one(address);
         self.host_links.add_address(&self.device, here)?;
         self.host_links.add_address(&self.device, swarm_model::container::NODE_ADDRESS)?;
-        disable_ipv6(&self.device)?;
         self.host_links.set_up(&self.device)?;
         self.host_links.add_route(&Route::new(to(behind), &self.device))?;
         // Connections from this host's loopback addresses to published ports go through here.
@@ -184,7 +188,12 @@ impl ContainerNetwork {
         note("set the return routes to other nodes", self.set_policy_routes(topology));
         let inside = rules::inside(topology, self.interfaces);
         note("set the firewall rules of containers", self.table.set(inside));
-        note("set up IPv6", self.ipv6.set(&self.namespace, topology, self.interfaces));
+        let host = (HOST, self.behind);
+        note("set up IPv6", self.ipv6.set(&self.namespace, topology, self.interfaces, host));
+        if self.has_ipv6() {
+            let what = "set the IPv6 return routes, which need IPV6_MULTIPLE_TABLES";
+            note(what, self.ipv6.set_policy_routes(&self.policy_routes));
+        }
     }
 
     /// Changes the rules and the reserved ports of the host for a topology.
@@ -192,6 +201,7 @@ impl ContainerNetwork {
         let device = self.host_links.index(&self.device).unwrap_or_default();
         self.host_ports.set(&topology.ports, &topology.closed.own);
         let ports = topology.ports.iter().filter(|port| !self.host_ports.is_taken(port));
+        self.host_ipv6.choose(topology, ports.clone());
         let mut outside = rules::outside(ports, device, self.behind);
         rules::close(&mut outside, &topology.closed, device);
         note("set the firewall rules of this host", self.host_table.set(outside));
@@ -199,6 +209,24 @@ impl ContainerNetwork {
             "delete conntrack entries of published ports",
             self.host_ports.redirect(&topology.ports, self.behind),
         );
+        note("publish ports over IPv6", self.update_host_ipv6());
+    }
+
+    /// Adapts the IPv6 ports to the present interfaces and settings of the host. [`Self::set_host`] comes first.
+    pub(super) fn update_host_ipv6(&mut self) -> io::Result<()> {
+        let link = HostLink { inside: (&mut self.links, HOST), behind: self.behind };
+        self.host_ipv6.update(self.ipv6.prefix(), link)
+    }
+
+    /// The ports of this host that answer over IPv6.
+    pub(super) fn host_ipv6(&self) -> &HostIpv6 {
+        &self.host_ipv6
+    }
+
+    /// Whether the rules of the host are right for a part of the topology that has changed.
+    pub(super) fn fits_host(&self, part: &Topology) -> bool {
+        let mut ports = part.ports.iter().filter(|port| !self.host_ports.is_taken(port));
+        ports.all(|port| self.host_ipv6.is_unchanged(part, port))
     }
 
     /// Changes the rules from one part of the topology to another.
@@ -220,7 +248,7 @@ impl ContainerNetwork {
 
     /// Whether containers can get IPv6 addresses.
     pub(super) fn has_ipv6(&self) -> bool {
-        self.ipv6.is_ready()
+        self.ipv6.prefix().is_some()
     }
 
     /// The published ports that other programs of this host have.
@@ -236,6 +264,7 @@ impl ContainerNetwork {
     /// Records that another program has changed the rules of the host.
     pub(super) fn forget_rules(&mut self) {
         self.host_table.forget();
+        self.host_ipv6.forget_rules();
     }
 
     /// Routes the subnets of all networks to the overlay device. Local containers have more specific routes.
@@ -254,7 +283,7 @@ impl ContainerNetwork {
 
     /// Routes replies to outside clients through the nodes at which their connections entered.
     fn set_policy_routes(&mut self, topology: &Topology) -> io::Result<()> {
-        let there: BTreeSet<u32> = self.links.policy_routes()?.into_iter().collect();
+        let there: BTreeSet<u32> = self.links.policy_routes(Family::Ipv4)?.into_iter().collect();
         let numbers = entry::numbers(&topology.peers).into_values();
         let wanted: BTreeSet<u32> = numbers.filter(|_number| !topology.ports.is_empty()).collect();
         for old in there.difference(&wanted) {
@@ -276,6 +305,7 @@ impl ContainerNetwork {
         task: TaskId,
         addresses: &BTreeMap<ObjectId, Ipv4Addr>,
         subnets: &BTreeMap<ObjectId, Subnet>,
+        with_ipv6: &[(Ipv4Addr, Subnet)],
         inside: &File,
     ) -> io::Result<()> {
         let (name, peer_in) = (task_device(task), self.namespace.as_fd());
@@ -289,7 +319,7 @@ impl ContainerNetwork {
                 links.add_address(INSIDE, *address)?;
             }
             links.set_up(INSIDE)?;
-            set_routes_inside(&mut links, addresses, subnets)
+            set_routes_inside(&mut links, addresses, subnets, with_ipv6)
         })?;
         self.links.set_up(&name)?;
         for address in addresses.values() {
@@ -338,6 +368,7 @@ impl ContainerNetwork {
 
     /// Removes everything that this node has created on its host.
     pub(super) fn remove(&mut self) -> io::Result<()> {
+        self.host_ipv6.turn_off()?;
         self.host_table.remove()?;
         // This also removes the other end of the pair.
         self.host_links.remove(&self.device)?;

@@ -66,14 +66,14 @@ impl Routes {
 
     /// The node of the container to which a packet goes.
     pub(super) fn to(&self, packet: &[u8]) -> Option<&Arc<Peer>> {
-        let (_, to) = addresses(packet).or_else(|| self.ipv4_of(packet))?;
-        self.remote.get(&to)
+        let ipv6 = || self.ipv4_of(packet)?[1];
+        self.remote.get(&addresses(packet).map(|(_, to)| to).or_else(ipv6)?)
     }
 
-    /// The IPv4 addresses of the source and destination of an IPv6 packet; `None` unless both have the prefix.
-    fn ipv4_of(&self, packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
+    /// The IPv4 addresses of the source and destination of an IPv6 packet. Outside addresses have none.
+    fn ipv4_of(&self, packet: &[u8]) -> Option<[Option<Ipv4Addr>; 2]> {
         let (prefix, (from, to)) = (self.prefix?, ipv6_addresses(packet)?);
-        prefix.ipv4(from).zip(prefix.ipv4(to))
+        Some([prefix.ipv4(from), prefix.ipv4(to)])
     }
 
     /// The node with this number, through which clients have connected.
@@ -92,10 +92,17 @@ impl Routes {
         if let Some(both) = addresses(packet) {
             return self.place(peer, both);
         }
-        // IPv6 has no clients outside: it only leads from a container of the peer to a local one.
-        let (from, to) = self.ipv4_of(packet)?;
-        let is_allowed = self.remote.get(&from)?.node == peer.node && self.local.contains(&to);
-        is_allowed.then_some(Destination::Containers)
+        match self.ipv4_of(packet)? {
+            [Some(from), to] => {
+                let is_allowed = self.remote.get(&from)?.node == peer.node
+                    && to.is_none_or(|to| self.local.contains(&to));
+                is_allowed.then_some(Destination::Containers)
+            }
+            [None, Some(to)] if self.local.contains(&to) => {
+                self.numbers.get(&peer.node).copied().map(Destination::Entered)
+            }
+            [None, _] => None,
+        }
     }
 
     /// The same for the addresses of an IPv4 packet.
@@ -396,8 +403,13 @@ mod tests {
         let all: Vec<_> = all.flat_map(|it| [prefix.address(it), foreign.address(it)]).collect();
         for (from, to) in all.iter().flat_map(|from| all.iter().map(move |to| (*from, *to))) {
             let packet = [&[0x60; 8][..], &from.octets(), &to.octets()].concat();
-            let is_allowed = (from, to) == (prefix.address(of_a), prefix.address(local));
-            let expected = is_allowed.then_some(Destination::Containers);
+            let expected = match (prefix.ipv4(from), prefix.ipv4(to)) {
+                (Some(from), to) if from == of_a && to.is_none_or(|to| to == local) => {
+                    Some(Destination::Containers)
+                }
+                (None, Some(to)) if to == local => Some(Destination::Entered(routes.numbers[&a])),
+                _ => None,
+            };
             assert_eq!(routes.admit(&routes.peers[&a], &packet), expected, "{from} {to}");
         }
     }

@@ -46,7 +46,9 @@ struct State {
 
 impl State {
     fn has_problems(&self) -> bool {
-        needs_retry(&self.problems) || !self.network.taken().is_empty()
+        needs_retry(&self.problems)
+            || !self.network.taken().is_empty()
+            || self.network.host_ipv6().is_waiting()
     }
 }
 
@@ -93,18 +95,12 @@ impl Reconciler {
     ) -> io::Result<Arc<Self>> {
         let forwarding = HostForwarding::here(format!("{}-guard", network.name()))?;
         let links = [LinkEvents::here()?, network.within(LinkEvents::here)?];
-        let tables = Watch::new(&[network.host_table(), forwarding.table()])?;
+        let tables =
+            Watch::new(&[network.host_table(), network.host_ipv6().table(), forwarding.table()])?;
         let (wanted, avoided, size, problems, is_removed) = Default::default();
         let sweeper = network.within(Sweeper::start)?;
-        let state = Mutex::new(State {
-            network,
-            forwarding,
-            wanted,
-            avoided,
-            size,
-            problems,
-            is_removed,
-        });
+        let state =
+            Mutex::new(State { network, forwarding, wanted, avoided, size, problems, is_removed });
         let reconciler =
             Arc::new(Self { state, peers, shared, watcher, sweeper, tables, wake: Wake::new()? });
         let repairing = reconciler.clone();
@@ -131,7 +127,8 @@ impl Reconciler {
             }
             // The next event or topology tries again.
             state.forwarding.update().ok();
-            if is_changed || state.has_problems() {
+            let has_failed = state.wanted.is_some() && state.network.update_host_ipv6().is_err();
+            if is_changed || has_failed || state.has_problems() {
                 self.apply(&mut state);
             }
             timeout = state.has_problems().then_some(RETRY);
@@ -146,7 +143,7 @@ impl Reconciler {
     fn apply(&self, state: &mut State) {
         let State { network, forwarding, wanted, avoided, size, problems, .. } = state;
         let Some(topology) = wanted else { return };
-        let avoided_before = std::mem::replace(avoided, self.peers.silent());
+        *avoided = self.peers.silent();
         let topology = topology.avoiding(avoided);
         let before = network.taken().to_vec();
         problems.clear();
@@ -171,7 +168,7 @@ impl Reconciler {
         );
         if network.has_inside_rules() {
             self.sweeper.set(&topology);
-            self.sweeper.avoid(&topology, &(&*avoided - &avoided_before));
+            self.sweeper.avoid(&topology, avoided);
         }
         self.shared.set(&topology, zone);
         if network.taken() != before {
@@ -198,11 +195,13 @@ impl Reconciler {
         let (before, after) = (before.avoiding(avoided), after.avoiding(avoided));
         let parts = [&*before, &*after];
         let is_done = !needs_retry(problems)
+            && network.fits_host(&after)
             && network.change(parts).is_ok()
             && forwarding.set(needs_forwarding(topology)).is_ok();
         if is_done {
             self.shared.change(change, parts);
             self.sweeper.change(parts);
+            self.sweeper.avoid(&after, avoided);
         } else {
             self.apply(&mut state);
             self.wake.notify();
@@ -220,7 +219,10 @@ impl Reconciler {
     pub(super) fn problems(&self) -> (Vec<String>, Vec<TakenPort>) {
         let state = self.lock();
         let problems = state.problems.iter().cloned().chain(self.sweeper.problem());
-        (problems.collect(), state.network.taken().to_vec())
+        (
+            problems.chain(state.network.host_ipv6().obstacles()).collect(),
+            state.network.taken().to_vec(),
+        )
     }
 
     /// Creates the interface of a container. `inside` is its network namespace.
@@ -249,7 +251,7 @@ impl Reconciler {
             let problems = problems.join("; ");
             return Err(io::Error::other(format!("this node cannot provide IPv6: {problems}")));
         }
-        network.attach(task, addresses, &subnets, inside)?;
+        network.attach(task, addresses, &subnets, &with_ipv6, inside)?;
         network.attach_ipv6(task, &with_ipv6, inside)
     }
 

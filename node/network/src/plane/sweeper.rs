@@ -31,7 +31,7 @@ struct State {
     prefix: Option<Prefix>,
     /// Whether a task has ended since the last search.
     has_ended: bool,
-    /// The tasks on the nodes that have become silent since the last search.
+    /// The tasks on silent nodes for the next search.
     silent: BTreeSet<Ipv4Addr>,
     problem: Option<String>,
 }
@@ -107,7 +107,8 @@ impl Sweeper {
     }
 
     /// Deletes the entries of unanswered connection attempts to tasks on `nodes`. The client sends its first
-    /// packet again, which then reaches another task.
+    /// packet again, which then reaches another task. Otherwise, even a later connection from the same source port
+    /// would lead to the silent node.
     pub(super) fn avoid(&self, topology: &Topology, nodes: &BTreeSet<NodeId>) {
         let there = topology.remote.iter().filter(|(_, node)| nodes.contains(node));
         self.update(|state| state.silent.extend(there.map(|(address, _)| *address)));

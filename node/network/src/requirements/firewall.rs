@@ -4,6 +4,9 @@ use std::io;
 
 use crate::kernel::{Contents, tables};
 
+/// The address family of tables for IPv6.
+const IPV6: u8 = 10;
+
 /// The program that drops the packets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HostFirewall {
@@ -15,6 +18,8 @@ pub enum HostFirewall {
     Ufw,
     /// Rules of iptables.
     Iptables,
+    /// A chain of ip6tables.
+    Ip6tables(&'static str),
     /// A chain of nftables: address family, table and chain.
     Nftables(String),
 }
@@ -25,7 +30,15 @@ pub enum HostFirewall {
 /// When the kernel has no nftables, or this process is not root.
 pub fn closed_firewalls(interface: &str) -> io::Result<Vec<HostFirewall>> {
     let tables = tables(|rule| names(rule, interface))?;
-    Ok(tables.iter().filter_map(|((family, name), table)| judge(*family, name, table)).collect())
+    // This table exists while the node publishes ports over IPv6.
+    let has_ipv6 = tables.contains_key(&(IPV6, format!("{interface}-ipv6")));
+    let mut closed = Vec::new();
+    for ((family, name), table) in
+        tables.iter().filter(|((family, _), _)| has_ipv6 || *family != IPV6)
+    {
+        closed.extend(judge(*family, name, table).filter(|it| !closed.contains(it)));
+    }
+    Ok(closed)
 }
 
 /// Whether a rule names this interface, or matches `swarm-*`. Pure.
@@ -38,10 +51,11 @@ fn names(rule: &[u8], interface: &str) -> bool {
 
 /// The firewall that drops packets with this table. Pure.
 fn judge(family: u8, name: &str, table: &Contents) -> Option<HostFirewall> {
-    // The numbers come from `include/uapi/linux/netfilter.h`. Only IPv4 leaves the networks.
+    // The numbers come from `include/uapi/linux/netfilter.h`.
     let family = match family {
         1 => "inet",
         2 => "ip",
+        IPV6 => "ip6",
         _ => return None,
     };
     let has = |chain: &str| table.chains.contains(chain);
@@ -54,8 +68,10 @@ fn judge(family: u8, name: &str, table: &Contents) -> Option<HostFirewall> {
     }
     let chain = table.dropping.as_ref()?;
     Some(match (name, &**chain) {
+        _ if has("DOCKER-USER") && family == "ip6" => HostFirewall::Ip6tables("DOCKER-USER"),
         _ if has("DOCKER-USER") => HostFirewall::Docker,
-        _ if has("ufw-before-forward") => HostFirewall::Ufw,
+        _ if has("ufw-before-forward") || has("ufw6-before-forward") => HostFirewall::Ufw,
+        ("filter", "FORWARD") if family == "ip6" => HostFirewall::Ip6tables("FORWARD"),
         ("filter", "FORWARD") => HostFirewall::Iptables,
         _ => HostFirewall::Nftables(format!("{family} {name} {chain}")),
     })
@@ -69,6 +85,7 @@ impl HostFirewall {
             Self::Firewalld => "firewalld",
             Self::Ufw => "ufw",
             Self::Iptables => "iptables",
+            Self::Ip6tables(_) => "ip6tables",
             Self::Nftables(chain) => chain,
         }
     }
@@ -76,13 +93,14 @@ impl HostFirewall {
     /// The command that lets it accept packets from and to containers.
     pub fn remedy(&self, interface: &str) -> String {
         let both = |from: String, to: String| format!("{from} && {to}");
-        let iptables = |chain: &str| {
-            let rule = |side| format!("iptables -I {chain} {side} {interface} -j ACCEPT");
+        let iptables = |program: &str, chain: &str| {
+            let rule = |side| format!("{program} -I {chain} {side} {interface} -j ACCEPT");
             both(rule("-i"), rule("-o"))
         };
         match self {
-            Self::Docker => iptables("DOCKER-USER"),
-            Self::Iptables => iptables("FORWARD"),
+            Self::Docker => iptables("iptables", "DOCKER-USER"),
+            Self::Iptables => iptables("iptables", "FORWARD"),
+            Self::Ip6tables(chain) => iptables("ip6tables", chain),
             Self::Firewalld => both(
                 format!("firewall-cmd --permanent --zone=trusted --add-interface={interface}"),
                 "firewall-cmd --reload".to_owned(),
@@ -110,7 +128,7 @@ mod tests {
 
     #[test]
     fn firewalls_that_drop_forwarded_packets_are_recognized() {
-        use HostFirewall::{Docker, Firewalld, Iptables, Nftables, Ufw};
+        use HostFirewall::{Docker, Firewalld, Ip6tables, Iptables, Nftables, Ufw};
         let own = Nftables("inet own forward".to_owned());
         let drops = Some("FORWARD");
         for (family, name, contents, expect) in [
@@ -121,7 +139,9 @@ mod tests {
             (2, "filter", table(&["FORWARD", "DOCKER-USER"], None), None),
             (1, "firewalld", table(&["filter_FORWARD"], None), Some(Firewalld)),
             (1, "own", table(&["forward"], Some("forward")), Some(own)),
-            (10, "filter", table(&["FORWARD"], drops), None),
+            (10, "filter", table(&["FORWARD"], drops), Some(Ip6tables("FORWARD"))),
+            (10, "filter", table(&["ufw6-before-forward"], drops), Some(Ufw)),
+            (7, "filter", table(&["FORWARD"], drops), None),
             (1, "own", Contents { names_interface: true, ..table(&[], Some("forward")) }, None),
         ] {
             assert_eq!(judge(family, name, &contents), expect, "{name} {contents:?}");

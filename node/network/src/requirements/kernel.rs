@@ -68,7 +68,7 @@ fn pair() -> io::Result<()> {
 fn rules() -> [(&'static str, &'static str, Hook, Vec<Expression>); 8] {
     let read = |what| Expression::Read { what, at: 0 };
     let redirect = Expression::Dnat { at: 0, has_port: false };
-    let hash = Expression::Hash { from: 0, below: 2, at: 0 };
+    let hash = Expression::Hash { from: 0, length: 4, below: 2, at: 0 };
     let random = Expression::Random { below: 2, at: 0 };
     let zone = Expression::Zone { at: 0 };
     let refuse = Expression::Reject(Reply::Prohibited);

@@ -10,6 +10,8 @@ use crate::hosts::{
     BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, is_able, network, on, program,
     two_hosts,
 };
+use crate::ipv6::prints;
+use crate::sockets::Place;
 
 /// A program in the host's own network gets no interface, which would replace the host's routes.
 fn refuses_interface(host: &Host, client: (TaskId, Ipv4Addr)) {
@@ -103,4 +105,29 @@ fn containers_of_two_hosts_reach_each_other_by_name() {
     expect(&a, client, plan.virtual_address, "two for 10.77.0.1");
     expect(&a, client, plan.virtual_address, "one for 10.77.0.1");
     assert_eq!(in_network("cat /proc/net/if_inet6"), "", "no interface has an IPv6 address");
+}
+
+#[test]
+fn an_interface_is_removed_with_or_without_the_data_plane() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = two_hosts(home.path());
+    let mut plan = Plan::new();
+    // Other tests run at the same time, and their tasks have the usual ids.
+    let unique = |number: u128| TaskId::from_raw(u128::from(std::process::id()) << 16 | number);
+    (plan.tasks[0].0, plan.tasks[1].0) = (unique(1), unique(2));
+    plan.set([&a, &b], &[]);
+    let places = [0, 1].map(|at| Place::container(&mut a, plan.tasks[at]));
+    let have_interfaces = || places.each_ref().map(|it| prints(it, "ip link").contains("eth0"));
+    a.client.detach(unique(1)).unwrap();
+    assert_eq!(have_interfaces(), [false, true]);
+    a.plane.kill().and_then(|()| a.plane.wait()).unwrap();
+    for _again in 0..2 {
+        a.client.detach(unique(2)).unwrap();
+        assert_eq!(have_interfaces(), [false, false]);
+    }
+    a.plane = Host::start_plane(&a.name, a.address, a.node, &a.dir);
+    a.wait_for_plane();
 }

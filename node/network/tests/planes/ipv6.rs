@@ -20,28 +20,28 @@ use crate::hosts::{
 use crate::sockets::{Place, ip, receives};
 
 /// Tasks 1 and 2 of a network are on the first host, 3 and 4 on the second. `SHOP` and `OTHER` have IPv6.
-const SHOP: u8 = 77;
+pub(crate) const SHOP: u8 = 77;
 const OTHER: u8 = 78;
-const PLAIN: u8 = 79;
+pub(crate) const PLAIN: u8 = 79;
 /// The virtual addresses of the service in `SHOP`, and of a balancer whose port 81 leads to the same tasks.
 const WEB: u8 = 200;
 const BALANCER: u8 = 201;
 
-fn prefix() -> Prefix {
+pub(crate) fn prefix() -> Prefix {
     Prefix::of(ClusterId::from_raw(6))
 }
 
-fn task(network: u8, number: u8) -> (TaskId, Ipv4Addr) {
+pub(crate) fn task(network: u8, number: u8) -> (TaskId, Ipv4Addr) {
     let id = u128::from(network - SHOP) << 8 | u128::from(number);
     (TaskId::from_raw(id), Ipv4Addr::new(10, network, 0, number))
 }
 
-fn address(network: u8, number: u8) -> Ipv6Addr {
+pub(crate) fn address(network: u8, number: u8) -> Ipv6Addr {
     prefix().address(task(network, number).1)
 }
 
 /// `serving` are positions in [`Plan::tasks`].
-fn topology(plan: &Plan, host: &Host, other: &Host, serving: &[usize]) -> Topology {
+pub(crate) fn topology(plan: &Plan, host: &Host, other: &Host, serving: &[usize]) -> Topology {
     let mut topology = plan.topology(host, other, serving);
     for number in [OTHER, PLAIN] {
         let id = ObjectId::from_raw(number.into());
@@ -63,30 +63,30 @@ fn topology(plan: &Plan, host: &Host, other: &Host, serving: &[usize]) -> Topolo
     Topology { ipv6: Some(Ipv6 { prefix: prefix(), networks }), ..topology }
 }
 
-fn set([a, b]: [&Host; 2], serving: &[usize]) {
+pub(crate) fn set([a, b]: [&Host; 2], serving: &[usize]) {
     for (host, other) in [(a, b), (b, a)] {
         host.set(topology(&Plan::new(), host, other, serving));
     }
 }
 
-fn hosts(home: &Path, serving: &[usize]) -> [Host; 2] {
+pub(crate) fn hosts(home: &Path, serving: &[usize]) -> [Host; 2] {
     let [a, b] = two_hosts(home);
     set([&a, &b], serving);
     exchange_keys([&a, &b]);
     [a, b]
 }
 
-fn listen(place: &Place) -> TcpListener {
+pub(crate) fn listen(place: &Place) -> TcpListener {
     place.run(|| TcpListener::bind("[::]:80").unwrap())
 }
 
-fn connect(from: &Place, to: Ipv6Addr, port: u16) -> io::Result<TcpStream> {
+pub(crate) fn connect(from: &Place, to: Ipv6Addr, port: u16) -> io::Result<TcpStream> {
     from.run(|| TcpStream::connect_timeout(&(to, port).into(), PATIENCE))
 }
 
 /// Sends more data than fits into one packet of the kernel.
 #[track_caller]
-fn transfer(mut from: &TcpStream, mut to: &TcpStream) {
+pub(crate) fn transfer(mut from: &TcpStream, mut to: &TcpStream) {
     let sent: Vec<u8> = (0..251).cycle().take(300_000).collect();
     let mut received = vec![0; sent.len()];
     to.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -99,7 +99,7 @@ fn transfer(mut from: &TcpStream, mut to: &TcpStream) {
 }
 
 /// What a command prints in a network namespace.
-fn prints(place: &Place, line: &str) -> String {
+pub(crate) fn prints(place: &Place, line: &str) -> String {
     let output = place.run(|| Command::new("sh").args(["-c", line]).output().unwrap());
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
@@ -183,14 +183,13 @@ fn ipv6_leads_to_no_other_network_and_not_to_the_host() {
     connect(&stranger, address(OTHER, 3), 80).unwrap();
     assert_eq!(refusal(address(OTHER, 9)), ErrorKind::ConnectionRefused);
     assert_eq!(refusal(gateway), ErrorKind::ConnectionRefused);
-    for to in [address(SHOP, 2), address(PLAIN, 1), "fd00:99::1".parse().unwrap()] {
-        assert_eq!(refusal(to), ErrorKind::NetworkUnreachable, "{to}");
+    for to in [address(PLAIN, 1), "fd00:99::1".parse().unwrap()] {
+        assert_eq!(refusal(to), ErrorKind::ConnectionRefused, "{to}");
     }
-    // A container with the capability NET_ADMIN can add routes and addresses.
-    assert_eq!(prints(&stranger, "ip -6 route add default via fe80::1 dev eth0"), "");
     for to in [2, 3, WEB] {
         assert_eq!(refusal(address(SHOP, to)), ErrorKind::ConnectionRefused, "{to}");
     }
+    // A container with the capability NET_ADMIN can add addresses.
     let with_address = |place: &Place, from: Ipv6Addr| {
         assert_eq!(prints(place, &format!("ip address add {from}/128 dev eth0 nodad")), "");
         let scope = prints(place, "ip -o link show eth0");
@@ -233,7 +232,7 @@ fn ipv6_leads_to_no_other_network_and_not_to_the_host() {
     assert_eq!(b.status().peers[&a.node].refused_frames, 2, "the kernel refuses the third");
     assert_eq!(prints(&plain, "ip -6 address show scope global"), "");
     assert_eq!(prints(&router, "ip -6 address show scope link"), "");
-    assert_eq!(prints(&router, "cat /proc/sys/net/ipv6/conf/host/disable_ipv6"), "1\n");
+    assert_eq!(prints(&host, &format!("ip -6 address show dev {}", a.inside())), "");
 }
 
 #[test]
@@ -337,7 +336,7 @@ fn a_running_container_gains_and_loses_ipv6_with_a_network() {
     moving.run(|| TcpStream::connect((task(SHOP, 2).1, 80)).unwrap());
 
     join(own_pid, &[OTHER, PLAIN]).unwrap();
-    assert_eq!(refusal(&moving, 2), ErrorKind::NetworkUnreachable);
+    assert_eq!(refusal(&moving, 2), ErrorKind::ConnectionRefused);
     assert_eq!(refusal(&near, 1), ErrorKind::ConnectionRefused);
     connect(&moving, address(OTHER, 1), 80).unwrap();
 
@@ -348,6 +347,11 @@ fn a_running_container_gains_and_loses_ipv6_with_a_network() {
     assert_eq!(refusal(&near, 1), ErrorKind::ConnectionRefused);
     let routes = prints(&Place::named(&a.inside()), "ip route");
     assert!(!routes.contains("10.77.0.1 "), "{routes}");
+
+    // The default route goes with the last IPv6 address.
+    join(own_pid, &[OTHER, PLAIN]).unwrap();
+    join(own_pid, &[PLAIN]).unwrap();
+    assert_eq!(prints(&moving, "ip -6 route show default"), "");
 }
 
 #[test]

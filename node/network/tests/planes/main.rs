@@ -11,6 +11,7 @@ mod containers;
 mod guards;
 mod hosts;
 mod ipv6;
+mod ipv6_ports;
 mod members;
 mod outsider;
 mod paths;

@@ -1,6 +1,8 @@
 //! The paths between hosts, and what a data plane changes on its own host.
 
 use std::io::Read as _;
+use std::net::{TcpListener, TcpStream};
+use std::thread;
 
 use swarm_network::control::{PeerStatus, Request, Response};
 
@@ -8,6 +10,7 @@ use crate::hosts::{
     BUSYBOX, Host, PATIENCE, Plan, eventually, exchange_keys, is_able, on, program, run, two_hosts,
 };
 use crate::outsider::Outsider;
+use crate::sockets::Place;
 
 /// The path from one host to the other.
 fn path(from: &Host, to: &Host) -> PeerStatus {
@@ -93,6 +96,26 @@ fn a_host_that_does_not_answer_gets_no_new_connections() {
     run("ip", &["-n", &b.name, "link", "set", "wire", "up"]);
     eventually("the other host is back", || reaches("two"));
     assert!(!path(&a, &b).is_silent);
+}
+
+#[test]
+fn connection_attempts_to_a_dead_host_move_to_another_task() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let [mut a, b] = two_hosts(home.path());
+    let plan = Plan::new();
+    plan.set([&a, &b], &[1, 2]);
+    exchange_keys([&a, &b]);
+    let [client, local] = [0, 1].map(|at| Place::container(&mut a, plan.tasks[at]));
+    let _server = local.run(|| TcpListener::bind("0.0.0.0:80").unwrap());
+    run("ip", &["-n", &b.name, "link", "set", "wire", "down"]);
+    // About half of them begin with the other host, whose task stays in the topology.
+    let connect =
+        || TcpStream::connect_timeout(&(plan.virtual_address, 80).into(), PATIENCE).unwrap();
+    thread::scope(|scope| (0..20).for_each(|_| drop(scope.spawn(|| client.run(connect)))));
+    assert!(path(&a, &b).is_silent);
 }
 
 #[test]

@@ -127,7 +127,7 @@ pub(super) fn ports(
             Ok(IpAddr::V4(address)) => Some(address),
             Ok(IpAddr::V6(_)) => {
                 warnings.push(format!(
-                    "port {port} is not published at {host_ip}: published ports use only IPv4"
+                    "port {port} is not published at {host_ip}: a port cannot be bound to one IPv6 address"
                 ));
                 continue;
             }

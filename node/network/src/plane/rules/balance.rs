@@ -6,7 +6,7 @@ use std::net::SocketAddrV4;
 
 use swarm_model::endpoint::Balance;
 
-use super::{Interfaces, Maps, bytes, except, only, port, read, rule};
+use super::{Interfaces, Maps, bytes, except, lacks, only, port, read, rule};
 use crate::ipv6::Prefix;
 use crate::kernel::{Chain, Expression, Field, Hook, Value};
 use crate::topology::Topology;
@@ -64,10 +64,16 @@ impl Origin {
         let at = u32::try_from(rule.len()).unwrap_or_default();
         match choice {
             Choice::Random(below) => rule.push(Expression::Random { below, at }),
+            // Clients outside may differ only in the first bytes of their IPv6 addresses.
+            Choice::ByClient if self == Self::Port && prefix.is_some() => {
+                let (from, below) = (at + 1, BUCKETS);
+                rule.extend([read(Field::SourcePrefix, from), read(Field::Source, from + 3)]);
+                rule.push(Expression::Hash { from, length: 16, below, at });
+            }
             Choice::ByClient => {
-                let from = at + 1;
-                let below = BUCKETS;
-                rule.extend([read(Field::Source, from), Expression::Hash { from, below, at }]);
+                let (from, below) = (at + 1, BUCKETS);
+                rule.push(read(Field::Source, from));
+                rule.push(Expression::Hash { from, length: 4, below, at });
             }
         }
         let map = self.maps()[1].to_owned();
@@ -139,13 +145,14 @@ pub(super) fn balance(
         let go = Expression::Goto { map, at: 0 };
         rule(start, []).into_iter().chain(origin.key()).chain([go]).collect()
     };
-    let rules = vec![
+    let outward = |prefix| rule(lacks(Field::DestinationPrefix, prefix), [Expression::Accept]);
+    let rules = prefix.map(outward).into_iter().chain([
         go(Origin::Port, only(Field::InputInterface, interfaces.host)),
         go(Origin::Address, except(Field::InputInterface, interfaces.host)),
         go(Origin::Forward, except(Field::InputInterface, interfaces.host)),
-    ];
+    ]);
     let chains = choices.into_iter().map(|(origin, choice)| origin.choose(choice, prefix));
-    chains.chain([super::chain("arriving", Hook::PreroutingNat, rules)]).collect()
+    chains.chain([super::chain("arriving", Hook::PreroutingNat, rules.collect())]).collect()
 }
 
 /// How the chain picks an index, and the task for each index.

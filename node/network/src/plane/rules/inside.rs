@@ -142,7 +142,7 @@ fn reject_unencrypted(interfaces: Interfaces, mask: Ipv4Addr, subnets: &str) -> 
 
 /// Drops packets that would skip NAT: those in the conntrack state INVALID, and replies whose route to their entry
 /// node is gone.
-fn untranslated(interfaces: Interfaces) -> [Vec<Expression>; 2] {
+pub(super) fn untranslated(interfaces: Interfaces) -> [Vec<Expression>; 2] {
     let [mark, has_mark] = except(Field::ConnectionMark, 0);
     [
         rule(any(Field::State, INVALID), [Expression::Drop]),
@@ -151,7 +151,7 @@ fn untranslated(interfaces: Interfaces) -> [Vec<Expression>; 2] {
 }
 
 /// Outside traffic that entered through another node may only reach published ports.
-fn entered(interfaces: Interfaces) -> [Vec<Expression>; 2] {
+pub(super) fn entered(interfaces: Interfaces) -> [Vec<Expression>; 2] {
     let published = rule(
         only(Field::InputInterface, interfaces.ingress),
         [
@@ -173,7 +173,7 @@ fn entered(interfaces: Interfaces) -> [Vec<Expression>; 2] {
 ///
 /// Each entry node has its own conntrack zone: a client may use the same port for two nodes, and a node must not
 /// take over the connections of another one. Packets in the reply direction from the ingress device are forged.
-fn returning(interfaces: Interfaces) -> [Chain; 3] {
+pub(super) fn returning(interfaces: Interfaces) -> [Chain; 3] {
     let entered = || only(Field::InputInterface, interfaces.ingress);
     let apart = rule(entered(), [read(Field::SourceMac, 0), Expression::Zone { at: 0 }]);
     let is_answer = Expression::Is { at: 0, value: vec![1] };

@@ -1,11 +1,14 @@
-//! The IPv6 rules of the containers' network: containers reach those in the same network, and nothing else.
+//! The IPv6 rules of the containers' network: containers reach those in the same network, and clients outside
+//! reach published ports.
 //!
-//! The first chain drops every packet whose addresses lack the prefix of the cluster. So all other rules only read
-//! the last four bytes of addresses, and their maps have the same keys and values as those for IPv4.
+//! The maps have the same keys and values as those for IPv4: the last four bytes of addresses. So a rule may only
+//! look up an address that is known to have the prefix of the cluster.
 
 use super::balance::balance;
-use super::inside::{hairpin, local};
-use super::{INVALID, Interfaces, Maps, TCP, any, bytes, chain, only, read, rule};
+use super::inside::{entered, hairpin, local, returning, untranslated};
+use super::{
+    Interfaces, KNOWN, Maps, REDIRECTED, TCP, any, bytes, chain, has, lacks, only, port, read, rule,
+};
 use crate::ipv6::Prefix;
 use crate::kernel::{Chain, Expression, Field, Firewall, Hook, Reply, Value};
 use crate::topology::Topology;
@@ -20,54 +23,97 @@ pub(in crate::plane) fn ipv6(
     let mut maps = Maps::default();
     maps.add("tasks", 4, None);
     maps.add("selves", 8, None);
+    maps.add("inward", 12, None);
     for address in topology.addresses() {
         maps.put("tasks", bytes(address), Value::None);
     }
-    for (address, _) in local(topology) {
+    for (address, task) in local(topology) {
         maps.put("selves", [bytes(address), bytes(address)].concat(), Value::None);
+        for (protocol, number) in &task.ports {
+            maps.put("inward", [bytes(address), port(*protocol, *number)].concat(), Value::None);
+        }
     }
     let mut chains = balance(topology, interfaces, Some(prefix), &mut maps);
-    chains.push(addresses(prefix));
-    chains.push(passing(topology, interfaces, &mut maps));
-    chains.push(chain("leaving", Hook::PostroutingNat, vec![hairpin()]));
+    chains.push(addresses(prefix, interfaces));
+    chains.push(passing(topology, prefix, interfaces, &mut maps));
+    chains.extend(returning(interfaces));
+    let inside = [Field::SourcePrefix, Field::DestinationPrefix].map(|field| has(field, prefix));
+    let hairpin = [inside.concat(), hairpin()].concat();
+    chains.push(chain("leaving", Hook::PostroutingNat, vec![hairpin]));
     // Nothing in this namespace is for IPv6: neighbours are permanent, and DNS uses IPv4.
     chains.push(chain("entering", Hook::Input, refuse(&[], Reply::Prohibited).into()));
     Firewall { maps: maps.0, chains }
 }
 
-/// Drops packets with link-local, multicast, outside or forged addresses. IPv6 has no `rp_filter`, so a rule
-/// checks the reverse path. The chain sees each fragment, so a forged one cannot become part of another packet.
-fn addresses(prefix: Prefix) -> Chain {
-    let foreign = |field| {
-        let is_foreign = Expression::IsNot { at: 0, value: prefix.octets().to_vec() };
-        vec![read(field, 0), is_foreign, Expression::Drop]
-    };
-    let forged = rule(only(Field::ReversePath, 0), [Expression::Drop]);
-    let rules = vec![foreign(Field::SourcePrefix), foreign(Field::DestinationPrefix), forged];
+/// Drops packets with forged addresses. Only clients outside have addresses without the prefix. IPv6 has no
+/// `rp_filter`, so a rule checks the reverse path of all others. The chain sees each fragment, so a forged one
+/// cannot become part of another packet.
+fn addresses(prefix: Prefix, interfaces: Interfaces) -> Chain {
+    let drop = |condition| rule(condition, [Expression::Drop]);
+    // Loopback and IPv4-mapped addresses begin with zeros. A server would take the latter for tasks.
+    let is_special = [read(Field::SourcePrefix, 0), Expression::Is { at: 0, value: vec![0; 4] }];
+    let mut rules = vec![drop(is_special)];
+    for interface in [interfaces.host, interfaces.ingress] {
+        let outside = [
+            drop(has(Field::SourcePrefix, prefix)),
+            drop(lacks(Field::DestinationPrefix, prefix)),
+            vec![Expression::Accept],
+        ];
+        let from = only(Field::InputInterface, interface);
+        rules.extend(outside.map(|rest| [&from[..], &rest].concat()));
+    }
+    rules.extend([drop(lacks(Field::SourcePrefix, prefix)), drop(only(Field::ReversePath, 0))]);
     chain("addresses", Hook::BeforeReassembly, rules)
 }
 
 /// Rejects the packets that `condition` selects. TCP gets a reset, because the kernel limits the rate of ICMP.
-fn refuse(condition: &[Expression], reply: Reply) -> [Vec<Expression>; 2] {
+pub(super) fn refuse(condition: &[Expression], reply: Reply) -> [Vec<Expression>; 2] {
     let is_tcp = Expression::Is { at: 0, value: vec![TCP] };
     let reset = [read(Field::Protocol, 0), is_tcp, Expression::Reject(Reply::Reset)];
     [[condition, &reset].concat(), [condition, &[Expression::Reject(reply)]].concat()]
 }
 
-/// Passes packets between the tasks of one network. Packets of known connections are no exception.
-fn passing(topology: &Topology, interfaces: Interfaces, maps: &mut Maps) -> Chain {
+/// Refuses packets for addresses of the cluster at which no task can be reached.
+fn unreachable(prefix: Prefix, interfaces: Interfaces) -> Vec<Vec<Expression>> {
     let is_gone =
-        [read(Field::Destination, 0), Expression::NotIn { set: "tasks".to_owned(), at: 0 }];
+        vec![read(Field::Destination, 0), Expression::NotIn { set: "tasks".to_owned(), at: 0 }];
     // A local task has no route of its own if it has not started yet, or has started without IPv6.
     let is_local = Expression::In { set: "selves".to_owned(), at: 0 };
     let has_no_route = rule(
         only(Field::OutputInterface, interfaces.overlay),
         [read(Field::Destination, 0), read(Field::Destination, 1), is_local],
     );
-    let mut rules = Vec::from(refuse(&is_gone, Reply::Unreachable));
-    rules.extend(refuse(&has_no_route, Reply::Unreachable));
-    // Such packets would skip NAT.
-    rules.push(rule(any(Field::State, INVALID), [Expression::Drop]));
+    // The route of the network is missing, and the packets would not be encrypted.
+    let is_leaving = only(Field::OutputInterface, interfaces.host).to_vec();
+    let is_inside = has(Field::DestinationPrefix, prefix);
+    let refuse = |it: Vec<Expression>| refuse(&[&is_inside[..], &it].concat(), Reply::Unreachable);
+    [is_gone, has_no_route, is_leaving].into_iter().flat_map(refuse).collect()
+}
+
+/// Decides about all packets from and to the outside: clients reach published ports, and get their replies.
+fn published(prefix: Prefix, interfaces: Interfaces) -> Vec<Vec<Expression>> {
+    let outward = lacks(Field::DestinationPrefix, prefix);
+    let is_reply = Expression::Is { at: 0, value: vec![1] };
+    let mut rules =
+        vec![rule(outward.clone(), [read(Field::Direction, 0), is_reply, Expression::Accept])];
+    rules.extend(refuse(&outward, Reply::Prohibited));
+    let accept = |interface, condition| {
+        let [from, is_it] = only(Field::InputInterface, interface);
+        rule(condition, [from, is_it, Expression::Accept])
+    };
+    rules.push(accept(interfaces.host, any(Field::Status, REDIRECTED)));
+    rules.push(accept(interfaces.ingress, any(Field::State, KNOWN)));
+    rules.extend(entered(interfaces));
+    rules.extend(refuse(&lacks(Field::SourcePrefix, prefix), Reply::Prohibited));
+    rules
+}
+
+/// Passes the packets of published ports, and those between the tasks of one network. Packets of known
+/// connections between tasks are no exception.
+fn passing(topology: &Topology, prefix: Prefix, interfaces: Interfaces, maps: &mut Maps) -> Chain {
+    let mut rules = unreachable(prefix, interfaces);
+    rules.extend(untranslated(interfaces));
+    rules.extend(published(prefix, interfaces));
     for network in topology.networks.values().filter(|network| !network.is_isolated) {
         let (length, first) = (network.subnet.prefix(), bytes(network.subnet.first()));
         let set = format!("neighbours-{length}");

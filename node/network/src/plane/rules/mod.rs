@@ -8,18 +8,21 @@ mod closed;
 mod inside;
 mod ipv6;
 mod outside;
+mod outside_ipv6;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use swarm_model::port::Protocol;
 
+use crate::ipv6::Prefix;
 use crate::kernel::{Chain, Expression, Field, Hook, Map, Value};
 
 pub(super) use closed::close;
 pub(super) use inside::inside;
 pub(super) use ipv6::ipv6;
 pub(super) use outside::outside;
+pub(super) use outside_ipv6::outside_ipv6;
 
 const TCP: u8 = 6;
 const UDP: u8 = 17;
@@ -29,6 +32,8 @@ const KNOWN: u32 = 2 | 4;
 const NEW: u32 = 8;
 /// The connection status DST_NAT: its destination was changed.
 const REDIRECTED: u32 = 32;
+/// The address type of a host's own addresses.
+const LOCAL: u32 = 2;
 
 /// The indexes of the interfaces in the containers' network.
 #[derive(Debug, Clone, Copy, Default)]
@@ -84,6 +89,16 @@ fn only(what: Field, value: u32) -> [Expression; 2] {
 /// The beginning of a rule for packets with another value.
 fn except(what: Field, value: u32) -> [Expression; 2] {
     [read(what, 0), Expression::IsNot { at: 0, value: value.to_ne_bytes().to_vec() }]
+}
+
+/// The beginning of a rule for IPv6 packets in which an address has this prefix.
+fn has(what: Field, prefix: Prefix) -> [Expression; 2] {
+    [read(what, 0), Expression::Is { at: 0, value: prefix.octets().to_vec() }]
+}
+
+/// The beginning of a rule for IPv6 packets in which an address has another prefix.
+fn lacks(what: Field, prefix: Prefix) -> [Expression; 2] {
+    [read(what, 0), Expression::IsNot { at: 0, value: prefix.octets().to_vec() }]
 }
 
 /// The beginning of a rule for connections in any of these states.

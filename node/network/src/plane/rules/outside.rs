@@ -2,12 +2,9 @@
 
 use std::net::Ipv4Addr;
 
-use super::{Maps, NEW, REDIRECTED, any, bytes, chain, only, port, read, rule};
+use super::{LOCAL, Maps, NEW, REDIRECTED, any, bytes, chain, only, port, read, rule};
 use crate::kernel::{Expression, Field, Firewall, Hook, Value};
 use crate::topology::PublishedPort;
-
-/// The address type of this host's own addresses.
-const LOCAL: u32 = 2;
 
 /// The rules of the host. Published ports lead to `behind`, the address of the containers' network, which is also
 /// the source of their outgoing packets. `device` is the interface to that network.

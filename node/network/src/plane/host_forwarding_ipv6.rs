@@ -1,0 +1,82 @@
+//! The settings with which the host forwards IPv6 packets to and from containers.
+//!
+//! The host's own switch (`net.ipv6.conf.all.forwarding`) stays as it is: turning it on would remove the routes
+//! that the host has learned from router advertisements. Linux 6.17 has `force_forwarding` for single interfaces
+//! instead. That setting is 0 or 1, so the `tag` of an interface records that this program has turned it on.
+
+use std::collections::BTreeSet;
+use std::{fs, io};
+
+use super::host_forwarding::guard;
+use crate::device::PREFIX;
+use crate::kernel::{Firewall, Links, SETTINGS, ipv6_interfaces, ipv6_setting, set, set_ipv6};
+
+const FORCE: &str = "force_forwarding";
+/// The values of `net.ipv4.conf.*.tag`, which the kernel does not use.
+const OWN: &str = "83";
+const FREE: &str = "0";
+
+fn is_on(interface: &str, setting: &str) -> bool {
+    ipv6_setting(interface, setting).is_some_and(|value| value != "0")
+}
+
+/// Whether the host forwards IPv6 packets, or can do so for containers alone.
+pub(super) fn is_possible() -> bool {
+    is_on("all", "forwarding") || ipv6_setting("all", FORCE).is_some()
+}
+
+/// The changes of the host's settings, and the interfaces for the rule that has to protect them.
+#[derive(Debug, Default)]
+pub(super) struct Settings {
+    own: BTreeSet<u32>,
+    links: BTreeSet<u32>,
+    to_force: Vec<String>,
+    to_release: Vec<String>,
+}
+
+impl Settings {
+    /// Compares the settings of all interfaces with the wanted ones. Changes nothing.
+    pub(super) fn read(links: &Links, is_needed: bool) -> io::Result<Self> {
+        let is_needed = is_needed && !is_on("all", "forwarding");
+        let mut settings = Self::default();
+        for name in ipv6_interfaces()? {
+            let Some(index) = links.index(&name) else { continue };
+            let tag = fs::read_to_string(format!("{SETTINGS}/conf/{name}/tag")).unwrap_or_default();
+            let is_own = tag.trim() == OWN;
+            if is_needed && (is_own || tag.trim() == FREE && !is_on(&name, FORCE)) {
+                settings.own.extend((!name.starts_with(PREFIX)).then_some(index));
+                settings.to_force.push(name.clone());
+            } else if is_own {
+                settings.to_release.push(name.clone());
+            }
+            settings.links.extend(name.starts_with(PREFIX).then_some(index));
+        }
+        Ok(settings)
+    }
+
+    /// The rule that drops all forwarded packets of the forced interfaces, except those for containers.
+    pub(super) fn guard(&self) -> Firewall {
+        guard(&self.own, &self.links)
+    }
+
+    /// Turns forwarding off where it is no longer needed. Call it before the rule changes.
+    pub(super) fn release(&self) -> io::Result<()> {
+        self.to_release.iter().try_for_each(|name| {
+            let tag = || set(&format!("conf/{name}/tag"), FREE);
+            unless_gone(set_ipv6(name, FORCE, "0").and_then(|()| tag()))
+        })
+    }
+
+    /// Turns forwarding on. Call it when the kernel has the rule.
+    pub(super) fn force(&self) -> io::Result<()> {
+        self.to_force.iter().try_for_each(|name| {
+            let tagged = set(&format!("conf/{name}/tag"), OWN);
+            unless_gone(tagged.and_then(|()| set_ipv6(name, FORCE, "1")))
+        })
+    }
+}
+
+/// An interface can disappear at any moment.
+fn unless_gone(done: io::Result<()>) -> io::Result<()> {
+    done.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}

@@ -1,0 +1,230 @@
+//! Publishes ports at the IPv6 addresses of this host. The host is only changed while such a port exists.
+//!
+//! The host's end of the link to the containers' network gets a route, but no address.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+
+use swarm_model::port::Protocol;
+use swarm_model::subnet::Subnet;
+
+use super::host_forwarding_ipv6::{Settings, is_possible};
+use super::ipv6::{HOP, enable, ethernet, is_enabled};
+use super::rules;
+use crate::ipv6::Prefix;
+use crate::kernel::{
+    Connections, Family, Flows, Ipv6Route, Links, Reservation, Table, disable_ipv6, holder,
+    set_ipv6,
+};
+use crate::topology::{PublishedPort, Topology};
+
+const NO_FORWARDING: &str = "publish ports over IPv6: this needs Linux 6.17, or net.ipv6.conf.all.forwarding=1 \
+                             (and accept_ra=2 on interfaces that use router advertisements)";
+
+type Port = (Protocol, u16);
+
+/// The link between the host and the containers' network.
+#[derive(Debug)]
+pub(super) struct HostLink<'a> {
+    /// The links of the containers' network, and the name of the end there.
+    pub(super) inside: (&'a mut Links, &'a str),
+    /// The IPv4 address of that end.
+    pub(super) behind: Ipv4Addr,
+}
+
+/// The ports of this host that answer over IPv6.
+#[derive(Debug)]
+pub(super) struct HostIpv6 {
+    links: Links,
+    table: Table,
+    connections: Connections,
+    /// The name of the host's end of the link.
+    device: String,
+    /// The ports that should answer, and whether other programs must not take them.
+    wanted: BTreeMap<Port, bool>,
+    reserved: BTreeMap<Port, Reservation>,
+    /// The ports that other programs have, with the names of these programs.
+    taken: BTreeMap<Port, String>,
+    /// The UDP ports for which the conntrack entries are right.
+    datagrams: BTreeSet<u16>,
+    /// Whether the host may have been changed, maybe by an earlier process.
+    is_on: bool,
+    /// `Some` while the link has its route.
+    prefix: Option<Prefix>,
+    cannot_forward: bool,
+}
+
+impl HostIpv6 {
+    /// For the network namespace of the calling thread. Changes nothing.
+    pub(super) fn here(device: String) -> io::Result<Self> {
+        let (wanted, reserved, taken, datagrams) = Default::default();
+        Ok(Self {
+            links: Links::here()?,
+            table: Table::of(Family::Ipv6, format!("{device}-ipv6"))?,
+            connections: Connections::of(Family::Ipv6)?,
+            is_on: is_enabled(&device),
+            device,
+            wanted,
+            reserved,
+            taken,
+            datagrams,
+            prefix: None,
+            cannot_forward: false,
+        })
+    }
+
+    /// Whether a port of `topology` should answer over IPv6. A port that has no tasks stays as it is, so that the
+    /// connections to its last task are reset.
+    fn wants(&self, topology: &Topology, port: &PublishedPort) -> bool {
+        let stays = port.targets.is_empty() && port.addresses.is_empty();
+        topology.leads_to_ipv6(port) || stays && self.wanted.contains_key(&key(port))
+    }
+
+    /// Whether a port of `topology` is as it was at the last call of [`Self::choose`].
+    pub(super) fn is_unchanged(&self, topology: &Topology, port: &PublishedPort) -> bool {
+        self.wants(topology, port) == self.wanted.contains_key(&key(port))
+    }
+
+    /// Selects the ports among those that this host publishes over IPv4. [`Self::update`] has to follow.
+    pub(super) fn choose<'a>(
+        &mut self,
+        topology: &Topology,
+        ports: impl Iterator<Item = &'a PublishedPort>,
+    ) {
+        let wanted = ports.filter(|port| self.wants(topology, port));
+        self.wanted = wanted.map(|port| (key(port), port.is_reserved)).collect();
+    }
+
+    /// Adapts the host to the ports, and to its present interfaces and settings. `prefix` is `None` unless the
+    /// containers' network has its IPv6 rules.
+    pub(super) fn update(&mut self, prefix: Option<Prefix>, link: HostLink<'_>) -> io::Result<()> {
+        let prefix = prefix.filter(|_prefix| !self.wanted.is_empty());
+        self.cannot_forward = prefix.is_some() && !is_possible();
+        let Some(prefix) = prefix.filter(|_prefix| !self.cannot_forward) else {
+            return self.turn_off();
+        };
+        let behind = link.behind;
+        self.is_on = true;
+        if self.prefix != Some(prefix) || !is_enabled(&self.device) {
+            self.connect(prefix, link)?;
+        }
+        self.reserve();
+        let ports = self.wanted.keys().filter(|port| !self.taken.contains_key(port)).copied();
+        let ports: Vec<Port> = ports.collect();
+        let device = self.links.index(&self.device).ok_or(io::ErrorKind::NotFound)?;
+        let mut table = rules::outside_ipv6(ports.iter().copied(), device, (prefix, behind));
+        let settings = Settings::read(&self.links, true)?;
+        let guard = settings.guard();
+        table.maps.extend(guard.maps);
+        table.chains.extend(guard.chains);
+        settings.release()?;
+        self.table.set(table)?;
+        settings.force()?;
+        let datagrams = ports.iter().filter(|(protocol, _)| *protocol == Protocol::Udp);
+        self.redirect(datagrams.map(|(_, number)| *number).collect())
+    }
+
+    /// Turns IPv6 on for the link. Both ends get fixed MAC addresses, so they need no neighbour discovery.
+    fn connect(&mut self, prefix: Prefix, link: HostLink<'_>) -> io::Result<()> {
+        let HostLink { inside: (inside, name), behind } = link;
+        let (device, own) = (&self.device, ethernet(swarm_model::container::NODE_ADDRESS));
+        set_ipv6(device, "accept_ra", "0")?;
+        enable(device)?;
+        self.links.set_ethernet(device, own)?;
+        inside.set_ethernet(name, ethernet(behind))?;
+        // This flushes the ARP cache, which may hold the old MAC address of the other end.
+        self.links.set_ethernet(device, own)?;
+        inside.add_ipv6_neighbour(name, HOP, own)?;
+        self.links.add_ipv6_neighbour(device, prefix.address(behind), ethernet(behind))?;
+        let to = prefix.subnet(Subnet::one(behind));
+        self.links.add_ipv6_route(&Ipv6Route { to, interface: device, via: None })?;
+        self.prefix = Some(prefix);
+        Ok(())
+    }
+
+    /// Reserves the wanted ports that are free, and releases all others.
+    fn reserve(&mut self) {
+        self.reserved.retain(|port, _| self.wanted.get(port) == Some(&true));
+        let mut before = std::mem::take(&mut self.taken);
+        for (&port, is_reserved) in &self.wanted {
+            if !is_reserved || self.reserved.contains_key(&port) {
+                continue;
+            }
+            match Reservation::new(Family::Ipv6, port.0, port.1) {
+                Ok(reservation) => drop(self.reserved.insert(port, reservation)),
+                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                    // Searching for the program is expensive, so reuse the last result.
+                    let search = || holder(Family::Ipv6, port.0, port.1).map(|(name, _)| name);
+                    let program = before.remove(&port).or_else(search);
+                    self.taken
+                        .insert(port, program.unwrap_or_else(|| "another program".to_owned()));
+                }
+                // As for IPv4, the port is published without a reservation.
+                Err(_other) => {}
+            }
+        }
+    }
+
+    /// Deletes the conntrack entries of UDP ports that were published or unpublished, so that active clients
+    /// follow.
+    fn redirect(&mut self, now: BTreeSet<u16>) -> io::Result<()> {
+        if now != self.datagrams {
+            let is_stale = |from: SocketAddr| {
+                match (self.datagrams.contains(&from.port()), now.contains(&from.port())) {
+                    (true, false) => matches!(from, SocketAddr::V6(from)
+                        if self.prefix.is_some_and(|prefix| prefix.ipv4(*from.ip()).is_some())),
+                    // Only addresses of this host can be bound.
+                    (false, true) => UdpSocket::bind((from.ip(), 0)).is_ok(),
+                    (true, true) | (false, false) => false,
+                }
+            };
+            self.connections.forget(Flows::Datagrams, &is_stale)?;
+            self.datagrams = now;
+        }
+        Ok(())
+    }
+
+    /// Undoes all changes of the host.
+    pub(super) fn turn_off(&mut self) -> io::Result<()> {
+        self.reserved.clear();
+        self.taken.clear();
+        if self.is_on {
+            Settings::read(&self.links, false)?.release()?;
+            self.table.remove()?;
+            self.redirect(BTreeSet::new())?;
+            self.prefix = None;
+            // This comes last, because it tells the next process that nothing is left.
+            disable_ipv6(&self.device)?;
+            self.is_on = false;
+        }
+        Ok(())
+    }
+
+    /// The rules of the host.
+    pub(super) fn table(&self) -> &Table {
+        &self.table
+    }
+
+    /// Records that another program has changed the rules.
+    pub(super) fn forget_rules(&mut self) {
+        self.table.forget();
+    }
+
+    /// Whether a port waits for another program to release it.
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.taken.is_empty()
+    }
+
+    /// Why ports answer only over IPv4, although they lead to tasks with IPv6.
+    pub(super) fn obstacles(&self) -> impl Iterator<Item = String> {
+        let taken = self.taken.iter().map(|((protocol, number), program)| {
+            format!("publish port {number}/{protocol} over IPv6: {program} uses it")
+        });
+        taken.chain(self.cannot_forward.then(|| NO_FORWARDING.to_owned()))
+    }
+}
+
+fn key(port: &PublishedPort) -> Port {
+    (port.protocol, port.published)
+}

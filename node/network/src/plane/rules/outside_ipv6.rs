@@ -1,0 +1,72 @@
+//! The IPv6 rules of the host's own network: published ports, and nothing else.
+
+use std::net::Ipv4Addr;
+
+use swarm_model::port::Protocol;
+
+use super::ipv6::refuse;
+use super::{INVALID, LOCAL, Maps, NEW, REDIRECTED, any, chain, only, port, read, rule};
+use crate::ipv6::Prefix;
+use crate::kernel::{Expression, Field, Firewall, Hook, Reply, Value};
+
+/// The rules of the host. Published ports lead to the IPv6 address that belongs to `behind`, the address of the
+/// containers' network. `device` is the interface to that network.
+pub(in crate::plane) fn outside_ipv6(
+    ports: impl Iterator<Item = (Protocol, u16)>,
+    device: u32,
+    (prefix, behind): (Prefix, Ipv4Addr),
+) -> Firewall {
+    let mut maps = Maps::default();
+    maps.add("published", 8, None);
+    ports.for_each(|(protocol, number)| maps.put("published", port(protocol, number), Value::None));
+    let in_set = Expression::In { set: "published".to_owned(), at: 0 };
+    let is_published = [
+        &[read(Field::Protocol, 0), read(Field::Port, 1), in_set][..],
+        &only(Field::AddressType, LOCAL),
+    ]
+    .concat();
+    let redirect = [
+        Expression::LoadPrefix { value: prefix.octets(), at: 0 },
+        Expression::Load { value: behind.octets(), at: 3 },
+        Expression::Dnat { at: 0, has_port: false },
+    ];
+    let inward = [&is_published[..], &is_routable(), &redirect].concat();
+    // Otherwise, the socket that reserves a UDP port would take these packets, and their sender would wait.
+    let others = refuse(&[&any(Field::State, NEW)[..], &is_published].concat(), Reply::Unreachable);
+    let drop = |interface, condition: &[Expression]| {
+        [&only(interface, device)[..], condition, &[Expression::Drop]].concat()
+    };
+    // Neighbours of the host could send packets to `behind` itself, and so avoid its rules for published ports.
+    let [status, is_redirected, _] = any(Field::Status, REDIRECTED);
+    let unchanged = [status, is_redirected, Expression::Is { at: 0, value: vec![0; 4] }];
+    let direct =
+        [&unchanged, &any(Field::State, INVALID)].map(|it| drop(Field::OutputInterface, it));
+    // Containers only send replies. Their own network has a rule for that, too.
+    let unasked = drop(Field::InputInterface, &any(Field::State, NEW | INVALID));
+    let chains = vec![
+        chain("replies", Hook::PreroutingFilter, vec![unasked]),
+        chain("direct", Hook::Forward, direct.into()),
+        chain("arriving", Hook::PreroutingNat, vec![inward.clone()]),
+        chain("own", Hook::OutputNat, vec![inward]),
+        chain("refused", Hook::Input, others.into()),
+    ];
+    Firewall { maps: maps.0, chains }
+}
+
+/// The part of a rule for packets that the kernel can forward: neither address is `::1`, and the source is not
+/// link-local.
+fn is_routable() -> Vec<Expression> {
+    let is_not_zero = || Expression::IsNot { at: 0, value: vec![0; Prefix::BYTES] };
+    rule(
+        [
+            read(Field::DestinationPrefix, 0),
+            is_not_zero(),
+            read(Field::SourcePrefix, 0),
+            is_not_zero(),
+        ],
+        [
+            Expression::Mask { at: 0, mask: swarm_model::subnet::mask(10) },
+            Expression::IsNot { at: 0, value: vec![0xfe, 0x80, 0, 0] },
+        ],
+    )
+}

@@ -1,0 +1,219 @@
+//! Published ports over IPv6.
+
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::{Ipv6Addr, TcpListener, TcpStream};
+use std::path::Path;
+
+use swarm_model::endpoint::Balance;
+use swarm_network::Change;
+use swarm_network::control::{Request, Response};
+use swarm_network::topology::Topology;
+
+use crate::hosts::{Host, PATIENCE, Plan, eventually, exchange_keys, is_able, two_hosts};
+use crate::ipv6::{
+    PLAIN, SHOP, address, connect, listen, prefix, prints, set, task, topology, transfer,
+};
+use crate::outsider::Outsider;
+use crate::sockets::{Place, ip, receives};
+
+/// The first host, as the client outside sees it.
+const DOOR: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x98, 0, 0, 0, 0, 0, 1);
+/// That client. Its address ends like that of the task on the second host.
+const CLIENT: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x98, 0, 0, 0, 0, 0x0a4d, 3);
+
+/// Two hosts, and a client that only reaches the first one.
+struct Site {
+    hosts: [Host; 2],
+    client: Place,
+    _outsider: Outsider,
+}
+
+/// Whether the kernel can forward the packets of single interfaces.
+fn can_force() -> bool {
+    Path::new("/proc/sys/net/ipv6/conf/all/force_forwarding").exists()
+}
+
+fn site(home: &Path) -> Site {
+    let [a, b] = two_hosts(home);
+    let (outsider, name) = (Outsider::new(&a), format!("{}o", a.name));
+    for (at, address) in [(&a.name, DOOR), (&name, CLIENT), (&a.name, "fe80::1".parse().unwrap())] {
+        ip(at, &format!("address add {address}/64 dev door nodad"));
+    }
+    ip(&name, &format!("route add default via {DOOR}"));
+    let forwards = u8::from(!can_force());
+    let line = format!("echo {forwards} >/proc/sys/net/ipv6/conf/all/forwarding");
+    assert_eq!(prints(&Place::named(&a.name), &line), "");
+    Site { hosts: [a, b], client: Place::named(&name), _outsider: outsider }
+}
+
+fn change(host: &Host, before: &Topology, after: &Topology) {
+    let change = Request::Change(Box::new(Change::between(before, after).unwrap()));
+    let done = host.client.ask(&change, PATIENCE).unwrap();
+    assert!(matches!(&done, Response::Done(problems) if problems.is_empty()), "{done:?}");
+}
+
+/// A connection from the client to the published port, and its other end.
+#[track_caller]
+fn reaches(client: &Place, server: &TcpListener) -> (TcpStream, TcpStream) {
+    let stream = connect(client, DOOR, 81).unwrap();
+    let (accepted, source) = server.accept().unwrap();
+    assert_eq!(source.ip(), CLIENT);
+    transfer(&stream, &accepted);
+    transfer(&accepted, &stream);
+    (stream, accepted)
+}
+
+#[test]
+fn a_port_leads_to_tasks_on_all_hosts_which_see_the_ipv6_client() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let Site { hosts: [a, b], client, .. } = &mut site(home.path());
+    let mut plan = Plan::new();
+    // The port gets its first task in a change.
+    set([a, b], &[]);
+    exchange_keys([a, b]);
+    let [near, far] = [Place::container(a, task(SHOP, 2)), Place::container(b, task(SHOP, 3))];
+    let [at_near, at_far] = [&near, &far].map(listen);
+    assert_eq!(connect(client, DOOR, 81).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+    let before = topology(&plan, a, b, &[2]);
+    change(a, &topology(&plan, a, b, &[]), &before);
+    let (stream, accepted) = reaches(client, &at_far);
+    let [asking, old, new] = [&*client, &far, &near].map(|place| place.socket("[::]:80"));
+    asking.send_to(b"question", (DOOR, 81)).unwrap();
+    let from = receives(&old, "question");
+    old.send_to(b"answer", from).unwrap();
+    assert_eq!((from.ip(), receives(&asking, "answer")), (CLIENT.into(), (DOOR, 81).into()));
+
+    // Programs of the host are clients, too. At `::1` they are refused at once, and can use IPv4.
+    let host = Place::named(&a.name);
+    let _own = connect(&host, DOOR, 81).unwrap();
+    assert_eq!(at_far.accept().unwrap().1.ip(), DOOR);
+    let refusal = connect(&host, Ipv6Addr::LOCALHOST, 81).unwrap_err();
+    assert_eq!(refusal.kind(), ErrorKind::ConnectionRefused);
+
+    // The connection continues when other data planes take over.
+    for host in [&mut *a, &mut *b] {
+        host.client.ask(&Request::End, PATIENCE).unwrap();
+        host.plane.wait().unwrap();
+        host.plane = Host::start_plane(&host.name, host.address, host.node, &host.dir);
+        host.wait_for_plane();
+    }
+    set([a, b], &[2]);
+    exchange_keys([a, b]);
+    transfer(&accepted, &stream);
+
+    // When the last task ends, its connections are reset. UDP clients move to the next task.
+    plan.end(2);
+    plan.balance = Balance::Client;
+    let empty = topology(&plan, a, b, &[]);
+    change(a, &before, &empty);
+    (&stream).write_all(b"anybody?").unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    assert_eq!((&stream).read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
+    assert_eq!(connect(client, DOOR, 81).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+    change(a, &empty, &topology(&plan, a, b, &[1]));
+    reaches(client, &at_near);
+    new.set_read_timeout(Some(PATIENCE / 600)).unwrap();
+    eventually("the other task", || {
+        asking.send_to(b"next", (DOOR, 81)).unwrap();
+        new.recv(&mut [0; 8]).map_err(|error| error.to_string())
+    });
+}
+
+#[test]
+fn ipv6_clients_reach_nothing_but_published_ports() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let Site { hosts: [a, b], client, .. } = &mut site(home.path());
+    for (host, last) in [(&*a, 1), (&*b, 2)] {
+        ip(&host.name, &format!("address add fd00:99::{last}/64 dev wire nodad"));
+    }
+    // Port 82 is bound to an IPv4 address, and port 83 leads to a network without IPv6.
+    let mut all = topology(&Plan::new(), a, b, &[1]);
+    let (mut bound, mut plain) = (all.ports[1].clone(), all.ports[1].clone());
+    (bound.published, bound.addresses) = (82, vec![[10, 98, 0, 1].into()]);
+    (plain.published, plain.targets) =
+        (83, vec![format!("{}:80", task(PLAIN, 1).1).parse().unwrap()]);
+    all.ports.extend([bound, plain]);
+    a.set(all);
+    let [near, other] = [(SHOP, 2), (PLAIN, 1)].map(|(of, it)| Place::container(a, task(of, it)));
+    let [server, others @ ..] =
+        [&near, &other, &Place::named(&b.name), &*client].map(|place| place.socket("[::]:80"));
+    let asking = client.socket("[::]:0");
+    asking.send_to(b"first", (DOOR, 81)).unwrap();
+    receives(&server, "first");
+
+    let route = prints(&Place::named(&a.name), &format!("ip -6 route show dev {}", a.inside()));
+    let behind: Ipv6Addr = route.split(' ').next().unwrap().parse().unwrap();
+    // Without this route, the host would refuse packets to tasks itself.
+    ip(&a.name, &format!("route add {} via {behind} dev {} onlink", address(SHOP, 2), a.inside()));
+    let beyond = "fd00:99::2".parse().unwrap();
+    for to in
+        [(DOOR, 80), (DOOR, 82), (DOOR, 83), (behind, 81), (address(SHOP, 2), 80), (beyond, 80)]
+    {
+        asking.send_to(format!("{to:?}").as_bytes(), to).unwrap();
+    }
+    // A client cannot pose as a task, with either kind of address.
+    let mapped = task(SHOP, 1).1.to_ipv6_mapped().segments();
+    let compatible = Ipv6Addr::new(0, 0, 0, 0, 0, 0, mapped[6], mapped[7]);
+    for from in [address(SHOP, 1), prefix().address([10, 1, 1, 1].into()), compatible] {
+        assert_eq!(
+            prints(client, &format!("ip address add {from}/128 dev door nodad preferred_lft 0")),
+            ""
+        );
+        client
+            .socket(&format!("[{from}]:0"))
+            .send_to(from.to_string().as_bytes(), (DOOR, 81))
+            .unwrap();
+    }
+    // A task only replies.
+    server.send_to(b"unasked", (CLIENT, 80)).unwrap();
+    asking.send_to(b"last", (DOOR, 81)).unwrap();
+    server.send_to(b"reply", receives(&server, "last")).unwrap();
+    receives(&asking, "reply");
+    // A host that forwards everything also forwards to the second host.
+    for socket in others.iter().enumerate().filter(|(at, _)| *at != 1 || can_force()).map(|it| it.1)
+    {
+        socket.set_nonblocking(true).unwrap();
+        assert_eq!(socket.recv(&mut [0; 64]).unwrap_err().kind(), ErrorKind::WouldBlock);
+    }
+}
+
+#[test]
+fn ipv6_ports_of_other_programs_are_left_alone_and_nothing_remains() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let Site { hosts: [a, b], client, .. } = &mut site(home.path());
+    let host = Place::named(&a.name);
+    let traces = || {
+        let settings = "grep . /proc/sys/net/ipv6/conf/*/*forwarding /proc/sys/net/ipv4/conf/*/tag";
+        prints(&host, &format!("{settings}; ip -6 route show proto 83; nft list tables ip6"))
+    };
+    let (plan, before) = (Plan::new(), traces());
+    let program = host.run(|| TcpListener::bind((DOOR, 81)).unwrap());
+    set([a, b], &[1]);
+    let server = listen(&Place::container(a, task(SHOP, 2)));
+    let problems = a.status().problems;
+    let is_named = |it: &str| it.starts_with("publish port 81/tcp over IPv6: planes");
+    assert!(matches!(&problems[..], [one] if is_named(one)), "{problems:?}");
+    reaches(client, &program);
+    client.run(|| TcpStream::connect("10.98.0.1:81").unwrap());
+    server.accept().unwrap();
+    drop(program);
+    eventually("the port is free", || match a.status().problems {
+        problems if problems.is_empty() => Ok(()),
+        problems => Err(format!("{problems:?}")),
+    });
+    reaches(client, &server);
+    assert!(host.run(|| TcpListener::bind((DOOR, 81))).is_err(), "the port is reserved");
+    assert_ne!(traces(), before);
+    plan.set([a, b], &[1]);
+    assert_eq!(traces(), before);
+    assert_eq!(connect(client, DOOR, 81).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+}
