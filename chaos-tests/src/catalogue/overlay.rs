@@ -9,10 +9,13 @@ use tokio::time::sleep;
 
 use super::{Ask, Need, Run, Scenario, Sheet};
 use crate::real::Stopwatch;
+use crate::real::site::ip;
 use crate::traffic::{self, Clients, Connection, MACHINES, PATIENCE, Shop, Tally};
 
 /// Pause between the requests of a client.
 const PAUSE: Duration = Duration::from_millis(10);
+/// The UDP port for frames between the machines.
+const FRAMES_PORT: u16 = 4789;
 
 pub(super) const ALL: [Scenario; 5] = [
     Scenario {
@@ -50,8 +53,8 @@ pub(super) const ALL: [Scenario; 5] = [
     Scenario {
         number: 80,
         name: "overlay-paths",
-        injects: "a machine is disconnected for 1 s, its link carries smaller packets, its address changes",
-        figure: "no connection ends",
+        injects: "a machine is disconnected, its frames are lost one way, its MTU shrinks, its address changes",
+        figure: "no connection ends, and no request fails while frames are lost",
         needs: &[Need::Networks],
         run: Run::Real(|ask| Box::pin(paths(ask))),
     },
@@ -183,9 +186,21 @@ async fn paths(_ask: Ask) -> Result<Sheet> {
     sleep(Duration::from_secs(1)).await;
     shop.plug(last, "up")?;
     continues("machine disconnected").await?;
+    // The mesh still works, so only the data planes notice it.
+    let frames = |verb: &str| {
+        let machine = shop.site.network(&last.to_string());
+        ip(&format!("-n {machine} rule {verb} ipproto udp dport {FRAMES_PORT} blackhole"))
+    };
+    frames("add")?;
+    let clients = Clients::start(&shop.ways(0)?, PAUSE, Duration::from_secs(10));
+    sleep(Duration::from_secs(3)).await;
+    let tally = clients.stop()?;
+    frames("del")?;
+    continues("frames lost in one direction").await?;
     shop.plug(last, "mtu 1300")?;
     continues("smaller packets").await?;
     shop.site.give(last, "10.66.0.33")?;
     continues("address changed").await?;
+    none_failed(&mut sheet, &tally);
     Ok(sheet)
 }
