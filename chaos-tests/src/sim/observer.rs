@@ -13,7 +13,7 @@ use swarm_raft::Status;
 use tokio_util::sync::CancellationToken;
 
 use super::invariants::{
-    Agreement, Leaders, Progress, Running, Seen, Slots, Tasks, runs_only_when_well,
+    Agreement, Leaders, Progress, Running, Seen, Slots, Tasks, addresses_hold, runs_only_when_well,
 };
 use super::trace::Hash;
 use super::world::{Up, World};
@@ -96,6 +96,7 @@ impl Observer {
             world.count("check: equal states");
         }
         if view.revision > self.tasks.newest().revision {
+            addresses_hold(self.tasks.newest(), &view)?;
             for task in view.tasks.values() {
                 let (service, slot) = (task.service, task.slot);
                 let running = Running { service, slot, task: task.id, machine: 0 };

@@ -14,6 +14,7 @@ mod lanes;
 mod links;
 pub(super) mod lost_replicas;
 mod members;
+mod networks;
 mod reads;
 mod recovery;
 mod removed_founder;
@@ -71,7 +72,7 @@ const COMPACTING_FIVE: Shape = shape(5, 0, 100);
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
-pub const ALL: [Scenario; 65] = [
+pub const ALL: [Scenario; 66] = [
     Scenario {
         name: "leader-killed-placing-200-tasks",
         shape: THREE_AND_TWO,
@@ -221,6 +222,11 @@ pub const ALL: [Scenario; 65] = [
         body: impostors::as_a_leading_worker,
     },
     Scenario { name: "its-voters-are-gone", shape: FIVE, body: lost_replicas::voters_gone },
+    Scenario {
+        name: "networks-under-faults",
+        shape: THREE_AND_TWO,
+        body: networks::addresses_under_faults,
+    },
 ];
 
 /// Commits `op`.

@@ -1,6 +1,7 @@
 //! Invariants that hold at every moment of a run, one per file. They are pure: they receive observations and
 //! return violations. Their letters are explained in docs/design/simulation.md.
 
+mod addresses;
 mod agreement;
 mod health;
 mod leaders;
@@ -8,6 +9,7 @@ mod progress;
 mod slots;
 mod tasks;
 
+pub use addresses::addresses_hold;
 pub use agreement::Agreement;
 pub use health::runs_only_when_well;
 pub use leaders::Leaders;
