@@ -19,6 +19,8 @@ pub(crate) const STRANGER_STREAMS: u32 = 4;
 const MEMBER_STREAMS: u32 = 32;
 /// Concurrent streams of a member on the rpc lane, where each waiting API client of the node uses one.
 const RPC_STREAMS: u32 = 1024;
+/// Concurrent streams of a member on the proxy lane, where each TCP connection uses one.
+const PROXY_STREAMS: u32 = 1024;
 /// Bytes of requests and messages of one member on one lane that are being read or processed.
 pub(crate) const MEMBER_BYTES: usize = 8 << 20;
 /// The same limit for one connection without a certificate.
@@ -91,7 +93,9 @@ const FIRST_ROUND_TRIP: Duration = Duration::from_millis(100);
 const fn silence(lane: Lane) -> (Duration, Option<Duration>) {
     match lane {
         Lane::Join => (Duration::from_secs(10), None),
-        Lane::Raft | Lane::Rpc => (Duration::from_secs(10), Some(Duration::from_secs(4))),
+        Lane::Raft | Lane::Rpc | Lane::Proxy => {
+            (Duration::from_secs(10), Some(Duration::from_secs(4)))
+        }
         // Each probe goes to a random peer: the connection is kept for the next probe.
         Lane::Gossip => (Duration::from_secs(90), None),
         // This lane is rarely used, and a node that waits for a slow registry has nothing to send meanwhile.
@@ -110,7 +114,17 @@ pub(crate) const fn streams(lane: Lane) -> u32 {
     match lane {
         Lane::Join => STRANGER_STREAMS,
         Lane::Rpc => RPC_STREAMS,
+        Lane::Proxy => PROXY_STREAMS,
         Lane::Raft | Lane::Gossip | Lane::Bulk => MEMBER_STREAMS,
+    }
+}
+
+/// Bytes an admitted peer may send on one connection of `lane` before they are read.
+pub(crate) const fn window(lane: Lane) -> u32 {
+    match lane {
+        // Programs that do not read must not block the other streams, so there is room for all streams.
+        Lane::Proxy => PROXY_STREAMS * STREAM_WINDOW + CONNECTION_WINDOW,
+        Lane::Join | Lane::Rpc | Lane::Raft | Lane::Gossip | Lane::Bulk => CONNECTION_WINDOW,
     }
 }
 
@@ -142,7 +156,7 @@ pub(crate) fn dialing(lane: Lane) -> Arc<TransportConfig> {
     let (silence, keep_alive) = silence(lane);
     let mut config = common(silence);
     config
-        .receive_window(VarInt::from_u32(CONNECTION_WINDOW))
+        .receive_window(VarInt::from_u32(window(lane)))
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .max_concurrent_uni_streams(VarInt::from_u32(1))
         // `None` would also disable sending. The peer sends its own datagrams on its own connection.

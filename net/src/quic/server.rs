@@ -120,7 +120,7 @@ async fn serve(
     budget: Budget,
 ) {
     if guest != Guest::Stranger {
-        connection.set_receive_window(VarInt::from_u32(limits::CONNECTION_WINDOW));
+        connection.set_receive_window(VarInt::from_u32(limits::window(lane)));
         connection.set_max_concurrent_bi_streams(VarInt::from_u32(limits::streams(lane)));
     }
     let epoch = shared.members.epoch();

@@ -52,6 +52,7 @@ pub(crate) struct Credentials {
     raft: quinn::ClientConfig,
     gossip: quinn::ClientConfig,
     bulk: quinn::ClientConfig,
+    proxy: quinn::ClientConfig,
 }
 
 impl Credentials {
@@ -69,6 +70,7 @@ impl Credentials {
             raft: dial(Lane::Raft)?,
             gossip: dial(Lane::Gossip)?,
             bulk: dial(Lane::Bulk)?,
+            proxy: dial(Lane::Proxy)?,
         })
     }
 
@@ -79,6 +81,7 @@ impl Credentials {
             Lane::Raft => self.raft.clone(),
             Lane::Gossip => self.gossip.clone(),
             Lane::Bulk => self.bulk.clone(),
+            Lane::Proxy => self.proxy.clone(),
         }
     }
 }

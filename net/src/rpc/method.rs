@@ -16,11 +16,14 @@ pub enum Lane {
     Gossip,
     /// Whole images, which must not delay other traffic.
     Bulk,
+    /// TCP connections of tasks, which may stall for any time.
+    Proxy,
 }
 
 impl Lane {
     /// All lanes.
-    pub const ALL: [Self; 5] = [Self::Join, Self::Rpc, Self::Raft, Self::Gossip, Self::Bulk];
+    pub const ALL: [Self; 6] =
+        [Self::Join, Self::Rpc, Self::Raft, Self::Gossip, Self::Bulk, Self::Proxy];
 
     /// The protocol name in the TLS handshake (ALPN).
     pub const fn protocol(self) -> &'static [u8] {
@@ -30,6 +33,7 @@ impl Lane {
             Self::Raft => b"swarm/raft/1",
             Self::Gossip => b"swarm/gossip/1",
             Self::Bulk => b"swarm/bulk/1",
+            Self::Proxy => b"swarm/proxy/1",
         }
     }
 
@@ -184,6 +188,8 @@ methods! {
     Volume = 43, Bulk Stream Manager;
     /// The caller sends a program that replaces the callee's daemon, or asks about the progress.
     Upgrade = 44, Bulk Stream Manager;
+    /// A TCP connection to a task of the callee in a network. One of the two nodes runs without root.
+    Proxy = 47, Proxy Stream Member;
     /// Gossip's push/pull.
     GossipSync = 40, Gossip Unary Certified;
 }
