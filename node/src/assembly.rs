@@ -36,6 +36,7 @@ use crate::membership::keys::KeyRing;
 use crate::membership::members::ReplicaMembers;
 use crate::membership::{nearest_peers, upkeep};
 use crate::node::Node;
+use crate::proxy::Proxy;
 use crate::reach::upgrader::Upgrader;
 use crate::recovery::loss::Loss;
 use crate::recovery::peer_incarnations::PeerIncarnations;
@@ -177,6 +178,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         identity: watch::Sender::new(parts.identity),
         logs: parts.logs,
         runtimes: parts.runtimes,
+        proxy: Proxy::default(),
         images: parts.images,
         upgrader: parts.upgrader,
         leadership: watch::Sender::new(None),
@@ -200,8 +202,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         let agent = keeps_tasks.then_some((agent_tasks, parts.config.offers.devices));
         return stand_alone(core, agent).await;
     }
-    parts.handler.set(Arc::new(Router::new(&core)));
-    join_group(&core, parts.peers, quarantine, parts.config.bootstrap).await?;
+    join_group(&core, &parts.handler, parts.peers, quarantine, parts.config.bootstrap).await?;
     start_agent(&core, agent_tasks, parts.config.offers.devices).await?;
     Ok(Node::new(core))
 }
@@ -210,10 +211,12 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
 /// yet.
 async fn join_group(
     core: &Arc<Core>,
+    handler: &LateHandler,
     peers: Peers,
     quarantine: Option<Quarantine>,
     bootstrap: Option<Bootstrap>,
 ) -> Result<(), AssemblyError> {
+    handler.set(Arc::new(Router::new(core)));
     spawn_loops(core, &peers);
     let founds = peers.is_empty() && quarantine.is_none();
     begin_part(core, peers, quarantine);
@@ -356,6 +359,7 @@ async fn start_agent(
         table,
         devices,
         runtimes: core.runtimes.clone(),
+        proxy: core.proxy.clone(),
         images: match &core.images {
             Some(images) => Arc::new(images.clone()),
             None => Arc::new(NoImages),

@@ -28,6 +28,7 @@ use crate::images::NodeImages;
 use crate::leader::leadership::Leadership;
 use crate::membership::keys::KeyRing;
 use crate::membership::members::ReplicaMembers;
+use crate::proxy::Proxy;
 use crate::reach::upgrader::Upgrader;
 use crate::recovery::loss::Loss;
 use crate::recovery::order::Order;
@@ -75,6 +76,8 @@ pub struct Core {
     pub logs: LogStore,
     /// The runtimes for tasks on this node.
     pub runtimes: Registry,
+    /// The proxy for the networks of nodes without root.
+    pub(crate) proxy: Proxy,
     /// The images of its containers; `None` if there is no disk for them.
     pub images: Option<NodeImages>,
     /// The volumes that have data here.

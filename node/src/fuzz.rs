@@ -24,7 +24,7 @@ use crate::membership::departure::LeaveRequest;
 use crate::membership::join::{JoinGrant, JoinRequest};
 use crate::membership::keys::ManagerKeys;
 use crate::recovery::{epoch, incarnation, loss, quarantine, readmission};
-use crate::{agent, api, backup, propose, reach};
+use crate::{agent, api, backup, propose, proxy, reach};
 use swarm_runtime::logs::{LogLimits, LogLine, LogQuery, LogStream};
 
 /// The decoders of this crate.
@@ -58,6 +58,8 @@ pub const TARGETS: &[Target] = &[
     certificate::fuzz::EXPIRED,
     propose::fuzz::FORWARD,
     propose::fuzz::ANSWER,
+    proxy::ASK,
+    proxy::MESSAGE,
     loss::fuzz::FILE,
     incarnation::fuzz::QUERY,
     incarnation::fuzz::ANSWER,

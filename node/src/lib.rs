@@ -20,6 +20,7 @@ pub mod membership;
 pub mod network;
 pub mod node;
 mod propose;
+pub mod proxy;
 pub mod reach;
 pub mod recovery;
 mod router;

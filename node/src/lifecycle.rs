@@ -41,7 +41,7 @@ use crate::reach::upgrader::Upgrader;
 use crate::recovery::isolation::Isolation;
 use crate::recovery::quarantine::{self, RealHome};
 use crate::recovery::{epoch, recover};
-use crate::{api, disk, network, setup};
+use crate::{api, disk, network, proxy, setup};
 
 /// The directory of the tasks' output.
 const LOGS: &str = "logs";
@@ -143,7 +143,10 @@ async fn serve(
     let closing = server.closing();
     tasks.spawn("api", server.run(Arc::new(node), tasks.clone()));
     if let Some(mesh) = mesh.clone() {
-        core.tasks.spawn("networks", network::run(core.clone(), listen));
+        if rustix::process::geteuid().is_root() {
+            core.tasks.spawn("networks", network::run(core.clone(), listen));
+        }
+        core.tasks.spawn("proxy", proxy::run(core.clone(), listen));
         core.tasks.spawn("certificate", follow_identity(mesh, core.clone()));
         core.tasks.spawn("address", address::follow(core.clone(), addresses));
     }

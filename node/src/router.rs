@@ -17,7 +17,7 @@ use crate::doctor::peer_clocks;
 use crate::membership::{authority, certificate, departure, join, sealing, upkeep};
 use crate::reach::{load, logs, top};
 use crate::recovery::{incarnation, readmission};
-use crate::{dispatch, images, network, propose, reach};
+use crate::{dispatch, images, network, propose, proxy, reach};
 
 /// Routes calls to the parts of one node.
 #[derive(Debug)]
@@ -77,6 +77,7 @@ impl Handler for Router {
                 dispatch::session::serve(core, from.node_id, from.key, hello, stream).boxed()
             }
             Method::TaskLogs => logs::serve(core, hello, stream).boxed(),
+            Method::Proxy => proxy::serve(core, from.node_id, hello, stream).boxed(),
             Method::ImageBlob => images::serve::blob(core, hello, stream).boxed(),
             Method::Exec | Method::Files | Method::Forward | Method::Volume | Method::Upgrade => {
                 reach::serve(core, Some(from.node_id), method, hello, stream).boxed()
@@ -141,6 +142,7 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         | Method::Exec
         | Method::Files
         | Method::Forward
+        | Method::Proxy
         | Method::Volume
         | Method::Upgrade => async { Err(not_allowed()) }.boxed(),
     }

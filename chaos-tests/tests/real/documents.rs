@@ -213,6 +213,15 @@ async fn the_page_on_compose_files_shows_what_happens() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_page_on_networks_without_root_shows_what_happens() -> Result<()> {
+    let lacks_tun = rustix::process::geteuid().is_root() && !Path::new("/dev/net/tun").exists();
+    if lacks_tun || !Path::new(swarm_chaos::real::BUSYBOX).exists() {
+        return skip("the page needs /bin/busybox, and as root /dev/net/tun");
+    }
+    page_says("rootless", &["hello from the shop\n"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_page_on_jobs_shows_what_happens() -> Result<()> {
     let expected = [
         "20/20",

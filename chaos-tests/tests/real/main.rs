@@ -59,6 +59,7 @@ mod released;
 mod removed_managers;
 mod restarts;
 mod rollouts;
+mod rootless;
 mod scaling;
 mod secrets;
 mod serving;

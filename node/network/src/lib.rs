@@ -21,7 +21,7 @@ pub mod topology;
 pub use change::Change;
 pub use dns::DNS_SERVER;
 pub use frames::{Cipher, Start, Ticket};
-pub use plane::{ARGUMENT, interface, readdress, run_if_asked};
+pub use plane::{ARGUMENT, StandIn, interface, readdress, run_if_asked};
 pub use start::start;
 pub use topology::hostname;
 

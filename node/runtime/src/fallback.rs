@@ -2,6 +2,7 @@
 //! start. A task keeps its directory until it ends.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddrV4;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -219,6 +220,18 @@ impl TaskRuntime for Fallback {
 
     fn connect(&self, task: TaskId, port: u16) -> BoxFuture<'static, Result<TcpStream, Failure>> {
         self.of(task).connect(task, port)
+    }
+
+    fn has_interfaces(&self) -> bool {
+        self.0.disk.has_interfaces()
+    }
+
+    fn connect_at(
+        &self,
+        task: TaskId,
+        at: SocketAddrV4,
+    ) -> BoxFuture<'static, Result<TcpStream, Failure>> {
+        self.of(task).connect_at(task, at)
     }
 
     fn port_obstacle(&self) -> BoxFuture<'static, Option<String>> {

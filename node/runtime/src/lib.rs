@@ -27,6 +27,7 @@ mod sample;
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
+use std::net::SocketAddrV4;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -249,6 +250,25 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     fn connect(&self, task: TaskId, port: u16) -> BoxFuture<'static, Result<TcpStream, Failure>> {
         let (_inside, runtime) = ((task, port), self.name());
         Box::pin(async move { Err(Failure::Unsupported { what: "forward", runtime }) })
+    }
+
+    /// Whether tasks can have an [`Interface`]. That needs root.
+    fn has_interfaces(&self) -> bool {
+        true
+    }
+
+    /// Connects to an address of a task's [`Interface`], within three seconds. The connection
+    /// neither reaches nor comes from a loopback address.
+    ///
+    /// # Errors
+    /// Why the connection failed.
+    fn connect_at(
+        &self,
+        task: TaskId,
+        at: SocketAddrV4,
+    ) -> BoxFuture<'static, Result<TcpStream, Failure>> {
+        let (_inside, runtime) = ((task, at), self.name());
+        Box::pin(async move { Err(Failure::Unsupported { what: "proxy", runtime }) })
     }
 
     /// The reason why this node cannot translate published ports to the target ports on which programs listen;

@@ -19,6 +19,7 @@ use super::container::isolation;
 use super::devices;
 use super::probe::Probes;
 use super::record::Record;
+use crate::proxy;
 use crate::standalone_options::StandaloneOptions;
 use swarm_runtime::{ConfigFile, FileDirs, Interface, Launch, Source, TaskRuntime};
 use swarm_state::store::SecretVersion;
@@ -35,6 +36,8 @@ pub(super) struct Here<'a> {
     pub(super) hostname: &'a str,
     /// The directories with the task's files.
     pub(super) dirs: FileDirs,
+    /// Whether the task is in its networks through the proxy, instead of having an interface.
+    pub(super) is_proxied: bool,
 }
 
 impl<'a> Here<'a> {
@@ -46,20 +49,23 @@ impl<'a> Here<'a> {
         runtime: &dyn TaskRuntime,
     ) -> Self {
         let in_container = assignment.template.runtime.container().is_some();
-        Self { node, hostname, dirs: runtime.file_dirs(assignment.task, in_container) }
+        let in_network = !assignment.template.runtime.program().networks.is_empty();
+        let is_proxied = in_network && !in_container && !runtime.has_interfaces();
+        Self { node, hostname, dirs: runtime.file_dirs(assignment.task, in_container), is_proxied }
     }
 }
 
 /// The values for templates on this node.
 pub(super) fn context(
     assignment: &Assignment,
-    Here { node, hostname, dirs }: &Here<'_>,
+    Here { node, hostname, dirs, is_proxied }: &Here<'_>,
 ) -> Context {
     let Assignment { service, service_name, task, slot, .. } = assignment;
     let first = assignment.template.runtime.program().networks.first();
-    let address = first.and_then(|it| assignment.addresses.get(&it.network));
+    let address = first.and_then(|it| assignment.addresses.get(&it.network)).copied();
+    let address = if *is_proxied { Some(proxy::task_address(*task)) } else { address };
     Context {
-        task_address: address.map(ToString::to_string).unwrap_or_default(),
+        task_address: address.as_ref().map(ToString::to_string).unwrap_or_default(),
         service_labels: assignment.service_labels.clone(),
         node_id: node.to_string(),
         node_hostname: (*hostname).to_owned(),
@@ -178,7 +184,7 @@ pub(super) fn launch(record: &Record, here: &Here<'_>) -> Result<Launch, templat
         hostname: hostname(assignment, &context)?,
         namespaces: process.namespaces.clone(),
         limits: assignment.template.resources.limits,
-        interface: (!process.networks.is_empty())
+        interface: (!process.networks.is_empty() && !here.is_proxied)
             .then(|| Interface { addresses: assignment.addresses.clone(), ..Interface::default() }),
         ports: match process.networks.is_empty() {
             true => record.ports().to_vec(),
@@ -358,7 +364,7 @@ mod tests {
 
     fn here() -> Here<'static> {
         let dirs = FileDirs { configs: "/run/1.configs".to_owned(), secrets: "/run/s".to_owned() };
-        Here { node: NodeId::from_raw(9), hostname: "here", dirs }
+        Here { node: NodeId::from_raw(9), hostname: "here", dirs, is_proxied: false }
     }
 
     fn words(texts: &[&str]) -> Vec<String> {

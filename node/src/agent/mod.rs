@@ -46,6 +46,7 @@ use self::renewal::Renewer;
 use self::secrets::Secrets;
 use self::task::{Beginning, End, TaskActor};
 use crate::agent::offers::Devices;
+use crate::proxy::{self, Proxy};
 use swarm_runtime::blocking::Blocking;
 use swarm_runtime::{AdoptedState, Exit, Failure, Registry, Started, TaskRuntime};
 
@@ -75,6 +76,8 @@ pub struct Options {
     pub devices: Devices,
     /// The runtimes for tasks.
     pub runtimes: Registry,
+    /// Connects tasks to their networks if this node has no root.
+    pub proxy: Proxy,
     /// The source of images for containers.
     pub images: Arc<dyn ImageSupply>,
     /// The containers' volumes.
@@ -435,6 +438,9 @@ impl Options {
         let runtime =
             self.runtimes.find(name).ok_or_else(|| format!("this node cannot run {name} tasks"))?;
         let here = Here::new(self.node, &self.hostname, assignment, &*runtime);
+        if let Some(obstacle) = proxy::obstacle(&assignment.template).filter(|_| here.is_proxied) {
+            return Err(obstacle);
+        }
         let invalid = |error: template::Error| error.to_string();
         let launch = launch::launch(record, &here).map_err(invalid)?;
         let probes = launch::probes(assignment, &here).map_err(invalid)?;
@@ -457,6 +463,7 @@ impl Options {
             renewer,
             probes,
             order,
+            proxy: here.is_proxied.then(|| self.proxy.clone()),
             drain_delay: drain_delay(assignment),
             chosen_ports: record.chosen_ports().collect(),
             runtime,

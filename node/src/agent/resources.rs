@@ -7,10 +7,17 @@ use swarm_model::resources::Resources;
 use swarm_model::units::{Bytes, MilliCpu};
 
 use crate::agent::offers::Offers;
+use crate::proxy::ROOTLESS_LABEL;
 
 /// Describes this machine: its CPUs and memory, and the configured `offers`.
 pub fn describe(offers: &Offers) -> NodeDescription {
     let uname = rustix::system::uname();
+    let mut labels = offers.labels.clone();
+    // Other nodes rely on this label, so users cannot set it.
+    labels.remove(ROOTLESS_LABEL);
+    if !rustix::process::geteuid().is_root() {
+        labels.insert(ROOTLESS_LABEL.to_owned(), "true".to_owned());
+    }
     NodeDescription {
         hostname: offers
             .name
@@ -20,7 +27,7 @@ pub fn describe(offers: &Offers) -> NodeDescription {
         arch: uname.machine().to_string_lossy().into_owned(),
         resources: Resources { cpu: cpus(), memory: memory(), generic: offers.counts() },
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        labels: offers.labels.clone(),
+        labels,
     }
 }
 
@@ -58,10 +65,12 @@ mod tests {
             labels: [("gpu".to_owned(), "yes".to_owned())].into(),
             ..Offers::default()
         };
-        let description = describe(&offers);
+        let mut description = describe(&offers);
         assert!(description.resources.cpu.0 >= 1000);
         assert!(description.resources.memory.0 > 0);
         assert_eq!(description.resources.generic("licence"), 2);
+        let is_rootless = description.labels.remove(ROOTLESS_LABEL).is_some();
+        assert_eq!(is_rootless, !rustix::process::geteuid().is_root());
         assert_eq!(description.labels, offers.labels);
     }
 }

@@ -23,6 +23,7 @@ use super::port_conflict;
 use super::probe::{Origin, Probes, Watcher};
 use super::renewal::{Newest, Renewer};
 use super::secrets::Secrets;
+use crate::proxy::Proxy;
 use swarm_runtime::{Exit, Failure, Launch, Started, TaskRuntime};
 
 /// Delay before a failed stop is repeated.
@@ -72,6 +73,8 @@ pub(super) struct TaskActor {
     pub(super) probes: Probes,
     /// The image and the container's settings, if it is a container.
     pub(super) order: Option<Order>,
+    /// The proxy, if it connects the task to its networks.
+    pub(super) proxy: Option<Proxy>,
     /// How long the task gets no new traffic before its stop signal.
     pub(super) drain_delay: Duration,
     /// The published ports that this node chose.
@@ -143,6 +146,20 @@ impl TaskActor {
         };
         self.take(ready);
         Ok(())
+    }
+
+    /// Waits until the proxy has opened the task's endpoints, and adds them to the task's environment. Ends early
+    /// if the task is no longer desired.
+    async fn await_endpoints(&mut self) {
+        let (Some(proxy), task) = (self.proxy.clone(), self.launch.task) else { return };
+        self.post(ObservedState::Preparing, "waiting for the endpoints of its networks");
+        let variables = tokio::select! {
+            variables = proxy.variables_of(task) => variables,
+            () = self.wait_for(DesiredState::Shutdown) => return,
+        };
+        let env = &mut Arc::make_mut(&mut self.launch).env;
+        env.retain(|(name, _value)| !variables.contains_key(name));
+        env.extend(variables);
     }
 
     /// Adds the contents of the task's secrets to the launch.
@@ -257,6 +274,7 @@ impl TaskActor {
             return Some(self.status(ObservedState::Shutdown, "stopped before it started"));
         }
         self.post(ObservedState::Preparing, "preparing");
+        self.await_endpoints().await;
         let filled = match self.fill().await {
             Ok(()) => self.unseal().await,
             failed => failed,

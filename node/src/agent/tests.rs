@@ -86,6 +86,7 @@ impl Machine {
             secrets: Secrets::new(store.agent_tasks.secrets(), &self.key, Blocking::Inline),
             devices: self.devices.clone(),
             runtimes: Registry::new([Arc::new(self.runtime.clone()) as Arc<dyn TaskRuntime>]),
+            proxy: Proxy::default(),
             images: Arc::new(container::NoImages),
             volumes: VolumeDisk {
                 volumes: Arc::new(swarm_volumes::Volumes::new(Path::new("/none"))),

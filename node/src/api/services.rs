@@ -236,7 +236,8 @@ pub(super) fn warnings(view: &View, service: &Service) -> Vec<String> {
         format!("{path} will not exist: the service has no such {kind}, see --{kind}")
     });
     let old = out_of_date(view, spec);
-    own.into_iter().flatten().chain(missing).chain(files).chain(old).collect()
+    let rootless = crate::proxy::warnings(view, spec);
+    own.into_iter().flatten().chain(missing).chain(files).chain(old).chain(rootless).collect()
 }
 
 /// A warning if the service uses `{{.Configs}}` or `{{.Secrets}}`, and a node runs a version without these fields.

@@ -24,6 +24,9 @@ const OWN: &str = "swarm-";
 type Route = (Subnet, String);
 
 pub(super) fn check(data_dir: &Path) -> Vec<Finding> {
+    if !rustix::process::geteuid().is_root() {
+        return vec![without_root()];
+    }
     let mut findings = vec![kernel(missing())];
     // The other checks only apply while the cluster has networks.
     let node = Identity::load(data_dir).ok().map(|it| it.node_id().to_string());
@@ -43,6 +46,14 @@ fn status(data_dir: &Path) -> Option<Status> {
         Ok(Response::Status(status)) => Some(status),
         Ok(_) | Err(_) => None,
     }
+}
+
+/// Names what the proxy cannot provide.
+fn without_root() -> Finding {
+    let found = "without root, host programs join networks through a proxy: every user of this machine \
+                 can reach its networks, and there is no UDP, no DNS and usually no port below 1024";
+    let fix = "run the daemon as root, and doctor as the same user; or see docs/rootless.md";
+    Finding::warn("networks", found, fix)
 }
 
 fn kernel(tried: io::Result<Vec<Missing>>) -> Finding {

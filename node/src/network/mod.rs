@@ -36,7 +36,9 @@ use crate::core::Core;
 
 pub(crate) use ipv6::subnet as ipv6_subnet;
 pub(crate) use keys::serve;
-pub(crate) use taken_ports::of as taken_ports_of;
+pub(crate) use ports::of as published_ports;
+pub(crate) use taken_ports::{of as taken_ports_of, tell as tell_taken_ports};
+pub(crate) use topology::{addresses, takes_connections};
 
 /// How long the data plane may take for an answer.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -74,6 +76,9 @@ pub(crate) async fn status(core: &Core) -> Option<Status> {
 /// # Errors
 /// The reason, if the data plane does not answer.
 pub(crate) async fn paths(core: &Core) -> Result<BTreeMap<NodeId, PeerStatus>, String> {
+    if !rustix::process::geteuid().is_root() {
+        return Err("a node without root has no data plane: ask a node with root".to_owned());
+    }
     match ask(core, Request::Measure).await {
         Ok(Response::Status(status)) => Ok(status.peers),
         Ok(_) => Err("the data plane sent an unexpected answer".to_owned()),

@@ -35,7 +35,7 @@ struct Targets {
 }
 
 /// The ports of node `own`: those of its own tasks, and those on which every node answers.
-pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<PublishedPort> {
+pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<PublishedPort> {
     let services = view.services.values().filter(|service| !service.removing);
     let declared = services.flat_map(|service| {
         let ports = service.spec.task_template.ports.iter().filter(|port| port.is_ingress());

@@ -24,7 +24,7 @@ fn lines(ports: &[TakenPort]) -> String {
 }
 
 /// Publishes the ports if they have changed. `told` is what was published last.
-pub(super) fn tell(core: &Core, ports: &[TakenPort], told: &mut String) {
+pub(crate) fn tell(core: &Core, ports: &[TakenPort], told: &mut String) {
     let now = lines(ports);
     if now == *told {
         return;

@@ -14,6 +14,7 @@ use swarm_network::topology::{self, Endpoint, LocalTask, Network, Topology};
 
 use super::frames_port::for_frames;
 use super::{balancers, hostname, ipv6, ports};
+use crate::proxy::{is_proxied, is_rootless};
 use crate::standalone_options::StandaloneOptions;
 
 /// The networks as node `own` needs them. `heard` are the other nodes that gossip can reach. Tasks on unreachable
@@ -39,14 +40,15 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
         let addresses: BTreeMap<_, _> = addresses(view, task).collect();
         match task.node {
             _ if addresses.is_empty() => {}
-            Some(node) if node == own => {
+            // A task on a node without root has a stand-in on this node.
+            Some(node) if node == own || is_proxied(view, task) => {
                 drop(topology.tasks.insert(task.id, local(view, task, addresses)))
             }
             Some(node) => topology.remote.extend(addresses.into_values().map(|it| (it, node))),
             None => {}
         }
     }
-    let others = view.nodes.values().filter(|node| node.id != own);
+    let others = view.nodes.values().filter(|node| node.id != own && !is_rootless(node));
     let place = |addr: &str| addr.parse::<SocketAddr>().ok().map(for_frames);
     topology.peers = others.filter_map(|it| Some((it.id, place(&it.status.addr)?))).collect();
     topology.ports = ports::of(view, own, heard);
@@ -55,7 +57,7 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
 }
 
 /// The addresses of a task, by network.
-pub(super) fn addresses<'a>(
+pub(crate) fn addresses<'a>(
     view: &'a View,
     task: &'a Task,
 ) -> impl Iterator<Item = (ObjectId, core::net::Ipv4Addr)> + 'a {
@@ -82,7 +84,7 @@ fn local(
 }
 
 /// Whether a task can serve, as far as node `own` knows.
-pub(super) fn takes_connections(task: &Task, own: NodeId, heard: &BTreeSet<NodeId>) -> bool {
+pub(crate) fn takes_connections(task: &Task, own: NodeId, heard: &BTreeSet<NodeId>) -> bool {
     task.takes_work() && task.node.is_some_and(|node| node == own || heard.contains(&node))
 }
 

@@ -19,6 +19,7 @@ mod reconciler;
 mod rules;
 mod serve;
 mod signal;
+mod stand_in;
 mod watcher;
 
 use std::ffi::OsString;
@@ -44,6 +45,7 @@ use self::paths::Paths;
 use self::peers::Peers;
 use self::reconciler::Reconciler;
 use self::serve::Plane;
+pub use self::stand_in::StandIn;
 use self::watcher::Watcher;
 use crate::control::Client;
 use crate::dns::Server;

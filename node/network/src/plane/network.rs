@@ -29,7 +29,7 @@ use crate::topology::Topology;
 const LINKS: u32 = u32::from_be_bytes([169, 254, 64, 0]);
 const LINKS_MAX: u32 = 8192;
 /// The MTU of containers. With the overhead of a frame, a packet fits into an MTU of 1500.
-const MTU: u32 = 1420;
+pub(super) const MTU: u32 = 1420;
 /// The MTU of the link between the host and the containers' network.
 const LINK_MTU: u32 = 1500;
 /// Names of interfaces.

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::net::{self, SocketAddr};
+use std::net::{self, SocketAddr, SocketAddrV4};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 use std::thread;
@@ -15,7 +15,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use super::listening::{Hidden, Place, find};
-use super::{Inner, blocking};
+use super::{Inner, blocking, usage};
 use crate::Failure;
 
 /// Time limit for the task to accept.
@@ -28,6 +28,30 @@ pub(super) async fn connect(
     port: u16,
 ) -> Result<TcpStream, Failure> {
     let ways = blocking(move || ways(&inner, task, port, Hidden::HoldsNone)).await?;
+    first(ways, task, port).await
+}
+
+/// Connects to the address `at` of a running task's interface, from inside the task's network.
+pub(super) async fn connect_at(
+    inner: Arc<Inner>,
+    task: TaskId,
+    at: SocketAddrV4,
+) -> Result<TcpStream, Failure> {
+    let way = move || {
+        let (start, launch) = usage::running(&inner, task)?;
+        let opened = network(start.program.pid).and_then(|network| {
+            // The pid may belong to another process by now, so check it after opening the namespace.
+            let is_own = launch.interface.is_some() && start.program.open().is_some();
+            let network = network.filter(|_| is_own).ok_or(io::ErrorKind::NotFound)?;
+            inside(network, vec![at.into()])
+        });
+        opened.map_err(|error| Failure::io(format!("join the network of task {task}"), error))
+    };
+    first(blocking(way).await?, task, at.port()).await
+}
+
+/// The first of `ways` that succeeds in time.
+async fn first(ways: Vec<Way>, task: TaskId, port: u16) -> Result<TcpStream, Failure> {
     let tried = timeout(PATIENCE, any(ways)).await;
     let opened = tried.unwrap_or_else(|_late| Err(io::ErrorKind::TimedOut.into()));
     opened.map_err(|error| Failure::io(format!("connect to port {port} of task {task}"), error))

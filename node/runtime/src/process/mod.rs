@@ -53,6 +53,7 @@ mod watch;
 mod zygote;
 
 use std::collections::BTreeSet;
+use std::net::SocketAddrV4;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -265,6 +266,18 @@ impl TaskRuntime for ProcessRuntime {
 
     fn connect(&self, task: TaskId, port: u16) -> BoxFuture<'static, Result<TcpStream, Failure>> {
         connect::connect(Arc::clone(&self.inner), task, port).boxed()
+    }
+
+    fn has_interfaces(&self) -> bool {
+        rustix::process::geteuid().is_root()
+    }
+
+    fn connect_at(
+        &self,
+        task: TaskId,
+        at: SocketAddrV4,
+    ) -> BoxFuture<'static, Result<TcpStream, Failure>> {
+        connect::connect_at(Arc::clone(&self.inner), task, at).boxed()
     }
 
     fn port_obstacle(&self) -> BoxFuture<'static, Option<String>> {

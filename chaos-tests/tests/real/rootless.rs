@@ -1,0 +1,190 @@
+//! Host programs in networks on nodes whose daemons do not run as root.
+
+use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::net::SocketAddr;
+use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use rustix::process::geteuid;
+use swarm_chaos::real::site::{Site, can_build};
+use swarm_chaos::real::{Cluster, Swarm, swarm, wait_until};
+use swarm_model::node::Role;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
+
+use crate::networks::run;
+use crate::support::{SOON, skip};
+
+/// The user of the daemons if the test runs as root.
+const NOBODY: u32 = 65534;
+/// Listens on the address and port in its arguments. Reads a request to its end, then answers with its slot, the
+/// client's address and the request's length.
+const SERVER: &str = r#"use IO::Socket::INET; $SIG{CHLD} = "IGNORE";
+    my $l = IO::Socket::INET->new(LocalAddr => "$ARGV[0]:$ARGV[1]", Listen => 99) or die $!;
+    while (1) { my $c = $l->accept or next; if (!fork) { my $from = $c->peerhost; local $/;
+        my $length = length <$c>; print $c "$ENV{SWARM_TASK_SLOT} $from $length"; exit } }"#;
+/// Sends two bytes to the address in its argument, or in the variable with this name. Prints the answer.
+const CLIENT: &str = r#"use IO::Socket::INET;
+    my $c = IO::Socket::INET->new(PeerAddr => $ENV{$ARGV[0]} // $ARGV[0], Timeout => 2) or die $!;
+    print $c "hi"; $c->shutdown(1); print <$c>"#;
+
+/// Starts the next node without root, in the network namespace `network` if there is one.
+async fn start(cluster: &mut Cluster, network: Option<String>, words: &[&str]) -> Result<PathBuf> {
+    let program = cluster.scratch().join("swarm");
+    fs::set_permissions(cluster.scratch(), Permissions::from_mode(0o755))?;
+    let node = cluster.add_place()?;
+    let (addr, mut words) = (node.addr.to_string(), words.to_vec());
+    if network.is_none() {
+        words.extend(["--listen-addr", &addr, "--advertise-addr", &addr]);
+    }
+    if geteuid().is_root() {
+        // The user may have no access to the directory of the build.
+        if !program.exists() && fs::hard_link(swarm()?, &program).is_err() {
+            fs::copy(swarm()?, &program)?;
+        }
+        fs::create_dir(&node.dir)?;
+        chown(&node.dir, Some(NOBODY), Some(NOBODY))?;
+        let enter = network.map(|it| format!("nsenter --net=/run/netns/{it}")).unwrap_or_default();
+        let user = format!("setpriv --reuid {NOBODY} --regid {NOBODY} --clear-groups");
+        let script = format!(r#"shift; cd /; exec {enter} {user} "$0" "$@""#);
+        node.wrap(vec!["sh".to_owned(), "-c".to_owned(), script, program.display().to_string()]);
+    }
+    node.spawn(&words)?;
+    node.serving().await?;
+    Ok(node.dir.clone())
+}
+
+/// Creates a service in the network `shop` whose tasks listen on `port` at `address`.
+async fn create(dir: &Path, options: &str, address: &str, port: &str) -> Result<()> {
+    let line = format!(
+        "service create {options} --network shop --health-tcp {port} --health-interval 100ms \
+         --monitor 0s --runtime process -- /usr/bin/perl -e"
+    );
+    let words: Vec<&str> = line.split(' ').chain([SERVER, address, port]).collect();
+    Swarm::at(dir, &words).run().await?.ok().map(drop)
+}
+
+/// Sends `length` bytes and closes the sending side. Returns the slot that answers.
+async fn ask(at: SocketAddr, length: usize) -> Result<String> {
+    let mut connection = TcpStream::connect(at).await?;
+    connection.write_all(&vec![b'x'; length]).await?;
+    connection.shutdown().await?;
+    let mut answer = String::new();
+    timeout(SOON, connection.read_to_string(&mut answer)).await??;
+    ensure!(answer.ends_with(&format!(" {length}")), "the answer is {answer:?}");
+    Ok(answer.split(' ').next().unwrap_or_default().to_owned())
+}
+
+/// Waits until both tasks have answered at `at`.
+async fn both_answer(at: SocketAddr) -> Result<()> {
+    let mut slots = BTreeSet::new();
+    wait_until(&format!("both tasks answer at {at}"), SOON, async || {
+        slots.extend(ask(at, 300_000).await);
+        (slots.len() == 2).then_some(())
+    })
+    .await
+}
+
+/// Waits until the client in `task` gets an answer from `to`, and returns it.
+async fn answer(dir: &Path, task: &str, to: &str) -> Result<String> {
+    let command = Swarm::at(dir, &["exec", task, "perl", "-e", CLIENT, to]);
+    wait_until(&format!("{task} reaches {to}"), SOON, async || {
+        Some(command.run().await.ok()?.stdout).filter(|answer| answer.ends_with(" 2"))
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn programs_reach_each_other_without_root_and_without_a_leader() -> Result<()> {
+    let mut cluster = Cluster::empty()?;
+    let dir = start(&mut cluster, None, &["init", "--foreground"]).await?;
+    let (token, manager) = (cluster.token(Role::Worker).await?, cluster.node(0).addr.to_string());
+    for _worker in 0..2 {
+        start(&mut cluster, None, &["join", "--foreground", "--token", &token, &manager]).await?;
+    }
+    cluster.settled().await?;
+    run(&dir, "network create shop").await?;
+    let on_workers = "--constraint node.role==worker";
+    let api = format!("--name api --replicas 2 {on_workers} --publish 7070:7070");
+    create(&dir, &api, "{{.Task.Address}}", "7070").await?;
+    let stranger = TcpListener::bind("127.0.0.1:0").await?;
+    let other = stranger.local_addr()?.port();
+    let front = format!("--name front {on_workers} --label swarm.ports=7070,{other}");
+    create(&dir, &front, "{{.Task.Address}}", "7070").await?;
+
+    // A task has variables for the services that existed at its start, and a file with all of them.
+    answer(&dir, "front.1", "SWARM_ENDPOINT_API_7070").await?;
+    let file = run(&dir, "exec api.1 printenv SWARM_ENDPOINTS_FILE").await?;
+    let lines = wait_until("the file lists both services", SOON, async || {
+        fs::read_to_string(file.trim()).ok().filter(|lines| lines.contains("front:7070 127."))
+    });
+    let lines = lines.await?;
+    let endpoint = |name: &str| -> Result<SocketAddr> {
+        let found = lines.lines().find_map(|line| line.strip_prefix(name));
+        Ok(found.with_context(|| format!("no {name}in {lines}"))?.parse()?)
+    };
+    both_answer(endpoint("api:7070 ")?).await?;
+    let foreign = endpoint(&format!("front:{other} "))?;
+    tokio::select! {
+        biased;
+        _accepted = stranger.accept() => bail!("a declared port leads to another program"),
+        asked = ask(foreign, 1) => ensure!(asked.is_err(), "somebody answers: {asked:?}"),
+    }
+    let published = SocketAddr::new(cluster.node(0).addr.ip(), 7070);
+    both_answer(published).await?;
+
+    // A task that stops gets no new connections, so none fails.
+    let update = run(&dir, "service update --force --update-order start-first api");
+    let mut update = std::pin::pin!(update);
+    loop {
+        tokio::select! {
+            biased;
+            done = &mut update => break done.map(drop)?,
+            asked = ask(published, 1) => drop(asked.context("a request during the update")?),
+        }
+    }
+    let api = run(&dir, "exec front.1 printenv SWARM_ENDPOINT_API_7070").await?.trim().parse()?;
+    both_answer(api).await?;
+    // The only manager is gone.
+    cluster.node(0).kill()?;
+    both_answer(api).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_with_and_without_root_reach_each_other() -> Result<()> {
+    if !can_build() || !Path::new("/dev/net/tun").exists() {
+        return skip("a node with a data plane needs root, ip and /dev/net/tun");
+    }
+    let site = Site::build(2)?;
+    let mut cluster = Cluster::empty()?;
+    site.start(&mut cluster, None).await?;
+    let (dir, token) = (cluster.node(0).dir.clone(), cluster.token(Role::Worker).await?);
+    let join = ["join", "--foreground", "--token", &token, "10.66.0.1"];
+    start(&mut cluster, Some(site.network("1")), &join).await?;
+    cluster.settled().await?;
+    run(&dir, "network create shop --subnet 10.9.0.0/24").await?;
+    let root = "--constraint engine.labels.swarm.rootless!=true";
+    create(&dir, &format!("--name web {root} --label swarm.ports=80"), "0.0.0.0", "80").await?;
+    create(&dir, &format!("--name own {root} --label swarm.ports=81"), "127.0.0.1", "81").await?;
+    let api = "--name api --constraint engine.labels.swarm.rootless==true --publish 7070:7070";
+    create(&dir, api, "{{.Task.Address}}", "7070").await?;
+
+    for to in ["api:7070", "api.1:7070", "10.66.0.1:7070", "10.66.0.2:7070"] {
+        answer(&dir, "web.1", to).await?;
+    }
+    // Programs trust clients on their loopback address, so the proxy must not look like one.
+    let seen = answer(&dir, "api.1", "SWARM_ENDPOINT_WEB_80").await?;
+    ensure!(seen.starts_with("1 10.9.0."), "{seen}");
+    let own = run(&dir, "exec api.1 printenv SWARM_ENDPOINT_OWN_81").await?;
+    let asked = Swarm::at(&dir, &["exec", "api.1", "perl", "-e", CLIENT, own.trim()]).run().await?;
+    ensure!(asked.stdout.is_empty(), "a loopback port of a task answers: {asked:?}");
+
+    // A restarted daemon creates the stand-ins again.
+    cluster.node(0).kill()?;
+    cluster.node(0).restart()?;
+    cluster.node(0).serving().await?;
+    answer(&dir, "web.1", "api:7070").await.map(drop)
+}

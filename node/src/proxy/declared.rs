@@ -1,0 +1,88 @@
+//! Which nodes and tasks use the proxy, and which ports it forwards. Pure.
+//!
+//! The kernel forwards all ports of an address. The proxy needs a socket for each port, so ports must be declared.
+
+use std::collections::BTreeSet;
+
+use swarm_model::node::Node;
+use swarm_model::port::Protocol;
+use swarm_model::service::{Service, ServiceSpec};
+use swarm_model::task::Task;
+use swarm_model::task_template::TaskTemplate;
+use swarm_model::view::View;
+
+/// The engine label of a node whose daemon does not run as root. Its value is `true`.
+pub(crate) const ROOTLESS_LABEL: &str = "swarm.rootless";
+/// The service label with TCP ports that are not published, like `9000,9001`.
+pub(super) const PORTS_LABEL: &str = "swarm.ports";
+/// Maximum number of ports in [`PORTS_LABEL`].
+const LABEL_PORTS_MAX: usize = 64;
+/// Lower ports usually need root.
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
+
+/// Whether the daemon of `node` does not run as root.
+pub(crate) fn is_rootless(node: &Node) -> bool {
+    node.description.labels.get(ROOTLESS_LABEL).is_some_and(|value| value == "true")
+}
+
+/// Whether `task` is a host program on a node without root. Only the proxy reaches such a task.
+pub(crate) fn is_proxied(view: &View, task: &Task) -> bool {
+    let node = task.node.and_then(|node| view.nodes.get(&node));
+    node.is_some_and(|node| is_rootless(node)) && task.template.runtime.container().is_none()
+}
+
+/// The ports in [`PORTS_LABEL`]; `None` if the label is invalid.
+fn labelled(spec: &ServiceSpec) -> Option<BTreeSet<u16>> {
+    let Some(text) = spec.labels.get(PORTS_LABEL) else { return Some(BTreeSet::new()) };
+    let port = |word: &str| word.trim().parse::<u16>().ok().filter(|port| *port > 0);
+    let ports: BTreeSet<u16> = text.split(',').map(port).collect::<Option<_>>()?;
+    (ports.len() <= LABEL_PORTS_MAX).then_some(ports)
+}
+
+/// The declared ports of the tasks of `service` that have `template`.
+pub(super) fn ports(service: &Service, template: &TaskTemplate) -> BTreeSet<u16> {
+    let published = template.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
+    let labelled = labelled(&service.spec).unwrap_or_default();
+    published.map(|port| port.target).chain(labelled).collect()
+}
+
+/// The declared ports of a task.
+pub(super) fn task_ports(view: &View, task: &Task) -> BTreeSet<u16> {
+    let service = view.services.get(&task.service);
+    service.map(|service| ports(service, &task.template)).unwrap_or_default()
+}
+
+/// Why a host program in networks cannot run on a node without root; `None` if it can.
+pub(crate) fn obstacle(template: &TaskTemplate) -> Option<String> {
+    let fix = format!("place the task elsewhere with engine.labels.{ROOTLESS_LABEL}!=true");
+    if template.runtime.has_own_network() {
+        return Some(format!(
+            "a node without root cannot combine networks with --isolate net: {fix}"
+        ));
+    }
+    let udp = template.ports.iter().find(|port| port.protocol == Protocol::Udp)?;
+    Some(format!("a node without root cannot forward port {}/udp in a network: {fix}", udp.target))
+}
+
+/// Warnings about an invalid label, and about published ports at which nodes without root do not answer.
+pub(crate) fn warnings(view: &View, spec: &ServiceSpec) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if labelled(spec).is_none() {
+        warnings.push(format!(
+            "the label {PORTS_LABEL} is ignored: give up to {LABEL_PORTS_MAX} TCP ports, like 9000,9001"
+        ));
+    }
+    let Some(node) = view.nodes.values().find(|node| is_rootless(node)) else { return warnings };
+    let hostname = &node.description.hostname;
+    for port in spec.task_template.ports.iter().filter(|port| port.is_ingress()) {
+        let limit = match port.protocol {
+            Protocol::Udp => "does not answer at",
+            Protocol::Tcp if port.published < FIRST_UNPRIVILEGED_PORT => {
+                "may not be allowed to open"
+            }
+            Protocol::Tcp => continue,
+        };
+        warnings.push(format!("{hostname} runs without root, and {limit} port {}", port.host()));
+    }
+    warnings
+}

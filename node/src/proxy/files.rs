@@ -1,0 +1,43 @@
+//! The files in which tasks find their current endpoints. The daemon never reads them.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use swarm_model::id::TaskId;
+
+use super::endpoints::Endpoints;
+
+/// Their directory in the data directory.
+const DIR: &str = "endpoints";
+
+/// The file of `task`.
+pub(super) fn path(data_dir: &Path, task: TaskId) -> PathBuf {
+    data_dir.join(DIR).join(task.to_string())
+}
+
+/// Writes the files that differ from `before`, and removes all files that are not in `now`. Readers see either the
+/// old or the new content. Blocking.
+pub(super) fn write(
+    data_dir: &Path,
+    before: &BTreeMap<TaskId, Endpoints>,
+    now: &BTreeMap<TaskId, Endpoints>,
+) -> io::Result<()> {
+    let dir = data_dir.join(DIR);
+    DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+    for entry in fs::read_dir(&dir)? {
+        let entry = entry?;
+        let task = entry.file_name().to_str().and_then(|name| name.parse::<TaskId>().ok());
+        if task.is_none_or(|task| !now.contains_key(&task)) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    for (task, endpoints) in now.iter().filter(|(task, it)| before.get(*task) != Some(*it)) {
+        let new = dir.join("new");
+        fs::write(&new, endpoints.lines())?;
+        fs::rename(&new, path(data_dir, *task))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,48 @@
+//! The loopback addresses of tasks and services on a node without root. Pure.
+//!
+//! Every user may listen on any address in 127.0.0.0/8. The addresses are hashes, so nothing has to be stored, and
+//! they stay the same after a restart of the daemon. Running tasks keep them, so the hash must never change.
+
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use ring::digest::{SHA256, digest};
+use swarm_model::id::{NodeId, ObjectId, TaskId};
+
+/// The port of all endpoints; the address identifies the service and its port. Using the service's own port would
+/// need root below 1024, and would conflict with programs that listen on this port at all addresses.
+pub(super) const PORT: u16 = 12_377;
+/// The addresses of tasks are in 127.64.0.0/10.
+const TASKS: Ipv4Addr = Ipv4Addr::new(127, 64, 0, 0);
+/// The addresses of endpoints are in 127.128.0.0/10.
+const ENDPOINTS: Ipv4Addr = Ipv4Addr::new(127, 128, 0, 0);
+/// The host part of these ranges.
+const HOST_MASK: u32 = (1 << 22) - 1;
+
+/// A hash that is the same in all versions and on all machines.
+pub(super) fn hash(text: &str) -> u32 {
+    let digest = digest(&SHA256, text.as_bytes());
+    u32::from_be_bytes(*digest.as_ref().first_chunk().expect("a digest has 32 bytes"))
+}
+
+fn within(range: Ipv4Addr, text: &str) -> Ipv4Addr {
+    Ipv4Addr::from_bits(range.to_bits() | (hash(text) & HOST_MASK))
+}
+
+/// The address on which a task listens. If two tasks of a node get the same address and port, the second one
+/// fails, and its replacement gets another address.
+pub(crate) fn task_address(task: TaskId) -> Ipv4Addr {
+    within(TASKS, &task.to_string())
+}
+
+/// The possible addresses of an endpoint, in order of preference. They depend on the node, so that several nodes
+/// can run on one machine.
+pub(super) fn endpoint_addresses(
+    node: NodeId,
+    network: ObjectId,
+    name: &str,
+    port: u16,
+) -> impl Iterator<Item = SocketAddrV4> {
+    let key = format!("{node} {network} {name} {port}");
+    (0..HOST_MASK)
+        .map(move |turn| SocketAddrV4::new(within(ENDPOINTS, &format!("{key} {turn}")), PORT))
+}

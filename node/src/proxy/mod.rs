@@ -1,0 +1,92 @@
+//! The proxy: connects the host programs of nodes without root to the networks of the cluster.
+//!
+//! Such a node cannot create interfaces or rules. Its daemon listens on loopback addresses and on the published
+//! ports, and carries each TCP connection over a mesh stream to the node of a task. See docs/design/proxy.md.
+
+mod declared;
+mod dial;
+mod endpoints;
+mod files;
+mod handle;
+mod listeners;
+mod loopback;
+mod permission;
+mod plan;
+mod relay;
+mod rootless;
+mod route;
+mod serve;
+mod stand_ins;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::process::{Resource, Rlimit, geteuid, getrlimit, setrlimit};
+use swarm_model::view::View;
+use tokio::time::sleep;
+
+use self::rootless::Rootless;
+use self::stand_ins::StandIns;
+use crate::core::Core;
+
+pub(crate) use declared::{ROOTLESS_LABEL, is_proxied, is_rootless, obstacle, warnings};
+pub use handle::Proxy;
+pub(crate) use loopback::task_address;
+pub(crate) use serve::serve;
+pub(crate) use wire::{ASK, MESSAGE};
+
+/// Changes of the cluster within this time are applied together.
+const GATHER: Duration = Duration::from_millis(20);
+/// The first pause before a step is repeated. It doubles up to a maximum.
+const RETRY: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(2);
+
+/// The sockets of a node depend on its privileges.
+enum Sockets {
+    Root(StandIns),
+    Rootless(Rootless),
+}
+
+/// Runs until the node ends. `listen` is the listening address of the mesh.
+pub(crate) async fn run(core: Arc<Core>, listen: SocketAddr) {
+    core.tasks.token().run_until_cancelled(Box::pin(follow(&core, listen))).await;
+}
+
+async fn follow(core: &Arc<Core>, listen: SocketAddr) {
+    let (mut views, mut members) = (core.consensus.views(), core.gossip.members());
+    let is_root = geteuid().is_root();
+    let is_needed = |view: &Arc<View>| {
+        let has_rootless = !is_root || view.nodes.values().any(|node| is_rootless(node));
+        has_rootless && view.networks().next().is_some()
+    };
+    if views.wait_for(is_needed).await.is_err() {
+        return;
+    }
+    // Tasks do not inherit the higher limit.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok();
+    core.proxy.open(getrlimit(Resource::Nofile).current);
+    let mut sockets = match is_root {
+        true => Sockets::Root(StandIns::default()),
+        false => Sockets::Rootless(Rootless::new(core, listen.ip())),
+    };
+    let mut retry = RETRY;
+    loop {
+        let view = views.borrow_and_update().clone();
+        members.borrow_and_update();
+        let repeats = match &mut sockets {
+            Sockets::Root(stand_ins) => stand_ins.apply(core, &view).await,
+            Sockets::Rootless(rootless) => rootless.apply(core, &view).await,
+        };
+        retry = tokio::select! {
+            changed = views.changed() => if changed.is_err() { return } else { RETRY },
+            changed = members.changed() => if changed.is_err() { return } else { retry },
+            () = sleep(retry), if repeats => (retry * 2).min(RETRY_MAX),
+        };
+        sleep(GATHER).await;
+    }
+}

@@ -1,0 +1,130 @@
+//! The sockets of the proxy on a node without root, computed from the replica. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use swarm_model::address::Holder;
+use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::ingress::INGRESS;
+use swarm_model::port::Protocol;
+use swarm_model::service::Service;
+use swarm_model::task::Task;
+use swarm_model::view::View;
+
+use super::endpoints::Endpoints;
+use super::route::{Route, Target};
+use super::{declared, loopback};
+use crate::network::{addresses, published_ports, takes_connections};
+
+/// What the proxy of a node without root has to provide.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Plan {
+    /// The loopback addresses of the services in the networks of this node's tasks.
+    pub(super) services: BTreeMap<SocketAddrV4, Route>,
+    /// The published TCP ports.
+    pub(super) published: BTreeMap<u16, Route>,
+    /// The endpoints of each task of this node that is in a network.
+    pub(super) tasks: BTreeMap<TaskId, Endpoints>,
+}
+
+/// The plan of node `own`. `heard` are the other nodes that gossip can reach.
+pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Plan {
+    let mut plan = Plan { published: published(view, own, heard), ..Plan::default() };
+    let names = names(view, own);
+    for task in view.tasks_on(own).filter(|task| task.holds_node()) {
+        for (network, _address) in addresses(view, task) {
+            let endpoints = plan.tasks.entry(task.id).or_default();
+            for ((name, port), (at, services)) in names.get(&network).into_iter().flatten() {
+                // If several networks of the task have the name, the first one counts.
+                endpoints.0.entry((name.clone(), *port)).or_insert(*at);
+                let route = || route(view, (network, *port), services, own, heard);
+                plan.services.entry(*at).or_insert_with(route);
+            }
+        }
+    }
+    plan
+}
+
+/// The address and the services of each name and port in a network. Several services can share an alias.
+type Names<'a> = BTreeMap<(String, u16), (SocketAddrV4, Vec<&'a Service>)>;
+
+/// The names of all networks, so that an address does not depend on the tasks that run on this node.
+fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names<'_>> {
+    let mut services: Vec<&Service> = view.services.values().map(|it| &**it).collect();
+    // If two hashes collide, the older service keeps its address.
+    services.sort_by_key(|service| (service.meta.created_at, service.id));
+    let (mut all, mut taken) = (BTreeMap::<ObjectId, Names<'_>>::new(), BTreeSet::new());
+    for service in services {
+        let ports = declared::ports(service, &service.template);
+        let networks = service.template.runtime.program().networks.iter();
+        // Tasks in the ingress network do not reach each other.
+        for reference in networks.filter(|it| it.name != INGRESS) {
+            let names = reference.aliases.iter().chain([&service.spec.name]);
+            let names: BTreeSet<_> = names.map(|it| it.as_str().to_ascii_lowercase()).collect();
+            for (name, port) in
+                names.iter().flat_map(|it| ports.iter().map(move |port| (it, *port)))
+            {
+                let free = || {
+                    let mut found =
+                        loopback::endpoint_addresses(own, reference.network, name, port);
+                    let at = found.find(|at| taken.insert(*at));
+                    (at.expect("there are fewer endpoints than addresses"), Vec::new())
+                };
+                let entry = all.entry(reference.network).or_default().entry((name.clone(), port));
+                entry.or_insert_with(free).1.push(service);
+            }
+        }
+    }
+    all
+}
+
+/// The route to a port of `services` in a network. If the replica knows no ready task, all running tasks are
+/// asked: without a leader, the replica does not learn that a task has become ready.
+fn route(
+    view: &View,
+    (network, port): (ObjectId, u16),
+    services: &[&Service],
+    own: NodeId,
+    heard: &BTreeSet<NodeId>,
+) -> Route {
+    let serves = |task: &&Task| {
+        task.status.runs()
+            && view.addresses.contains_key(&(network, Holder::Task(task.id)))
+            && declared::task_ports(view, task).contains(&port)
+    };
+    let tasks = services.iter().flat_map(|service| view.tasks_of(service.id));
+    let mut tasks: Vec<&Task> = tasks.map(|task| &**task).filter(serves).collect();
+    if tasks.iter().any(|task| takes_connections(task, own, heard)) {
+        tasks.retain(|task| takes_connections(task, own, heard));
+    }
+    let target =
+        |task: &Task| Some(Target { task: task.id, node: task.node?, port, only_if_ready: true });
+    Route {
+        balance: services.first().map(|it| it.spec.endpoint.balance).unwrap_or_default(),
+        targets: tasks.into_iter().filter_map(target).collect(),
+    }
+}
+
+/// The same published ports as on a node with root, but only those for TCP.
+fn published(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> BTreeMap<u16, Route> {
+    let running = view.tasks.values().filter(|task| task.status.runs());
+    let holders: BTreeMap<Ipv4Addr, &Task> =
+        running.filter_map(|task| Some((addresses(view, task).next()?.1, &**task))).collect();
+    let mut routes = BTreeMap::new();
+    for port in published_ports(view, own, heard) {
+        let target = |at: &SocketAddrV4| {
+            let task = holders.get(at.ip())?;
+            // A port in host mode leads to one task, whether it is ready or not.
+            let only_if_ready =
+                task.ports().iter().any(|it| it.is_ingress() && it.published == port.published);
+            Some(Target { task: task.id, node: task.node?, port: at.port(), only_if_ready })
+        };
+        let targets: Vec<Target> = port.targets.iter().filter_map(target).collect();
+        // The agent checks that a chosen port is free until the task starts.
+        let is_due = port.is_reserved || !targets.is_empty();
+        if port.protocol == Protocol::Tcp && port.addresses.is_empty() && is_due {
+            routes.insert(port.published, Route { balance: port.balance, targets });
+        }
+    }
+    routes
+}

@@ -1,0 +1,179 @@
+//! Copies the data of a TCP connection to a mesh stream or to another connection, and back.
+//!
+//! Each direction ends on its own, so half-closed connections work. Every other end is passed on as a reset, so a
+//! program never mistakes truncated data for complete data. Each direction buffers one message.
+
+use std::io::ErrorKind;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::try_join;
+use rustix::net::sockopt::{set_socket_keepalive, set_socket_linger, set_tcp_keepidle};
+use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+
+use super::wire::{DATA_MAX, Message};
+
+/// Idle time after which the kernel checks whether the other end still exists.
+const KEEP_ALIVE: Duration = Duration::from_secs(60);
+
+/// A TCP connection that is reset unless it ends in order, even if the daemon is killed.
+#[derive(Debug)]
+pub(super) struct Connection(TcpStream);
+
+/// The connection or the stream broke.
+struct Broken;
+
+impl Connection {
+    pub(super) fn new(socket: TcpStream) -> Self {
+        // These only fail if the connection is already broken, which the first read reports.
+        socket.set_nodelay(true).ok();
+        set_socket_linger(&socket, Some(Duration::ZERO)).ok();
+        set_socket_keepalive(&socket, true).ok();
+        set_tcp_keepidle(&socket, KEEP_ALIVE).ok();
+        Self(socket)
+    }
+
+    /// Closes the connection after the kernel has sent the remaining data.
+    fn close(self) {
+        set_socket_linger(&self.0, None).ok();
+    }
+
+    /// Relays between two connections of this node.
+    pub(super) async fn relay_to(mut self, mut other: Self) {
+        if copy_bidirectional(&mut self.0, &mut other.0).await.is_ok() {
+            self.close();
+            other.close();
+        }
+    }
+
+    /// Relays between this connection and another node.
+    pub(super) async fn relay(mut self, stream: MessageStream) {
+        let ((reading, writing), (sender, receiver)) = (self.0.split(), stream.split());
+        let was_reset = AtomicBool::new(false);
+        let both =
+            try_join(send(reading, sender, &was_reset), deliver(receiver, writing, &was_reset));
+        if both.await.is_ok() {
+            self.close();
+        }
+    }
+}
+
+/// Sends the socket's data. Ends without an error if the other node no longer reads, because that node may still
+/// have an answer to send.
+async fn send(
+    mut from: ReadHalf<'_>,
+    mut to: MessageSender,
+    was_reset: &AtomicBool,
+) -> Result<(), Broken> {
+    let (mut part, mut unread) = (vec![0; DATA_MAX], to.closed());
+    loop {
+        let read = tokio::select! {
+            read = from.read(&mut part) => read,
+            () = &mut unread => return Ok(()),
+        };
+        let message = match read {
+            Ok(0) if !was_reset.load(Ordering::Relaxed) => Message::End,
+            Ok(0) | Err(_) => return Err(Broken),
+            Ok(count) => Message::Data(Bytes::copy_from_slice(&part[..count])),
+        };
+        if to.send(message.encode()).await.is_err() || message == Message::End {
+            return Ok(());
+        }
+    }
+}
+
+/// Writes the other node's data to the socket. Ends without an error if the program no longer reads, because its
+/// answer may still wait in the socket.
+async fn deliver(
+    mut from: MessageReceiver,
+    mut to: WriteHalf<'_>,
+    was_reset: &AtomicBool,
+) -> Result<(), Broken> {
+    loop {
+        match from.recv().await.ok().flatten().as_ref().and_then(Message::decode) {
+            Some(Message::Data(data)) => {
+                if let Err(error) = to.write_all(&data).await {
+                    // The kernel reports a reset only once. Later reads look like the end of the data.
+                    was_reset.store(error.kind() != ErrorKind::BrokenPipe, Ordering::Relaxed);
+                    return Ok(());
+                }
+            }
+            Some(Message::End) => {
+                to.shutdown().await.ok();
+                return Ok(());
+            }
+            Some(Message::Connected | Message::Refused(_)) | None => return Err(Broken),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::{join, join3};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// A program's socket, and the proxy's end of it.
+    async fn pair() -> (TcpStream, Connection) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let program = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        (program, Connection::new(listener.accept().await.unwrap().0))
+    }
+
+    /// A client, a server, and the proxies between them.
+    async fn connected(is_local: bool) -> (TcpStream, TcpStream, impl Future<Output = ()>) {
+        let ((client, entry), (server, exit)) = (pair().await, pair().await);
+        let (near, far) = MessageStream::pair(2);
+        let proxies = async move {
+            match is_local {
+                true => entry.relay_to(exit).await,
+                false => drop(join(entry.relay(near), exit.relay(far)).await),
+            }
+        };
+        (client, server, proxies)
+    }
+
+    #[tokio::test]
+    async fn an_answer_follows_the_end_of_the_request() {
+        for is_local in [false, true] {
+            let (mut client, mut server, proxies) = connected(is_local).await;
+            let request: Vec<u8> = (0..=250).cycle().take(1 << 20).collect();
+            let ask = async {
+                client.write_all(&request).await.unwrap();
+                client.shutdown().await.unwrap();
+                let mut answer = Vec::new();
+                client.read_to_end(&mut answer).await.unwrap();
+                assert!(answer == request, "{} bytes came back", answer.len());
+            };
+            let echo = async move {
+                let mut all = Vec::new();
+                server.read_to_end(&mut all).await.unwrap();
+                server.write_all(&all).await.unwrap();
+            };
+            join3(ask, echo, proxies).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_reset_arrives_as_a_reset() {
+        for is_local in [false, true] {
+            let (mut client, server, proxies) = connected(is_local).await;
+            drop(Connection::new(server));
+            let (read, ()) = join(client.read(&mut [0]), proxies).await;
+            assert_eq!(read.map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_lost_node_resets_the_connection() {
+        let ((mut client, entry), (near, far)) = (pair().await, MessageStream::pair(2));
+        drop(far);
+        let (read, ()) = join(client.read(&mut [0]), entry.relay(near)).await;
+        assert_eq!(read.map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
+    }
+}

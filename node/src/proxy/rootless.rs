@@ -1,0 +1,109 @@
+//! Applies the plan on a node without root: opens the endpoints and the published ports, and informs the tasks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4, TcpListener};
+use std::sync::Arc;
+
+use swarm_model::id::TaskId;
+use swarm_model::port::Protocol;
+use swarm_model::view::View;
+use swarm_network::control::TakenPort;
+
+use super::endpoints::Endpoints;
+use super::files;
+use super::listeners::Listeners;
+use super::plan::{self, Plan};
+use super::route::Route;
+use crate::core::Core;
+use crate::membership::interfaces;
+use crate::network::tell_taken_ports;
+
+/// The variable with the path of a task's file.
+const FILE_VARIABLE: &str = "SWARM_ENDPOINTS_FILE";
+
+/// The sockets and files of a node without root.
+#[derive(Debug)]
+pub(super) struct Rootless {
+    /// The address on which the mesh listens.
+    listen: IpAddr,
+    services: Listeners,
+    published: Listeners,
+    /// The content of the files; `None` if it is unknown.
+    written: Option<BTreeMap<TaskId, Endpoints>>,
+    write_failed: bool,
+    /// The taken ports as last reported to the other nodes.
+    reported: String,
+}
+
+impl Rootless {
+    pub(super) fn new(core: &Core, listen: IpAddr) -> Self {
+        Self {
+            listen,
+            services: Listeners::new(&core.proxy.internal),
+            published: Listeners::new(&core.proxy.published),
+            written: None,
+            write_failed: false,
+            reported: String::new(),
+        }
+    }
+
+    /// Adapts everything to `view`. Returns whether the call has to be repeated even if the view stays the same.
+    pub(super) async fn apply(&mut self, core: &Arc<Core>, view: &View) -> bool {
+        let Plan { services, published, tasks } = plan::of(view, core.id, &core.heard());
+        // The addresses of the machine can change at any time.
+        let has_ports = !published.is_empty();
+        self.services.set(core, services, TcpListener::bind);
+        self.publish(core, published).await;
+        self.write(core, &tasks).await;
+        let variables = |(task, endpoints): (&TaskId, &Endpoints)| {
+            let mut variables = endpoints.variables();
+            let file = files::path(&core.data_dir, *task).display().to_string();
+            variables.insert(FILE_VARIABLE.to_owned(), file);
+            (*task, variables)
+        };
+        core.proxy.variables.send_replace(tasks.iter().map(variables).collect());
+        has_ports || self.write_failed || !self.services.failed().is_empty()
+    }
+
+    /// Listens at each address of the node separately. A socket for all addresses would conflict with tasks that
+    /// use the same port at their own loopback addresses.
+    async fn publish(&mut self, core: &Arc<Core>, ports: BTreeMap<u16, Route>) {
+        let mut addresses = vec![self.listen];
+        if self.listen.is_unspecified() && !ports.is_empty() {
+            // After an error, the sockets stay as they are.
+            let Ok(all) = core.work.run(interfaces::list).await else { return };
+            addresses = all.into_iter().map(|it| it.ip).collect();
+        }
+        let ipv4 = |ip: IpAddr| match ip.to_canonical() {
+            IpAddr::V4(ip) => Some(ip),
+            IpAddr::V6(_) => None,
+        };
+        let addresses: Vec<Ipv4Addr> = addresses.into_iter().filter_map(ipv4).collect();
+        let wanted = ports.iter().flat_map(|(port, route)| {
+            addresses.iter().map(|ip| (SocketAddrV4::new(*ip, *port), route.clone()))
+        });
+        self.published.set(core, wanted.collect(), TcpListener::bind);
+        let taken = self.published.failed().iter().filter(|(_, why)| **why == ErrorKind::AddrInUse);
+        let taken: BTreeSet<u16> = taken.map(|(at, _)| at.port()).collect();
+        let entry =
+            |port| TakenPort { protocol: Protocol::Tcp, port, program: None, process: None };
+        let taken: Vec<TakenPort> = taken.into_iter().map(entry).collect();
+        tell_taken_ports(core, &taken, &mut self.reported);
+    }
+
+    /// Updates the files. A full disk must not keep tasks from starting, so a failure is only logged.
+    async fn write(&mut self, core: &Core, tasks: &BTreeMap<TaskId, Endpoints>) {
+        if self.written.as_ref() == Some(tasks) {
+            return;
+        }
+        let (dir, now) = (core.data_dir.clone(), tasks.clone());
+        let before = self.written.take().unwrap_or_default();
+        let written = core.work.run(move || files::write(&dir, &before, &now).map(|()| now)).await;
+        if let Some(error) = written.as_ref().err().filter(|_| !self.write_failed) {
+            tracing::warn!(%error, "cannot write the endpoint files of tasks");
+        }
+        self.write_failed = written.is_err();
+        self.written = written.ok();
+    }
+}

@@ -1,0 +1,45 @@
+//! Where the connections to one socket of the proxy go, and the order in which tasks are tried. Pure.
+
+use std::net::IpAddr;
+
+use swarm_model::endpoint::Balance;
+use swarm_model::id::{NodeId, TaskId};
+
+use super::loopback::hash;
+
+/// A port of a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Target {
+    pub(super) task: TaskId,
+    pub(super) node: NodeId,
+    pub(super) port: u16,
+    /// Whether the task must be ready. Its node decides that, because the replica may be out of date.
+    pub(super) only_if_ready: bool,
+}
+
+/// The tasks behind a socket.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Route {
+    pub(super) balance: Balance,
+    pub(super) targets: Vec<Target>,
+}
+
+impl Route {
+    /// The targets in the order in which node `own` tries them for a connection from `client`. `random` is new
+    /// for each connection.
+    pub(super) fn order(&self, own: NodeId, client: IpAddr, random: u128) -> Vec<Target> {
+        let key = match self.balance {
+            Balance::Random | Balance::Near => random.to_string(),
+            // All programs of a node have the same address, so the node counts as their client.
+            Balance::Client if client.is_loopback() => own.to_string(),
+            Balance::Client => client.to_string(),
+        };
+        let mut targets = self.targets.clone();
+        // Rendezvous hashing: the order of two tasks does not depend on the other tasks.
+        targets.sort_by_cached_key(|target| {
+            let is_far = self.balance == Balance::Near && target.node != own;
+            (is_far, hash(&format!("{key} {}", target.task)))
+        });
+        targets
+    }
+}

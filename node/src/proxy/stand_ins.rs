@@ -1,0 +1,99 @@
+//! On a node with root: a stand-in for each task that runs on a node without root.
+//!
+//! Such a node exchanges no packets. The data plane treats its tasks as local, and the proxy listens at their
+//! addresses. Names, virtual addresses, published ports and isolation therefore need no special rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
+
+use swarm_model::id::{NodeId, ObjectId, TaskId};
+use swarm_model::task::Task;
+use swarm_model::view::View;
+use swarm_network::StandIn;
+
+use super::declared;
+use super::listeners::Listeners;
+use super::route::{Route, Target};
+use crate::core::Core;
+use crate::network;
+
+/// What a stand-in has to provide.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Wanted {
+    pub(super) node: NodeId,
+    pub(super) addresses: BTreeMap<ObjectId, Ipv4Addr>,
+    pub(super) ports: BTreeSet<u16>,
+}
+
+/// The stand-ins of node `own`. Pure.
+pub(super) fn wanted(view: &View, own: NodeId) -> BTreeMap<TaskId, Wanted> {
+    let nodes = view.nodes.values().filter(|node| node.id != own && declared::is_rootless(node));
+    let tasks = nodes.flat_map(|node| view.tasks_on(node.id));
+    let entry = |task: &Arc<Task>| {
+        let addresses: BTreeMap<_, _> = network::addresses(view, task).collect();
+        let is_needed = task.holds_node() && declared::is_proxied(view, task);
+        let node = task.node.filter(|_| is_needed && !addresses.is_empty())?;
+        Some((task.id, Wanted { node, addresses, ports: declared::task_ports(view, task) }))
+    };
+    tasks.filter_map(entry).collect()
+}
+
+/// The stand-ins that exist.
+#[derive(Debug, Default)]
+pub(super) struct StandIns {
+    open: BTreeMap<TaskId, (StandIn, Listeners)>,
+    failed: BTreeSet<TaskId>,
+}
+
+impl StandIns {
+    /// Adapts the stand-ins to `view`. Returns whether the call has to be repeated even without a new view.
+    pub(super) async fn apply(&mut self, core: &Arc<Core>, view: &View) -> bool {
+        let wanted = wanted(view, core.id);
+        self.open.retain(|task, _| wanted.contains_key(task));
+        self.failed.retain(|task| wanted.contains_key(task));
+        // The data plane has to create its network first.
+        if self.open.len() < wanted.len() && network::status(core).await.is_none() {
+            return true;
+        }
+        for (task, Wanted { node, addresses, ports }) in wanted {
+            if !self.open.contains_key(&task) {
+                self.attach(core, view, task, addresses).await;
+            }
+            let Some((stand_in, listeners)) = self.open.get_mut(&task) else { continue };
+            let route = |port| {
+                // The data plane has already chosen this task, and the client cannot try another one.
+                let targets = vec![Target { task, node, port, only_if_ready: false }];
+                (
+                    SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port),
+                    Route { targets, ..Route::default() },
+                )
+            };
+            listeners.set(core, ports.into_iter().map(route).collect(), |at| stand_in.listen(at));
+        }
+        !self.failed.is_empty() || self.open.values().any(|(_, it)| !it.failed().is_empty())
+    }
+
+    async fn attach(
+        &mut self,
+        core: &Core,
+        view: &View,
+        task: TaskId,
+        addresses: BTreeMap<ObjectId, Ipv4Addr>,
+    ) {
+        let subnets = addresses.keys().filter_map(|id| Some((*id, view.subnet(*id)?))).collect();
+        let namespace = swarm_network::interface(&core.id.to_string());
+        match core.work.run(move || StandIn::attach(&namespace, task, &addresses, &subnets)).await {
+            Ok(stand_in) => {
+                self.failed.remove(&task);
+                // A stand-in gets the connections to published ports, too.
+                self.open.insert(task, (stand_in, Listeners::new(&core.proxy.internal)));
+            }
+            Err(error) => {
+                if self.failed.insert(task) {
+                    tracing::warn!(task_id = %task, %error, "cannot connect a task of a node without root");
+                }
+            }
+        }
+    }
+}
