@@ -22,8 +22,7 @@ pub mod topology;
 pub use change::Change;
 pub use dns::DNS_SERVER;
 pub use frames::{Cipher, Start, Ticket};
-pub use plane::{ARGUMENT, interface, readdress, run_if_asked};
-pub use plane::{parse_mac, set_mac};
+pub use plane::{ARGUMENT, StandIn, interface, parse_mac, readdress, run_if_asked, set_mac};
 pub use start::start;
 pub use topology::hostname;
 

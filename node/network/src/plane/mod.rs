@@ -22,6 +22,7 @@ mod reconciler;
 mod rules;
 mod serve;
 mod signal;
+mod stand_in;
 mod sweeper;
 mod watcher;
 
@@ -49,6 +50,7 @@ use self::paths::Paths;
 use self::peers::Peers;
 use self::reconciler::Reconciler;
 use self::serve::Plane;
+pub use self::stand_in::StandIn;
 use self::watcher::Watcher;
 use crate::control::Client;
 use crate::dns::Server;
