@@ -1,5 +1,7 @@
-//! A handler that is set after the transport has started. Until then, every call is refused, and the caller is
-//! told to retry.
+//! Late binding: a reference to a part of the node that is created after the parts that use it.
+//!
+//! The parts of a node depend on each other. For example, the transport needs a handler, which needs the
+//! transport. Such a cycle is broken with a [`Late`], which is set during the assembly of the node.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -12,25 +14,47 @@ use crate::rpc::{Method, Refusal, RefusalCode};
 use crate::stream::MessageStream;
 use crate::transport::{Caller, Handler, Peer};
 
-/// Passes everything to the handler that [`LateHandler::set`] provides.
-#[derive(Clone, Default)]
-pub struct LateHandler {
-    handler: Arc<OnceLock<Arc<dyn Handler>>>,
-}
+/// A value that is set once, after its users were created. Clones share the value.
+pub struct Late<T>(Arc<OnceLock<T>>);
 
-impl LateHandler {
-    /// Starts without a handler.
+impl<T> Late<T> {
+    /// Starts without a value.
     pub fn new() -> Self {
-        Self::default()
+        Self(Arc::default())
     }
 
-    /// From now on `handler` answers. Only the first call has an effect.
-    pub fn set(&self, handler: Arc<dyn Handler>) {
-        if self.handler.set(handler).is_err() {
-            tracing::warn!("a second handler was given to the transport and is not used");
-        }
+    /// Sets the value. Returns true for the first call; later calls have no effect.
+    pub fn set(&self, value: T) -> bool {
+        self.0.set(value).is_ok()
+    }
+
+    /// The value, if it is set.
+    pub fn get(&self) -> Option<&T> {
+        self.0.get()
     }
 }
+
+impl<T> Default for Late<T> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<T> Clone for Late<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<T> fmt::Debug for Late<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Late").field("set", &self.get().is_some()).finish()
+    }
+}
+
+/// A handler that is set after the transport has started. Until then, every call is refused, and the caller is
+/// told to retry.
+pub type LateHandler = Late<Arc<dyn Handler>>;
 
 impl Handler for LateHandler {
     fn call(
@@ -39,7 +63,7 @@ impl Handler for LateHandler {
         method: Method,
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, Refusal>> {
-        match self.handler.get() {
+        match self.get() {
             Some(handler) => handler.call(from, method, body),
             None => {
                 let refusal = Refusal::new(RefusalCode::Unavailable, "this node is starting");
@@ -55,21 +79,30 @@ impl Handler for LateHandler {
         hello: Bytes,
         stream: MessageStream,
     ) -> BoxFuture<'static, ()> {
-        match self.handler.get() {
+        match self.get() {
             Some(handler) => handler.stream(from, method, hello, stream),
             None => ready(()).boxed(),
         }
     }
 
     fn datagram(&self, from: Peer, payload: Bytes) {
-        if let Some(handler) = self.handler.get() {
+        if let Some(handler) = self.get() {
             handler.datagram(from, payload);
         }
     }
 }
 
-impl fmt::Debug for LateHandler {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LateHandler").field("set", &self.handler.get().is_some()).finish()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clones_share_the_first_value() {
+        let late = Late::new();
+        let clone = late.clone();
+        assert_eq!(clone.get(), None);
+        assert!(late.set(1));
+        assert!(!clone.set(2));
+        assert_eq!(clone.get(), Some(&1));
     }
 }

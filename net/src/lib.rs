@@ -13,7 +13,7 @@ mod error;
 pub mod frame;
 pub mod fuzz;
 pub mod gossip;
-mod late;
+pub mod late;
 pub mod quic;
 pub mod rpc;
 pub mod sim;

@@ -14,6 +14,7 @@ use swarm_model::task::TaskStatus;
 use swarm_net::ca::Identity;
 use swarm_net::frame;
 use swarm_net::gossip::{Gossip, GossipConfig, StatusKey};
+use swarm_net::late::Late;
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::{LateHandler, Transport};
 use swarm_raft::{Consensus, Gate, Options, Status, Tables, Timing};
@@ -163,7 +164,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         place: watch::Sender::new(parts.config.advertise),
         disk: guard(parts.work, &parts.data_dir),
         volumes: Arc::new(Volumes::new(&parts.data_dir)),
-        board: std::sync::OnceLock::new(),
+        board: Late::new(),
         data_dir: parts.data_dir,
         description: parts.description,
         started_at: parts.clock.now(),
@@ -345,7 +346,7 @@ async fn start_agent(
     devices: Devices,
 ) -> Result<(), AssemblyError> {
     let board = Arc::new(Board::new(Arc::new(StatusGossip(core.gossip.clone()))));
-    core.board.get_or_init(|| board.clone());
+    core.board.set(board.clone());
     let secrets = Secrets::new(table.secrets(), core.identity.borrow().key(), core.work);
     let volumes = VolumeDisk { volumes: core.volumes.clone(), work: core.work };
     volumes::clean(core).await;

@@ -14,6 +14,7 @@ use swarm_model::node::NodeDescription;
 use swarm_model::units::Timestamp;
 use swarm_net::ca::Identity;
 use swarm_net::gossip::{Gossip, Liveness};
+use swarm_net::late::Late;
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::{MessageReceiver, Transport};
 use swarm_raft::Consensus;
@@ -22,6 +23,7 @@ use swarm_volumes::Volumes;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::agent::board::Board;
 use crate::config::Peers;
 use crate::disk::DiskGuard;
 use crate::images::NodeImages;
@@ -80,7 +82,7 @@ pub struct Core {
     /// The volumes that have data here.
     pub volumes: Arc<Volumes>,
     /// The statuses of this node's tasks, once its agent runs.
-    pub(crate) board: std::sync::OnceLock<Arc<crate::agent::board::Board>>,
+    pub(crate) board: Late<Arc<Board>>,
     /// Replaces the program of this node; `None` if nothing can restart the node.
     pub upgrader: Option<Arc<dyn Upgrader>>,
     /// The leader's state, while this node leads.

@@ -22,7 +22,7 @@ mod upkeep;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
@@ -35,6 +35,7 @@ use swarm_model::meta::Version;
 use swarm_model::node::Role;
 use swarm_model::runtime::RuntimeSpec;
 use swarm_model::view::View;
+use swarm_net::late::Late;
 use swarm_net::transport::Transport;
 use tokio::time::timeout;
 
@@ -72,7 +73,7 @@ pub(crate) trait Cluster: Send + Sync {
 
 /// The other nodes, once this node has started. The reference is weak, because the shared state of the node owns
 /// its images.
-type Connection = Arc<OnceLock<Weak<dyn Cluster>>>;
+type Connection = Late<Weak<dyn Cluster>>;
 
 /// All images that are available to this node. Clones share them.
 #[derive(Debug, Clone)]
@@ -104,7 +105,7 @@ impl NodeImages {
     /// # Errors
     /// When the disk fails.
     pub fn open(data_dir: &Path) -> Result<Self, Box<Error>> {
-        let cluster = Arc::default();
+        let cluster = Late::new();
         Self::of(data_dir, Images::open(&data_dir.join(DIR), settings(data_dir, &cluster)), cluster)
     }
 
@@ -114,7 +115,7 @@ impl NodeImages {
     /// # Errors
     /// When the disk fails, or has no images yet.
     pub fn open_read_only(data_dir: &Path, why: String) -> Result<Self, Box<Error>> {
-        let cluster = Arc::default();
+        let cluster = Late::new();
         let settings = settings(data_dir, &cluster);
         Self::of(data_dir, Images::open_read_only(&data_dir.join(DIR), settings, why), cluster)
     }
@@ -132,7 +133,7 @@ impl NodeImages {
     /// Connects this node's images with those of other nodes. Returns true for the first call; later ones have no
     /// effect.
     fn connect(&self, cluster: Weak<dyn Cluster>) -> bool {
-        self.0.cluster.set(cluster).is_ok()
+        self.0.cluster.set(cluster)
     }
 
     /// The images on this node.

@@ -11,6 +11,7 @@ use swarm_model::node::Role;
 use swarm_model::public_key::PublicKey;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
+use swarm_net::late::Late;
 use swarm_net::transport::{Foreign, Members, Membership};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -27,7 +28,7 @@ const MEETINGS: usize = 64;
 /// Members according to the replica, once it is open: the mesh is bound before the replica is read.
 #[derive(Debug, Default)]
 pub struct ReplicaMembers {
-    views: OnceLock<watch::Receiver<Arc<View>>>,
+    views: Late<watch::Receiver<Arc<View>>>,
     /// When this node came back with an earlier replica.
     back_since: OnceLock<Instant>,
     /// This node, and those that have accepted its certificate since `back_since`.
@@ -53,7 +54,7 @@ pub struct ReplicaMembers {
 impl ReplicaMembers {
     /// Sets the replica; only the first call has an effect.
     pub fn follow(&self, views: watch::Receiver<Arc<View>>) {
-        drop(self.views.set(views));
+        self.views.set(views);
     }
 
     /// Reports that this node, `me`, was off: the cluster's CA may have been replaced meanwhile.
