@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use swarm_model::actor::Actor;
 use swarm_model::cluster::ClusterSpec;
 use swarm_model::command::{Command, Op};
-use swarm_model::node::{Availability, NewNode, NodeSpec, Role};
+use swarm_model::new_node::NewNode;
+use swarm_model::node::{Availability, NodeSpec, Role};
 use swarm_net::ca::{ClusterSecret, Root};
 
 use super::*;

@@ -168,7 +168,7 @@ mod tests {
         check(&Op::ReportStatus { node: id, reports: Vec::new() }, false, false);
         let (description, addr) = (NodeDescription::default(), String::new());
         check(&Op::DescribeNode { id, incarnation, description, addr }, false, false);
-        let node = swarm_model::node::NewNode {
+        let node = swarm_model::new_node::NewNode {
             id,
             spec: NodeSpec {
                 role: Role::Manager,

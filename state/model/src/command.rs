@@ -15,7 +15,8 @@ use crate::id::{
 };
 use crate::kind::Kind;
 use crate::meta::{Revision, Term, Version};
-use crate::node::{NewNode, NodeDescription, NodeSpec, Reachability, Role};
+use crate::new_node::NewNode;
+use crate::node::{NodeDescription, NodeSpec, Reachability, Role};
 use crate::object::ObjectSpec;
 use crate::plan::Change;
 use crate::public_key::PublicKey;

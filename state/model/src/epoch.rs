@@ -8,7 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::id::NodeId;
-use crate::node::NewNode;
+use crate::new_node::NewNode;
 
 /// Marks have 53 bits, so that a JSON number represents them exactly.
 const MARK_MASK: u64 = (1 << 53) - 1;

@@ -36,6 +36,7 @@ pub mod meta;
 mod missing_files;
 pub mod mount;
 pub mod name;
+pub mod new_node;
 pub mod node;
 pub mod nodes;
 pub mod object;

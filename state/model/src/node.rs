@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{Incarnation, NodeId, TokenId};
+use crate::id::{Incarnation, NodeId};
 use crate::labels::validate_labels;
 use crate::meta::Meta;
 use crate::public_key::PublicKey;
@@ -251,22 +251,4 @@ impl Node {
         self.spec.availability == Availability::Active
             && self.status.reachability == Reachability::Ready
     }
-}
-
-/// A node that joins the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewNode {
-    /// Its id.
-    pub id: NodeId,
-    /// Role, availability, labels.
-    pub spec: NodeSpec,
-    /// The node's own description.
-    pub description: NodeDescription,
-    /// Its listening address.
-    pub addr: String,
-    /// The limited token that it used.
-    pub token: Option<TokenId>,
-    /// The key in its certificate. `None` while a member runs a program that does not know this field.
-    #[serde(default)]
-    pub public_key: Option<PublicKey>,
 }

@@ -7,8 +7,9 @@ use swarm_model::event::{Action, Subject};
 use swarm_model::id::{Incarnation, NodeId};
 use swarm_model::labels::validate_labels;
 use swarm_model::meta::Version;
+use swarm_model::new_node::NewNode;
 use swarm_model::node::{
-    Availability, CertificateRecord, Drain, NewNode, Node, NodeDescription, NodeSpec, NodeStatus,
+    Availability, CertificateRecord, Drain, Node, NodeDescription, NodeSpec, NodeStatus,
     Reachability, Role, validate_addr,
 };
 use swarm_model::outcome::{Done, Kind, Outcome, Rejection};

@@ -83,7 +83,8 @@ mod tests {
     use swarm_model::epoch::Epoch;
     use swarm_model::id::{ClusterId, NodeId};
     use swarm_model::meta::Term;
-    use swarm_model::node::{Availability, NewNode, NodeSpec};
+    use swarm_model::new_node::NewNode;
+    use swarm_model::node::{Availability, NodeSpec};
 
     use super::*;
 

@@ -15,9 +15,10 @@ use crate::id::{ClusterId, Incarnation, NodeId, ObjectId, RequestId, ServiceId, 
 use crate::job::{JobPolicy, RunPhase};
 use crate::lifecycle::{Hook, Sidecar};
 use crate::meta::{Meta, Revision, Term, Version};
+use crate::new_node::NewNode;
 use crate::node::{
-    Availability, CertificateRecord, NewNode, Node, NodeDescription, NodeSpec, NodeStatus,
-    Reachability, Role,
+    Availability, CertificateRecord, Node, NodeDescription, NodeSpec, NodeStatus, Reachability,
+    Role,
 };
 use crate::placement::Placement;
 use crate::plan::{Change, NewTask};

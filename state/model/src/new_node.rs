@@ -1,0 +1,25 @@
+//! The description of a node in the commands that add it to a cluster.
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{NodeId, TokenId};
+use crate::node::{NodeDescription, NodeSpec};
+use crate::public_key::PublicKey;
+
+/// A node that joins the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewNode {
+    /// Its id.
+    pub id: NodeId,
+    /// Role, availability, labels.
+    pub spec: NodeSpec,
+    /// The node's own description.
+    pub description: NodeDescription,
+    /// Its listening address.
+    pub addr: String,
+    /// The limited token that it used.
+    pub token: Option<TokenId>,
+    /// The key in its certificate. `None` while a member runs a program that does not know this field.
+    #[serde(default)]
+    pub public_key: Option<PublicKey>,
+}
