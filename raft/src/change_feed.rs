@@ -34,9 +34,9 @@ pub enum News {
 
 /// The newest events, shared by both sides.
 #[derive(Debug, Clone, Default)]
-struct Kept(Arc<Mutex<Feed>>);
+struct SharedFeed(Arc<Mutex<Feed>>);
 
-impl Kept {
+impl SharedFeed {
     fn lock(&self) -> MutexGuard<'_, Feed> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -55,7 +55,7 @@ impl Kept {
 pub(crate) struct Publisher {
     views: watch::Sender<Arc<View>>,
     news: broadcast::Sender<Arc<News>>,
-    kept: Kept,
+    kept: SharedFeed,
 }
 
 /// The receiving side: creates receivers.
@@ -63,14 +63,14 @@ pub(crate) struct Publisher {
 pub(crate) struct Published {
     views: watch::Receiver<Arc<View>>,
     news: broadcast::Sender<Arc<News>>,
-    kept: Kept,
+    kept: SharedFeed,
 }
 
 /// Both sides, at the empty state.
 pub(crate) fn channel() -> (Publisher, Published) {
     let (views, viewer) = watch::channel(Arc::new(View::default()));
     let (news, _) = broadcast::channel(NEWS_KEPT);
-    let kept = Kept::default();
+    let kept = SharedFeed::default();
     let publisher = Publisher { views, news: news.clone(), kept: kept.clone() };
     (publisher, Published { views: viewer, news, kept })
 }

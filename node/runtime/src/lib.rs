@@ -40,9 +40,9 @@ use swarm_model::runtime::Signal;
 use tokio::net::TcpStream;
 
 pub use container::{
-    Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Kept, Mount, Network,
-    Owner, Propagation, SHARED, Seccomp, Sharing, Source, Ulimit, check_names, check_user,
-    is_half_filled, remove as remove_tree,
+    Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Mount, Network, Owner,
+    Propagation, SHARED, Seccomp, Sharing, Source, StandaloneState, Ulimit, check_names,
+    check_user, is_half_filled, remove as remove_tree,
 };
 pub use exec::{Errand, ExecInput, ExecOutput, ExecRequest, ExecSession};
 pub use failure::Failure;

@@ -7,7 +7,7 @@ use swarm_model::id::TaskId;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::template::Context;
-use swarm_runtime::{Container, Cpu, Kept, Launch, Network, Sharing};
+use swarm_runtime::{Container, Cpu, Launch, Network, Sharing, StandaloneState};
 
 use super::container::{ImageSupply, Order, VolumeDisk};
 use super::launch::{expanded, expanded_spec};
@@ -28,7 +28,7 @@ pub(crate) async fn launch(
     let context = Context::of(service.id, service.spec.name.as_str(), task, Slot::Replica(1));
     let Container { mounts, read_only, kept, .. } =
         expanded(spec, service.id, &context).map_err(|error| error.to_string())?;
-    let kept = kept.map(|kept| Kept {
+    let kept = kept.map(|kept| StandaloneState {
         is_idle: true,
         sharing: Sharing::default(),
         cpu: Cpu::default(),

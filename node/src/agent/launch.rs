@@ -217,14 +217,14 @@ pub(super) fn expanded(
     }
     let StandaloneOptions { sharing, cpu, borrowed, .. } =
         StandaloneOptions::read(spec.standalone.as_ref()).unwrap_or_default();
-    container.kept = spec.standalone.as_ref().map(|standalone| swarm_runtime::Kept {
+    container.kept = spec.standalone.as_ref().map(|standalone| swarm_runtime::StandaloneState {
         service,
         input: standalone.input,
         is_volatile: standalone.auto_remove,
         sharing,
         cpu,
         borrowed,
-        ..swarm_runtime::Kept::default()
+        ..swarm_runtime::StandaloneState::default()
     });
     Ok(container)
 }

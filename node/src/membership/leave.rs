@@ -79,17 +79,17 @@ async fn leave_now(core: &Core, actor: Actor, force: bool) -> Result<(), Propose
     }
     match parted {
         Ok(()) => Ok(()),
-        Err(Kept::LastManager) if force => Ok(()),
-        Err(Kept::LastManager) => {
+        Err(LeaveRefusal::LastManager) if force => Ok(()),
+        Err(LeaveRefusal::LastManager) => {
             let reason = "this is the last manager: promote another node first, or leave with \
                           --force, which ends the cluster";
             Err(ProposeError::Forbidden { reason: reason.to_owned() })
         }
-        Err(Kept::Because(reason)) if force => {
+        Err(LeaveRefusal::Because(reason)) if force => {
             tracing::warn!(%reason, "leaving without the cluster's consent");
             Ok(())
         }
-        Err(Kept::Because(reason)) => {
+        Err(LeaveRefusal::Because(reason)) => {
             let now = core.consensus.view();
             let left_over = left_over(before.as_ref(), now.nodes.get(&core.id));
             let reason = format!("the cluster did not remove this node ({reason}); {left_over}");
@@ -130,14 +130,14 @@ fn left_over(before: Option<&NodeSpec>, now: Option<&Arc<Node>>) -> String {
 
 /// Why a node did not leave.
 #[derive(Debug, PartialEq, Eq)]
-enum Kept {
+enum LeaveRefusal {
     LastManager,
     Because(String),
 }
 
 /// Asks the leader to remove this node. The leader may change in the meantime, and this node may become the
 /// leader.
-async fn depart(core: &Core, actor: Actor) -> Result<(), Kept> {
+async fn depart(core: &Core, actor: Actor) -> Result<(), LeaveRefusal> {
     let request = LeaveRequest { actor, request: RequestId::from_raw(core.draw()) };
     let began = Instant::now();
     let (mut trouble_since, mut asked, mut leads_since) = (None, false, None);
@@ -151,16 +151,16 @@ async fn depart(core: &Core, actor: Actor) -> Result<(), Kept> {
                 continue;
             }
             if is_last_manager(&core.consensus.view(), core.id) {
-                return Err(Kept::LastManager);
+                return Err(LeaveRefusal::LastManager);
             }
             match step_down(core).await {
                 Ok(()) => Answer::Again("no other node is the leader".to_owned()),
                 Err(Failed::Lead(error)) => Answer::Again(error.to_string()),
-                Err(Failed::LastManager(_)) => Answer::Refused(Kept::LastManager),
-                Err(Failed::Because(reason)) => Answer::Refused(Kept::Because(reason)),
+                Err(Failed::LastManager(_)) => Answer::Refused(LeaveRefusal::LastManager),
+                Err(Failed::Because(reason)) => Answer::Refused(LeaveRefusal::Because(reason)),
             }
         } else if is_last_manager(&core.consensus.view(), core.id) {
-            return Err(Kept::LastManager);
+            return Err(LeaveRefusal::LastManager);
         } else {
             (asked, leads_since) = (true, None);
             say(core, &request).await
@@ -171,7 +171,7 @@ async fn depart(core: &Core, actor: Actor) -> Result<(), Kept> {
             Answer::Again(reason) => reason,
         };
         if trouble_since.get_or_insert_with(Instant::now).elapsed() > FIND_LEADER {
-            return Err(Kept::Because(reason));
+            return Err(LeaveRefusal::Because(reason));
         }
         tokio::time::sleep(LOOK).await;
     }
@@ -200,7 +200,7 @@ async fn step_down(core: &Core) -> Result<(), Failed> {
 enum Answer {
     LetGo,
     /// A retry is useless.
-    Refused(Kept),
+    Refused(LeaveRefusal),
     /// No leader could answer: try again.
     Again(String),
 }
@@ -232,9 +232,9 @@ fn meaning(refusal: Refusal) -> Answer {
         RefusalCode::Removed => Answer::LetGo,
         // The leader may know before this node that the other managers have left.
         RefusalCode::Conflict if refusal.detail == departure::LAST_MANAGER => {
-            Answer::Refused(Kept::LastManager)
+            Answer::Refused(LeaveRefusal::LastManager)
         }
-        RefusalCode::Conflict => Answer::Refused(Kept::Because(refusal.message)),
+        RefusalCode::Conflict => Answer::Refused(LeaveRefusal::Because(refusal.message)),
         _ => Answer::Again(refusal.message),
     }
 }
@@ -286,12 +286,15 @@ mod tests {
         let of = |code| meaning(Refusal::new(code, "why"));
         assert_eq!(of(RefusalCode::Removed), Answer::LetGo);
         assert_eq!(of(RefusalCode::NotLeader), Answer::Again("why".to_owned()));
-        assert_eq!(of(RefusalCode::Conflict), Answer::Refused(Kept::Because("why".to_owned())));
+        assert_eq!(
+            of(RefusalCode::Conflict),
+            Answer::Refused(LeaveRefusal::Because("why".to_owned()))
+        );
     }
 
     #[test]
     fn a_node_learns_from_the_leader_that_it_is_the_last_manager() {
         let refusal = Failed::LastManager(NodeId::from_raw(1)).refusal().expect("it is final");
-        assert_eq!(meaning(refusal), Answer::Refused(Kept::LastManager));
+        assert_eq!(meaning(refusal), Answer::Refused(LeaveRefusal::LastManager));
     }
 }

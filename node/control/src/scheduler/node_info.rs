@@ -60,7 +60,7 @@ struct Hold {
 
 /// The reserved room on one node.
 #[derive(Debug, Clone, Default)]
-struct Kept {
+struct HeldResources {
     holds: Vec<Hold>,
     /// The sum of the needs.
     needs: Resources,
@@ -84,7 +84,7 @@ pub(crate) struct NodeSet<'a> {
     infos: Vec<NodeInfo<'a>>,
     /// Generic resources used by this round's placements.
     generic: BTreeMap<usize, Resources>,
-    kept: BTreeMap<usize, Kept>,
+    kept: BTreeMap<usize, HeldResources>,
     /// The tasks for which room is reserved, and on which node.
     held: BTreeMap<TaskId, usize>,
     /// Every placement of the round.

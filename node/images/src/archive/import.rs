@@ -10,13 +10,13 @@ use crate::store::{BlobWriter, Way};
 use crate::{Digest, Error, ImageConfig, Images, Reference};
 
 /// A reader that stores the data passing through it.
-struct Kept<'a, 'b, R> {
+struct StoringReader<'a, 'b, R> {
     input: R,
     writer: &'a mut BlobWriter<'b>,
     is_gzip: Option<bool>,
 }
 
-impl<R: Read> Read for Kept<'_, '_, R> {
+impl<R: Read> Read for StoringReader<'_, '_, R> {
     fn read(&mut self, part: &mut [u8]) -> io::Result<usize> {
         let count = self.input.read(part)?;
         self.is_gzip.get_or_insert(part[..count].starts_with(&[0x1f]));
@@ -53,7 +53,7 @@ impl Images {
         self.need_writes("import an image")?;
         let mut lease = self.lease();
         let mut writer = self.blobs().writer()?;
-        let mut kept = Kept { input: archive, writer: &mut writer, is_gzip: None };
+        let mut kept = StoringReader { input: archive, writer: &mut writer, is_gzip: None };
         let read = digest_of(&mut kept);
         // Data after the end of the archive belongs to the blob.
         let read = read.and_then(|found| io::copy(&mut kept, &mut io::sink()).map(|_rest| found));

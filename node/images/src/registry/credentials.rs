@@ -88,7 +88,7 @@ impl fmt::Debug for Entry {
 
 /// The place where a login is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Kept {
+pub(super) enum LoginLocation {
     /// In the configuration file.
     Here(Credentials),
     /// In a credential helper.
@@ -109,7 +109,7 @@ fn registry_of(entry: &str) -> &str {
     }
 }
 
-impl Kept {
+impl LoginLocation {
     /// Finds the login for `registry` in `text`, the content of a `~/.docker/config.json`. Returns `None` if there
     /// is none.
     ///
@@ -154,10 +154,10 @@ impl Credentials {
     /// A message for the user that says why the content cannot be used.
     pub fn in_docker(text: &str, registry: &str) -> Result<Option<Self>, String> {
         let login = |kept| match kept {
-            Kept::Here(login) => Some(login),
-            Kept::By { .. } => None,
+            LoginLocation::Here(login) => Some(login),
+            LoginLocation::By { .. } => None,
         };
-        Ok(Kept::find(text, registry)?.and_then(login))
+        Ok(LoginLocation::find(text, registry)?.and_then(login))
     }
 
     /// The login for `registry` that `docker login` has stored in the file `config`, or in the credential
@@ -176,11 +176,11 @@ impl Credentials {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             bytes => bytes.map_err(|error| error.to_string())?,
         };
-        match Kept::find(&encoding::text(&bytes)?, registry)? {
-            Some(Kept::By { program, server }) => {
+        match LoginLocation::find(&encoding::text(&bytes)?, registry)? {
+            Some(LoginLocation::By { program, server }) => {
                 helper::ask(Path::new(&program), &server, home, patience).await
             }
-            Some(Kept::Here(login)) => Ok(Some(login)),
+            Some(LoginLocation::Here(login)) => Ok(Some(login)),
             None => Ok(None),
         }
     }
@@ -233,32 +233,32 @@ mod tests {
             "token.example": {"auth": "PHRva2VuPjp0"},
             "https://kept.example/v2/": {}
             }, "credsStore": "pass", "credHelpers": {"gcr.example": "gcloud"}, "HttpHeaders": {}}"#;
-        let find = |registry| Kept::find(text, registry);
+        let find = |registry| LoginLocation::find(text, registry);
         let password = |user: &str, password: &str| {
             let (user, password) = (user.to_owned(), password.to_owned());
-            Ok(Some(Kept::Here(Credentials::Password { user, password })))
+            Ok(Some(LoginLocation::Here(Credentials::Password { user, password })))
         };
         let by = |name: &str, server: &str| {
             let program = format!("docker-credential-{name}");
-            Ok(Some(Kept::By { program, server: server.to_owned() }))
+            Ok(Some(LoginLocation::By { program, server: server.to_owned() }))
         };
         assert_eq!(find("docker.io"), password("me", "a:b"));
         assert_eq!(find("host:5000"), password("me", "p"));
         assert_eq!(
             find("azure.example"),
-            Ok(Some(Kept::Here(Credentials::Identity("t".to_owned()))))
+            Ok(Some(LoginLocation::Here(Credentials::Identity("t".to_owned()))))
         );
         assert_eq!(find("token.example"), find("azure.example"));
         assert_eq!(find("other.example"), by("pass", "other.example"));
         assert_eq!(find("kept.example"), by("pass", "https://kept.example/v2/"));
         assert_eq!(find("gcr.example"), by("gcloud", "gcr.example"));
-        let hub = Kept::find(r#"{"credsStore": "pass"}"#, "docker.io");
+        let hub = LoginLocation::find(r#"{"credsStore": "pass"}"#, "docker.io");
         assert_eq!(hub, by("pass", "https://index.docker.io/v1/"));
-        assert!(Kept::find(r#"{"credsStore": "../sh"}"#, "x").is_err());
-        assert!(Kept::find("auths", "x").is_err());
-        let misplaced = Kept::find(r#"{"auths": {"x": "c2VjcmV0"}}"#, "x");
+        assert!(LoginLocation::find(r#"{"credsStore": "../sh"}"#, "x").is_err());
+        assert!(LoginLocation::find("auths", "x").is_err());
+        let misplaced = LoginLocation::find(r#"{"auths": {"x": "c2VjcmV0"}}"#, "x");
         assert!(misplaced.is_err_and(|why| why.contains("line 1") && !why.contains("c2Vj")));
-        assert_eq!(Kept::find("\u{feff}{}", "x"), Ok(None));
+        assert_eq!(LoginLocation::find("\u{feff}{}", "x"), Ok(None));
         assert!(!format!("{:?}", find("host:5000")).contains("\"p\""));
     }
 

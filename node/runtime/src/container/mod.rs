@@ -61,8 +61,8 @@ pub(crate) use root::{UPPER, prepare, prepare_anew, prepare_kept, without_device
 pub(crate) use seccomp::compile_usual as compile_usual_filter;
 pub(crate) use setup_error::{Of, Part, Result, SetupError};
 pub use spec::{
-    Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Kept, Mount, Network,
-    Owner, Propagation, Seccomp, Sharing, Source, Ulimit,
+    Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Mount, Network, Owner,
+    Propagation, Seccomp, Sharing, Source, StandaloneState, Ulimit,
 };
 pub(crate) use volumes::own_path as volume_path;
 

@@ -60,13 +60,13 @@ pub struct Container {
     pub network: Network,
     /// Set if its files outlive the task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub kept: Option<Kept>,
+    pub kept: Option<StandaloneState>,
 }
 
 /// The part of a standalone container that all its tasks share: the writable layer, the directories for the
 /// image's volumes, and the socket for attached clients. Only one task at a time uses it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Kept {
+pub struct StandaloneState {
     /// The container.
     pub service: ServiceId,
     /// Its directory. The runtime sets it.

@@ -96,7 +96,7 @@ impl LaunchRecord {
     }
 
     /// What the task shares with the other tasks of its standalone container.
-    pub(super) fn kept(&self) -> Option<&crate::Kept> {
+    pub(super) fn kept(&self) -> Option<&crate::StandaloneState> {
         self.inside.as_ref()?.spec.kept.as_ref()
     }
 

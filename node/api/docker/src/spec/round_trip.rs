@@ -42,7 +42,7 @@ const ROLLBACK_ORDER: &str = "/RollbackConfig/Order";
 const ROLLBACK_BYTES: usize = 64;
 
 /// The checksum of the translation and the sent value, by pointer.
-type Kept = BTreeMap<String, (u32, Value)>;
+type SentValues = BTreeMap<String, (u32, Value)>;
 
 /// FNV-1a of a value's JSON. It is stored, so it must not depend on the version of a library.
 fn checksum(value: Option<&Value>) -> u32 {
@@ -62,7 +62,7 @@ pub(crate) fn remember(spec: &mut service::ServiceSpec, sent: &Value) {
     let shown = translated(spec);
     let networks = 0..spec.task_template.runtime.program().networks.len();
     let options = networks.map(|index| format!("/TaskTemplate/Networks/{index}/DriverOpts"));
-    let mut kept = Kept::new();
+    let mut kept = SentValues::new();
     for pointer in POINTERS.iter().map(ToString::to_string).chain(options) {
         let own = shown.pointer(&pointer);
         let Some(value) = sent.pointer(&pointer).filter(|it| is_set(it) && Some(*it) != own) else {
@@ -89,7 +89,8 @@ pub(crate) fn remember(spec: &mut service::ServiceSpec, sent: &Value) {
 /// A spec in Docker's form. `with_defaults` adds the settings that the client has left out.
 pub(crate) fn show(spec: &service::ServiceSpec, with_defaults: bool) -> Value {
     let mut shown = translated(spec);
-    let kept = spec.labels.get(LABEL).and_then(|text| serde_json::from_str::<Kept>(text).ok());
+    let kept =
+        spec.labels.get(LABEL).and_then(|text| serde_json::from_str::<SentValues>(text).ok());
     let kept = kept.unwrap_or_default();
     let shows_defaults = with_defaults || kept.contains_key(ROLLBACK_ORDER);
     for (pointer, (sum, mut value)) in kept {
