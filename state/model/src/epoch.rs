@@ -7,6 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::fnv;
 use crate::id::NodeId;
 use crate::new_node::NewNode;
 
@@ -80,10 +81,7 @@ impl Epoch {
         let words = [self.number.to_le_bytes(), random.to_le_bytes()];
         let id = node.raw().to_le_bytes();
         let bytes = words.as_flattened().iter().chain(&id);
-        let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-            (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
-        });
-        hash >> FOUNDER_BITS
+        fnv::hash64(bytes.copied()) >> FOUNDER_BITS
     }
 
     /// The relation of `other` to this epoch.

@@ -21,6 +21,7 @@ pub mod endpoint;
 pub mod epoch;
 pub mod event;
 pub mod explanation;
+pub mod fnv;
 pub mod forecast;
 pub mod fuzz;
 pub mod history;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use swarm_model::event::{Action, Subject};
+use swarm_model::fnv;
 use swarm_model::id::{NodeId, ObjectId, ServiceId};
 use swarm_model::kind::Kind;
 use swarm_model::mount::MountSource;
@@ -51,10 +52,7 @@ impl Change<'_> {
         let moment = self.now.as_millis().to_le_bytes();
         let at = self.at.0.to_le_bytes();
         let bytes = seed.iter().chain(&moment).chain(&at).chain(name.as_bytes());
-        let mix = |hash: u128, byte: &u8| {
-            (hash ^ u128::from(*byte)).wrapping_mul(0x0000_0000_0100_0000_0000_0000_0000_013b)
-        };
-        ObjectId::from_raw(bytes.fold(0x6c62_272e_07bb_0142_62b8_2175_6295_c58d, mix))
+        ObjectId::from_raw(fnv::hash128(bytes.copied()))
     }
 
     /// Records that the volumes of `task` have data on its node, if its program has run there.

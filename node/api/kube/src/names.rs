@@ -1,5 +1,6 @@
 //! Names and labels of the native objects that are created from Kubernetes objects.
 
+use swarm_model::fnv;
 use swarm_model::name::{NAME_MAX, Name};
 
 /// The label that names the Kubernetes object behind a native one, like `Deployment/default/web`.
@@ -84,8 +85,7 @@ pub fn secret_key(namespace: &str, name: &str, key: &str) -> (Name, String) {
 
 /// A hash that is stable across releases (FNV-1a).
 pub(crate) fn hash(text: &str) -> u64 {
-    let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, mix)
+    fnv::hash64(text.bytes())
 }
 
 /// Converts a text to a valid name. A long or invalid text is shortened and gets a hash as its suffix.

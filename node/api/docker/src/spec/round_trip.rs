@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use swarm_model::fnv;
 use swarm_model::labels::LABEL_MAX;
 use swarm_model::service;
 use swarm_model::update::UpdatePolicy;
@@ -47,7 +48,7 @@ type SentValues = BTreeMap<String, (u32, Value)>;
 /// FNV-1a of a value's JSON. It is stored, so it must not depend on the version of a library.
 fn checksum(value: Option<&Value>) -> u32 {
     let text = value.unwrap_or(&Value::Null).to_string();
-    text.bytes().fold(0x811c_9dc5, |sum, byte| (sum ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+    fnv::hash32(text.bytes())
 }
 
 fn translated(spec: &service::ServiceSpec) -> Value {
