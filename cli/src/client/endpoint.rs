@@ -66,22 +66,6 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// Percent-encodes one path segment or query value.
-pub(crate) fn encode(text: &str) -> String {
-    const HEX: &[u8; 16] = b"0123456789ABCDEF";
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~') {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push('%');
-            encoded.push(char::from(HEX[usize::from(byte >> 4)]));
-            encoded.push(char::from(HEX[usize::from(byte & 15)]));
-        }
-    }
-    encoded
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -93,11 +77,5 @@ mod tests {
         for host in ["", "tcp://x:1", "unix://relative", "/run/a"] {
             assert!(Endpoint::parse(host).is_err(), "{host}");
         }
-    }
-
-    #[test]
-    fn segments_are_percent_encoded() {
-        assert_eq!(encode("web.1-a_b~"), "web.1-a_b~");
-        assert_eq!(encode("a/b ü"), "a%2Fb%20%C3%BC");
     }
 }

@@ -13,9 +13,10 @@ mod stream;
 mod transfer;
 
 pub(crate) use build::Producer;
-pub(crate) use endpoint::{Endpoint, encode};
+pub(crate) use endpoint::Endpoint;
 pub(crate) use session::{Session, lost};
 pub(crate) use stream::Lines;
+pub(crate) use swarm_model::percent::encode;
 pub(crate) use transfer::Source;
 
 use std::sync::Arc;

@@ -42,6 +42,7 @@ pub mod node;
 pub mod nodes;
 pub mod object;
 pub mod outcome;
+pub mod percent;
 pub mod place;
 pub mod placement;
 pub mod plan;

@@ -5,10 +5,10 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use serde::de::DeserializeOwned;
+use swarm_model::percent::decode;
 use swarm_node::api::{Body, BodyError, Native};
 
 use super::body::{self, Parsed};
-use super::encoding::decode;
 use super::error::Error;
 use super::execs::Execs;
 use super::node::Node;

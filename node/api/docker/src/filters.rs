@@ -173,7 +173,8 @@ mod tests {
     #[test]
     fn all_forms_of_filters_are_read() {
         let read = |text: &str| {
-            let query = Query::parse(Some(&format!("filters={}", crate::encoding::encode(text))));
+            let query =
+                Query::parse(Some(&format!("filters={}", swarm_model::percent::encode(text))));
             Filters::of(&query).map(|filters| filters.to_text()).map_err(|error| error.message)
         };
         let expected = Ok(r#"{"label":["a=b"]}"#.to_owned());

@@ -12,7 +12,6 @@ mod cleanup;
 mod cluster;
 mod containers;
 mod detach;
-mod encoding;
 mod error;
 mod events;
 mod exec;

@@ -5,11 +5,11 @@ use http::{Method, Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use swarm_model::percent::encode;
 use swarm_node::api::json;
 use swarm_node::api::types::ErrorBody;
 use swarm_node::api::{Body, Native};
 
-use super::encoding::encode;
 use super::error::Error;
 
 /// A client for the native API of this node.

@@ -1,8 +1,8 @@
 //! The query of a request. Unknown parameters are ignored.
 
+use swarm_model::percent::decode_query;
 use swarm_runtime::chunk::Size;
 
-use super::encoding::decode_query;
 use super::error::Error;
 
 /// The parameters.

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
+use swarm_model::percent::{decode, decode_query};
 
 use crate::node::Node;
 use crate::reply::Error;
@@ -53,9 +54,7 @@ impl Call {
         Ok(Self {
             node,
             path: head.uri.path().split('/').filter(|it| !it.is_empty()).map(decode).collect(),
-            query: pairs
-                .map(|(name, value)| (name.to_owned(), decode(&value.replace('+', " "))))
-                .collect(),
+            query: pairs.map(|(name, value)| (name.to_owned(), decode_query(value))).collect(),
             media: text(header::CONTENT_TYPE).split(';').next().unwrap_or_default().to_owned(),
             program: text(header::USER_AGENT).chars().take_while(|c| *c != '/').take(128).collect(),
             wants_table: text(header::ACCEPT).contains("as=Table"),
@@ -74,26 +73,10 @@ impl Call {
     pub(crate) fn all(&self, name: &str) -> Vec<String> {
         let pairs = self.head.uri.query().unwrap_or_default().split('&');
         let values = pairs.filter_map(|it| it.strip_prefix(name)?.strip_prefix('='));
-        values.map(|it| decode(&it.replace('+', " "))).collect()
+        values.map(decode_query).collect()
     }
 
     pub(crate) fn is(&self, name: &str) -> bool {
         matches!(self.get(name), "true" | "True" | "1")
     }
-}
-
-/// Replaces escapes like `%2F`.
-fn decode(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        match part
-            .split_at_checked(2)
-            .and_then(|(code, rest)| Some((u8::from_str_radix(code, 16).ok()?, rest)))
-        {
-            Some((byte, rest)) => bytes.extend([byte].iter().chain(rest.as_bytes())),
-            None => bytes.extend(b"%".iter().chain(part.as_bytes())),
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }

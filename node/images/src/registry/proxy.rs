@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Uri;
+use swarm_model::percent::decode;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::address::Address;
@@ -39,26 +40,6 @@ impl fmt::Debug for Proxy {
     }
 }
 
-/// Decodes percent-encoded text: `%41` becomes `A`.
-fn decoded(text: &str) -> String {
-    let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
-    while let Some((first, behind)) = rest.split_first() {
-        let digits = behind.get(..2).and_then(|digits| std::str::from_utf8(digits).ok());
-        let escaped = digits.filter(|_digits| *first == b'%');
-        match escaped.and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(byte) => {
-                bytes.push(byte);
-                rest = &behind[2..];
-            }
-            None => {
-                bytes.push(*first);
-                rest = behind;
-            }
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
 impl Proxy {
     /// Parses `http://user:password@proxy:3128`. The scheme is optional.
     fn read(text: &str) -> Option<Self> {
@@ -67,7 +48,7 @@ impl Proxy {
         let uri: Uri = url.parse().ok()?;
         let login = uri.authority()?.as_str().rsplit_once('@').map(|(login, _host)| {
             let (user, password) = login.split_once(':').unwrap_or((login, ""));
-            format!("Basic {}", STANDARD.encode(format!("{}:{}", decoded(user), decoded(password))))
+            format!("Basic {}", STANDARD.encode(format!("{}:{}", decode(user), decode(password))))
         });
         Some(Self { address: Address::of(&uri)?, login })
     }

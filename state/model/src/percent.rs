@@ -1,9 +1,9 @@
-//! Percent-encoding of paths and queries.
+//! Percent-encoding of the parts of URLs.
 
 use std::fmt::Write as _;
 
 /// Encodes everything except letters, digits and `-._~`.
-pub(crate) fn encode(text: &str) -> String {
+pub fn encode(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
@@ -17,7 +17,7 @@ pub(crate) fn encode(text: &str) -> String {
 }
 
 /// Decodes a path segment. Unlike [`decode_query`], it leaves `+` as it is.
-pub(crate) fn decode(text: &str) -> String {
+pub fn decode(text: &str) -> String {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let Some((first, behind)) = rest.split_first() {
@@ -38,7 +38,7 @@ pub(crate) fn decode(text: &str) -> String {
 }
 
 /// Decodes a name or value of a query, where `+` is a space.
-pub(crate) fn decode_query(text: &str) -> String {
+pub fn decode_query(text: &str) -> String {
     decode(&text.replace('+', " "))
 }
 
@@ -52,6 +52,8 @@ mod tests {
             assert_eq!(decode(&encode(text)), text);
             assert_eq!(decode_query(&encode(text)), text);
         }
+        assert_eq!(encode("web.1-a_b~"), "web.1-a_b~");
+        assert_eq!(encode("a/b ü"), "a%2Fb%20%C3%BC");
         assert_eq!(decode_query("a+b%2Bc"), "a b+c");
         assert_eq!((decode("100%"), decode("%zz")), ("100%".to_owned(), "%zz".to_owned()));
     }
