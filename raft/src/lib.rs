@@ -6,7 +6,6 @@
 pub mod fuzz;
 pub mod membership;
 
-mod blocking;
 mod change_feed;
 mod coherence;
 mod consensus;
@@ -30,6 +29,7 @@ mod service;
 mod snapshot;
 mod status;
 mod succession;
+mod table_access;
 mod tail;
 mod timing;
 mod types;

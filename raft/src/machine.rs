@@ -133,7 +133,8 @@ impl RaftStateMachine<Types> for StateMachine {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, bytes: Bytes) -> io::Result<()> {
         let kept = bytes.clone();
         let work = self.snapshots.work();
-        let machine = work.run(move || Machine::restore(&kept).map_err(io::Error::other)).await?;
+        let machine =
+            work.try_run(move || Machine::restore(&kept).map_err(io::Error::other)).await?;
         // Restore first, then store: bytes that are not a valid state must not replace the old snapshot.
         self.snapshots.save(meta.clone(), bytes).await?;
         self.machine = machine;
@@ -166,7 +167,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let machine = self.machine.clone();
         let work = self.snapshots.work();
-        let bytes = work.run(move || machine.snapshot().map_err(io::Error::other)).await?;
+        let bytes = work.try_run(move || machine.snapshot().map_err(io::Error::other)).await?;
         let bytes = Bytes::from(bytes);
         self.snapshots.save(self.meta.clone(), bytes.clone()).await?;
         self.pace.took(bytes.len() as u64);

@@ -6,10 +6,11 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use swarm_file::blocking::Blocking;
 use swarm_net::frame;
 use swarm_state::store::{Error, SnapshotTable};
 
-use crate::blocking::{Blocking, User, is_full, wait_for_room};
+use crate::table_access::{User, is_full, wait_for_room};
 use crate::types::{Snapshot, SnapshotMeta};
 use crate::wire::SnapshotHead;
 
@@ -51,7 +52,7 @@ impl Snapshots {
                 *stored = Some(meta);
                 Ok(())
             };
-            match self.work.run(work).await {
+            match self.work.try_run(work).await {
                 Err(error) if is_full(&error) => wait_for_room(&error).await,
                 result => return result,
             }
@@ -70,7 +71,7 @@ impl Snapshots {
             *stored = Some(meta.clone());
             Ok(Some(Snapshot { meta, snapshot: bytes }))
         };
-        self.work.run(work).await
+        self.work.try_run(work).await
     }
 }
 

@@ -3,7 +3,6 @@
 //! A runtime starts one program once and reports how it ended. Other crates decide what runs, when and how often.
 
 pub mod archive;
-pub mod blocking;
 mod bpf;
 pub mod cgroup;
 pub mod chunk;
@@ -38,6 +37,8 @@ use swarm_model::probe::Check;
 use swarm_model::resources::Limits;
 use swarm_model::runtime::Signal;
 use tokio::net::TcpStream;
+
+pub use swarm_file::blocking;
 
 pub use container::{
     Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Mount, Network, Owner,

@@ -14,15 +14,16 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{LogState, OptionalSend, StorageError};
+use swarm_file::blocking::Blocking;
 use swarm_state::store::disk::MemDisk;
 use swarm_state::store::{LogOptions, Store};
 
 use super::{LogStore, Reader, half_open};
-use crate::blocking::{Blocking, users};
 use crate::change_feed;
 use crate::machine::StateMachine;
 use crate::pace::Pace;
 use crate::snapshot::Snapshots;
+use crate::table_access::users;
 use crate::types::{Entry, LogId, Payload, Types, Vote, log_id};
 
 /// The log without the added records.

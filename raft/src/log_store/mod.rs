@@ -8,13 +8,14 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::blocking::{Blocking, User, is_full, wait_for_room};
 use crate::payload;
+use crate::table_access::{User, is_full, wait_for_room};
 use crate::types::{self, Entry, LogId, Types, Vote};
 use crate::wire::{Ballot, LogAt};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::{LogState, OptionalSend};
+use swarm_file::blocking::Blocking;
 use swarm_net::frame;
 use swarm_state::mistake::{Mistake, plant};
 use swarm_state::store::{
@@ -87,7 +88,7 @@ impl LogStore {
                 let mut table = table.lock().unwrap_or_else(PoisonError::into_inner);
                 Ok(change(&mut table)?)
             };
-            match self.work.run(work).await {
+            match self.work.try_run(work).await {
                 Err(error) if is_full(&error) => wait_for_room(&error).await,
                 result => return result,
             }

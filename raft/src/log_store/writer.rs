@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::storage::IOFlushed;
+use swarm_file::blocking::Blocking;
 use swarm_net::task::TaskGroup;
 use swarm_state::mistake::{Mistake, plant, planted};
 use swarm_state::store::{SyncHandle, VoteTable};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::blocking::{Blocking, User};
+use crate::table_access::User;
 use crate::types::Types;
 
 /// Maximum number of requests that wait for the disk. Beyond that, the core itself has to wait.
@@ -292,8 +293,8 @@ mod tests {
     use swarm_state::store::{LogOptions, Store};
 
     use super::*;
-    use crate::blocking::users;
     use crate::log_store::LogStore;
+    use crate::table_access::users;
     use crate::types::{Entry, Payload, log_id};
 
     fn open(disk: &Arc<MemDisk>) -> LogStore {

@@ -13,6 +13,7 @@ use futures::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesResponse, VoteRequest};
 use serde::de::DeserializeOwned;
+use swarm_file::blocking::Blocking;
 use swarm_model::node::Role;
 use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
@@ -20,7 +21,6 @@ use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream, Peer};
 use swarm_state::mistake::{Mistake, plant};
 use tokio::sync::RwLock;
 
-use crate::blocking::Blocking;
 use crate::contact::Contact;
 use crate::gate::Gate;
 use crate::machine::Raft;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use openraft::errors::RaftError;
 use openraft::raft::AppendEntriesResponse;
+use swarm_file::blocking::Blocking;
 use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::transport::{CallError, MessageStream, Peer};
@@ -13,7 +14,6 @@ use swarm_state::codec::SNAPSHOT_BYTES_MAX;
 use swarm_state::machine::Machine;
 
 use super::{Guard, Raft, speaks_for_itself};
-use crate::blocking::Blocking;
 use crate::network::within;
 use crate::types::{AppendRequest, Snapshot, SnapshotMeta, Types, Vote};
 use crate::wire::{SnapshotAnswer, SnapshotHello};
@@ -94,7 +94,8 @@ pub(crate) async fn install(
     }
     // openraft treats a snapshot that cannot be installed as a broken disk, so check it first.
     let state = bytes.clone();
-    let checked = work.run(move || Machine::restore(&state).map(drop).map_err(io::Error::other));
+    let checked =
+        work.try_run(move || Machine::restore(&state).map(drop).map_err(io::Error::other));
     if let Err(error) = checked.await {
         return Ok(SnapshotAnswer::Failed(error.to_string()));
     }

@@ -15,6 +15,7 @@ use std::time::Duration;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendEntriesResponse;
+use swarm_file::blocking::Blocking;
 use swarm_model::id::NodeId;
 use swarm_net::frame;
 use swarm_net::rpc::Method;
@@ -26,7 +27,6 @@ pub(crate) use archive::Archive;
 pub(crate) use serve::TailServer;
 pub use sources::Sources;
 
-use crate::blocking::Blocking;
 use crate::contact::Contact;
 use crate::gate::Gate;
 use crate::machine::Raft;

@@ -192,6 +192,7 @@ mod tests {
 
     use openraft::Config;
     use openraft::entry::RaftEntry;
+    use swarm_file::blocking::Blocking;
     use swarm_model::id::NodeId;
     use swarm_model::meta::Revision;
     use swarm_model::node::Role;
@@ -204,13 +205,13 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::blocking::{Blocking, users};
     use crate::change_feed;
     use crate::log_store::LogStore;
     use crate::machine::StateMachine;
     use crate::network::Peers;
     use crate::pace::Pace;
     use crate::snapshot::Snapshots;
+    use crate::table_access::users;
     use crate::types::{
         COMMAND, Encoded, Entry, Id, Payload, Snapshot, SnapshotMeta, StoredMembership, log_id,
     };

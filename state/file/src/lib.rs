@@ -6,8 +6,9 @@
 //! accepted. One flipped bit is corrected; more damage is an error.
 //!
 //! [`DiskReserve`] keeps space on the disk free for these files. [`encoding`] decodes the text files that users
-//! write.
+//! write. [`blocking`] runs file access from async code.
 
+pub mod blocking;
 mod disk_reserve;
 pub mod encoding;
 

@@ -1,4 +1,6 @@
-//! Runs a node's blocking work on files and tables. Consensus and task output use their own threads.
+//! Runs blocking work on files and tables from async code.
+
+use std::io;
 
 /// The way in which blocking work is run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +23,22 @@ impl Blocking {
                 // The runtime is shutting down and never started the work. The shutdown also drops the caller.
                 Err(_shut_down) => std::future::pending().await,
             },
+        }
+    }
+
+    /// Like [`Blocking::run`], for callers that have to report every failure as an error.
+    ///
+    /// # Errors
+    /// The error of `work`. On the thread pool, a panic and a shutdown of the runtime are errors, too.
+    pub async fn try_run<T: Send + 'static>(
+        self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        match self {
+            Self::Inline => work(),
+            Self::Threads => {
+                tokio::task::spawn_blocking(work).await.map_err(io::Error::other).flatten()
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Runs blocking work, waits while the disk is full, and reports when the tables are free again.
+//! Waits while the disk is full, and reports when the tables are free again.
 
 use std::io;
 use std::sync::Arc;
@@ -8,30 +8,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Interval at which a write to a full disk is tried again.
 const ROOM_RETRY: Duration = Duration::from_millis(500);
-
-/// The way in which blocking work is run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Blocking {
-    /// On tokio's blocking thread pool.
-    Threads,
-    /// At once, in the calling task: for simulations.
-    Inline,
-}
-
-impl Blocking {
-    /// Runs `work` and waits for the result.
-    pub(crate) async fn run<T: Send + 'static>(
-        self,
-        work: impl FnOnce() -> io::Result<T> + Send + 'static,
-    ) -> io::Result<T> {
-        match self {
-            Self::Inline => work(),
-            Self::Threads => {
-                tokio::task::spawn_blocking(work).await.map_err(io::Error::other).flatten()
-            }
-        }
-    }
-}
 
 /// Whether an operation failed only because the disk is full, so that nothing changed.
 pub(crate) fn is_full(error: &io::Error) -> bool {
