@@ -58,6 +58,6 @@ pub use tasks::{InUse, Tasks};
 /// Files in tar archives with their metadata, for other crates.
 pub mod files {
     pub use crate::layer::{
-        Attributes, DEPTH_MAX, EXTENTS_MAX, Extents, inflate, unpack_files as unpack,
+        Attributes, DEPTH_MAX, EXTENTS_MAX, Extents, inflate, open, unpack_files as unpack,
     };
 }

@@ -1,6 +1,6 @@
 //! Reads contexts and layers, and writes archives.
 //!
-//! Paths and links in these trees are not trusted. Every file is opened by `entry::open`, which follows no link,
+//! Paths and links in these trees are not trusted. `swarm_images::files::open` opens every file and follows no link,
 //! and `resolve` interprets links within the root. This module never writes to a tree.
 
 mod archive;

@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use rustix::fs::{Dir, FileType, Mode, OFlags, Stat, fgetxattr, fstat, major, minor, readlinkat};
 use rustix::io::Errno;
-use swarm_images::files::Attributes;
+use swarm_images::files::{Attributes, open};
 use tar::EntryType;
 
-use super::entry::{DiskFile, Entry, Kind, READ, open};
+use super::entry::{DiskFile, Entry, Kind, READ};
 use super::resolve::{check_depth, resolve};
 use crate::error::Error;
 

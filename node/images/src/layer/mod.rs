@@ -21,6 +21,7 @@ use std::thread;
 pub use attributes::Attributes;
 pub(crate) use attributes::{set_sum, sum};
 pub(crate) use below::Below;
+pub use below::open;
 pub use extents::{EXTENTS_MAX, Extents};
 pub use inflate::inflate;
 pub use places::DEPTH_MAX;
