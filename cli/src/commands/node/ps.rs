@@ -1,13 +1,13 @@
 //! `swarm node ps`: lists the tasks on nodes.
 
 use clap::Args;
-use swarm_node::api::types::{NodeEntry, TaskEntry};
+use swarm_node::api::types::NodeEntry;
 
 use super::path;
 use crate::client::Client;
-use crate::commands::{last_line, list_query, stale_query, tasks};
+use crate::commands::{stale_query, tasks};
 use crate::exit::Failure;
-use crate::output::list::{self, ListOptions, filters_json};
+use crate::output::list::ListOptions;
 
 /// List the tasks of nodes
 ///
@@ -36,13 +36,6 @@ impl Ps {
             let node: NodeEntry = client.get(&path(reference), stale).await?;
             filters.push(("node".to_owned(), node.node.id.to_string()));
         }
-        let filters = filters_json(&filters);
-        let query = list_query(filters.as_deref(), self.list.stale);
-        let mut tasks: Vec<TaskEntry> = client.get("/v1/tasks", &query).await?;
-        if self.list.show.is_for_people() {
-            last_line::list(client, &mut tasks).await;
-        }
-        let rows = tasks::rows(tasks);
-        list::show(&rows, tasks::columns(&rows), &self.list.show)
+        tasks::show(client, &filters, &self.list).await
     }
 }

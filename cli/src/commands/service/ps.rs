@@ -1,17 +1,17 @@
 //! `swarm service ps`: lists the tasks of services.
 
 use clap::Args;
-use swarm_node::api::types::{PortConflict, ServiceEntry, TaskEntry};
+use swarm_node::api::types::{PortConflict, ServiceEntry};
 
 use super::path;
 use super::runs::run_line;
 use super::scaling::scaling_line;
 use crate::client::Client;
-use crate::commands::{last_line, list_query, stale_query, tasks};
+use crate::commands::{stale_query, tasks};
 use crate::exit::Failure;
 use crate::output;
 use crate::output::escape::one_line;
-use crate::output::list::{self, ListOptions, filters_json};
+use crate::output::list::ListOptions;
 
 /// List the tasks of services
 ///
@@ -60,14 +60,7 @@ impl Ps {
             }
         }
         if any {
-            let filters = filters_json(&filters);
-            let query = list_query(filters.as_deref(), self.list.stale);
-            let mut tasks: Vec<TaskEntry> = client.get("/v1/tasks", &query).await?;
-            if self.list.show.is_for_people() {
-                last_line::list(client, &mut tasks).await;
-            }
-            let rows = tasks::rows(tasks);
-            list::show(&rows, tasks::columns(&rows), &self.list.show)?;
+            tasks::show(client, &filters, &self.list).await?;
             updates.iter().for_each(|update| output::note(&one_line(update)));
         }
         failed.map_or(Ok(()), Err)

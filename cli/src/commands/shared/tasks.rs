@@ -10,8 +10,12 @@ use swarm_model::task_state::ObservedState;
 use swarm_model::units::Timestamp;
 use swarm_node::api::types::{Outlook, TaskEntry};
 
+use super::last_line;
+use super::query::list_query;
+use crate::client::Client;
 use crate::clock::{ago, now};
-use crate::output::list::{Column, Cut, Row};
+use crate::exit::Failure;
+use crate::output::list::{self, Column, Cut, ListOptions, Row, filters_json};
 use crate::output::secret;
 
 /// The columns of task lists.
@@ -30,6 +34,25 @@ const WITH_PORTS: [Column; 8] = {
     let [id, name, command, node, desired, current, error] = COLUMNS;
     [id, name, command, node, desired, current, ("Ports", "PORTS", Cut::No), error]
 };
+
+/// Prints the tasks that match `filters`.
+///
+/// # Errors
+/// When no node answers, or the format is invalid.
+pub(crate) async fn show(
+    client: &Client,
+    filters: &[(String, String)],
+    options: &ListOptions,
+) -> Result<(), Failure> {
+    let filters = filters_json(filters);
+    let query = list_query(filters.as_deref(), options.stale);
+    let mut tasks: Vec<TaskEntry> = client.get("/v1/tasks", &query).await?;
+    if options.show.is_for_people() {
+        last_line::list(client, &mut tasks).await;
+    }
+    let rows = rows(tasks);
+    list::show(&rows, columns(&rows), &options.show)
+}
 
 /// The columns for these rows.
 pub(crate) fn columns(rows: &[TaskRow]) -> &'static [Column] {
