@@ -12,8 +12,8 @@ use swarm_model::view::View;
 
 use crate::facts::{Facts, recency};
 use crate::gate;
+use crate::node_names::NodeNames;
 use crate::outlook::{Outlook, outlook};
-use crate::places::Places;
 use crate::platforms::Platforms;
 use crate::scheduler::explain::{OneMore, one_more};
 use crate::volume_affinity;
@@ -35,14 +35,14 @@ pub fn explain_with(
     let facts = Facts { platforms, ..Facts::for_reading(view, now, &nothing) };
     let waits_for = gate::why_shut(view, service).as_deref().unwrap_or_default().to_owned();
     let OneMore { refusal, preemption, nodes } = one_more(facts, service, waits_for.is_empty());
-    let places = Places::of(view);
+    let node_names = NodeNames::of(view);
     Some(Explanation {
         service: service.id,
         service_name: service.spec.name.to_string(),
         refusal,
         waits_for,
         waiting: view.tasks_of(service.id).filter_map(|task| waiting(facts, task)).collect(),
-        unready: view.tasks_of(service.id).filter_map(|task| unready(&places, task)).collect(),
+        unready: view.tasks_of(service.id).filter_map(|task| unready(&node_names, task)).collect(),
         bound: view.tasks_of(service.id).filter_map(|task| bound(view, service, task)).collect(),
         preemption,
         nodes,
@@ -76,10 +76,10 @@ fn bound(view: &View, service: &Service, task: &Task) -> Option<Waiting> {
 }
 
 /// The output of a task's probes, if they prevent it from being running or ready.
-fn unready(places: &Places<'_>, task: &Task) -> Option<Waiting> {
+fn unready(node_names: &NodeNames<'_>, task: &Task) -> Option<Waiting> {
     let status = &task.status;
     let health = status.health.as_ref().filter(|health| task.is_active() && !health.ready)?;
-    let place = places.get(task.node?);
+    let place = node_names.get(task.node?);
     let what = match health.status {
         HealthState::Starting => "not healthy yet",
         HealthState::Unhealthy => "unhealthy",

@@ -17,7 +17,7 @@ use swarm_model::view::View;
 use crate::enforcer::{Stance, stance};
 use crate::facts::Facts;
 use crate::gate;
-use crate::places::Places;
+use crate::node_names::NodeNames;
 use crate::scheduler::{Balance, Gain, Pair};
 
 /// The best moves, at most `most`. Global services, jobs, and services that are in an update or use `binpack` are
@@ -32,8 +32,8 @@ pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
         .filter(|it| is_at_rest(facts, it))
         .map(|service| (service.id, service))
         .collect();
-    let (balance, places) = (Balance::new(facts), Places::of(view));
-    let mut round = Round { facts, balance, places, moves: Vec::new() };
+    let (balance, node_names) = (Balance::new(facts), NodeNames::of(view));
+    let mut round = Round { facts, balance, node_names, moves: Vec::new() };
     // A move can make another move worthwhile for a service that was already considered.
     while round.pass(&services, most) {}
     round.moves
@@ -65,7 +65,7 @@ fn is_at_rest(facts: Facts<'_>, service: &Service) -> bool {
 struct Round<'a> {
     facts: Facts<'a>,
     balance: Balance<'a>,
-    places: Places<'a>,
+    node_names: NodeNames<'a>,
     /// The moves so far, the best first.
     moves: Vec<Move>,
 }
@@ -113,7 +113,7 @@ impl<'a> Round<'a> {
             if last.from.id == to {
                 return false;
             }
-            last.to = self.places.get(to);
+            last.to = self.node_names.get(to);
             pair.reason.clone_into(&mut last.reason);
             self.balance.carry(service, pair);
             return true;
@@ -123,8 +123,8 @@ impl<'a> Round<'a> {
             task: task.id,
             version: task.meta.version,
             name: format!("{}.{}", service.spec.name, task.slot),
-            from: self.places.get(from),
-            to: self.places.get(to),
+            from: self.node_names.get(from),
+            to: self.node_names.get(to),
             gain: pair.gain.gap,
             reason: pair.reason.clone(),
         };

@@ -2,15 +2,15 @@
 //!
 //! It uses the rules of `reconcile`, but decides nothing.
 
-use swarm_model::place::Place;
+use swarm_model::node_name::NodeName;
 use swarm_model::task::{Eviction, Task};
 use swarm_model::task_state::DesiredState;
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::held_back::HeldBack;
+use crate::node_names::NodeNames;
 use crate::outlook::{Outlook, outlook};
-use crate::places::Places;
 
 /// The name of a task: `web.1`, or `agent.NODE` for a global service.
 pub fn task_name(view: &View, task: &Task) -> String {
@@ -30,7 +30,7 @@ pub struct TaskSummary {
     /// The name of its service; empty if that is gone.
     pub service_name: String,
     /// Its node.
-    pub place: Option<Place>,
+    pub place: Option<NodeName>,
     /// What happens to the task next.
     pub outlook: Outlook,
     /// An explanation: how the previous task ended, why there is no restart, or which task preempted it. May be
@@ -47,14 +47,14 @@ pub struct TaskSummary {
 pub struct Summaries<'v> {
     view: &'v View,
     now: Timestamp,
-    places: Places<'v>,
+    node_names: NodeNames<'v>,
     held_back: HeldBack<'v>,
 }
 
 impl<'v> Summaries<'v> {
     /// For the tasks of `view`.
     pub fn new(view: &'v View, now: Timestamp) -> Self {
-        Self { view, now, places: Places::of(view), held_back: HeldBack::new(view, now) }
+        Self { view, now, node_names: NodeNames::of(view), held_back: HeldBack::new(view, now) }
     }
 
     /// The summary of `task`.
@@ -81,7 +81,7 @@ impl<'v> Summaries<'v> {
         TaskSummary {
             name: task_name(self.view, &task),
             service_name: service.map_or_else(String::new, |it| it.spec.name.to_string()),
-            place: task.node.map(|node| self.places.get(node)),
+            place: task.node.map(|node| self.node_names.get(node)),
             current: service.is_some_and(|it| it.template_version == task.template_version),
             rejected_everywhere: rejected.is_some() && !given_up,
             outlook,
@@ -95,7 +95,9 @@ impl<'v> Summaries<'v> {
         let by = match task.eviction? {
             Eviction::Preempted { by } => by,
             Eviction::Rebalanced { to, .. } => {
-                return task.is_active().then(|| format!("will move to {}", self.places.get(to)));
+                return task
+                    .is_active()
+                    .then(|| format!("will move to {}", self.node_names.get(to)));
             }
         };
         let other = self.view.tasks.get(&by);

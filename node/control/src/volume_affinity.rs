@@ -14,7 +14,7 @@ use swarm_model::update::Order;
 use swarm_model::view::View;
 
 use crate::facts;
-use crate::places::Places;
+use crate::node_names::NodeNames;
 
 /// The location of a slot's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -87,9 +87,10 @@ fn volume_name(view: &View, id: ObjectId) -> &str {
 
 /// The location as text.
 pub(crate) fn tell(view: &View, home: Home) -> String {
-    let places = Places::of(view);
-    let tell =
-        |volume, node| format!("volume {} is on {}", volume_name(view, volume), places.get(node));
+    let node_names = NodeNames::of(view);
+    let tell = |volume, node| {
+        format!("volume {} is on {}", volume_name(view, volume), node_names.get(node))
+    };
     match home {
         Home::Anywhere => String::new(),
         Home::On { node, volume } => tell(volume, node),

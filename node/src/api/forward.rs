@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use swarm_control::task_name;
 use swarm_model::node::Reachability;
-use swarm_model::place::Place;
+use swarm_model::node_name::NodeName;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 use swarm_net::transport::MessageStream;
@@ -145,7 +145,7 @@ async fn connect(
     view: &View,
     task: &Task,
     port: u16,
-) -> Result<(MessageStream, Place), ApiError> {
+) -> Result<(MessageStream, NodeName), ApiError> {
     let name = task_name(view, task);
     let silent = |_late| ApiError::unavailable(format!("{name}: its node does not answer"));
     timeout(PATIENCE, accepted(api, view, task, port)).await.map_err(silent)?
@@ -156,7 +156,7 @@ async fn accepted(
     view: &View,
     task: &Task,
     port: u16,
-) -> Result<(MessageStream, Place), ApiError> {
+) -> Result<(MessageStream, NodeName), ApiError> {
     let ask = Reach::Forward(ForwardAsk { task: task.id, port });
     let (mut stream, place) = session::reach(api, view, task, ask).await?;
     let said = match stream.recv().await {

@@ -11,7 +11,7 @@ use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use tokio::time::sleep;
 
-use swarm_control::places::Places;
+use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::units::Timestamp;
@@ -59,7 +59,7 @@ impl LogLane {
         let hostname = view.nodes.get(&node).map(|node| node.description.hostname.clone());
         let hostname = hostname.unwrap_or_else(|| node.to_string());
         Self {
-            hostname_shared: Places::of(&view).is_shared(&hostname),
+            hostname_shared: NodeNames::of(&view).is_shared(&hostname),
             hostname,
             tasks: tasks.into_iter().map(name).collect(),
             backend,

@@ -23,11 +23,11 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{interval, sleep};
 
-use swarm_control::places::Places;
+use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::node::Reachability;
-use swarm_model::place::Place;
+use swarm_model::node_name::NodeName;
 use swarm_model::task::Task;
 use swarm_model::task_state::ObservedState;
 use swarm_model::view::View;
@@ -101,7 +101,7 @@ impl Client {
     }
 
     /// Answers 101 and then forwards chunks. `place` names the node in messages to the client.
-    pub(super) fn forward(self, api: &Api, stream: MessageStream, place: Place) -> Response {
+    pub(super) fn forward(self, api: &Api, stream: MessageStream, place: NodeName) -> Response {
         let (ending, tasks) = (api.ending.clone(), api.tasks.clone());
         let backend = Arc::clone(&api.backend);
         tasks.spawn("session with a task", async move {
@@ -135,7 +135,7 @@ impl Client {
 /// When this node lacks the permission, or the other node does not answer.
 pub(super) async fn to_node(
     api: &Api,
-    place: &Place,
+    place: &NodeName,
     ask: Reach,
 ) -> Result<MessageStream, ApiError> {
     api.backend.reach(place.id, ask).await.map_err(|error| match error {
@@ -152,9 +152,9 @@ pub(super) async fn reach(
     view: &View,
     task: &Task,
     ask: Reach,
-) -> Result<(MessageStream, Place), ApiError> {
+) -> Result<(MessageStream, NodeName), ApiError> {
     let node = task.node.ok_or_else(|| not_running(api, view, task))?;
-    let place = Places::of(view).get(node);
+    let place = NodeNames::of(view).get(node);
     match api.backend.reach(node, ask).await {
         Ok(stream) => Ok((stream, place)),
         Err(ReachError::Forbidden { reason }) => Err(ApiError::forbidden(reason)),
@@ -203,7 +203,7 @@ fn not_running(api: &Api, view: &View, task: &Task) -> ApiError {
 async fn carry(
     upgraded: Upgraded,
     stream: MessageStream,
-    place: &Place,
+    place: &NodeName,
     given_up: impl Future<Output = ()>,
 ) {
     let Ok(parts) = upgraded.downcast::<TokioIo<UnixStream>>() else {
@@ -279,7 +279,7 @@ async fn hung_up(socket: &OwnedReadHalf) -> bool {
 async fn answer(
     mut from: MessageReceiver,
     mut to: ChunkWriter<OwnedWriteHalf>,
-    place: &Place,
+    place: &NodeName,
     given_up: impl Future<Output = ()>,
 ) {
     let lost = |why: String| {

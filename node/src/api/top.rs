@@ -8,7 +8,7 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use swarm_control::places::Places;
+use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::slot::Slot;
@@ -172,8 +172,9 @@ async fn entries(api: &Api, view: &View, tasks: Vec<&Task>) -> Result<Vec<TopEnt
             by_node.entry(node).or_default().push(task);
         }
     }
-    let places = Places::of(view);
-    let asked = by_node.into_iter().map(|(node, tasks)| of_node(api, view, &places, node, tasks));
+    let node_names = NodeNames::of(view);
+    let asked =
+        by_node.into_iter().map(|(node, tasks)| of_node(api, view, &node_names, node, tasks));
     let mut all = join_all(asked).await.concat();
     all.sort_by_cached_key(|entry| place_of(view, entry));
     Ok(all)
@@ -189,11 +190,11 @@ fn place_of(view: &View, entry: &TopEntry) -> (String, Option<Slot>, TaskId) {
 async fn of_node(
     api: &Api,
     view: &View,
-    places: &Places<'_>,
+    node_names: &NodeNames<'_>,
     node: NodeId,
     tasks: Vec<&Task>,
 ) -> Vec<TopEntry> {
-    let at = places.get(node).to_string();
+    let at = node_names.get(node).to_string();
     let ids = tasks.iter().map(|task| task.id).collect();
     let (told, lost) = match api.backend.top(node, ids).await {
         Ok(told) => (told, "its node does not know the task".to_owned()),

@@ -52,7 +52,7 @@ pub use runs::RunEntry;
 pub use swarm_build::ChangeKind;
 pub use swarm_build::{Event as BuildEvent, Options as BuildOptions};
 pub use swarm_model::forecast::{Forecast, Move, RunForecast, ServiceForecast, Step, StepKind};
-pub use swarm_model::place::Place;
+pub use swarm_model::node_name::NodeName;
 pub use tokens::{TokenAnswer, TokenRequest};
 pub use updates::{Difference, HistoryEntry, SpecDiff, UpdateStatus};
 pub use volumes::{VolumeCopy, VolumeStatus, VolumeTransfer};
@@ -413,7 +413,7 @@ impl TaskEntry {
 
 /// The name of a node.
 fn place(hostname: &str, id: NodeId, hostname_shared: bool) -> String {
-    Place { id, hostname: hostname.to_owned(), hostname_shared }.to_string()
+    NodeName { id, hostname: hostname.to_owned(), hostname_shared }.to_string()
 }
 
 /// A request to leave the cluster.

@@ -3,7 +3,7 @@
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 
-use swarm_control::places::Places;
+use swarm_control::node_names::NodeNames;
 use swarm_model::node::Role;
 
 use super::consistency::Read;
@@ -44,7 +44,7 @@ pub(super) async fn upgrade(
     }
     let (client, ask): (_, UpgradeAsk) = Client::asking(request, &api).await?;
     let node = read.found(resolve::node(&read.view, &reference, this))?;
-    let place = Places::of(&read.view).get(node.id);
+    let place = NodeNames::of(&read.view).get(node.id);
     let stream = session::to_node(&api, &place, Reach::Upgrade(ask)).await?;
     Ok(client.forward(&api, stream, place))
 }

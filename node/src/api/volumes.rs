@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 
-use swarm_control::places::Places;
+use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
 use swarm_model::id::{NodeId, ObjectId};
 use swarm_model::kind::Kind;
@@ -34,7 +34,7 @@ const STOP_PATIENCE: Duration = Duration::from_secs(12);
 
 /// Where the data of the volume `id` are, and who uses them.
 pub(super) fn status(view: &View, id: ObjectId) -> VolumeStatus {
-    let (places, data) = (Places::of(view), view.volume_data.get(&id));
+    let (node_names, data) = (NodeNames::of(view), view.volume_data.get(&id));
     let nodes = data.into_iter().flat_map(|data| data.nodes.keys());
     let mounts = |spec: &ServiceSpec| {
         let mut volumes = spec.task_template.runtime.program().volumes();
@@ -47,7 +47,7 @@ pub(super) fn status(view: &View, id: ObjectId) -> VolumeStatus {
         now.into_iter().flatten().any(|spec| mounts(spec)) || kept.any(|it| mounts(&it.spec))
     });
     VolumeStatus {
-        nodes: nodes.map(|node| places.get(*node)).collect(),
+        nodes: nodes.map(|node| node_names.get(*node)).collect(),
         services: services.map(|service| service.spec.name.to_string()).collect(),
         removing: data.is_some_and(|data| data.removed.is_some()),
     }
@@ -76,7 +76,7 @@ pub(super) async fn copy(
     if asked.transfer == VolumeTransfer::Export {
         await_stops(&api, node, volume).await?;
     }
-    let (place, name) = (Places::of(view).get(node), volume.spec.name().to_string());
+    let (place, name) = (NodeNames::of(view).get(node), volume.spec.name().to_string());
     let ask = VolumeAsk { volume: volume.id, name, transfer: asked.transfer };
     let stream = session::to_node(&api, &place, Reach::Volume(ask)).await?;
     Ok(client.forward(&api, stream, place))

@@ -12,7 +12,7 @@ use crate::meta::Meta;
 use crate::node::Role;
 use crate::spec_error::SpecError;
 use crate::units::Timestamp;
-use crate::word::UnknownWord;
+use crate::unknown_variant::UnknownVariant;
 
 /// Whether users on workers may change services and configs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -27,13 +27,13 @@ pub enum WorkerChanges {
 }
 
 impl FromStr for WorkerChanges {
-    type Err = UnknownWord;
+    type Err = UnknownVariant;
 
-    fn from_str(text: &str) -> Result<Self, UnknownWord> {
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
         match text {
             "allow" => Ok(Self::Allow),
             "refuse" => Ok(Self::Refuse),
-            _ => Err(UnknownWord { given: text.to_owned(), allowed: "allow, refuse" }),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "allow, refuse" }),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::word::UnknownWord;
+use crate::unknown_variant::UnknownVariant;
 
 /// How clients reach the tasks of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -30,13 +30,13 @@ pub enum EndpointMode {
 }
 
 impl FromStr for EndpointMode {
-    type Err = UnknownWord;
+    type Err = UnknownVariant;
 
-    fn from_str(text: &str) -> Result<Self, UnknownWord> {
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
         match text {
             "vip" => Ok(Self::Vip),
             "dnsrr" => Ok(Self::Dnsrr),
-            _ => Err(UnknownWord { given: text.to_owned(), allowed: "vip, dnsrr" }),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "vip, dnsrr" }),
         }
     }
 }
@@ -56,14 +56,14 @@ pub enum Balance {
 }
 
 impl FromStr for Balance {
-    type Err = UnknownWord;
+    type Err = UnknownVariant;
 
-    fn from_str(text: &str) -> Result<Self, UnknownWord> {
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
         match text {
             "random" => Ok(Self::Random),
             "client" => Ok(Self::Client),
             "near" => Ok(Self::Near),
-            _ => Err(UnknownWord { given: text.to_owned(), allowed: "random, client, near" }),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "random, client, near" }),
         }
     }
 }

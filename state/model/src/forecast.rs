@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ServiceId, TaskId};
 use crate::meta::{Revision, Version};
-use crate::place::Place;
+use crate::node_name::NodeName;
 use crate::slot::Slot;
 use crate::units::Timestamp;
 
@@ -85,9 +85,9 @@ pub struct Step {
     #[serde(rename = "TaskID")]
     pub task: Option<TaskId>,
     /// The previous node of the slot.
-    pub from: Option<Place>,
+    pub from: Option<NodeName>,
     /// The new node of the slot.
-    pub to: Option<Place>,
+    pub to: Option<NodeName>,
     /// Why the task waits, or which task it is stopped for; may be empty.
     pub reason: String,
 }
@@ -152,9 +152,9 @@ pub struct Move {
     /// Service and slot.
     pub name: String,
     /// Its current node.
-    pub from: Place,
+    pub from: NodeName,
     /// The node for its replacement.
-    pub to: Place,
+    pub to: NodeName,
     /// The imbalance that the move reduces.
     pub gain: u64,
     /// A description of that imbalance.

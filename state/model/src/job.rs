@@ -82,7 +82,7 @@ pub enum RunPhase {
 }
 
 impl RunPhase {
-    /// All results of [`RunPhase::word`].
+    /// All results of [`RunPhase::unknown_variant`].
     pub const WORDS: [&str; 6] = ["active", "complete", "failed", "replaced", "stopped", "skipped"];
 
     /// The word for lists.

@@ -13,7 +13,7 @@ use crate::public_key::PublicKey;
 use crate::resources::Resources;
 use crate::spec_error::{SpecError, at_most};
 use crate::units::Timestamp;
-use crate::word::UnknownWord;
+use crate::unknown_variant::UnknownVariant;
 
 /// The role of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -36,13 +36,13 @@ impl fmt::Display for Role {
 }
 
 impl FromStr for Role {
-    type Err = UnknownWord;
+    type Err = UnknownVariant;
 
-    fn from_str(text: &str) -> Result<Self, UnknownWord> {
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
         match text {
             "worker" => Ok(Self::Worker),
             "manager" => Ok(Self::Manager),
-            _ => Err(UnknownWord { given: text.to_owned(), allowed: "worker, manager" }),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "worker, manager" }),
         }
     }
 }
@@ -74,14 +74,14 @@ impl fmt::Display for Availability {
 }
 
 impl FromStr for Availability {
-    type Err = UnknownWord;
+    type Err = UnknownVariant;
 
-    fn from_str(text: &str) -> Result<Self, UnknownWord> {
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
         match text {
             "active" => Ok(Self::Active),
             "pause" => Ok(Self::Pause),
             "drain" => Ok(Self::Drain),
-            _ => Err(UnknownWord { given: text.to_owned(), allowed: "active, pause, drain" }),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "active, pause, drain" }),
         }
     }
 }

@@ -11,7 +11,7 @@ use imbl::OrdMap;
 
 use crate::id::NodeId;
 use crate::node::Node;
-use crate::roster::Roster;
+use crate::node_index::Roster;
 
 type ById = OrdMap<NodeId, Arc<Node>>;
 

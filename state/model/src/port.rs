@@ -11,7 +11,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::resources::PORT_PREFIX;
-use crate::word::UnknownWord;
+use crate::unknown_variant::UnknownVariant;
 
 /// Maximum number of ports of one task.
 pub const PORTS_MAX: usize = 64;
@@ -43,13 +43,13 @@ impl fmt::Display for Protocol {
 }
 
 impl FromStr for Protocol {
-    type Err = UnknownWord;
+    type Err = UnknownVariant;
 
-    fn from_str(text: &str) -> Result<Self, UnknownWord> {
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
         match text {
             "tcp" => Ok(Self::Tcp),
             "udp" => Ok(Self::Udp),
-            _ => Err(UnknownWord { given: text.to_owned(), allowed: "tcp, udp" }),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "tcp, udp" }),
         }
     }
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::meta::Revision;
 use crate::units::Timestamp;
-use crate::word::UnknownWord;
+use crate::unknown_variant::UnknownVariant;
 
 /// The delay of the second restart in a row; the first restart has no delay.
 pub const DELAY_FIRST: Duration = Duration::from_millis(100);
@@ -35,14 +35,14 @@ pub enum RestartCondition {
 }
 
 impl FromStr for RestartCondition {
-    type Err = UnknownWord;
+    type Err = UnknownVariant;
 
-    fn from_str(text: &str) -> Result<Self, UnknownWord> {
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
         match text {
             "none" => Ok(Self::None),
             "on-failure" => Ok(Self::OnFailure),
             "any" => Ok(Self::Any),
-            _ => Err(UnknownWord { given: text.to_owned(), allowed: "any, on-failure, none" }),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "any, on-failure, none" }),
         }
     }
 }
@@ -70,13 +70,13 @@ pub enum Reschedule {
 }
 
 impl FromStr for Reschedule {
-    type Err = UnknownWord;
+    type Err = UnknownVariant;
 
-    fn from_str(text: &str) -> Result<Self, UnknownWord> {
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
         match text {
             "always" => Ok(Self::Always),
             "never" => Ok(Self::Never),
-            _ => Err(UnknownWord { given: text.to_owned(), allowed: "always, never" }),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "always, never" }),
         }
     }
 }

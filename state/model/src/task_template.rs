@@ -17,7 +17,7 @@ use crate::restart::RestartPolicy;
 use crate::runtime::{NetworkReference, Program, RuntimeSpec, Signal};
 use crate::spec_error::SpecError;
 use crate::standalone::StandaloneSpec;
-use crate::word::UnknownWord;
+use crate::unknown_variant::UnknownVariant;
 
 /// Default time between the stop signal and SIGKILL.
 pub const DEFAULT_STOP_GRACE_MS: u64 = 10_000;
@@ -86,14 +86,14 @@ pub enum OnChange {
 }
 
 impl FromStr for OnChange {
-    type Err = UnknownWord;
+    type Err = UnknownVariant;
 
-    fn from_str(text: &str) -> Result<Self, UnknownWord> {
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
         match text {
             "none" => Ok(Self::None),
             "restart" => Ok(Self::Restart),
             "signal" => Ok(Self::Signal),
-            _ => Err(UnknownWord { given: text.to_owned(), allowed: "none, restart, signal" }),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "none, restart, signal" }),
         }
     }
 }

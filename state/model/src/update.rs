@@ -11,7 +11,7 @@ use crate::meta::{Revision, Version};
 use crate::share::Share;
 use crate::spec_error::SpecError;
 use crate::units::Timestamp;
-use crate::word::UnknownWord;
+use crate::unknown_variant::UnknownVariant;
 
 /// The longest delay, monitor time and start time-out.
 pub const UPDATE_TIME_MAX_MS: u64 = 24 * 3600 * 1000;
@@ -30,14 +30,16 @@ pub enum FailureAction {
 }
 
 impl FromStr for FailureAction {
-    type Err = UnknownWord;
+    type Err = UnknownVariant;
 
-    fn from_str(text: &str) -> Result<Self, UnknownWord> {
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
         match text {
             "pause" => Ok(Self::Pause),
             "continue" => Ok(Self::Continue),
             "rollback" => Ok(Self::Rollback),
-            _ => Err(UnknownWord { given: text.to_owned(), allowed: "pause, continue, rollback" }),
+            _ => {
+                Err(UnknownVariant { given: text.to_owned(), allowed: "pause, continue, rollback" })
+            }
         }
     }
 }
@@ -64,13 +66,13 @@ pub enum Order {
 }
 
 impl FromStr for Order {
-    type Err = UnknownWord;
+    type Err = UnknownVariant;
 
-    fn from_str(text: &str) -> Result<Self, UnknownWord> {
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
         match text {
             "start-first" => Ok(Self::StartFirst),
             "stop-first" => Ok(Self::StopFirst),
-            _ => Err(UnknownWord { given: text.to_owned(), allowed: "start-first, stop-first" }),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "start-first, stop-first" }),
         }
     }
 }

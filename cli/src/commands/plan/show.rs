@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarm_manifest::duration;
-use swarm_node::api::types::{Forecast, Place, RunForecast, ServiceForecast, Step, StepKind};
+use swarm_node::api::types::{Forecast, NodeName, RunForecast, ServiceForecast, Step, StepKind};
 
 use crate::exit::Failure;
 use crate::output::escape::one_line;
@@ -99,7 +99,8 @@ fn progress(run: &RunForecast) -> String {
 }
 
 fn row(step: &Step) -> Vec<String> {
-    let place = |place: &Option<Place>| place.as_ref().map(Place::to_string).unwrap_or_default();
+    let place =
+        |place: &Option<NodeName>| place.as_ref().map(NodeName::to_string).unwrap_or_default();
     let batch = if step.batch == 0 { String::new() } else { step.batch.to_string() };
     vec![
         after(step.after_ms),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::forecast::{Forecast, RunForecast, ServiceForecast, Step, StepKind};
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::node::Availability;
-use swarm_model::place::Place;
+use swarm_model::node_name::NodeName;
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::{Eviction, Task};
@@ -20,13 +20,13 @@ use super::STEPS_MAX;
 use super::trace::{Moment, TaskTrace, Trace};
 use crate::gate;
 use crate::held_back::HeldBack;
-use crate::places::Places;
+use crate::node_names::NodeNames;
 use crate::schedule::Schedule;
 
 /// Describes `trace`, which ended in the view `after` at `now`.
 pub(super) fn tell(trace: &Trace, after: &View, now: Timestamp, finished: bool) -> Forecast {
-    let (held, places) = (held_back(trace, after, now), Places::of(&trace.before));
-    let teller = Teller { trace, after, held, places };
+    let (held, node_names) = (held_back(trace, after, now), NodeNames::of(&trace.before));
+    let teller = Teller { trace, after, held, node_names };
     let mut slots: BTreeMap<(ServiceId, Slot), Vec<&TaskTrace>> = BTreeMap::new();
     for traced in trace.traces.values() {
         slots.entry((traced.task.service, traced.task.slot)).or_default().push(traced);
@@ -98,7 +98,7 @@ struct Teller<'a> {
     /// The tasks that cannot leave their node, with the reason.
     held: Vec<(&'a Task, String)>,
     /// No node joins during a forecast, so the names stay valid.
-    places: Places<'a>,
+    node_names: NodeNames<'a>,
 }
 
 impl<'a> Teller<'a> {
@@ -281,8 +281,8 @@ impl<'a> Teller<'a> {
         Schedule::new(spec).ok()?.next(state.cursor.max(self.trace.began))
     }
 
-    fn place(&self, node: Option<NodeId>) -> Option<Place> {
-        node.map(|id| self.places.get(id))
+    fn place(&self, node: Option<NodeId>) -> Option<NodeName> {
+        node.map(|id| self.node_names.get(id))
     }
 
     fn name(&self, task: &Task) -> String {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::lifecycle::{PRE_RUNS, PULLS};
 use swarm_model::meta::{Meta, Revision, Version};
-use swarm_model::place::Place;
+use swarm_model::node_name::NodeName;
 use swarm_model::probe::{Health, HealthState};
 use swarm_model::restart::{RestartCondition, RestartRecord};
 use swarm_model::task::{ExitStatus, Task, TaskStatus};
@@ -69,7 +69,7 @@ fn running(slot: u32, id: u64) -> TaskSummary {
 
 fn on_alpha(mut summary: TaskSummary) -> TaskSummary {
     let id = NodeId::from_raw(0);
-    summary.place = Some(Place { id, hostname: "alpha".to_owned(), hostname_shared: false });
+    summary.place = Some(NodeName { id, hostname: "alpha".to_owned(), hostname_shared: false });
     summary
 }
 

@@ -220,7 +220,7 @@ impl<'a> Class<'a> {
         }
     }
 
-    /// Places a task on `node`, or not at all.
+    /// NodeNames a task on `node`, or not at all.
     pub(super) fn place_on(
         &mut self,
         nodes: &mut NodeSet<'_>,
@@ -279,14 +279,14 @@ impl<'a> Class<'a> {
             return known;
         }
         let would_do = |place: &Candidate<'_>| filter::check_lasting(place).is_ok();
-        let places = (0..nodes.len()).map(|at| self.candidate(nodes, at));
-        let mut places = places.filter(would_do).peekable();
-        let lacks = places.peek().is_some()
-            && places.all(|mut place| {
+        let node_names = (0..nodes.len()).map(|at| self.candidate(nodes, at));
+        let mut node_names = node_names.filter(would_do).peekable();
+        let lacks = node_names.peek().is_some()
+            && node_names.all(|mut place| {
                 place.free.add(&releases::total(self.facts.view, place.node.id, fate));
                 place.lacks_a_port()
             });
-        drop(places);
+        drop(node_names);
         *self.lacks_ports.insert(lacks)
     }
 
@@ -382,7 +382,7 @@ impl<'a> Class<'a> {
         usize::try_from(mixed % count).unwrap_or(0)
     }
 
-    /// Places a task on the node at `at`.
+    /// NodeNames a task on the node at `at`.
     pub(super) fn take(&mut self, nodes: &mut NodeSet<'_>, at: usize) -> NodeId {
         nodes.take(at, &self.needs);
         self.shares[at].held += 1;
@@ -407,7 +407,7 @@ impl<'a> Class<'a> {
         self.tree = None;
     }
 
-    /// Places a task on the node at `at`, where room was reserved for it, without using the tree.
+    /// NodeNames a task on the node at `at`, where room was reserved for it, without using the tree.
     pub(super) fn take_held(&mut self, nodes: &mut NodeSet<'_>, at: usize) -> NodeId {
         self.tree = None;
         self.take(nodes, at)

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::explanation::{NodeVerdict, PreferenceScore, Score};
 use swarm_model::id::NodeId;
-use swarm_model::place::Place;
+use swarm_model::node_name::NodeName;
 use swarm_model::placement::{Affinity, Preference};
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -20,7 +20,7 @@ use super::preempt;
 use super::preferences::{self, Level};
 use super::refused::{GROUPS_MAX, no_suitable_node};
 use crate::facts::Facts;
-use crate::places::Places;
+use crate::node_names::NodeNames;
 
 /// The rank of a node in one level of preferences; lower is better.
 type Standing = (i64, u64, String);
@@ -78,12 +78,12 @@ pub(crate) fn one_more(facts: Facts<'_>, service: &Service, may: bool) -> OneMor
     verdicts.sort_by(|(left, _), (right, _)| left.cmp(right));
     let refusal =
         if fits { String::new() } else { no_suitable_node(refused.into_iter(), nodes.len()) };
-    let places = Places::of(view);
+    let node_names = NodeNames::of(view);
     let room = if !fits && may { preempt::outlook(facts, &mut nodes, &class) } else { None };
     OneMore {
         refusal,
         preemption: room
-            .map(|(at, tasks)| would_end(view, &places.get(nodes.at(at).node.id), &tasks))
+            .map(|(at, tasks)| would_end(view, &node_names.get(nodes.at(at).node.id), &tasks))
             .unwrap_or_default(),
         nodes: verdicts.into_iter().map(|(_, verdict)| verdict).collect(),
     }
@@ -177,7 +177,7 @@ fn preference_scores(
 }
 
 /// Describes the tasks that would be stopped on a node.
-fn would_end(view: &View, place: &Place, tasks: &[&Task]) -> String {
+fn would_end(view: &View, place: &NodeName, tasks: &[&Task]) -> String {
     let name = |task: &&Task| {
         let service = view.services.get(&task.service);
         let service = service.map_or("?", |service| service.spec.name.as_str());

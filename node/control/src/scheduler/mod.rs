@@ -29,7 +29,7 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use crate::facts::Facts;
-use crate::places::Places;
+use crate::node_names::NodeNames;
 use crate::volume_affinity::{self, Home};
 pub(crate) use balance::{Balance, Gain, Pair};
 use class::Class;
@@ -90,7 +90,7 @@ pub(crate) fn is_untried(facts: Facts<'_>, service: &Service) -> bool {
     Class::new(facts, &mut nodes, service, 1).has_untried(&nodes)
 }
 
-/// Places tasks for one round.
+/// NodeNames tasks for one round.
 #[derive(Debug)]
 pub(crate) struct Scheduler<'a> {
     facts: Facts<'a>,
@@ -103,7 +103,7 @@ pub(crate) struct Scheduler<'a> {
     gone: BTreeSet<TaskId>,
     preemption: Preemption,
     /// Computed when a reason has to name the node on which room is being made.
-    places: OnceCell<Places<'a>>,
+    node_names: OnceCell<NodeNames<'a>>,
 }
 
 impl<'a> Scheduler<'a> {
@@ -114,8 +114,8 @@ impl<'a> Scheduler<'a> {
         gone: BTreeSet<TaskId>,
     ) -> Self {
         let preemption = Preemption::new(demand.len());
-        let (nodes, classes, places) = Default::default();
-        Self { facts, nodes, classes, demand, gone, preemption, places }
+        let (nodes, classes, node_names) = Default::default();
+        Self { facts, nodes, classes, demand, gone, preemption, node_names }
     }
 
     /// The facts of the round.
@@ -240,8 +240,8 @@ impl<'a> Scheduler<'a> {
     pub(crate) fn refusal(&mut self, task: &Task, service: &Service, wish: &Wish) -> Rc<str> {
         let Some(nodes) = &self.nodes else { return "".into() };
         if let Some((at, ending)) = nodes.held_for(task.id) {
-            let places = self.places.get_or_init(|| Places::of(self.facts.view));
-            return refused::room_is_made(&places.get(nodes.at(at).node.id), ending).into();
+            let node_names = self.node_names.get_or_init(|| NodeNames::of(self.facts.view));
+            return refused::room_is_made(&node_names.get(nodes.at(at).node.id), ending).into();
         }
         let class = self.classes.get_mut(&key(service));
         let view = self.facts.view;

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::node::Node;
+use swarm_model::node_index::{Answers, Entry, Roster};
 use swarm_model::placement::{Constraint, NodeAttribute};
 use swarm_model::resources::Resources;
-use swarm_model::roster::{Answers, Entry, Roster};
 use swarm_model::task::Task;
 use swarm_model::units::{Bytes, MilliCpu};
 use swarm_model::view::{NodeUsage, View};

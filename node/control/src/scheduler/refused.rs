@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use swarm_model::place::Place;
+use swarm_model::node_name::NodeName;
 
 use super::filter::Refusal;
 
@@ -10,7 +10,7 @@ use super::filter::Refusal;
 pub(super) const GROUPS_MAX: usize = 6;
 
 /// Why a task waits although room is being made for it.
-pub(super) fn room_is_made(place: &Place, ending: usize) -> String {
+pub(super) fn room_is_made(place: &NodeName, ending: usize) -> String {
     match ending {
         0 => format!("waits for tasks that are about to end on {place}"),
         1 => format!("waits for a task of lower priority to end on {place}"),

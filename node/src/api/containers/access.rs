@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use axum::extract::Request;
 use axum::response::Response;
 use futures::{StreamExt as _, stream};
-use swarm_control::places::Places;
+use swarm_control::node_names::NodeNames;
 use swarm_runtime::ExecRequest;
 use swarm_runtime::archive::Transfer;
 use swarm_runtime::logs::LogQuery;
@@ -71,7 +71,7 @@ pub(in crate::api) async fn attach(
     target.found.check_standalone("attach to")?;
     let client = Client::of(&mut request.into_parts().0, &target.api)?;
     let stream = target.local()?.attach(target.found.service.id).await;
-    let place = Places::of(&target.view).get(target.node);
+    let place = NodeNames::of(&target.view).get(target.node);
     Ok(client.forward(&target.api, stream.map_err(ApiError::unavailable)?, place))
 }
 
@@ -90,7 +90,7 @@ pub(in crate::api) async fn files(
     params.allow(&[])?;
     let (client, transfer) = Client::asking::<Transfer>(request, &target.api).await?;
     let request = ExecRequest { user: Some("0".to_owned()), ..ExecRequest::copy(transfer) };
-    let place = Places::of(&target.view).get(target.node);
+    let place = NodeNames::of(&target.view).get(target.node);
     let stream = if let Some(task) = target.found.running() {
         let ask = Reach::Exec(ExecAsk { task: task.id, request });
         session::to_node(&target.api, &place, ask).await?

@@ -1,7 +1,7 @@
 //! The fields that only volumes have, as JSON.
 
 use serde::{Deserialize, Serialize};
-use swarm_model::place::Place;
+use swarm_model::node_name::NodeName;
 use utoipa::ToSchema;
 
 pub use crate::reach::request::VolumeTransfer;
@@ -12,7 +12,7 @@ pub use crate::reach::request::VolumeTransfer;
 pub struct VolumeStatus {
     /// The nodes that have data of the volume.
     #[schema(value_type = Vec<Object>)]
-    pub nodes: Vec<Place>,
+    pub nodes: Vec<NodeName>,
     /// Services that mount the volume, or would mount it after a rollback.
     pub services: Vec<String>,
     /// Whether the volume was removed, and its nodes are deleting the data.

@@ -108,7 +108,12 @@ impl<'de> Reader<'de> {
                 Known::First(count)
             }
         };
-        visitor.visit_seq(Places { reader: self, owner, fields: fields.iter().enumerate(), known })
+        visitor.visit_seq(NodeNames {
+            reader: self,
+            owner,
+            fields: fields.iter().enumerate(),
+            known,
+        })
     }
 }
 
@@ -304,14 +309,14 @@ enum Known {
 }
 
 /// The fields of a struct by position; missing ones get their default.
-struct Places<'r, 'de> {
+struct NodeNames<'r, 'de> {
     reader: &'r mut Reader<'de>,
     owner: Owner,
     fields: std::iter::Enumerate<std::slice::Iter<'static, &'static str>>,
     known: Known,
 }
 
-impl<'de> SeqAccess<'de> for Places<'_, 'de> {
+impl<'de> SeqAccess<'de> for NodeNames<'_, 'de> {
     type Error = Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(

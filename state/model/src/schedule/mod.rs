@@ -14,7 +14,7 @@ pub use self::cron::{Cron, CronError};
 use crate::labels::LABEL_MAX;
 use crate::spec_error::SpecError;
 use crate::units::Timestamp;
-use crate::word::UnknownWord;
+use crate::unknown_variant::UnknownVariant;
 
 /// What happens when a run is due while another one is active.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -47,12 +47,12 @@ pub enum CatchUp {
 macro_rules! words {
     ($($name:ident: $allowed:literal, $($variant:ident $word:literal)*;)*) => {$(
         impl FromStr for $name {
-            type Err = UnknownWord;
+            type Err = UnknownVariant;
 
-            fn from_str(text: &str) -> Result<Self, UnknownWord> {
+            fn from_str(text: &str) -> Result<Self, UnknownVariant> {
                 match text {
                     $($word => Ok(Self::$variant),)*
-                    _ => Err(UnknownWord { given: text.to_owned(), allowed: $allowed }),
+                    _ => Err(UnknownVariant { given: text.to_owned(), allowed: $allowed }),
                 }
             }
         }

@@ -16,8 +16,8 @@ use super::super::failure_text::end;
 use super::super::slot::{Next, SlotPlan};
 use super::held_up_by;
 use crate::facts::{Facts, recency};
+use crate::node_names::NodeNames;
 use crate::outlook::why_not;
-use crate::places::Places;
 
 /// Whether the slot's node was removed from the cluster.
 pub(super) fn is_gone(facts: Facts<'_>, slot: Slot) -> bool {
@@ -92,7 +92,7 @@ fn kept_from_starting(round: &Round<'_, '_>, plans: &[(&[&Task], SlotPlan<'_>)])
 pub fn waits_for(view: &View, service: &Service) -> Option<String> {
     let tasks = held_up_by(view, service);
     let first = tasks.first()?;
-    let host = first.node.map(|node| format!(" on {}", Places::of(view).get(node)));
+    let host = first.node.map(|node| format!(" on {}", NodeNames::of(view).get(node)));
     let host = host.unwrap_or_default();
     let more = match tasks.len() - 1 {
         0 => String::new(),

@@ -1,9 +1,9 @@
-//! The text form of enums.
+//! The error of parsing an enum from a text.
 
 /// Why a text is not a value of an enum.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("\"{given}\" is not one of: {allowed}")]
-pub struct UnknownWord {
+pub struct UnknownVariant {
     /// The text that was given.
     pub given: String,
     /// The valid values.

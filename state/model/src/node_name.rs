@@ -8,9 +8,9 @@ use crate::id::NodeId;
 
 /// A node and its displayed name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Place))]
 #[serde(rename_all = "PascalCase")]
-pub struct Place {
+pub struct NodeName {
     /// Its id.
     #[serde(rename = "ID")]
     pub id: NodeId,
@@ -21,7 +21,7 @@ pub struct Place {
     pub hostname_shared: bool,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for NodeName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.hostname.as_str() {
             "" => f.write_str(&self.id.short()),
@@ -43,7 +43,7 @@ mod tests {
             ("b", false, "b".to_owned()),
             ("", true, id.short()),
         ] {
-            let place = Place { id, hostname: hostname.to_owned(), hostname_shared };
+            let place = NodeName { id, hostname: hostname.to_owned(), hostname_shared };
             assert_eq!(place.to_string(), called);
         }
     }

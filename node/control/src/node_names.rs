@@ -5,18 +5,18 @@
 use std::collections::BTreeSet;
 
 use swarm_model::id::NodeId;
-use swarm_model::place::Place;
+use swarm_model::node_name::NodeName;
 use swarm_model::view::View;
 
 /// The displayed names of the nodes in one view.
 #[derive(Debug)]
-pub struct Places<'a> {
+pub struct NodeNames<'a> {
     view: &'a View,
     /// Host names that several nodes have.
     shared: BTreeSet<&'a str>,
 }
 
-impl<'a> Places<'a> {
+impl<'a> NodeNames<'a> {
     /// Reads all nodes of `view`.
     pub fn of(view: &'a View) -> Self {
         let mut seen = BTreeSet::new();
@@ -30,9 +30,9 @@ impl<'a> Places<'a> {
     }
 
     /// Node `id`, even if it was removed.
-    pub fn get(&self, id: NodeId) -> Place {
+    pub fn get(&self, id: NodeId) -> NodeName {
         let node = self.view.nodes.get(&id);
         let hostname = node.map(|node| node.description.hostname.clone()).unwrap_or_default();
-        Place { id, hostname_shared: self.is_shared(&hostname), hostname }
+        NodeName { id, hostname_shared: self.is_shared(&hostname), hostname }
     }
 }
