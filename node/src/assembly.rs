@@ -24,10 +24,10 @@ use swarm_volumes::Volumes;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::board::{Board, PublishStatus};
 use crate::agent::container::{NoImages, VolumeDisk};
 use crate::agent::offers::Devices;
 use crate::agent::secrets::Secrets;
+use crate::agent::status_table::{PublishStatus, StatusTable};
 use crate::agent::{self, Agent};
 use crate::config::{Bootstrap, ConfigError, NodeConfig, Peers};
 use crate::core::Core;
@@ -36,7 +36,7 @@ use crate::images::{self, NodeImages};
 use crate::leader::{self, lineage};
 use crate::membership::keys::KeyRing;
 use crate::membership::members::ReplicaMembers;
-use crate::membership::{nearest_peers, upkeep};
+use crate::membership::{maintenance, nearest_peers};
 use crate::node::Node;
 use crate::reach::upgrader::Upgrader;
 use crate::recovery::loss::Loss;
@@ -243,7 +243,7 @@ async fn stand_alone(
 
 fn spawn_loops(core: &Arc<Core>, peers: &Peers) {
     core.tasks.spawn("leader", leader::run(core.clone()));
-    core.tasks.spawn("upkeep", upkeep::run(core.clone(), peers.clone()));
+    core.tasks.spawn("upkeep", maintenance::run(core.clone(), peers.clone()));
     core.tasks.spawn("epoch", epoch::run(core.clone()));
     core.tasks.spawn("disk pressure", pressure::run(core.clone()));
     core.tasks.spawn("volumes", volumes::run(core.clone()));
@@ -346,7 +346,7 @@ async fn start_agent(
     table: AgentTable,
     devices: Devices,
 ) -> Result<(), AssemblyError> {
-    let board = Arc::new(Board::new(Arc::new(StatusGossip(core.gossip.clone()))));
+    let board = Arc::new(StatusTable::new(Arc::new(StatusGossip(core.gossip.clone()))));
     core.board.set(board.clone());
     let secrets = Secrets::new(table.secrets(), core.identity.borrow().key(), core.work);
     let volumes = VolumeDisk { volumes: core.volumes.clone(), work: core.work };

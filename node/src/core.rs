@@ -23,7 +23,7 @@ use swarm_volumes::Volumes;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::board::Board;
+use crate::agent::status_table::StatusTable;
 use crate::config::Peers;
 use crate::disk::DiskGuard;
 use crate::images::NodeImages;
@@ -82,7 +82,7 @@ pub struct Core {
     /// The volumes that have data here.
     pub volumes: Arc<Volumes>,
     /// The statuses of this node's tasks, once its agent runs.
-    pub(crate) board: Late<Arc<Board>>,
+    pub(crate) board: Late<Arc<StatusTable>>,
     /// Replaces the program of this node; `None` if nothing can restart the node.
     pub upgrader: Option<Arc<dyn Upgrader>>,
     /// The leader's state, while this node leads.

@@ -38,7 +38,7 @@ use crate::images::NodeImages;
 use crate::membership::keys::ManagerKeys;
 use crate::membership::tokens::{self, TokenSecrets};
 use crate::membership::{authority, leave, sealing};
-use crate::reach::busy::TaskTop;
+use crate::reach::cpu_use::TaskTop;
 use crate::reach::logs;
 use crate::reach::request::{Reach, ReachError};
 use crate::recovery::{epoch, running_node};

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::core::Core;
 use crate::doctor::peer_clocks;
-use crate::membership::{authority, certificate, departure, join, sealing, upkeep};
+use crate::membership::{authority, certificate, departure, join, maintenance, sealing};
 use crate::reach::{load, logs, top};
 use crate::recovery::{incarnation, readmission};
 use crate::{dispatch, images, network, propose, reach};
@@ -114,13 +114,13 @@ fn member(core: Arc<Core>, peer: Peer, method: Method, body: Bytes) -> Answer {
         | Method::RaftOutline => core.consensus.handle_call(peer, method, body),
         Method::Propose => propose::serve(core, peer, body).boxed(),
         Method::ReadIndex => propose::serve_read_index(core).boxed(),
-        Method::ManagerKeys => async move { upkeep::serve_keys(&core) }.boxed(),
+        Method::ManagerKeys => async move { maintenance::serve_keys(&core) }.boxed(),
         Method::Seal => sealing::serve_seal(core, peer, body).boxed(),
         Method::HoldSealingKey => sealing::serve_hold(core, body).boxed(),
         Method::HoldCa => authority::serve_hold(core, body).boxed(),
         Method::RenewCertificate => async move { certificate::serve(&core, peer, &body) }.boxed(),
         Method::Leave => departure::serve(core, peer, body).boxed(),
-        Method::NodeStatus => async move { upkeep::serve_status(&core) }.boxed(),
+        Method::NodeStatus => async move { maintenance::serve_status(&core) }.boxed(),
         Method::Clock => async move { Ok(peer_clocks::serve(&core)) }.boxed(),
         Method::Readmit => readmission::serve(core, peer, body).boxed(),
         Method::Incarnation => async move { incarnation::serve(&core, peer, &body) }.boxed(),

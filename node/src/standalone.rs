@@ -16,9 +16,9 @@ use swarm_runtime::chunk::Ended;
 use swarm_runtime::process::{KeptFiles, WritableLayer};
 use swarm_runtime::{ExecRequest, Failure, TaskRuntime};
 
-use crate::agent::board::Stop;
 use crate::agent::container::VolumeDisk;
 use crate::agent::idle;
+use crate::agent::status_table::Stop;
 use crate::core::Core;
 use crate::reach::exec::{refuse, relay};
 use crate::standalone_options::StandaloneOptions;

@@ -14,9 +14,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::consensus::Consensus;
 use crate::error::{Error, stopped};
+use crate::leader_transfer;
 use crate::propose::not_leader;
 use crate::status::Status;
-use crate::succession;
 use crate::types::{Id, LogId, Types};
 
 /// Time limit for a change of the members.
@@ -119,7 +119,7 @@ impl Consensus {
     /// Only these nodes can be relied on. The recorded reachability of a node is seconds behind, and cannot change
     /// while the group waits for that node.
     pub fn answering(&self) -> BTreeSet<NodeId> {
-        succession::answering(&self.inner.raft.metrics().borrow_watched(), self.inner.timing)
+        leader_transfer::answering(&self.inner.raft.metrics().borrow_watched(), self.inner.timing)
     }
 
     /// Transfers the leadership to another voter, and waits until this node no longer leads. Among the voters that
@@ -134,7 +134,7 @@ impl Consensus {
             return Err(Error::NotLeader { leader: status.leader });
         }
         let metrics = self.inner.raft.metrics().borrow_watched().clone();
-        let successor = succession::successor(&metrics, self.inner.timing, fit);
+        let successor = leader_transfer::successor(&metrics, self.inner.timing, fit);
         let successor = successor.ok_or(Error::NoSuccessor)?;
         let asked = self.inner.raft.trigger().transfer_leader(Id(successor)).await;
         asked.map_err(|fatal| stopped(&fatal))?;

@@ -16,8 +16,8 @@ use swarm_state::codec;
 use swarm_state::machine::Machine;
 
 use crate::change_feed::{News, Publisher};
-use crate::pace::Pace;
 use crate::snapshot::Snapshots;
+use crate::snapshot_policy::Pace;
 use crate::types::{Answer, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
 
 /// openraft with the types of this crate.

@@ -10,10 +10,10 @@ use openraft::{ChangeMembers, RaftMetrics, ServerState};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::leader_transfer::successor;
 use crate::machine::Raft;
-use crate::pace::Pace;
+use crate::snapshot_policy::Pace;
 use crate::status::{Part, Status};
-use crate::succession::successor;
 use crate::timing::Timing;
 use crate::types::{Id, Types};
 

@@ -9,7 +9,8 @@ use swarm_model::fuzz::Target;
 use swarm_model::units::Timestamp;
 
 use crate::{
-    address, command, config_mount, generic, key_value, moment, mount, network, publish, template,
+    address, command, config_mount, generic, key_value, mount, network, publish, template,
+    timestamp,
 };
 
 /// The parsers of option values.
@@ -189,7 +190,7 @@ fn publish(text: &str) -> bool {
 
 fn moment(text: &str) -> bool {
     let now = Timestamp::from_millis(1_800_000_000_000);
-    moment::parse(text, now, &TimeZone::UTC).is_ok_and(|at| !at.to_string().is_empty())
+    timestamp::parse(text, now, &TimeZone::UTC).is_ok_and(|at| !at.to_string().is_empty())
 }
 
 fn words(text: &str) -> bool {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 use swarm_node::api::types::{EventEntry, EventLine};
-use swarm_options::{key_value, moment};
+use swarm_options::{key_value, timestamp};
 use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
@@ -61,11 +61,11 @@ impl Events {
         let usage = |reason: String| Failure::usage(reason);
         let mut since = match &self.since {
             Some(text) if is_place(text) => Some(text.clone()),
-            Some(text) => Some(moment::parse(text, now, &zone()).map_err(usage)?.to_string()),
+            Some(text) => Some(timestamp::parse(text, now, &zone()).map_err(usage)?.to_string()),
             None => None,
         };
         let until = match &self.until {
-            Some(text) => Some(moment::parse(text, now, &zone()).map_err(usage)?.to_string()),
+            Some(text) => Some(timestamp::parse(text, now, &zone()).map_err(usage)?.to_string()),
             None => None,
         };
         let format = self.format.clone().unwrap_or_else(|| {

@@ -1,5 +1,5 @@
 //! Failure detection: SWIM by foca, with Lifeguard's local health. Sans-IO: packets (`inbox`) and time in, packets
-//! and deadlines (`settle`) out.
+//! and deadlines (`outputs`) out.
 //!
 //! This module adds the following to foca. Timeouts grow when this node is unhealthy ([`super::health`]) and pause
 //! while the process is suspended ([`super::timers`]). Suspected nodes are notified directly. A restarted node
@@ -8,7 +8,7 @@
 mod announce;
 mod exchange;
 mod inbox;
-mod settle;
+mod outputs;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -10,8 +10,8 @@ use swarm_model::task::{Eviction, Task};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
+use crate::dependencies;
 use crate::facts::{Facts, recency};
-use crate::gate;
 use crate::node_names::NodeNames;
 use crate::outlook::{Outlook, outlook};
 use crate::platforms::Platforms;
@@ -33,7 +33,7 @@ pub fn explain_with(
     let service = view.services.get(&service)?;
     let nothing = Default::default();
     let facts = Facts { platforms, ..Facts::for_reading(view, now, &nothing) };
-    let waits_for = gate::why_shut(view, service).as_deref().unwrap_or_default().to_owned();
+    let waits_for = dependencies::why_shut(view, service).as_deref().unwrap_or_default().to_owned();
     let OneMore { refusal, preemption, nodes } = one_more(facts, service, waits_for.is_empty());
     let node_names = NodeNames::of(view);
     Some(Explanation {

@@ -16,9 +16,9 @@ use swarm_model::update::{Order, UpdateState};
 use swarm_model::view::View;
 
 use crate::budget::{self, Budget, costs_nothing, serves};
+use crate::dependencies;
 use crate::enforcer::{Stance, meets_constraints, stance};
 use crate::facts::{Facts, Host, ended_by_itself, is_current};
-use crate::gate;
 use crate::rejected;
 use crate::restart::{Verdict, after_end};
 use crate::scheduler::{Fate, Scheduler};
@@ -94,7 +94,7 @@ fn why_held_back(view: &View, task: &Task, now: Timestamp, known: &Known) -> Opt
     let stance = stance(facts, service, task);
     if stance == Stance::Outdated
         && service.is_rolling()
-        && let Some(why) = known.shut.get_or_init(|| gate::why_shut(view, service))
+        && let Some(why) = known.shut.get_or_init(|| dependencies::why_shut(view, service))
     {
         return Some(format!("its update {why}"));
     }

@@ -14,9 +14,9 @@ use swarm_model::units::Timestamp;
 use swarm_model::update::UpdateState;
 use swarm_model::view::View;
 
+use crate::dependencies;
 use crate::enforcer::{Stance, stance};
 use crate::facts::Facts;
-use crate::gate;
 use crate::node_names::NodeNames;
 use crate::scheduler::{Balance, Gain, Pair};
 
@@ -26,7 +26,7 @@ pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
     // Services in an update are skipped.
     let nothing = Default::default();
     let services = || view.services.values().map(AsRef::as_ref);
-    let gates = gate::gates(view, services());
+    let gates = dependencies::gates(view, services());
     let facts = Facts { gates: &gates, ..Facts::for_reading(view, now, &nothing) };
     let services: BTreeMap<ServiceId, &Service> = services()
         .filter(|it| is_at_rest(facts, it))

@@ -17,9 +17,9 @@ use crate::facts::{self, Facts, Untried, ended_by_itself};
 use crate::lifecycle;
 use crate::orchestrator::{self, Needs};
 use crate::placing;
+use crate::round_input::{self, Survey};
 use crate::scheduler::{self, Scheduler};
 use crate::scope::Scope;
-use crate::survey::{self, Survey};
 
 /// Decides which changes are needed. An empty plan means that everything is as desired, or that the cluster waits
 /// for nodes, for resources, or for the times in `later`. At each of those times, the caller must call this
@@ -37,7 +37,7 @@ pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSou
     let untried = untried(facts, &survey.services);
     let facts = Facts { untried: &untried, ..facts };
     for task in &survey.strays {
-        survey::note_wake(facts, task, &mut draft);
+        round_input::note_wake(facts, task, &mut draft);
         lifecycle::remove_task(facts, task, &mut draft);
     }
     let mut needs = Needs::default();
@@ -48,7 +48,7 @@ pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSou
         }
         let tasks: Vec<&Task> = view.tasks_of(service.id).map(AsRef::as_ref).collect();
         for task in &tasks {
-            survey::note_wake(facts, task, &mut draft);
+            round_input::note_wake(facts, task, &mut draft);
         }
         orchestrator::plan_service(facts, service, &tasks, &mut needs, &mut draft);
     }

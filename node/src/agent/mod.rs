@@ -2,7 +2,6 @@
 //!
 //! It stores its assignments on disk before it acts on them, and makes no decisions about other nodes.
 
-pub mod board;
 pub mod container;
 mod devices;
 pub(crate) mod idle;
@@ -17,6 +16,7 @@ mod renewal;
 pub mod resources;
 pub mod secrets;
 pub mod session;
+pub mod status_table;
 mod task;
 #[cfg(test)]
 mod tests;
@@ -38,12 +38,12 @@ use swarm_net::task::TaskGroup;
 use swarm_state::store::{AgentTable, AgentWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use self::board::Board;
 use self::container::{ImageSupply, Order, VolumeDisk};
 use self::launch::Here;
 use self::record::Record;
 use self::renewal::Renewer;
 use self::secrets::Secrets;
+use self::status_table::StatusTable;
 use self::task::{Beginning, End, TaskActor};
 use crate::agent::offers::Devices;
 use swarm_runtime::blocking::Blocking;
@@ -80,7 +80,7 @@ pub struct Options {
     /// The containers' volumes.
     pub volumes: VolumeDisk,
     /// Receives the statuses.
-    pub board: Arc<Board>,
+    pub board: Arc<StatusTable>,
     /// The replica, for the contents of configs.
     pub views: watch::Receiver<Arc<View>>,
     /// For timestamps.

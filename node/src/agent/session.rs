@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::board::{Board, Urgency};
+use super::status_table::{StatusTable, Urgency};
 use crate::dispatch::wire::{REPORTS_PER_MESSAGE, StatusBatch};
 
 /// How long intermediate states are delayed, so that several are reported together.
@@ -42,7 +42,7 @@ pub trait OpenSession: Send + Sync + 'static {
 pub async fn run(
     opener: Arc<dyn OpenSession>,
     mut status: watch::Receiver<Status>,
-    board: Arc<Board>,
+    board: Arc<StatusTable>,
     inputs: mpsc::Sender<AssignmentMessage>,
     cancel: CancellationToken,
 ) {
@@ -83,7 +83,7 @@ pub async fn run(
 }
 
 /// Reports statuses to the leader, until the session breaks.
-async fn tell(board: &Board, mut up: MessageSender) {
+async fn tell(board: &StatusTable, mut up: MessageSender) {
     loop {
         match board.urgency() {
             Urgency::Idle => {
@@ -101,7 +101,7 @@ async fn tell(board: &Board, mut up: MessageSender) {
 }
 
 /// Waits for [`LINGER`], or until an urgent status has to be reported.
-async fn wait_for_more(board: &Board) {
+async fn wait_for_more(board: &StatusTable) {
     let urgent = async {
         while board.urgency() != Urgency::Now {
             board.changed().await;
@@ -148,7 +148,7 @@ mod tests {
     use swarm_model::units::Timestamp;
     use swarm_raft::Part;
 
-    use crate::agent::board::PublishStatus;
+    use crate::agent::status_table::PublishStatus;
 
     const LIMIT: Duration = Duration::from_secs(10);
 
@@ -182,7 +182,7 @@ mod tests {
 
     struct Bench {
         status: watch::Sender<Status>,
-        board: Arc<Board>,
+        board: Arc<StatusTable>,
         inputs: mpsc::Receiver<AssignmentMessage>,
         opened: mpsc::Receiver<(NodeId, MessageStream)>,
         cancel: CancellationToken,
@@ -216,7 +216,7 @@ mod tests {
         let (sender, opened) = mpsc::channel(4);
         let (inputs, taken) = mpsc::channel(4);
         let status = watch::Sender::new(led_by(Some(1)));
-        let board = Arc::new(Board::new(Arc::new(Nobody)));
+        let board = Arc::new(StatusTable::new(Arc::new(Nobody)));
         let cancel = CancellationToken::new();
         let leaders = Arc::new(Leaders(sender, Mutex::new(refusals)));
         let running = run(leaders, status.subscribe(), board.clone(), inputs, cancel.clone());

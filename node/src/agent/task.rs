@@ -16,13 +16,13 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use swarm_model::view::View;
 use tokio::sync::watch;
 
-use super::board::Board;
 use super::container::{FreshVolumes, Order, Progress, Ready};
 use super::launch::SecretFile;
 use super::port_conflict;
 use super::probe::{Origin, Probes, Watcher};
 use super::renewal::{Newest, Renewer};
 use super::secrets::Secrets;
+use super::status_table::StatusTable;
 use swarm_runtime::{Exit, Failure, Launch, Started, TaskRuntime};
 
 /// Delay before a failed stop is repeated.
@@ -79,7 +79,7 @@ pub(super) struct TaskActor {
     /// Its runtime.
     pub(super) runtime: Arc<dyn TaskRuntime>,
     /// Receives its statuses.
-    pub(super) board: Arc<Board>,
+    pub(super) board: Arc<StatusTable>,
     /// For timestamps.
     pub(super) clock: Arc<dyn Clock>,
     /// The replica, with the cluster's record of the task.

@@ -16,7 +16,7 @@ use swarm_state::store::{LogOptions, Store, Table};
 use tokio::time::Instant;
 
 use super::*;
-use crate::agent::board::PublishStatus;
+use crate::agent::status_table::PublishStatus;
 use swarm_runtime::{Behaviour, MockEventKind, MockRuntime};
 
 #[derive(Debug)]
@@ -49,7 +49,7 @@ struct Machine {
 
 /// One process of the daemon.
 struct Daemon {
-    board: Arc<Board>,
+    board: Arc<StatusTable>,
     inputs: mpsc::Sender<AssignmentMessage>,
     table: AgentTable,
     tasks: TaskGroup,
@@ -77,7 +77,7 @@ impl Machine {
     async fn boot(&self) -> Daemon {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let store = Store::open_on(disk, Path::new("/d"), LogOptions::default()).expect("opens");
-        let board = Arc::new(Board::new(Arc::new(Nobody)));
+        let board = Arc::new(StatusTable::new(Arc::new(Nobody)));
         let tasks = TaskGroup::new();
         let agent = Agent::start(Options {
             node: NodeId::from_raw(1),

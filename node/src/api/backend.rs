@@ -30,7 +30,7 @@ use swarm_state::feed::Gone;
 
 use crate::doctor::peer_clocks::PeerClock;
 use crate::images::NodeImages;
-use crate::reach::busy::TaskTop;
+use crate::reach::cpu_use::TaskTop;
 use crate::reach::request::{Reach, ReachError};
 use swarm_runtime::logs::{LogLine, LogQuery};
 

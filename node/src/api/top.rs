@@ -23,7 +23,7 @@ use super::request::Params;
 use super::state::Api;
 use super::types::ErrorBody;
 use super::{resolve, session, tasks};
-use crate::reach::busy::{Busy, TaskTop};
+use crate::reach::cpu_use::{Busy, TaskTop};
 use crate::reach::top::TASKS_MAX;
 
 /// The processes of one task.

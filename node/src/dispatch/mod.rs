@@ -3,7 +3,7 @@
 //! `session` is the leader's end of a session; the agent's end is in `agent`.
 
 pub mod assignments;
-mod pace;
+mod rate_limit;
 mod secrets;
 pub mod session;
 pub mod wire;

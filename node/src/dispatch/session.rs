@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::assignments::AssignmentSet;
-use super::pace::Pace;
+use super::rate_limit::RateLimiter;
 use super::secrets::{News, Told};
 use super::wire::{Hello, StatusBatch};
 use crate::core::Core;
@@ -227,7 +227,7 @@ fn concerns(new: &View, old: &View) -> bool {
 
 /// Passes the agent's reports to the recorder.
 async fn collect(node: NodeId, leadership: &Leadership, mut up: MessageReceiver) {
-    let mut pace = Pace::new();
+    let mut limiter = RateLimiter::new();
     while let Ok(Some(bytes)) = up.recv().await {
         let batch: StatusBatch = match frame::decode(&bytes) {
             Ok(batch) => batch,
@@ -240,7 +240,7 @@ async fn collect(node: NodeId, leadership: &Leadership, mut up: MessageReceiver)
             tracing::warn!(peer = %node, %error, "an agent exceeded the limits of a report");
             return;
         }
-        pace.wait(batch.reports.len()).await;
+        limiter.wait(batch.reports.len()).await;
         if leadership.reports.send((node, batch.reports)).await.is_err() {
             return;
         }

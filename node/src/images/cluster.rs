@@ -9,7 +9,7 @@ use swarm_model::id::NodeId;
 use swarm_model::view::View;
 use swarm_net::transport::Transport;
 
-use super::{Cluster, login, scrub, upkeep};
+use super::{Cluster, garbage_collection, login, scrub};
 use crate::core::Core;
 
 /// Connects this node's images with those of other nodes. Also starts the background work that removes unneeded
@@ -18,7 +18,7 @@ pub(crate) fn join(core: &Arc<Core>) {
     let Some(images) = &core.images else { return };
     let cluster: Weak<Core> = Arc::downgrade(core);
     if images.connect(cluster) && !images.here().is_read_only() {
-        core.tasks.spawn("images", upkeep::run(core.clone(), images.clone()));
+        core.tasks.spawn("images", garbage_collection::run(core.clone(), images.clone()));
         core.tasks.spawn("image scrub", scrub::run(core.clone(), images.clone()));
     }
 }

@@ -19,7 +19,7 @@ use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::Peer;
 
 use crate::core::Core;
-use crate::membership::hand_out::other_managers;
+use crate::membership::key_distribution::other_managers;
 use crate::membership::sealing;
 
 /// Deadline of a call to a manager.

@@ -7,6 +7,7 @@
 mod build;
 pub(crate) mod cluster;
 mod conflicts;
+mod garbage_collection;
 pub(crate) mod login;
 mod messages;
 mod mirrors;
@@ -18,7 +19,6 @@ pub(crate) mod serve;
 mod supply;
 mod suspects;
 mod tasks;
-mod upkeep;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -39,7 +39,7 @@ use swarm_net::late::Late;
 use swarm_net::transport::Transport;
 use tokio::time::timeout;
 
-pub(crate) use upkeep::needed;
+pub(crate) use garbage_collection::needed;
 
 use self::messages::Named;
 use self::suspects::Suspects;

@@ -22,7 +22,7 @@ use swarm_raft::{Error, News};
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 use tokio::time::{Instant, sleep_until};
 
-use super::meter::{Meter, Times};
+use super::cpu_meter::{Meter, Times};
 use crate::core::Core;
 use crate::reach::load;
 

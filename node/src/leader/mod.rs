@@ -4,12 +4,12 @@
 //! This module keeps no decisions: a new leader finds everything in the view.
 
 mod autoscaler;
+mod cpu_meter;
 mod debounce;
 mod image_platforms;
 pub mod leadership;
 pub(crate) mod lineage;
 mod liveness;
-mod meter;
 mod reconciler;
 mod recorder;
 mod voters;

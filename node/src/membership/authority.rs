@@ -23,7 +23,7 @@ use swarm_state::readers::unreadable;
 
 use crate::api::backend::{Applied, ProposeError};
 use crate::core::Core;
-use crate::membership::hand_out::{hand_out, other_managers};
+use crate::membership::key_distribution::{hand_out, other_managers};
 use crate::membership::keys::{ManagerKeys, NO_KEY};
 use crate::membership::tokens::{self, TokenSecrets};
 use crate::propose;

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 
 use crate::api::backend::ProposeError;
 use crate::core::Core;
-use crate::membership::hand_out::{hand_out, other_managers};
+use crate::membership::key_distribution::{hand_out, other_managers};
 use crate::membership::keys::ManagerKeys;
 use crate::propose;
 

@@ -3,7 +3,7 @@
 //! A request is a stream of [chunks](swarm_runtime::chunk), whether the task is here or on another node. The API
 //! chooses the node and the task.
 
-pub mod busy;
+pub mod cpu_use;
 pub mod exec;
 pub mod files;
 pub mod forward;

@@ -9,7 +9,7 @@ use swarm_net::frame;
 use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use tokio::time::{Instant, sleep};
 
-use super::busy::{TaskTop, busy, shorten};
+use super::cpu_use::{TaskTop, busy, shorten};
 use super::reason;
 use crate::core::Core;
 use crate::reach::request::ReachError;
@@ -87,7 +87,7 @@ pub(crate) mod fuzz {
     use swarm_net::fuzz::message;
 
     use super::*;
-    use crate::reach::busy::Busy;
+    use crate::reach::cpu_use::Busy;
     use swarm_runtime::ProcessSample;
 
     /// The request.

@@ -21,8 +21,8 @@ use swarm_state::store::{LogOptions, Store};
 use super::{LogStore, Reader, half_open};
 use crate::change_feed;
 use crate::machine::StateMachine;
-use crate::pace::Pace;
 use crate::snapshot::Snapshots;
+use crate::snapshot_policy::Pace;
 use crate::table_access::users;
 use crate::types::{Entry, LogId, Payload, Types, Vote, log_id};
 

@@ -209,8 +209,8 @@ mod tests {
     use crate::log_store::LogStore;
     use crate::machine::StateMachine;
     use crate::network::Peers;
-    use crate::pace::Pace;
     use crate::snapshot::Snapshots;
+    use crate::snapshot_policy::Pace;
     use crate::table_access::users;
     use crate::types::{
         COMMAND, Encoded, Entry, Id, Payload, Snapshot, SnapshotMeta, StoredMembership, log_id,

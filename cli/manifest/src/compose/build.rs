@@ -8,10 +8,10 @@ use swarm_model::config::Data;
 use swarm_model::name::Name;
 
 use super::container::hosts;
+use super::diagnostic::Notes;
 use super::item::{Field, Item};
 use super::keys::BUILD;
 use super::objects::Scope;
-use super::place::Notes;
 use super::section::Section;
 
 /// The build of a service's image.

@@ -2,8 +2,8 @@
 
 use swarm_model::template::literal;
 
+use super::diagnostic::{Fault, Notes};
 use super::item::{Item, Value};
-use super::place::{Fault, Notes};
 use crate::words;
 
 /// The shell operators at which Docker Compose cuts off a command in string form.
@@ -51,7 +51,7 @@ fn operator(text: &str) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::place::Place;
+    use super::super::diagnostic::Place;
     use super::*;
 
     #[test]

@@ -6,9 +6,9 @@ use std::path::Path;
 use swarm_model::container::{ContainerSpec, DeviceMapping, Dns, HostEntry, Seccomp, Ulimit};
 
 use super::command;
+use super::diagnostic::{Fault, Notes};
 use super::host::Host;
 use super::item::{Field, Item, Value};
-use super::place::{Fault, Notes};
 use super::section::Section;
 use crate::docker::capability;
 use crate::docker::templates::expanded;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::name::Name;
 
+use super::diagnostic::{Fault, Notes, Place};
 use super::item::{Field, Item, Value};
-use super::place::{Fault, Notes, Place};
 
 /// The dependencies between the services of a stack, by their names in the files.
 #[derive(Debug, Default)]

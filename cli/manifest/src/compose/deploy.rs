@@ -9,9 +9,9 @@ use swarm_model::service::ServiceMode;
 use swarm_model::units::{Bytes, MilliCpu};
 use swarm_model::update::UpdatePolicy;
 
+use super::diagnostic::{Fault, Notes};
 use super::item::{Item, Value};
 use super::keys::{LIMITS, PLACEMENT, RESERVATIONS, RESOURCES, RESTART, UPDATE};
-use super::place::{Fault, Notes};
 use super::section::Section;
 use crate::quantity;
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::diagnostic::{Fault, Notes, Place};
 use super::dotenv;
 use super::item::{Item, Value};
 use super::objects::Scope;
-use super::place::{Fault, Notes, Place};
 use super::section::Section;
 use crate::docker::templates::expanded;
 

@@ -6,10 +6,10 @@ use swarm_model::declared::FILE_MODE;
 use swarm_model::id::ObjectId;
 use swarm_model::runtime::{ConfigReference, SecretReference};
 
+use super::diagnostic::{Fault, Notes};
 use super::item::{Item, Value};
 use super::keys::FILE_USE;
 use super::objects::{Declared, Objects};
-use super::place::{Fault, Notes};
 use super::section::Section;
 use crate::docker::mounts::file_mode;
 

@@ -3,9 +3,9 @@
 use swarm_model::probe::Probe;
 use swarm_model::template::literal;
 
+use super::diagnostic::{Fault, Notes};
 use super::item::{Item, Value};
 use super::keys::HEALTH;
-use super::place::{Fault, Notes};
 use super::section::Section;
 use crate::docker;
 use crate::docker::health::Timing;

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use super::place::{Fault, Place};
+use super::diagnostic::{Fault, Place};
 use crate::tree::{self, Mark};
 
 /// A value.

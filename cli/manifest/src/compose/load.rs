@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use super::diagnostic::{Fault, Notes, Place};
 use super::dotenv;
 use super::host::Host;
 use super::item::{Field, Item, Value};
 use super::merge::{merged, settled};
 use super::paths::Folders;
-use super::place::{Fault, Notes, Place};
 use super::variables::{Variables, replace};
 use crate::yaml;
 

@@ -2,8 +2,8 @@
 
 use swarm_model::units::Bytes;
 
+use super::diagnostic::Notes;
 use super::item::Item;
-use super::place::Notes;
 use super::section::Section;
 use crate::quantity;
 

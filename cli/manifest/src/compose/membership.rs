@@ -5,10 +5,10 @@ use swarm_model::id::ObjectId;
 use swarm_model::name::Name;
 use swarm_model::runtime::NetworkReference;
 
+use super::diagnostic::{Fault, Notes, Place};
 use super::item::{Field, Item, Value};
 use super::keys::MEMBERSHIP;
 use super::objects::{DEFAULT, Network, Objects};
-use super::place::{Fault, Notes, Place};
 use super::section::Section;
 
 /// The network of a service.

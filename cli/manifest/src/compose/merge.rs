@@ -1,8 +1,8 @@
 //! Merges Compose files by the rules of the specification: objects by key, lists by appending, and some keys by
 //! special rules.
 
+use super::diagnostic::Fault;
 use super::item::{Field, Item, Value};
-use super::place::Fault;
 use crate::tree::Mark;
 
 /// How a value is merged into an earlier one.

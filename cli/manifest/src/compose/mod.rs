@@ -9,6 +9,7 @@ mod command;
 mod container;
 mod dependencies;
 mod deploy;
+mod diagnostic;
 mod dotenv;
 mod environment;
 mod files;
@@ -23,7 +24,6 @@ mod merge;
 mod mounts;
 mod objects;
 mod paths;
-mod place;
 mod ports;
 mod scalar;
 mod section;
@@ -46,17 +46,17 @@ use swarm_model::service::ServiceSpec;
 use swarm_model::volume::VolumeSpec;
 
 use self::dependencies::Dependencies;
+use self::diagnostic::Notes;
 use self::item::{Field, Item};
 use self::load::Loader;
 use self::objects::{Network, Objects, Scope, Volume};
-use self::place::Notes;
 use self::ports::Taken;
 use self::section::Section;
 use self::variables::Variables;
 
 pub use self::build::Build;
+pub use self::diagnostic::{Fault, Place, Warning};
 pub use self::host::Host;
-pub use self::place::{Fault, Place, Warning};
 
 /// The files of a stack.
 #[derive(Debug, Clone)]

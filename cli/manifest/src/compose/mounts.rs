@@ -2,11 +2,11 @@
 
 use swarm_model::mount::{BindSource, Mount, MountSource, TmpfsSource, VolumeSource};
 
+use super::diagnostic::{Fault, Notes};
 use super::item::{Item, Value};
 use super::keys::{BIND, MOUNT, TMPFS, VOLUME_USE};
 use super::objects::{Objects, Volume};
 use super::paths::is_path;
-use super::place::{Fault, Notes};
 use super::section::Section;
 use crate::docker::mounts::{Options, file_mode, tmpfs};
 use crate::docker::parse_propagation;

@@ -13,10 +13,10 @@ use swarm_model::secret::SecretSpec;
 use swarm_model::subnet::Subnet;
 use swarm_model::volume::VolumeSpec;
 
+use super::diagnostic::{Notes, Place};
 use super::host::Host;
 use super::item::Item;
 use super::keys::{NETWORK, OBJECT, VOLUME};
-use super::place::{Notes, Place};
 use super::section::Section;
 use super::variables::Variables;
 

@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 
 use swarm_model::port::{ANY, HostPort, Port, Protocol, PublishMode};
 
+use super::diagnostic::{Fault, Notes};
 use super::item::{Field, Item, Value};
 use super::keys::PORT;
-use super::place::{Fault, Notes};
 use super::section::Section;
 
 /// The forms of a port, for messages.
@@ -162,7 +162,7 @@ fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::place::Place;
+    use super::super::diagnostic::Place;
     use super::*;
 
     fn read(text: &str) -> Result<(Vec<String>, usize), String> {

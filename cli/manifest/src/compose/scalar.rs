@@ -3,8 +3,8 @@
 //! Docker Compose parses them first and then converts the value to a string: `1.10` becomes `1.1`. This module
 //! does the same, so that a file keeps its meaning.
 
+use super::diagnostic::{Fault, Notes};
 use super::item::{Item, Value};
-use super::place::{Fault, Notes};
 
 /// The text of a scalar, as Docker Compose converts it. Warns if it differs from what the file says.
 ///

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use swarm_model::similar;
 
+use super::diagnostic::{Fault, Notes, Place};
 use super::item::{Field, Item, Value};
 use super::keys::{Effect, Key};
-use super::place::{Fault, Notes, Place};
 use super::scalar;
 use crate::duration;
 

@@ -7,7 +7,7 @@ use clap::Args;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use swarm_node::api::types::LogEntry;
-use swarm_options::moment;
+use swarm_options::timestamp;
 use swarm_runtime::logs::merge_by_time;
 
 use super::log_tail::LogTail;
@@ -130,7 +130,7 @@ impl Logs {
     fn wanted(&self) -> Result<Wanted, Failure> {
         let (now, zone) = (now(), zone());
         let time = |text: &Option<String>| {
-            let time = text.as_deref().map(|text| moment::parse(text, now, &zone)).transpose();
+            let time = text.as_deref().map(|text| timestamp::parse(text, now, &zone)).transpose();
             time.map(|time| time.map(|time| time.to_string())).map_err(Failure::usage)
         };
         let (since, until) = (time(&self.since)?, time(&self.until)?);

@@ -1,7 +1,7 @@
 //! Handles messages from other nodes: foca's packets, and notices about this node's earlier processes and its
 //! probes.
 //!
-//! The results are sent by `settle`.
+//! The results are sent by `outputs`.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -18,7 +18,7 @@ use swarm_model::view::View;
 
 use super::STEPS_MAX;
 use super::trace::{Moment, TaskTrace, Trace};
-use crate::gate;
+use crate::dependencies;
 use crate::held_back::HeldBack;
 use crate::node_names::NodeNames;
 use crate::schedule::Schedule;
@@ -257,7 +257,7 @@ impl<'a> Teller<'a> {
     /// Why the update of `service` ended in the state `ends`, or which services it still waits for.
     fn reason(&self, service: ServiceId, ends: &UpdateState) -> String {
         let waits = self.after.services.get(&service).filter(|_| ends.is_open());
-        let waits = waits.and_then(|service| gate::why_shut(self.after, service));
+        let waits = waits.and_then(|service| dependencies::why_shut(self.after, service));
         waits.filter(|_| ends.reason.is_empty()).map_or(ends.reason.clone(), |why| why.to_string())
     }
 

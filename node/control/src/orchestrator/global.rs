@@ -13,10 +13,10 @@ use swarm_model::task_state::DesiredState;
 use swarm_model::update::UpdateState;
 
 use super::permits::{Missing, PlannedSlot};
-use super::proof::unproven_until;
 use super::slot::{self, Next, SlotPlan};
 use super::update::{self, Steering};
-use super::{Round, by_slot, former};
+use super::update_monitor::unproven_until;
+use super::{Round, by_slot, template_choice};
 use crate::enforcer::{is_left_behind, meets_constraints, takes};
 use crate::lifecycle;
 use crate::scheduler::Wish;
@@ -88,7 +88,7 @@ fn leave<'a>(
         return Vec::new();
     };
     if let Some(former) = former.filter(|former| meets_constraints(former, node)) {
-        let mut plan = former::assess_as_before(facts, former, slot, tasks);
+        let mut plan = template_choice::assess_as_before(facts, former, slot, tasks);
         heed(node, &mut plan);
         round.act(tasks, plan, Wish::on(node.id));
         return Vec::new();
@@ -108,7 +108,7 @@ fn leave<'a>(
 }
 
 fn assess<'a>(round: &Round<'a, '_>, node: &Node, slot: Slot, tasks: &[&'a Task]) -> SlotPlan<'a> {
-    let mut plan = former::assess(round.facts, round.service, slot, tasks);
+    let mut plan = template_choice::assess(round.facts, round.service, slot, tasks);
     if let Some(turn) = &mut plan.turn {
         heed(node, turn);
     }

@@ -4,13 +4,11 @@
 
 mod clock;
 mod failure_text;
-mod former;
 mod global;
 pub(crate) mod job;
 mod need;
 mod overlap;
 mod permits;
-mod proof;
 mod replicated;
 mod retry;
 mod round;
@@ -18,8 +16,10 @@ pub(crate) mod rule;
 mod slot;
 mod stage;
 mod surplus;
+mod template_choice;
 mod unmet_constraints;
 mod update;
+mod update_monitor;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

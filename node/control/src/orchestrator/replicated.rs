@@ -15,7 +15,7 @@ use super::permits::{Missing, PlannedSlot};
 use super::slot::{self, SlotPlan};
 use super::surplus::surplus;
 use super::update::{self, Steering};
-use super::{Round, by_slot, former};
+use super::{Round, by_slot, template_choice};
 use crate::draft::CHANGES_MAX;
 use crate::scheduler::Wish;
 
@@ -40,7 +40,7 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task], replicas: 
                 ending.insert(number);
             }
         } else {
-            live.push((tasks, former::assess(round.facts, round.service, slot, tasks)));
+            live.push((tasks, template_choice::assess(round.facts, round.service, slot, tasks)));
         }
     }
     let mut freed = Vec::new();

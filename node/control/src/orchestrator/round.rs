@@ -11,8 +11,8 @@ use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
 use super::need::{Need, Needs};
-use super::proof::unproven_until;
 use super::slot::{self, Next, SlotPlan};
+use super::update_monitor::unproven_until;
 use crate::draft::Draft;
 use crate::facts::{Facts, ended_by_itself};
 use crate::lifecycle;

@@ -12,7 +12,7 @@ use swarm_model::update::Order;
 
 use super::need::{Old, Seed, Trial};
 use super::overlap::{Overlap, overlap};
-use super::proof::{End, failed_under, given_up_under, unproven_until};
+use super::update_monitor::{End, failed_under, given_up_under, unproven_until};
 use crate::enforcer::{Stance, stance};
 use crate::facts::{Facts, Host, ended_by_itself, is_current, recency};
 use crate::restart::{self, Verdict};

@@ -16,8 +16,8 @@ use swarm_model::task_state::ObservedState;
 
 use super::filter::{self, Candidate, Refusal};
 use super::node_info::NodeSet;
+use super::pending_reason;
 use super::preferences::{self, Preferences};
-use super::refused;
 use super::releases::{self, Fate};
 use super::tree::{Entry, Rank, Tree};
 use crate::enforcer::{Stance, stance};
@@ -424,7 +424,7 @@ impl<'a> Class<'a> {
     fn reason(&self, nodes: &NodeSet<'_>) -> Rc<str> {
         let refused =
             (0..nodes.len()).filter_map(|at| filter::check(&self.candidate(nodes, at)).err());
-        refused::no_suitable_node(refused, nodes.len()).into()
+        pending_reason::no_suitable_node(refused, nodes.len()).into()
     }
 }
 

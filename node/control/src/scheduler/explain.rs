@@ -16,9 +16,9 @@ use swarm_model::view::View;
 use super::class::{self, Class};
 use super::filter::{self, Refusal};
 use super::node_info::NodeSet;
+use super::pending_reason::{GROUPS_MAX, no_suitable_node};
 use super::preempt;
 use super::preferences::{self, Level};
-use super::refused::{GROUPS_MAX, no_suitable_node};
 use crate::facts::Facts;
 use crate::node_names::NodeNames;
 

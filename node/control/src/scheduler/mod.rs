@@ -9,9 +9,9 @@ mod class;
 pub(crate) mod explain;
 mod filter;
 mod node_info;
+mod pending_reason;
 mod preempt;
 mod preferences;
-mod refused;
 mod releases;
 mod tree;
 
@@ -64,7 +64,7 @@ impl Wish {
     /// Describes why the only acceptable node is not suitable.
     fn refused(self, view: &View, refusal: &Refusal<'_>) -> String {
         match self.home {
-            Home::Anywhere => refused::node_does_not_fit(refusal),
+            Home::Anywhere => pending_reason::node_does_not_fit(refusal),
             Home::On { .. } | Home::Apart { .. } => {
                 let home = volume_affinity::tell(view, self.home);
                 format!("{home}, which does not fit ({refusal})")
@@ -241,7 +241,8 @@ impl<'a> Scheduler<'a> {
         let Some(nodes) = &self.nodes else { return "".into() };
         if let Some((at, ending)) = nodes.held_for(task.id) {
             let node_names = self.node_names.get_or_init(|| NodeNames::of(self.facts.view));
-            return refused::room_is_made(&node_names.get(nodes.at(at).node.id), ending).into();
+            return pending_reason::room_is_made(&node_names.get(nodes.at(at).node.id), ending)
+                .into();
         }
         let class = self.classes.get_mut(&key(service));
         let view = self.facts.view;

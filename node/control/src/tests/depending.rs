@@ -14,7 +14,7 @@ use swarm_model::task_state::ObservedState;
 use swarm_model::update::{Order, UpdatePhase};
 
 use super::forecasting::{change, told};
-use crate::survey::Survey;
+use crate::round_input::Survey;
 use crate::testing::{Cluster, OFFERED_MEMORY, job, program, spec, template};
 use crate::{Scope, explain, held_back, rebalance};
 

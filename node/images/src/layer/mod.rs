@@ -3,10 +3,10 @@
 //! Three threads share the work on a layer: one decompresses, one computes the digest, one writes files.
 
 mod attributes;
-mod below;
+mod directories;
 mod extents;
 mod inflate;
-mod places;
+mod lower_layers;
 mod tar;
 #[cfg(test)]
 mod tests;
@@ -20,11 +20,11 @@ use std::thread;
 
 pub use attributes::Attributes;
 pub(crate) use attributes::{set_sum, sum};
-pub(crate) use below::Below;
-pub use below::open;
+pub use directories::DEPTH_MAX;
 pub use extents::{EXTENTS_MAX, Extents};
 pub use inflate::inflate;
-pub use places::DEPTH_MAX;
+pub(crate) use lower_layers::Below;
+pub use lower_layers::open;
 pub(crate) use tar::Members;
 pub(crate) use tree::Contents;
 use tree::{Form, Tree};

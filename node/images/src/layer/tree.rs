@@ -19,8 +19,8 @@ use swarm_file::DiskReserve;
 use tar::EntryType;
 
 use super::attributes::{Attributes, set_sum, sum};
-use super::below::{Below, open};
-use super::places::{DEPTH_MAX, Nowhere, Place, Places};
+use super::directories::{DEPTH_MAX, Nowhere, Place, Places};
+use super::lower_layers::{Below, open};
 use super::tar::{Member, Members};
 use crate::error::plain;
 use crate::{Digest, Error};

@@ -8,8 +8,8 @@ use futures::stream::StreamExt as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::arrival::{Arrival, Step};
-use super::part::{self, End};
+use super::in_flight::{Arrival, Step};
+use super::partial_file::{self, End};
 use super::{Chunks, Job, Progress, joined};
 use crate::manifest::Descriptor;
 use crate::{Digest, Error};
@@ -100,8 +100,9 @@ impl Job<'_> {
         let (parts, to_write) = mpsc::channel(PARTS);
         let writer = {
             let (images, arrival) = (self.images.clone(), arrival.clone());
-            let work =
-                move || part::write(images.blobs(), (digest, size), begin, to_write, &arrival.step);
+            let work = move || {
+                partial_file::write(images.blobs(), (digest, size), begin, to_write, &arrival.step)
+            };
             tokio::task::spawn_blocking(work)
         };
         let fetched = match begun.await {

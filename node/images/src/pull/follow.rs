@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::arrival::{Arrival, Step};
+use super::in_flight::{Arrival, Step};
 use crate::store::Lease;
 use crate::{Digest, Images};
 

@@ -1,11 +1,11 @@
 //! Pulls an image: from other nodes, from mirrors, or from its registry.
 
-mod arrival;
 mod base;
 mod blob;
 mod documents;
 mod follow;
-mod part;
+mod in_flight;
+mod partial_file;
 mod renew;
 mod serve;
 mod source;
@@ -20,10 +20,10 @@ use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use tokio::task::JoinHandle;
 
-pub(crate) use arrival::Arrivals;
-use arrival::Unfinished;
 use documents::Kind;
 pub(crate) use follow::Follow;
+pub(crate) use in_flight::Arrivals;
+use in_flight::Unfinished;
 pub use source::{Chunks, Held, Source};
 
 use crate::manifest::{Descriptor, Document};

@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _};
 
-use super::arrival::Step;
+use super::in_flight::Step;
 use super::{Chunks, Follow, Held};
 use crate::{Digest, Images};
 

@@ -4,14 +4,14 @@
 //! The kernel resolves every path below the directory (`openat2`), so no link leads out of it, even if links
 //! change at the same time. The error names the first refused entry, and nothing after it is read or written.
 
+mod confined_path;
 mod error;
 mod input;
 mod left_out;
 mod link;
 mod metadata;
 mod pack;
-mod part;
-mod place;
+mod partial_file;
 #[cfg(test)]
 mod tests;
 mod unpack;
@@ -19,13 +19,13 @@ mod unpack;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub use confined_path::enter;
 pub use error::ArchiveError;
 pub use left_out::LeftOut;
 pub use metadata::FileFacts;
 pub(crate) use metadata::look;
 pub(crate) use pack::pack_entry;
 pub use pack::{pack, pack_as};
-pub use place::enter;
 pub use unpack::{Naming, unpack};
 
 /// A transfer. Paths are relative to a directory; `/` is the directory itself.

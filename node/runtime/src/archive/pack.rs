@@ -14,7 +14,7 @@ use rustix::fs::{
 use tar::{Builder, EntryType, Header};
 
 use super::error::plain;
-use super::{ArchiveError, LeftOut, place};
+use super::{ArchiveError, LeftOut, confined_path};
 
 /// Maximum depth of nested directories: each level needs an open file.
 const DEPTH_MAX: usize = 200;
@@ -27,7 +27,7 @@ const SYSFS_MAGIC: rustix::fs::FsWord = 0x6265_6572;
 /// # Errors
 /// At the first file that cannot be read or packed.
 pub fn pack(root: impl AsFd, path: &str, out: impl Write) -> Result<LeftOut, ArchiveError> {
-    let inside = place::of_person(path)?;
+    let inside = confined_path::of_person(path)?;
     let contents = path.ends_with("/.") || path == ".";
     let name = match inside.file_name() {
         Some(name) if !contents => PathBuf::from(name),
@@ -48,7 +48,7 @@ pub fn pack_as(
 ) -> Result<LeftOut, ArchiveError> {
     let shown = if path.as_os_str().is_empty() { name } else { path };
     let failed = |error| ArchiveError::at("open", shown, error);
-    let looked = place::open(&root, path, OFlags::PATH).map_err(failed)?;
+    let looked = confined_path::open(&root, path, OFlags::PATH).map_err(failed)?;
     let stat = fstat(&looked).map_err(failed)?;
     let mut packer = Packer::new(out, Style::Plain);
     let kind = FileType::from_raw_mode(stat.st_mode);
@@ -57,7 +57,7 @@ pub fn pack_as(
         FileType::Directory => OFlags::RDONLY | OFlags::DIRECTORY,
         other => return Err(ArchiveError::refused(shown, word(other))),
     };
-    let opened = place::open(&root, path, flags).map_err(failed)?;
+    let opened = confined_path::open(&root, path, flags).map_err(failed)?;
     let packed = packer.opened(opened, name).and_then(|first| packer.below(first));
     packer.finish(packed)
 }
@@ -75,7 +75,8 @@ pub(crate) fn pack_entry(
     let name = Path::new(path).file_name().filter(|_name| !path.ends_with("/."));
     let name = Path::new(name.unwrap_or(if path == "/" { "/" } else { "." }.as_ref()));
     let (above, inner) = found.parent().zip(found.file_name()).unwrap_or((&found, ".".as_ref()));
-    let dir = place::open_dir(root, above).map_err(|it| ArchiveError::at("open", above, it))?;
+    let dir =
+        confined_path::open_dir(root, above).map_err(|it| ArchiveError::at("open", above, it))?;
     let mut packer = Packer::new(out, Style::Docker);
     let packed = packer.entry(&dir, inner, name).and_then(|first| packer.below(first));
     packer.finish(packed)

@@ -16,8 +16,8 @@ use tar::{Archive, Entry, EntryType};
 use utoipa::ToSchema;
 
 use super::input::Watch;
-use super::part::Part;
-use super::{ArchiveError, LeftOut, link, place};
+use super::partial_file::Part;
+use super::{ArchiveError, LeftOut, confined_path, link};
 
 /// How the names in an archive are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -44,14 +44,14 @@ pub fn unpack(
     naming: Naming,
     input: impl Read,
 ) -> Result<LeftOut, ArchiveError> {
-    let inside = place::of_person(path)?;
+    let inside = confined_path::of_person(path)?;
     let failed = |error| ArchiveError::at("open", Path::new(path), error);
-    let (base, top) = match (place::open_dir(&root, &inside), naming) {
+    let (base, top) = match (confined_path::open_dir(&root, &inside), naming) {
         (Ok(base), _) => (base, None),
         (Err(Errno::NOENT | Errno::NOTDIR), Naming::Copied) if !path.ends_with('/') => {
             let name = inside.file_name().ok_or_else(|| failed(Errno::NOENT))?;
             let above = inside.parent().unwrap_or(Path::new(""));
-            (place::open_dir(&root, above).map_err(failed)?, Some(name.to_owned()))
+            (confined_path::open_dir(&root, above).map_err(failed)?, Some(name.to_owned()))
         }
         (Err(error), _) => return Err(failed(error)),
     };
@@ -125,7 +125,7 @@ impl Unpacker {
 
     /// The destination of an entry, relative to the base.
     fn renamed(&mut self, shown: &Path) -> Result<PathBuf, ArchiveError> {
-        let (here, names) = place::of_archive(shown)?;
+        let (here, names) = confined_path::of_archive(shown)?;
         let Some(top) = &self.top else { return Ok(names) };
         let mut parts = names.components();
         // If an archive begins with `.`, its later names may begin with `.`, too, but need not.
@@ -146,7 +146,7 @@ impl Unpacker {
     fn parent(&self, path: &Path) -> Result<(OwnedFd, OsString), Errno> {
         let name = path.file_name().ok_or(Errno::ISDIR)?;
         let above = path.parent().unwrap_or(Path::new(""));
-        Ok((place::make_dirs(self.base.as_fd(), above)?, name.to_owned()))
+        Ok((confined_path::make_dirs(self.base.as_fd(), above)?, name.to_owned()))
     }
 
     fn directory<R: Read>(&self, path: &Path, entry: &Entry<'_, R>) -> Result<(), Errno> {
@@ -157,7 +157,7 @@ impl Unpacker {
         // The owner must be able to write the following entries.
         let mode = entry.header().mode().unwrap_or(0o755) & 0o777 | 0o700;
         match mkdirat(&dir, &name, Mode::from_raw_mode(mode)) {
-            Err(Errno::EXIST) => place::open_dir(&self.base, path).map(drop),
+            Err(Errno::EXIST) => confined_path::open_dir(&self.base, path).map(drop),
             made => made,
         }
     }
@@ -186,7 +186,9 @@ impl Unpacker {
         let made = path.with_file_name(part.name());
         // If the target does not exist or cannot be read, the check above guarantees that it is inside the
         // directory.
-        if place::open(&self.base, &made, OFlags::PATH).is_err_and(|error| error == Errno::XDEV) {
+        if confined_path::open(&self.base, &made, OFlags::PATH)
+            .is_err_and(|error| error == Errno::XDEV)
+        {
             return Err(link::outside(shown, target));
         }
         part.replace(&name).map_err(failed)
@@ -199,7 +201,7 @@ impl Unpacker {
         let missing = |error| ArchiveError::at("link to", target, error);
         let old = target.file_name().ok_or_else(|| missing(Errno::ISDIR))?;
         let above = target.parent().unwrap_or(Path::new(""));
-        let from = place::open_dir(&self.base, above).map_err(missing)?;
+        let from = confined_path::open_dir(&self.base, above).map_err(missing)?;
         let (dir, name) = self.parent(path).map_err(failed)?;
         let part = Part::new(&dir).map_err(failed)?;
         linkat(from, old, &dir, part.name(), AtFlags::empty()).map_err(missing)?;

@@ -8,7 +8,7 @@ use std::path::Path;
 use bytes::Bytes;
 use rustix::fs::{FileType, MemfdFlags, Mode, OFlags, ResolveFlags, fstat, memfd_create, open};
 
-use super::place;
+use super::path_lookup;
 use super::spec::{Content, Mount, Source};
 
 /// Larger than any `/etc/passwd`.
@@ -72,7 +72,7 @@ pub(super) fn read(path: &str, links: ResolveFlags) -> io::Result<Vec<u8>> {
     let root = open("/", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
     let how = ResolveFlags::IN_ROOT | links;
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
-    let file = place::open(root, Path::new(path), flags, how)?;
+    let file = path_lookup::open(root, Path::new(path), flags, how)?;
     if FileType::from_raw_mode(fstat(&file)?.st_mode) != FileType::RegularFile {
         return Err(io::ErrorKind::InvalidInput.into());
     }

@@ -12,7 +12,7 @@ use rustix::mount::MountAttrFlags;
 
 use super::devices::{self, Node};
 use super::mounts::{PLAIN, again, attach, fresh};
-use super::place::{self, Kind};
+use super::path_lookup::{self, Kind};
 use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Container, Owner};
 
@@ -58,7 +58,7 @@ pub(super) fn mount(
         }
     }
     let size = spec.shm_size.map_or(SHARED_MEMORY, |size| size.0).to_string();
-    let on = place::own(&dev, "shm").of(Part::Dev)?;
+    let on = path_lookup::own(&dev, "shm").of(Part::Dev)?;
     let shm = match shared_memory {
         Some(shared) => return attach(shared, on).of(Part::Dev),
         // The dot makes the kernel follow a link to `/run/shm`.
@@ -71,7 +71,7 @@ pub(super) fn mount(
 fn own(root: &OwnedFd) -> rustix::io::Result<OwnedFd> {
     let (nosuid, noexec) = (MountAttrFlags::MOUNT_ATTR_NOSUID, MountAttrFlags::MOUNT_ATTR_NOEXEC);
     let dev = fresh("tmpfs", &[("mode", "755"), ("size", "64m")], nosuid | noexec)?;
-    attach(&dev, place::own(root, "dev")?)?;
+    attach(&dev, path_lookup::own(root, "dev")?)?;
     for (name, major, minor) in NODES {
         let kind = FileType::CharacterDevice;
         match mknodat(&dev, name, kind, Mode::from_raw_mode(0o666), makedev(major, minor)) {
@@ -84,8 +84,8 @@ fn own(root: &OwnedFd) -> rustix::io::Result<OwnedFd> {
         symlinkat(to, &dev, name)?;
     }
     let terminals = [("newinstance", ""), ("ptmxmode", "0666"), ("mode", "0620"), ("gid", "5")];
-    attach(fresh("devpts", &terminals, nosuid | noexec)?, place::own(&dev, "pts")?)?;
-    attach(fresh("mqueue", &[], PLAIN)?, place::own(&dev, "mqueue")?)?;
+    attach(fresh("devpts", &terminals, nosuid | noexec)?, path_lookup::own(&dev, "pts")?)?;
+    attach(fresh("mqueue", &[], PLAIN)?, path_lookup::own(&dev, "mqueue")?)?;
     Ok(dev)
 }
 
@@ -107,7 +107,7 @@ fn borrow(dev: &OwnedFd, name: &str, path: &Path) -> rustix::io::Result<()> {
 fn make(dev: &OwnedFd, node: &Node) -> rustix::io::Result<()> {
     let Node { target, is_block, number, mode, uid, gid, .. } = node;
     if let Some(above) = target.parent().filter(|above| !above.as_os_str().is_empty()) {
-        place::made(dev, above, Kind::Directory)?;
+        path_lookup::made(dev, above, Kind::Directory)?;
     }
     let kind = if *is_block { FileType::BlockDevice } else { FileType::CharacterDevice };
     match mknodat(dev, target, kind, Mode::from_raw_mode(*mode), *number) {

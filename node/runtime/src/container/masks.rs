@@ -8,7 +8,7 @@ use rustix::mount::MountAttrFlags;
 
 use super::kernel::MountChange;
 use super::mounts::{PLAIN, Stage, again, attach, change_mount, fresh, read_only};
-use super::place;
+use super::path_lookup;
 use crate::cgroup::Group;
 
 /// Parts of `/proc` that can be read but not written.
@@ -35,7 +35,7 @@ const CGROUPS: &str = "/sys/fs/cgroup";
 
 /// Mounts `/proc` for the pid namespace of this process, on top of the stage that is attached at `/proc`.
 pub(super) fn mount_proc(root: impl AsFd, is_privileged: bool) -> rustix::io::Result<()> {
-    let at = place::own(&root, "proc")?;
+    let at = path_lookup::own(&root, "proc")?;
     let proc = fresh("proc", &[], PLAIN)?;
     attach(&proc, &at)?;
     if is_privileged {
@@ -43,7 +43,7 @@ pub(super) fn mount_proc(root: impl AsFd, is_privileged: bool) -> rustix::io::Re
     }
     let stage = Stage::found(at);
     for path in READ_ONLY {
-        if let Some(on) = place::existing(&proc, path)? {
+        if let Some(on) = path_lookup::existing(&proc, path)? {
             let same = again(&proc, path)?;
             read_only(&same)?;
             attach(same, on)?;
@@ -54,7 +54,7 @@ pub(super) fn mount_proc(root: impl AsFd, is_privileged: bool) -> rustix::io::Re
 
 fn hide(within: &OwnedFd, stage: &Stage, paths: &[&str]) -> rustix::io::Result<()> {
     for path in paths {
-        if let Some(on) = place::existing(within, path)? {
+        if let Some(on) = path_lookup::existing(within, path)? {
             stage.cover(on)?;
         }
     }
@@ -71,15 +71,15 @@ pub(super) fn mount_sys(
     let read =
         if is_privileged { MountAttrFlags::empty() } else { MountAttrFlags::MOUNT_ATTR_RDONLY };
     let sys = fresh("sysfs", &[], PLAIN | read)?;
-    attach(&sys, place::own(root, "sys")?)?;
-    if let Some(on) = place::existing(&sys, "fs/cgroup")? {
+    attach(&sys, path_lookup::own(root, "sys")?)?;
+    if let Some(on) = path_lookup::existing(&sys, "fs/cgroup")? {
         mount_cgroups(&on, groups, is_privileged)?;
     }
     if is_privileged {
         return Ok(());
     }
     hide(&sys, stage, &HIDDEN_IN_SYS)?;
-    let Some(processors) = place::existing(&sys, PROCESSORS)? else { return Ok(()) };
+    let Some(processors) = path_lookup::existing(&sys, PROCESSORS)? else { return Ok(()) };
     let listed = openat(&processors, ".", OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     for entry in Dir::new(listed)? {
         let entry = entry?;
@@ -112,7 +112,7 @@ fn mount_cgroups(on: &OwnedFd, groups: &Group, is_privileged: bool) -> rustix::i
         // Skip hierarchies that are mounted elsewhere on this host: programs would not look for them here.
         let Some(name) = below.and_then(|it| it.as_os_str().to_str()) else { continue };
         mkdirat(&all, name, Mode::from_raw_mode(0o755))?;
-        show(group, &place::own(&all, name)?)?;
+        show(group, &path_lookup::own(&all, name)?)?;
         // If several controllers share a hierarchy (`cpu,cpuacct`), each name leads to it.
         for one in name.split(',').filter(|one| *one != name) {
             symlinkat(name, &all, one)?;

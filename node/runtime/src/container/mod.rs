@@ -19,7 +19,7 @@ mod masks;
 mod mount_points;
 mod mounted;
 mod mounts;
-mod place;
+mod path_lookup;
 mod privileges;
 mod remove;
 mod root;
@@ -38,7 +38,7 @@ use rustix::mount::{MountAttrFlags, MountPropagationFlags, mount_change};
 use rustix::process::fchdir;
 
 use self::mounts::{Stage, read_only};
-use self::place::Kind;
+use self::path_lookup::Kind;
 use crate::Interface;
 use crate::cgroup::Group;
 
@@ -115,7 +115,7 @@ pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedF
     // An image may contain device nodes of any disk.
     attributes.set(MountAttrFlags::MOUNT_ATTR_NODEV, !site.has_device_rules);
     let root = root::mount_root(site, spec, attributes).of(Part::Root)?;
-    let under_proc = place::own(&root, "proc").of(Part::Proc)?;
+    let under_proc = path_lookup::own(&root, "proc").of(Part::Proc)?;
     let stage = Stage::open(under_proc, contents::size(&spec.mounts)).of(Part::Proc)?;
     masks::mount_sys(&root, &stage, site.groups, spec.privileged).of(Part::Sys)?;
     dev::mount(&root, spec, site.terminal, site.shared_memory)?;
@@ -126,7 +126,7 @@ pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedF
     }
     volumes::attach_all(&root, &stage, spec, opened, site.has_device_rules)?;
     // This fails inside a read-only volume; entering the directory reports the error.
-    place::made(&root, site.workdir, Kind::Directory).ok();
+    path_lookup::made(&root, site.workdir, Kind::Directory).ok();
     if spec.read_only {
         read_only(&root).of(Part::Root)?;
     }
@@ -148,7 +148,7 @@ fn mount_text(
     if is_read_only {
         read_only(&file)?;
     }
-    Ok(mounts::attach(file, place::made(root, Path::new(path), Kind::File)?)?)
+    Ok(mounts::attach(file, path_lookup::made(root, Path::new(path), Kind::File)?)?)
 }
 
 /// Mounts `/proc` for the pid namespace of this process, which must be in the container's root.
@@ -163,7 +163,7 @@ pub(crate) fn enter(workdir: &Path) -> Result {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let how = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
     let root = open("/", flags, Mode::empty()).of(Part::Workdir)?;
-    let found = place::open(root, workdir, flags, how).of(Part::Workdir)?;
+    let found = path_lookup::open(root, workdir, flags, how).of(Part::Workdir)?;
     fchdir(found).of(Part::Workdir)?;
     // If the directory is outside of the root, the kernel returns a path without a leading `/`.
     let here = rustix::process::getcwd(Vec::new()).of(Part::Workdir)?;
@@ -174,7 +174,7 @@ pub(crate) fn enter(workdir: &Path) -> Result {
 pub(crate) fn is_inside(program: &Path) -> Result {
     let root = open("/", OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).of(Part::Program)?;
     let here = std::env::current_dir().of(Part::Program)?;
-    place::inside(root, &here.join(program)).map(drop).of(Part::Program)
+    path_lookup::inside(root, &here.join(program)).map(drop).of(Part::Program)
 }
 
 /// The content of a small file of the container; empty if it is not a regular file.

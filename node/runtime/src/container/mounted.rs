@@ -20,7 +20,7 @@ use super::kernel::MountChange;
 use super::mounts::{Stage, again, attach, change_mount};
 use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Content, Mount, Source};
-use super::{contents, place, volumes};
+use super::{contents, path_lookup, volumes};
 
 /// The name of a mounted file on its [`Stage`](super::mounts::Stage), by its position among the container's
 /// mounts.
@@ -129,7 +129,7 @@ impl Home {
         let root = open("/", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
         for row in &rows {
             let Some(path) = row.at.strip_prefix("/").ok().and_then(Path::to_str) else { continue };
-            let Some(found) = place::existing(&root, path)? else { continue };
+            let Some(found) = path_lookup::existing(&root, path)? else { continue };
             let about = self.read(&format!("fdinfo/{}", found.as_raw_fd()))?;
             let id = about.lines().find_map(|line| line.strip_prefix("mnt_id:"));
             let id = id.and_then(|id| id.trim().parse().ok());

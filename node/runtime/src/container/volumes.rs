@@ -18,7 +18,7 @@ use super::fill::fill;
 use super::kernel::{self, MountChange};
 use super::mounted;
 use super::mounts::{Stage, attach, fresh, is_directory};
-use super::place::{self, Kind};
+use super::path_lookup::{self, Kind};
 use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Container, Content, Mount, Propagation, Source};
 
@@ -72,7 +72,7 @@ fn directory(path: &Path, mode: u32, subpath: Option<&Path>) -> rustix::io::Resu
 fn make_subpath(root: &OwnedFd, part: &Path, how: ResolveFlags) -> rustix::io::Result<()> {
     let mut above = PathBuf::from(".");
     for name in part {
-        let dir = place::open(root, &above, OFlags::PATH, how)?;
+        let dir = path_lookup::open(root, &above, OFlags::PATH, how)?;
         if fstat(&dir)?.st_mode & 0o1777 == OPEN {
             // If this fails, opening the directory reports the error.
             mkdirat(&dir, name, Mode::from_raw_mode(OPEN)).ok();
@@ -89,7 +89,7 @@ fn bind(path: &Path, subpath: Option<&Path>) -> rustix::io::Result<OwnedFd> {
         // A process that writes to a volume must not be able to choose what is mounted.
         let how = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
         make_subpath(&from, part, how)?;
-        from = place::open(from, part, flags, how)?;
+        from = path_lookup::open(from, part, flags, how)?;
     }
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
@@ -133,7 +133,7 @@ pub(super) fn attach_all(
             }
         };
         let kind = if is_directory(&mount).of(part)? { Kind::Directory } else { Kind::File };
-        let place = place::made(root, Path::new(target), kind).of(part)?;
+        let place = path_lookup::made(root, Path::new(target), kind).of(part)?;
         if stage.has(&place).of(part)? {
             return Err(Errno::LOOP).of(part);
         }

@@ -11,7 +11,7 @@ use swarm_model::id::TaskId;
 use tokio::process::Command;
 
 use super::account::Identity;
-use super::inside::{self, TERMINAL_KIND};
+use super::container_records::{self, TERMINAL_KIND};
 use super::launch_record::LaunchRecord;
 use super::processes::ProcessRef;
 use super::record::{Stage, StartRecord};
@@ -95,7 +95,7 @@ fn record(inner: &Inner, task: TaskId, request: ExecRequest) -> Result<ExecRecor
         set(name, value.clone());
     }
     if own.inside.is_some() {
-        let launch = inside::for_exec(own, &request, env)?;
+        let launch = container_records::for_exec(own, &request, env)?;
         let copy = match request.errand {
             Errand::Run(_) => None,
             Errand::Copy(transfer) => Some(transfer),

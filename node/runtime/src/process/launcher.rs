@@ -15,7 +15,7 @@ use super::processes::reap;
 use super::record::RunDir;
 use super::report::Report;
 use super::zygote::Home;
-use super::{Inner, inside, supervisor};
+use super::{Inner, container_records, supervisor};
 use crate::{Failure, Launch, Started};
 
 /// Size limit; a report is much smaller.
@@ -34,7 +34,7 @@ pub(super) fn start(inner: &Inner, asked: &Launch) -> Result<Option<Started>, Fa
     let Some(lock) = lock.filter(|_lock| !dir.was_started()) else {
         return Err(Failure::AlreadyStarted { task });
     };
-    let files = inside::files(asked)?;
+    let files = container_records::files(asked)?;
     let (supervisor, line) = spawn(inner, &dir, lock, files)
         .map_err(|error| Failure::at("execute the supervisor", &inner.config.supervisor, error))?;
     match report(line, launch.patience()) {

@@ -11,7 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use swarm_model::id::TaskId;
 
-use super::census::Census;
+use super::process_table::Census;
 use super::processes::Stat;
 use super::record::StartRecord;
 use super::{Inner, usage};

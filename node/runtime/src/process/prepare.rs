@@ -12,7 +12,7 @@ use swarm_model::runtime::Namespace;
 use super::account::{self, Identity};
 use super::launch_record::{Account, HookRecord, LaunchRecord, Secrets, SidecarRecord, StopRecord};
 use super::record::RunDir;
-use super::{Inner, files, inside, resolve, search_permission};
+use super::{Inner, container_records, files, resolve, search_permission};
 use crate::{Failure, Launch, container, ports};
 
 /// Creates the task's run directory. Blocking. On failure nothing is left.
@@ -22,7 +22,7 @@ pub(super) fn prepare(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
         return Err(Failure::AlreadyStarted { task: launch.task });
     }
     if let Some(container) = &launch.container {
-        return inside::prepare(inner, launch, container);
+        return container_records::prepare(inner, launch, container);
     }
     if launch.namespaces.contains(&Namespace::Pid) && !geteuid().is_root() {
         let why = "only a daemon that runs as root can create them".to_owned();

@@ -24,7 +24,7 @@ use super::launch_record::LaunchRecord;
 use super::processes::descendants;
 use super::record::RunDir;
 use super::watch::State;
-use super::{Inner, control, files, inside, isolate};
+use super::{Inner, container_records, control, files, isolate};
 use crate::container::{self, Replacement};
 use crate::{Failure, Launch};
 
@@ -50,7 +50,7 @@ pub(super) fn renew(inner: &Inner, launch: &Launch, signal: Signal) -> Result<()
         let configs = inner.files_dir(launch.task);
         files::replace(&configs, &launch.configs, record.account.as_ref())?;
     }
-    if let Some(contents) = inside::files(launch)? {
+    if let Some(contents) = container_records::files(launch)? {
         replace_mounted(inner, &dir, contents)?;
     }
     control::signal(inner, launch.task, signal)?;

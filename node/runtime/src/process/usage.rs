@@ -10,8 +10,8 @@ use std::io::Read as _;
 use rustix::param::{clock_ticks_per_second, page_size};
 use swarm_model::id::TaskId;
 
-use super::census::Census;
 use super::launch_record::LaunchRecord;
+use super::process_table::Census;
 use super::processes::Stat;
 use super::record::StartRecord;
 use super::watch::State;

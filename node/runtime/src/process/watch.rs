@@ -9,8 +9,8 @@ use swarm_model::id::TaskId;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-use super::census::Census;
 use super::launch_record::LaunchRecord;
+use super::process_table::Census;
 use super::processes::{boot_id, kill_all};
 use super::record::{self, RunDir, Stage, StartRecord};
 use super::report::NotStarted;

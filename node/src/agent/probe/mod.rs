@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::health::{Health, Standing};
-use super::board::Board;
+use super::status_table::StatusTable;
 use swarm_runtime::{Answer, Started, TaskRuntime};
 
 /// Additional time for a runtime to end a probe after its time limit.
@@ -59,7 +59,7 @@ pub(super) enum Origin {
 pub(super) struct Watcher {
     task: TaskId,
     runtime: Arc<dyn TaskRuntime>,
-    board: Arc<Board>,
+    board: Arc<StatusTable>,
     clock: Arc<dyn Clock>,
     /// The replica, with the cluster's record of the task.
     views: watch::Receiver<Arc<View>>,
@@ -89,7 +89,7 @@ impl Watcher {
     /// probe answers.
     pub(super) fn begin(
         (task, runtime): (TaskId, Arc<dyn TaskRuntime>),
-        (board, clock, views): (Arc<Board>, Arc<dyn Clock>, watch::Receiver<Arc<View>>),
+        (board, clock, views): (Arc<StatusTable>, Arc<dyn Clock>, watch::Receiver<Arc<View>>),
         probes: Probes,
         (started, origin): (Started, Origin),
     ) -> Self {

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::find;
 use super::target::Target;
-use crate::agent::board::Stop;
+use crate::agent::status_table::Stop;
 use crate::api::errors::ApiError;
 use crate::api::request::Write;
 use crate::api::state::write_deadline;

@@ -12,7 +12,7 @@ use swarm_model::task_template::STOP_GRACE_MAX_MS;
 use super::changes::attribute;
 use super::find::NOT_STARTED;
 use super::target::Target;
-use crate::agent::board::Stop;
+use crate::agent::status_table::Stop;
 use crate::api::answer;
 use crate::api::errors::ApiError;
 use crate::api::request::{Params, Write};

@@ -58,7 +58,7 @@ fn leaks(root: &File, home: &Path, at: &Path) -> Vec<String> {
         if kind.is_dir() {
             found.extend(leaks(root, home, &inside));
         } else if kind.is_symlink() {
-            let opened = place::open(root, &inside, OFlags::PATH);
+            let opened = confined_path::open(root, &inside, OFlags::PATH);
             // A link without a target, or in a loop, does not lead out.
             if !matches!(opened, Ok(_) | Err(Errno::NOENT | Errno::LOOP | Errno::NOTDIR)) {
                 found.push(format!("{}: {opened:?}", inside.display()));

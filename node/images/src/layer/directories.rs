@@ -16,7 +16,7 @@ use rustix::fs::{
 use rustix::io::Errno;
 
 use super::attributes::Attributes;
-use super::below::{Below, Found, OPAQUE, open};
+use super::lower_layers::{Below, Found, OPAQUE, open};
 use crate::Error;
 
 /// Maximum depth of nested directories. Removing them needs an open file per level.

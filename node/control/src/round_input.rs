@@ -12,9 +12,9 @@ use swarm_model::task::{Eviction, REBALANCED_WITHIN, Task};
 use swarm_model::task_state::DesiredState;
 use swarm_model::view::View;
 
+use crate::dependencies;
 use crate::draft::Draft;
 use crate::facts::{Facts, Gate, Gates, Host};
-use crate::gate;
 use crate::lifecycle;
 use crate::restart;
 use crate::scope::Scope;
@@ -59,7 +59,7 @@ impl<'a> Survey<'a> {
         let held_up: Vec<ServiceId> = held_up.map(|service| service.id).collect();
         ids.extend(held_up);
         let services = ids.union(&waiting).filter_map(|id| view.services.get(id));
-        let gates = gate::gates(view, services.map(AsRef::as_ref));
+        let gates = dependencies::gates(view, services.map(AsRef::as_ref));
         let shut = |id: &ServiceId| matches!(gates.get(id), Some(Gate::Shut { .. }));
         ids.extend(waiting.into_iter().filter(|id| !shut(id)));
         let mut survey = Self { services: Vec::new(), strays: Vec::new(), gates };

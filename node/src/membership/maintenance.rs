@@ -13,7 +13,7 @@ use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use crate::config::{self, Peers};
 use crate::core::Core;
 use crate::membership::certificate::{self, Reaction};
-use crate::membership::hand_out::other_managers;
+use crate::membership::key_distribution::other_managers;
 use crate::membership::keys::ManagerKeys;
 use crate::membership::{authority, dismissal, known_peers, sealing};
 

@@ -15,12 +15,12 @@ const BURST: u32 = 10_000;
 
 /// The rate limit of one agent.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct RateLimiter {
     left: u32,
     at: Instant,
 }
 
-impl Pace {
+impl RateLimiter {
     /// Starts with the full allowance.
     pub(super) fn new() -> Self {
         Self { left: BURST, at: Instant::now() }
@@ -66,10 +66,10 @@ mod tests {
 
     /// Number of messages with `reports` reports that are accepted in `seconds`.
     fn taken(reports: usize, seconds: u64) -> u64 {
-        let (start, mut pace) = (Instant::now(), Pace::new());
+        let (start, mut limiter) = (Instant::now(), RateLimiter::new());
         let (end, mut now, mut count) = (start + Duration::from_secs(seconds), start, 0);
         while now < end {
-            now += pace.count(reports, now);
+            now += limiter.count(reports, now);
             count += 1;
         }
         count
@@ -77,19 +77,19 @@ mod tests {
 
     #[test]
     fn a_burst_passes_and_a_flood_is_slowed_to_the_rate() {
-        let mut pace = Pace::new();
+        let mut limiter = RateLimiter::new();
         let now = Instant::now();
-        assert!((0..400).all(|_| pace.count(1, now).is_zero()), "400 tasks start at once");
+        assert!((0..400).all(|_| limiter.count(1, now).is_zero()), "400 tasks start at once");
         assert!((1400..1500).contains(&taken(1, 10)), "{}", taken(1, 10));
         assert!((50..70).contains(&taken(500, 10)), "{}", taken(500, 10));
     }
 
     #[test]
     fn an_unused_allowance_grows_to_one_burst() {
-        let (now, mut pace) = (Instant::now(), Pace::new());
-        while pace.count(500, now).is_zero() {}
+        let (now, mut limiter) = (Instant::now(), RateLimiter::new());
+        while limiter.count(500, now).is_zero() {}
         let later = now + Duration::from_secs(3600);
-        assert!(pace.count(500, later).is_zero());
-        assert!(pace.left < BURST);
+        assert!(limiter.count(500, later).is_zero());
+        assert!(limiter.left < BURST);
     }
 }

@@ -20,7 +20,7 @@ pub trait PublishStatus: std::fmt::Debug + Send + Sync {
 
 /// The newest status of each task on this node. The state of a task never goes back.
 #[derive(Debug)]
-pub struct Board {
+pub struct StatusTable {
     inner: Mutex<Inner>,
     news: Notify,
     gossip: Arc<dyn PublishStatus>,
@@ -55,7 +55,7 @@ pub enum Urgency {
     Now,
 }
 
-impl Board {
+impl StatusTable {
     /// An empty board.
     pub fn new(gossip: Arc<dyn PublishStatus>) -> Self {
         Self { inner: Mutex::default(), news: Notify::new(), gossip }
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn the_newest_status_is_sent_once() {
-        let (board, task) = (Board::new(Arc::new(Nobody)), TaskId::from_raw(1));
+        let (board, task) = (StatusTable::new(Arc::new(Nobody)), TaskId::from_raw(1));
         board.post(task, status(ObservedState::Accepted));
         assert_eq!(board.urgency(), Urgency::Soon);
         board.post(task, status(ObservedState::Running));
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_final_state_is_never_replaced() {
-        let (board, task) = (Board::new(Arc::new(Nobody)), TaskId::from_raw(1));
+        let (board, task) = (StatusTable::new(Arc::new(Nobody)), TaskId::from_raw(1));
         board.post(task, status(ObservedState::Failed));
         board.post(task, status(ObservedState::Orphaned));
         assert_eq!(board.status(task).map(|s| s.state), Some(ObservedState::Failed));

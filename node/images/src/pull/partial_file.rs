@@ -9,7 +9,7 @@ use bytes::Bytes;
 use swarm_file::DiskReserve;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::arrival::Step;
+use super::in_flight::Step;
 use crate::digest::Hasher;
 use crate::store::Blobs;
 use crate::{Digest, Error};
