@@ -148,7 +148,10 @@ impl Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        self.client.ask(&Request::Remove, PATIENCE).ok();
+        if self.client.ask(&Request::Remove, PATIENCE).is_err() {
+            // The data plane is stuck or has ended. Waiting for a stuck one would hide the test's failure.
+            self.plane.kill().ok();
+        }
         self.plane.wait().ok();
         Command::new("ip").args(["netns", "del", &self.name]).status().ok();
     }

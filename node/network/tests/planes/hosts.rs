@@ -150,7 +150,11 @@ impl Drop for Host {
         for child in &mut self.children {
             child.kill().and_then(|()| child.wait()).ok();
         }
-        self.client.ask(&Request::Remove, PATIENCE).ok();
+        if self.client.ask(&Request::Remove, PATIENCE).is_err() {
+            // The data plane is stuck or has ended. Waiting for a stuck one would hide the test's failure.
+            self.plane.kill().ok();
+            Command::new("ip").args(["netns", "del", &self.inside()]).output().ok();
+        }
         self.plane.wait().ok();
         Command::new("ip").args(["netns", "del", &self.name]).status().ok();
     }
