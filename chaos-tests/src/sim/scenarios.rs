@@ -4,6 +4,7 @@
 mod addresses;
 mod authorities;
 mod clocks;
+mod descriptions;
 mod disks;
 mod drains;
 mod health;
@@ -71,7 +72,7 @@ const COMPACTING_FIVE: Shape = shape(5, 0, 100);
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
-pub const ALL: [Scenario; 65] = [
+pub const ALL: [Scenario; 66] = [
     Scenario {
         name: "leader-killed-placing-200-tasks",
         shape: THREE_AND_TWO,
@@ -141,6 +142,7 @@ pub const ALL: [Scenario; 65] = [
     Scenario { name: "dark-links", shape: THREE_AND_TWO, body: links::dark },
     Scenario { name: "addresses-change", shape: THREE_AND_TWO, body: links::readdressed },
     Scenario { name: "only-the-newest-stays", shape: THREE, body: addresses::newest_stays },
+    Scenario { name: "delayed-description", shape: THREE_AND_TWO, body: descriptions::delayed },
     Scenario { name: "bridge", shape: FIVE, body: links::bridge },
     Scenario { name: "ring-of-majorities", shape: FIVE, body: links::ring },
     Scenario { name: "flapping-link", shape: FIVE, body: links::flapping },
