@@ -122,7 +122,7 @@ async fn the_page_on_services_shows_what_happens() -> Result<()> {
         "80       many.2   ",
         "3 servers\n",
         "\nhello\n",
-        "service db, which it depends on, does not exist",
+        "the dependency db does not exist",
         "One more task of front waits for service db: none of its tasks is running.",
         "never start: db → front → db",
         ": neither could start",

@@ -22,7 +22,7 @@ pub(super) fn json<T: Serialize>(status: StatusCode, value: &T) -> Response {
         Ok(body) => (status, body),
         // This cannot happen: the types have text keys and serializers that cannot fail.
         Err(error) => {
-            tracing::error!(%error, "an answer cannot be written as json");
+            tracing::error!(%error, "an answer cannot be written as JSON");
             (StatusCode::INTERNAL_SERVER_ERROR, br#"{"Message":"","Code":"internal"}"#.to_vec())
         }
     };
@@ -69,7 +69,7 @@ fn append<T: Serialize>(chunk: &mut Vec<u8>, value: &T) {
     match serde_json::to_writer(&mut *chunk, value) {
         Ok(()) => chunk.push(b'\n'),
         Err(error) => {
-            tracing::error!(%error, "a line cannot be written as json");
+            tracing::error!(%error, "a line cannot be written as JSON");
             chunk.truncate(whole);
         }
     }

@@ -78,13 +78,15 @@ pub(super) async fn apply(
         name.transpose().map_err(|error| ApiError::invalid(format!("{key}: {error}")))
     };
     let set = match (name("set")?, name("stack")?) {
-        (Some(_), Some(_)) => return Err(ApiError::invalid("give either set or stack")),
+        (Some(_), Some(_)) => {
+            return Err(ApiError::invalid("the parameters set and stack cannot be combined"));
+        }
         (set, stack) => set.map(Set::Named).or(stack.map(Set::Stack)),
     };
     let prune = is_asked("prune")?;
     if prune && set.is_none() {
         return Err(ApiError::invalid(
-            "prune removes objects of a set: name the set with the parameter set or stack",
+            "prune needs a set of objects: name it with the parameter set or stack",
         ));
     }
     let mut complete =
@@ -141,8 +143,8 @@ async fn make(
             }
             Err(ProposeError::TooLarge { size, limit }) => {
                 return Err(ApiError::too_large(format!(
-                    "all changes together have {size} bytes, over the limit of {limit} bytes of one command; \
-                     nothing was changed: declare the largest configs and secrets in separate files"
+                    "the changes total {size} bytes, which is over the limit of {limit} bytes for one \
+                     command; nothing was changed: declare the largest configs and secrets in separate files"
                 )));
             }
             Err(error) => return Err(api.refused(error)),
@@ -202,7 +204,7 @@ impl Complete {
 /// Checks the content of a secret, which is not encrypted yet.
 fn check_content(secret: &SecretSpec) -> Result<(), ApiError> {
     let checked = match secret.data.is_empty() {
-        true => Err(SpecError::new("Data", "a secret has at least one byte")),
+        true => Err(SpecError::new("Data", "a secret cannot be empty")),
         false => secret.validate_content().and_then(|()| secret.validate()),
     };
     checked.map_err(|error| ApiError::invalid(format!("secret {}: {error}", secret.name)))

@@ -42,7 +42,7 @@ pub const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
 pub const PATIENCE: Duration = Duration::from_secs(8);
 
 /// The message of a node without a data disk.
-const NO_DISK: &str = "this node has no disk for this operation";
+const NO_DISK: &str = "this operation needs a data disk, and this node has none";
 
 /// The node behind the API.
 pub trait Backend: Debug + Send + Sync + 'static {
@@ -333,7 +333,7 @@ pub enum ProposeError {
     },
     /// The leader changed during the request, so the change may or may not have been applied. Repeat it with the
     /// same request id to find out.
-    #[error("the leader was lost before it could say whether the change was made")]
+    #[error("contact with the leader was lost, so it is unknown whether the change was made")]
     Unknown,
     /// The caller lacks the permission. Nothing was changed.
     #[error("{reason}")]
@@ -348,7 +348,7 @@ pub enum ProposeError {
         reason: String,
     },
     /// The change exceeds the size limit of a log entry. Nothing was changed.
-    #[error("{size} bytes are over the limit of {limit} bytes of one change")]
+    #[error("{size} bytes are over the limit of {limit} bytes for one change")]
     TooLarge {
         /// Its size in bytes.
         size: usize,
@@ -367,7 +367,7 @@ pub enum ProposeError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// There is no leader, or it has no majority.
-    #[error("no leader with a majority answers")]
+    #[error("no leader with a majority can be reached")]
     NoQuorum,
     /// This node cannot ask the leader now.
     #[error("{reason}")]

@@ -63,7 +63,7 @@ pub(super) async fn serve<F>(
         }
     };
     if let Err(error) = served {
-        tracing::debug!(%error, "an api connection broke");
+        tracing::debug!(%error, "an API connection broke");
     }
 }
 
@@ -74,8 +74,8 @@ async fn noted<T>(request: String, answer: impl Future<Output = T>) -> T {
     if let Ok(answer) = timeout(SLOW, answer.as_mut()).await {
         return answer;
     }
-    tracing::warn!(request, "an api request waits for its answer");
+    tracing::warn!(request, "an API request is still waiting for its answer");
     let answer = answer.await;
-    tracing::warn!(request, took = ?began.elapsed(), "an api request was slow");
+    tracing::warn!(request, took = ?began.elapsed(), "an API request was slow");
     answer
 }

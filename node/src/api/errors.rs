@@ -155,9 +155,9 @@ impl ApiError {
                 };
                 let waited = waited.as_secs_f32();
                 Self::no_quorum(format!(
-                    "no quorum: {}; tried for {waited:.1} s, {fate}; restart the unreachable \
-                     voters or repair the network between them; if they are lost for good, \
-                     continue without them: `swarm recover` on a manager",
+                    "no quorum: {}; tried for {waited:.1} s, {fate}; restart the unreachable voters or \
+                     repair the network between them. If they are permanently lost, run `swarm recover` on a \
+                     manager to continue without them",
                     standing(),
                 ))
             }

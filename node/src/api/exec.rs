@@ -47,7 +47,9 @@ impl ExecSpec {
     fn into_request(self) -> Result<ExecRequest, ApiError> {
         let length: usize = self.command.iter().chain(&self.env).map(String::len).sum();
         if length > WORDS_MAX {
-            let over = format!("{length} bytes of arguments and variables are over the limit");
+            let over = format!(
+                "the arguments and variables total {length} bytes, which is over the limit"
+            );
             return Err(ApiError::too_large(format!("{over} of {WORDS_MAX}")));
         }
         if self.command.first().is_none_or(String::is_empty) {
@@ -78,7 +80,7 @@ impl ExecSpec {
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 101, description = "the connection carries chunks from now on"),
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn exec(
     State(api): State<Api>,

@@ -35,7 +35,7 @@ impl Filters {
         })?;
         if let Some(key) = given.keys().find(|key| !known.contains(&key.as_str())) {
             let known = known.join(", ");
-            let message = format!("filter \"{key}\" is not known here: use {known}");
+            let message = format!("filter \"{key}\" is not supported here: use {known}");
             return Err(ApiError::invalid(message));
         }
         let values = |values| match values {

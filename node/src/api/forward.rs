@@ -50,7 +50,7 @@ fn port(params: &Params) -> Result<u16, ApiError> {
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("port" = u16, Query, description = "port on which the task listens"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 101, description = "the connection carries chunks from now on"),
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn to_service(
     State(api): State<Api>,
@@ -122,7 +122,7 @@ async fn first<T, E>(
             description = "id, unique prefix of the id, or name like web.1"),
         ("port" = u16, Query, description = "port on which the task listens"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 101, description = "the connection carries chunks from now on"),
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn to_task(
     State(api): State<Api>,
@@ -161,7 +161,7 @@ async fn accepted(
     let (mut stream, place) = session::reach(api, view, task, ask).await?;
     let said = match stream.recv().await {
         Ok(Some(message)) => Chunk::of_message(message).map_err(|error| error.to_string()),
-        Ok(None) => Err("its node ended the call".to_owned()),
+        Ok(None) => Err("its node closed the connection".to_owned()),
         Err(error) => Err(error.to_string()),
     };
     let name = task_name(view, task);

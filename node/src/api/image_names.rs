@@ -16,8 +16,7 @@ const CANDIDATES_MAX: usize = 8;
 /// When the node has no disk for images.
 pub(super) fn images(api: &Api) -> Result<NodeImages, ApiError> {
     let images = api.backend.images();
-    images
-        .ok_or_else(|| ApiError::unavailable("this node has no disk for images: use another node"))
+    images.ok_or_else(|| ApiError::unavailable("this node cannot store images: use another node"))
 }
 
 /// Runs `work` with the images of this node, in a thread that may block.

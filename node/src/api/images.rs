@@ -202,7 +202,7 @@ pub(super) async fn prune(State(api): State<Api>, params: Params) -> Result<Resp
 
 /// Removes cached steps and cache mounts of builds from this node. All images stay.
 #[utoipa::path(post, path = "/v1/images/build/prune", tag = "images",
-    params(("until" = Option<String>, Query, description = "only what was last used before this time")),
+    params(("until" = Option<String>, Query, description = "only entries that were last used before this time")),
     responses((status = 200, description = "removed", body = ImagesRemoved),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn prune_cache(

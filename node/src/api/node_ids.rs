@@ -106,8 +106,8 @@ fn is_complete(spec: &mut ServiceSpec) -> bool {
 fn unclear(rule: &Constraint, error: &ApiError) -> ApiError {
     // The error is "invalid", because "not found" would refer to the service.
     ApiError::invalid(format!(
-        "constraint \"{rule}\": {}; a node that the cluster does not know needs its complete id, which `swarm \
-         node inspect self` shows on that node",
+        "constraint \"{rule}\": {}; to name a node that is not in the cluster, use its complete id, which \
+         `swarm node inspect self` shows on that node",
         error.message
     ))
 }

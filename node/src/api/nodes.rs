@@ -182,7 +182,7 @@ fn change(node: &Node, update: &NodeUpdate, now: Timestamp) -> Result<Changed, A
     spec.role = update.role.unwrap_or(spec.role);
     spec.availability = update.availability.unwrap_or(spec.availability);
     if update.drain_deadline_ms.is_some() && spec.availability != Availability::Drain {
-        let message = "DrainDeadlineMs needs the availability drain: set Availability, too";
+        let message = "DrainDeadlineMs only applies to a drain: also set Availability to drain";
         return Err(ApiError::invalid(message));
     }
     let mut warnings = Vec::new();

@@ -65,7 +65,7 @@ async fn stored(api: &Api, id: ObjectId, spec: ObjectSpec) -> Result<ObjectSpec,
             kube_secrets::check_labels(before, &secret).map_err(invalid)?;
             before.data.clone()
         }
-        None => return Err(invalid(SpecError::new("Data", "a secret has at least one byte"))),
+        None => return Err(invalid(SpecError::new("Data", "a secret cannot be empty"))),
     };
     Ok(SecretSpec { data, ..secret }.into())
 }
@@ -279,8 +279,8 @@ fn left_behind(view: &View, id: ObjectId) -> Option<String> {
         [_, ..] => (format!("services {all} keep"), "NAME", "each of them"),
     };
     Some(format!(
-        "{who} the earlier version of this {kind}: `swarm service update --force {one}` gives {each} the new one; \
-         services with `--on-change restart` get it at once"
+        "{who} the earlier version of this {kind}: `swarm service update --force {one}` gives {each} the new \
+         version. Services with `--on-change restart` get new versions automatically"
     ))
 }
 

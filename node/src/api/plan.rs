@@ -73,7 +73,7 @@ pub(super) async fn plan(
     params.allow(&["stale"])?;
     let count = request.changes.len();
     if count == 0 || count > CHANGES_MAX {
-        let message = format!("Changes: there are {count}, but a plan has 1 to {CHANGES_MAX}");
+        let message = format!("Changes: a plan needs 1 to {CHANGES_MAX} changes, not {count}");
         return Err(ApiError::invalid(message));
     }
     let ops: Result<Vec<Op>, _> =

@@ -66,8 +66,8 @@ fn untranslated(ports: &[Port], obstacle: Option<String>) -> Vec<String> {
             published => format!("port {published}"),
         };
         warnings.push(format!(
-            "this node cannot translate published ports, because {obstacle}: here the program has to listen \
-             at {place}, not {target}; it finds the number in $PORT and $SWARM_PORT_{target}"
+            "this node cannot translate published ports, because {obstacle}: on this node, the program has \
+             to listen at {place}, not {target}. The port number is in $PORT and $SWARM_PORT_{target}"
         ));
     }
     let is_second = |port: &&Port| port.published != port.target && !translated.contains(port);
@@ -75,8 +75,7 @@ fn untranslated(ports: &[Port], obstacle: Option<String>) -> Vec<String> {
         let target = port.target;
         let place = if port.is_free() { "a free port".to_owned() } else { format!("port {}", port.host()) };
         format!(
-            "{place} is a second port for target {target}: the program is only reachable there if it listens \
-             there itself"
+            "{place} is a second port for target {target}: the program has to listen on that port itself"
         )
     }));
     warnings

@@ -56,11 +56,11 @@ pub(super) async fn backup(
     write: Write,
 ) -> Result<Response, ApiError> {
     let stale = params.allow(&["stale"])?.switch("stale")? == Some(true);
-    privileged(&write.caller, "take a backup: it holds the cluster's keys")?;
+    privileged(&write.caller, "take a backup, because it contains the cluster's keys")?;
     let behind = api.barrier().await.is_err();
     if behind && !stale {
         return Err(ApiError::no_quorum(format!(
-            "no quorum: {}; with --stale the backup contains this node's own copy",
+            "no quorum: {}; use --stale to back up this node's own copy of the state",
             api.standing()
         )));
     }

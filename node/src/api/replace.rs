@@ -93,7 +93,8 @@ fn check_minimum(view: &View, task: &Task) -> Result<(), ApiError> {
     let left = slots(&|it| it.id != task.id && serves(it));
     if serves(task) && left < least {
         let name = &spec.name;
-        let message = format!("service {name} needs {least} ready tasks, and would have {left}");
+        let message =
+            format!("service {name} needs {least} ready tasks, but only {left} would be left");
         return Err(ApiError::conflict(message));
     }
     Ok(())

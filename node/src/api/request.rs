@@ -50,11 +50,13 @@ impl FromRequestParts<Api> for Write {
 
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
         let caller = parts.extensions.get::<Actor>().cloned();
-        let caller = caller.ok_or_else(|| ApiError::internal("the caller is not known"))?;
+        let caller = caller.ok_or_else(|| ApiError::internal("the caller cannot be identified"))?;
         let request = match parts.headers.get(IDEMPOTENCY_KEY) {
             None => RequestId::from_raw(api.backend.draw_id()),
             Some(key) => key.to_str().ok().and_then(|key| key.parse().ok()).ok_or_else(|| {
-                ApiError::invalid("header Idempotency-Key: an id is 25 characters of 0-9 and a-z")
+                ApiError::invalid(
+                    "header Idempotency-Key: the value must be 25 characters of 0-9 and a-z",
+                )
             })?,
         };
         let params = Params::from_request_parts(parts, api).await?;
@@ -133,7 +135,7 @@ impl Params {
             None => Ok(self),
             Some((key, _)) => {
                 let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-                let message = format!("parameter \"{key}\" is not known here: use {known}");
+                let message = format!("parameter \"{key}\" is not supported here: use {known}");
                 Err(ApiError::invalid(message))
             }
         }

@@ -28,8 +28,8 @@ pub(super) fn certain(kind: Kind, reference: &str, name: &str) -> Result<(), Api
         return Ok(());
     }
     Err(ApiError::ambiguous(format!(
-        "there is no {kind} \"{reference}\", only {name}, whose id begins with it: give its name, or at least \
-         {PREFIX_MIN} characters of the id"
+        "there is no {kind} \"{reference}\". If you mean {name}, give its name, or at least {PREFIX_MIN} \
+         characters of its id"
     )))
 }
 

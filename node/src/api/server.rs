@@ -124,14 +124,14 @@ impl Server {
                     serve(stream, native, translator, closing.clone(), slot),
                 );
             }
-            Err(error) => tracing::warn!(%error, "an api connection has no credentials"),
+            Err(error) => tracing::warn!(%error, "an API connection has no credentials"),
         };
         let accept = async |socket: &Socket| {
             while let Ok(slot) = slots.clone().acquire_owned().await {
                 match socket.listener.accept().await {
                     Ok((stream, _unnamed)) => take(socket, stream, slot),
                     Err(error) => {
-                        tracing::warn!(%error, "cannot accept an api connection");
+                        tracing::warn!(%error, "cannot accept an API connection");
                         sleep(ACCEPT_PAUSE).await;
                     }
                 }
@@ -160,7 +160,7 @@ impl Server {
 
 fn remove_file(socket: &Socket) {
     if let Err(error) = std::fs::remove_file(&socket.path) {
-        tracing::debug!(%error, "the file of an api socket was not removed");
+        tracing::debug!(%error, "cannot remove the file of an API socket");
     }
 }
 

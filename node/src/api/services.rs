@@ -229,7 +229,9 @@ pub(super) fn warnings(view: &View, service: &Service) -> Vec<String> {
     let own = [obstacle(view, service), stalemate(spec)];
     let missing = spec.depends_on.iter().filter(|name| view.service_named(name).is_none());
     let missing = missing.map(|name| {
-        format!("service {name}, which it depends on, does not exist: its tasks wait for it")
+        format!(
+            "the dependency {name} does not exist: the tasks wait until that service is created"
+        )
     });
     let files = spec.missing_files();
     let files = files.iter().map(|(kind, path)| {
@@ -268,7 +270,7 @@ fn obstacle(view: &View, service: &Service) -> Option<String> {
             Some(class) => format!("--device {class}=PATH"),
             None => format!("--generic-resource {kind}=N"),
         };
-        return Some(format!("no node offers {kind}: start one with `swarm daemon {option}`"));
+        return Some(format!("no node offers {kind}: start a node with `swarm daemon {option}`"));
     }
     let mut fitting = fitting.filter(|node| node.description.resources.covers(reserved)).peekable();
     if fitting.peek().is_none() {
@@ -294,9 +296,9 @@ fn stalemate(spec: &ServiceSpec) -> Option<String> {
     let all = usize::try_from(most).unwrap_or(usize::MAX);
     (most > 0 && share.of(all) > all).then(|| {
         format!(
-            "--min-available {share} is more than the maximum of {most} tasks, so no task can \
-             ever be stopped before its replacement runs: stop-first updates, and drains after \
-             their deadline, wait forever. Lower it, or run more tasks"
+            "--min-available {share} is more than the maximum of {most} tasks, so no task can ever be \
+             stopped before its replacement runs. Stop-first updates and drains that are past their deadline \
+             will wait forever. Lower --min-available, or run more tasks"
         )
     })
 }

@@ -160,7 +160,9 @@ pub(super) async fn reach(
         Err(ReachError::Forbidden { reason }) => Err(ApiError::forbidden(reason)),
         Err(ReachError::Unreachable { reason }) => {
             let name = task_name(view, task);
-            Err(ApiError::unavailable(format!("node {place}, where {name} runs: {reason}")))
+            Err(ApiError::unavailable(format!(
+                "cannot reach task {name} on node {place}: {reason}"
+            )))
         }
     }
 }

@@ -113,7 +113,11 @@ impl Api {
         if silent.is_empty() {
             return format!("all {count} voters are reachable, but there is no leader");
         }
-        format!("{count} of {} voters heard, silent: {}", voters.len(), silent.join(", "))
+        format!(
+            "{count} of {} voters are reachable; unreachable: {}",
+            voters.len(),
+            silent.join(", ")
+        )
     }
 
     /// Waits until the local view contains everything that was committed before the call. The wait is long enough

@@ -163,7 +163,10 @@ fn running<'a>(tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a Task> {
 /// Asks all nodes at the same time.
 async fn entries(api: &Api, view: &View, tasks: Vec<&Task>) -> Result<Vec<TopEntry>, ApiError> {
     if tasks.len() > TASKS_MAX {
-        let many = format!("{} tasks are more than the {TASKS_MAX} shown at once", tasks.len());
+        let many = format!(
+            "there are {} tasks, but at most {TASKS_MAX} can be shown at once",
+            tasks.len()
+        );
         return Err(ApiError::invalid(format!("{many}: ask for one service")));
     }
     let mut by_node: BTreeMap<NodeId, Vec<&Task>> = BTreeMap::new();
@@ -197,7 +200,7 @@ async fn of_node(
     let at = node_names.get(node).to_string();
     let ids = tasks.iter().map(|task| task.id).collect();
     let (told, lost) = match api.backend.top(node, ids).await {
-        Ok(told) => (told, "its node does not know the task".to_owned()),
+        Ok(told) => (told, "its node has no such task".to_owned()),
         Err(error) => (Vec::new(), error.to_string()),
     };
     let mut told: BTreeMap<_, _> = told.into_iter().map(|top| (top.task, top)).collect();

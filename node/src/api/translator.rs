@@ -104,7 +104,7 @@ impl Native {
         owner: &str,
     ) -> Result<Option<(Version, Data)>, ProposeError> {
         if !self.is_privileged() {
-            let reason = "only root and the node's own user may read them".to_owned();
+            let reason = "only root and the node's own user may read secrets".to_owned();
             return Err(ProposeError::Forbidden { reason });
         }
         let view = self.backend.view();

@@ -23,7 +23,7 @@ use crate::reach::request::{Reach, UpgradeAsk};
 #[utoipa::path(post, path = "/v1/nodes/{ref}/upgrade", tag = "nodes", request_body = UpgradeAsk,
     params(("ref" = String, Path, description = "id, host name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 101, description = "the connection carries chunks from now on"),
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn upgrade(
     State(api): State<Api>,

@@ -59,7 +59,7 @@ pub(super) fn status(view: &View, id: ObjectId) -> VolumeStatus {
 #[utoipa::path(post, path = "/v1/volumes/{ref}/data", tag = "volumes", request_body = VolumeCopy,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 101, description = "the connection carries chunks from now on"),
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn copy(
     State(api): State<Api>,

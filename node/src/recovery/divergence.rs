@@ -153,9 +153,9 @@ fn overruled(
 /// Describes two histories without a majority, for users.
 fn describe(peer: NodeId) -> String {
     format!(
-        "this node and node {peer} hold different histories of the cluster, and no majority of the managers \
-         that answer has either of them: this is decided when another manager comes back, or with `swarm recover` \
-         on a node with the right history"
+        "this node and node {peer} have different histories of the cluster, and neither history has a \
+         majority of the reachable managers: bring another manager back, or run `swarm recover` on a node \
+         with the right history"
     )
 }
 
@@ -168,7 +168,7 @@ pub(crate) fn tell_undecided(core: &Core, peer: NodeId) {
         changed
     });
     if changed {
-        tracing::error!(%peer, reason = text, "this node's replica takes no part for now");
+        tracing::error!(%peer, reason = text, "this node's replica is suspended from consensus");
     }
 }
 
@@ -179,7 +179,7 @@ pub(crate) async fn give_up(core: &Core, peer: NodeId, divergence: Divergence) {
     let (from, to) = (Revision(divergence.same), core.consensus.status_now().last_log);
     let consensus = core.consensus.clone();
     let made = core.work.run(move || consensus.made(from)).await.unwrap_or_else(|error: Error| {
-        tracing::warn!(%error, "cannot read when the lost records were made");
+        tracing::warn!(%error, "cannot read the times of the lost records");
         None
     });
     let loss = Loss { from, to: to.max(from), made, found_at: core.clock.now() };

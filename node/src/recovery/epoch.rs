@@ -311,11 +311,11 @@ fn why_apart(theirs: Encounter, usurper: Option<NodeId>) -> String {
             "node {founder} founded that cluster after being removed or demoted here. This cluster continues"
         ),
         (Encounter::Older, _) => {
-            "this node was removed from that cluster and then founded its own. Choose one of them"
+            "this node was removed from that cluster and then founded its own. Choose which cluster to keep"
                 .to_owned()
         }
         (Encounter::Newer | Encounter::Same | Encounter::Rival, _) => {
-            "there were two recoveries that did not know of each other. Choose one of them"
+            "two recoveries happened independently. Choose which cluster to keep"
                 .to_owned()
         }
     }
@@ -325,7 +325,7 @@ fn why_apart(theirs: Encounter, usurper: Option<NodeId>) -> String {
 /// first: an old replica must never be taken for one of the new epoch.
 async fn adopt(core: &Core, met: Foreign) {
     let reason = format!(
-        "the cluster was recovered as epoch {}: this node's replica of the epoch before is replaced",
+        "the cluster was recovered as epoch {}: this node replaces its replica from the previous epoch",
         met.epoch
     );
     tracing::warn!(peer = %met.node, epoch = %met.epoch, "the cluster was recovered without this node");

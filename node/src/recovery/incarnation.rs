@@ -153,7 +153,7 @@ async fn visit(
     let answer = asked.1.and_then(|answer| match told {
         Ok(told) => Some((answer, told)),
         Err(error) => {
-            tracing::debug!(%peer, %error, "a node does not describe its log");
+            tracing::debug!(%peer, %error, "cannot get the log outline of a node");
             None
         }
     });
@@ -165,7 +165,7 @@ async fn ask(core: &Core, peer: NodeId) -> (NodeId, Option<IncarnationAnswer>) {
     match core.transport.call(peer, Method::Incarnation, body, DEADLINE).await {
         Ok(answer) => (peer, frame::decode(&answer).ok()),
         Err(error) => {
-            tracing::debug!(%peer, %error, "a node does not say which incarnation of this one it knows");
+            tracing::debug!(%peer, %error, "cannot ask a peer for this node's last known incarnation");
             (peer, None)
         }
     }
@@ -240,8 +240,8 @@ fn contradiction(me: Incarnation, status: &Status, answer: IncarnationAnswer) ->
         && start_count::counted(life.boot()).is_some_and(|boot| boot >= me.boot())
     {
         return Some(format!(
-            "this is start {} of the node, but others have seen start {}: the data directory is an \
-             old copy, or was copied",
+            "this is start number {} of the node, but other nodes have seen start number {}: the data \
+             directory is an old copy, or a copy of it was started",
             me.boot(),
             life.boot()
         ));
@@ -250,8 +250,8 @@ fn contradiction(me: Incarnation, status: &Status, answer: IncarnationAnswer) ->
     let older = status.term < term || (status.term == term && status.last_log < had);
     older.then(|| {
         format!(
-            "the replica ends at record {} of term {}, but the leader of term {} knows that it had \
-             record {had}: the data directory is an old copy, or the disk lost writes",
+            "the replica ends at record {} of term {}, but the leader of term {} knows that this node had \
+             stored record {had}: the data directory is an old copy, or the disk lost writes",
             status.last_log, status.term, term
         )
     })
@@ -364,10 +364,10 @@ async fn remembered_double(core: &Core) {
 /// no majority without this one.
 async fn hand_over(core: &Core) {
     tracing::warn!(
-        "another process of this node started later and needs a new replica: another node has to lead"
+        "handing over the leadership, because a newer process of this node needs a new replica"
     );
     if let Err(error) = core.consensus.transfer_leadership(|_| true).await {
-        tracing::debug!(%error, "no other node leads yet");
+        tracing::debug!(%error, "cannot hand over the leadership yet");
     }
 }
 

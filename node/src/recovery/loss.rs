@@ -42,9 +42,9 @@ impl Loss {
         let made =
             made.map_or_else(String::new, |(first, last)| format!(", made {first} to {last},"));
         format!(
-            "revisions {from} to {to} of this node{made} are lost: at {found_at}, the majority of the managers \
-             had other changes in their place. Some node probably runs on an old copy of its disk, or on a disk \
-             of another cluster"
+            "revisions {from} to {to} of this node{made} are lost: at {found_at}, the majority of the \
+             managers had different changes at these revisions. A node probably runs on an old copy of its \
+             disk, or on a disk of another cluster"
         )
     }
 }

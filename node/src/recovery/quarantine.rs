@@ -83,7 +83,7 @@ impl Home for RealHome<'_> {
     fn open(&self) -> Result<Store, store::Error> {
         match Store::open(self.0) {
             Err(error) if error.impact() == store::Impact::Agent => {
-                tracing::error!(%error, "the agent's table is lost, an empty one takes its place");
+                tracing::error!(%error, "the agent's table is lost, and is replaced by an empty one");
                 Store::set_aside(self.0, Table::Agent)?;
                 Store::open(self.0)
             }
@@ -107,8 +107,8 @@ pub enum OpenError {
     Config(#[from] ConfigError),
     /// The node has run before, but its tables are gone. It knows no other nodes, so its data is lost.
     #[error(
-        "the tables in {} are gone, though this node ran before, and it knows no other node that \
-         has the cluster's state: restore the directory from a backup", dir.display()
+        "the tables in {} are missing although this node has run before, and no other node is known to have \
+         the cluster's state: restore the directory from a backup", dir.display()
     )]
     Gone {
         /// The data directory.
@@ -153,7 +153,7 @@ pub(crate) async fn supersede(core: &Core, reason: &str) {
 
 async fn stop(core: &Core, reason: &str, step: Step) {
     core.consensus.gate().shut();
-    tracing::error!(reason, "this node's replica takes no part in the cluster any more");
+    tracing::error!(reason, "this node's replica has stopped taking part in consensus");
     let (dir, text) = (core.data_dir.clone(), reason.to_owned());
     if let Err(error) = core.work.run(move || save(&dir, &text, step)).await {
         // The replica no longer takes part in consensus, and the next start detects the same problem again.
@@ -210,7 +210,7 @@ pub fn open(
     let reason = match home.open() {
         Ok(store) => match emptied(dir, &store)? {
             false => return Ok((store, read(dir)?)),
-            true if peers => "its tables are gone, though this node ran before".to_owned(),
+            true if peers => "its tables are missing although this node has run before".to_owned(),
             true => return Err(OpenError::Gone { dir: dir.to_owned() }),
         },
         Err(error) if peers && is_lost(&error) => error.to_string(),

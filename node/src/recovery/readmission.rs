@@ -62,7 +62,7 @@ pub(crate) async fn run(core: Arc<Core>, quarantine: Option<Quarantine>, peers: 
     tokio::select! {
         () = cancel.cancelled() => {}
         begun = begin(&core, quarantine, &peers) => if let Err(error) = begun {
-            tracing::error!(error, "this node's replica takes no part in the group");
+            tracing::error!(error, "this node's replica cannot take part in consensus");
         },
     }
 }
@@ -81,10 +81,11 @@ async fn begin(core: &Core, quarantine: Option<Quarantine>, peers: &Peers) -> Re
         None => hello(core, peers, None).await,
     };
     if let Some(grounds) = grounds {
-        let why = format!("it receives records, and votes when it has record {}", grounds.record);
+        let why =
+            format!("it is catching up, and will vote again when it has record {}", grounds.record);
         core.quarantine.send_replace(Some(why));
         core.consensus.catch_up(grounds).await.map_err(|error| error.to_string())?;
-        tracing::warn!(record = grounds.record.0, "this node has all its former records again");
+        tracing::warn!(record = grounds.record.0, "this node has recovered all its records");
     }
     // The marker is removed in any case: a grant may have been stored just before the voters answered.
     let dir = core.data_dir.clone();
@@ -110,7 +111,7 @@ async fn hello(core: &Core, peers: &Peers, known: Option<Readmission>) -> Option
     if incarnation::confirm(core, peers, Some(STRANDED)).await {
         return known;
     }
-    let reason = "most of the voters that this node knew do not answer";
+    let reason = "most of the last known voters do not answer";
     tokio::select! {
         _ = incarnation::confirm(core, peers, None) => known,
         grounds = come_back(core, reason, peers, false) => Some(grounds),
@@ -178,7 +179,7 @@ async fn request(core: &Core, reason: &str, peer: NodeId, ask: &Bytes) -> (NodeI
             // A redirect to another node needs no handling: that node is asked, too.
             Err(CallError::Refused(refusal)) if !refusal.detail.is_empty() => {}
             Err(CallError::Refused(refusal)) => tell(core, reason, &refusal.message),
-            Err(error) => tracing::debug!(%peer, %error, "a node did not readmit this one"),
+            Err(error) => tracing::debug!(%peer, %error, "a request for readmission failed"),
         }
         tokio::time::sleep(RETRY).await;
     }
@@ -210,12 +211,8 @@ async fn accept(
         Err(Error::Unknown { .. }) if !emptied => {
             // The node has voted in a newer term than the leader's. The candidate of that term can no longer win,
             // and the others have all of this node's records.
-            quarantine::enter(
-                core,
-                "it had promised its vote to a consensus group that no longer \
-                exists",
-            )
-            .await;
+            quarantine::enter(core, "it has voted in a consensus group that no longer exists")
+                .await;
             std::future::pending::<()>().await;
         }
         adopted => adopted.map_err(|error| error.to_string())?,
@@ -265,8 +262,8 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
         Ok(Err(Error::NotLeader { .. })) | Err(_) => Err(elsewhere(&core, node)),
         Ok(Err(Error::NoQuorum { .. })) => Err(Refusal::new(
             RefusalCode::Unavailable,
-            "without this node the others have no majority: it comes back when another one of them does, \
-             or with `swarm recover`",
+            "the other voters have no majority without this node: bring another voter back, or run `swarm \
+             recover`",
         )),
         Ok(Err(error)) => Err(Refusal::new(RefusalCode::Unavailable, error.to_string())),
     }
@@ -282,12 +279,11 @@ fn elsewhere(core: &Core, asker: NodeId) -> Refusal {
         }
         None if heard && core.leader() == Some(asker) => Refusal::new(
             RefusalCode::NotLeader,
-            "an earlier process of this node leads: it comes back when another node does",
+            "an earlier process of this node is still the leader: this node rejoins when another node leads",
         ),
         Some(_) | None => Refusal::new(
             RefusalCode::NotLeader,
-            "without this node the others have no leader: it comes back when they have one, or \
-             with `swarm recover`",
+            "the other voters have no leader: this node rejoins when they elect one, or after `swarm recover`",
         ),
     }
 }

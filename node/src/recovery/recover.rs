@@ -35,8 +35,8 @@ pub enum RecoverError {
     Keys(#[from] KeyError),
     /// Its daemon is running.
     #[error(
-        "a daemon runs on {0}: use `swarm recover` while it answers; if it does not, see {0}/daemon.log \
-         or stop it", dir.display()
+        "a daemon runs on {0}: use `swarm recover` instead. If the daemon does not answer, see \
+         {0}/daemon.log, or stop the daemon", dir.display()
     )]
     Running {
         /// The data directory.
@@ -182,7 +182,7 @@ fn open(dir: &Path) -> Result<(NodeConfig, Tables, Replica), RecoverError> {
         )));
     }
     if KeyRing::open(dir)?.keys().is_none() {
-        let reason = "this node holds no CA key: recover on a manager, or restore a backup";
+        let reason = "this node has no CA key: recover on a manager, or restore a backup";
         return Err(RecoverError::unfit(reason));
     }
     let store = match Store::open(dir) {

@@ -41,7 +41,7 @@ async fn fit(core: &Core) -> Result<(), ProposeError> {
         return Err(unfit(format!("this node's replica cannot be trusted: {reason}")));
     }
     if core.keys.keys().is_none() {
-        return Err(unfit("this node holds no CA key: run the command on a manager"));
+        return Err(unfit("this node has no CA key: run the command on a manager"));
     }
     Ok(())
 }
@@ -90,8 +90,9 @@ pub(crate) async fn order(core: &Core, lost: BTreeSet<NodeId>) -> Result<(), Pro
     let able = able(core.id, &voters, &heard);
     if able > voters.len() / 2 {
         let reason = format!(
-            "{able} of {} voters are heard, which is a majority: wait until they elect a leader. If they \
-             never do, stop this node's daemon; `swarm init --force-new-cluster` works without the other nodes",
+            "{able} of {} voters are reachable, which is a majority: wait until they elect a leader. If they \
+             never do, stop this node's daemon and run `swarm init --force-new-cluster`, which does not need \
+             the other nodes",
             voters.len()
         );
         return Err(ProposeError::Unavailable { reason });
@@ -122,7 +123,7 @@ pub(crate) async fn backup(core: &Core, stale: bool) -> Result<Vec<u8>, ProposeE
     if let Err(error) = authority::keep_key(core).await {
         tracing::warn!(error, "the backup has the key of a former CA");
     }
-    let keys = core.keys.keys().ok_or_else(|| unfit("this node holds no CA key"))?;
+    let keys = core.keys.keys().ok_or_else(|| unfit("this node has no CA key"))?;
     if let Some(cluster) = &machine.view().cluster
         && keys.valid_ca(cluster).is_none()
     {

@@ -140,7 +140,7 @@ async fn a_stack_is_a_set_with_the_label_of_docker() {
     let service = it.client.get("/v1/services/web").await.body;
     assert_eq!(service["Spec"]["Labels"], json!({"com.docker.stack.namespace": "shop"}));
     for (query, declared, said) in [
-        ("set=shop&stack=shop", &mine, "either set or stack"),
+        ("set=shop&stack=shop", &mine, "set and stack cannot be combined"),
         ("set=shop", &shop(2, "YQ=="), "it belongs to the stack shop"),
         ("stack=shop", &mine, "it already exists outside of the stack shop"),
     ] {
@@ -187,7 +187,7 @@ async fn errors_name_the_object_and_the_field() {
     for (declared, said) in [
         (json!({"Services": [web(), web()]}), "service web is declared twice"),
         (json!({"Services": [unknown]}), "config nope neither exists nor is declared"),
-        (json!({"Secrets": [{"Name": "key"}]}), "secret key: Data: a secret has at least one byte"),
+        (json!({"Secrets": [{"Name": "key"}]}), "secret key: Data: a secret cannot be empty"),
         (json!({"Services": vault("")["Services"]}), "secret key neither exists nor is declared"),
         (json!({"Services": [wish]}), "capability NET_WISH does not exist"),
         (json!({"Services": [priority]}), "service web: invalid service: Priority: must be"),

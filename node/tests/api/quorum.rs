@@ -63,7 +63,7 @@ async fn a_failed_write_names_the_silent_voters_and_says_that_nothing_changed() 
     let refused = it.client.post("/v1/configs/create", &json!({"Name": "a", "Data": ""})).await;
     assert_eq!((refused.status, refused.code()), (503, "no_quorum"));
     let message = refused.message();
-    assert!(message.contains("1 of 3 voters heard"), "{message}");
+    assert!(message.contains("1 of 3 voters are reachable"), "{message}");
     assert!(message.contains("n2") && message.contains("n3"), "{message}");
     assert!(message.contains("nothing was changed"), "{message}");
     let refused = it.client.delete("/v1/configs/a").await;

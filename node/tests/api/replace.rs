@@ -30,7 +30,7 @@ async fn a_task_is_stopped_unless_its_service_has_to_keep_it() {
     assert_eq!(replace(0, "keep-available=true").await, (200, json!(false)));
     let (status, body) = replace(1, "keep-available=true").await;
     assert_eq!(status, 409);
-    assert_eq!(body["Message"], "service web needs 2 ready tasks, and would have 1");
+    assert_eq!(body["Message"], "service web needs 2 ready tasks, but only 1 would be left");
     assert_eq!(stopped(), [true, false, false]);
     assert_eq!(replace(1, "keep-available=false").await, (200, json!(true)));
     assert_eq!(stopped(), [true, true, false]);

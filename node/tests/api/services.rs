@@ -177,7 +177,7 @@ async fn a_container_is_pinned_to_a_digest_and_gets_its_port() {
         let made = it.client.post("/v1/services/create", &spec(&image, target)).await;
         assert_eq!(made.status, 201, "{made:?}");
         let warnings = made.body["Warnings"].to_string();
-        let why = "because the kernel is old: here the program has to listen at port 8080, not 80";
+        let why = "because the kernel is old: on this node, the program has to listen at port 8080, not 80";
         assert_eq!(warnings.contains(why), warned, "{warnings}");
     }
     // This node has no images, so it cannot resolve a tag.
@@ -379,6 +379,6 @@ async fn a_removal_needs_more_than_two_characters_of_an_id() {
     assert_eq!(it.client.get(&path(1)).await.status, 200, "a read may use it");
     let refused = it.client.delete(&path(2)).await;
     assert_eq!(refused.code(), "ambiguous");
-    assert!(refused.message().contains("only web, whose id begins with it"), "{refused:?}");
+    assert!(refused.message().contains("If you mean web, give its name"), "{refused:?}");
     assert_eq!(it.client.delete(&path(3)).await.status, 200);
 }

@@ -63,7 +63,10 @@ async fn the_warning_for_an_updated_config_lists_its_services() {
         "{said}"
     );
     assert!(said.contains("`swarm service update --force NAME`"), "{said}");
-    assert!(said.ends_with("services with `--on-change restart` get it at once"), "{said}");
+    assert!(
+        said.ends_with("Services with `--on-change restart` get new versions automatically"),
+        "{said}"
+    );
     assert_eq!(it.client.delete("/v1/services/api").await.status, 200);
     let said = update("eW8=").await;
     assert!(said.starts_with("service web keeps"), "{said}");
@@ -100,7 +103,7 @@ async fn a_secret_is_stored_sealed_and_never_shown() {
     let long = "AAAA".repeat(170_668);
     for (body, word) in [
         (json!({"Name": "long", "Data": long}), "512004 bytes are more than the 512000"),
-        (json!({"Name": "none"}), "at least one byte"),
+        (json!({"Name": "none"}), "cannot be empty"),
     ] {
         let refused = it.client.post("/v1/secrets/create", &body).await;
         assert_eq!(refused.status, 400, "{refused:?}");

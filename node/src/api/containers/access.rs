@@ -60,7 +60,7 @@ pub(in crate::api) async fn output(params: Params, target: Target) -> Result<Res
 /// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data after the answer.
 #[utoipa::path(post, path = "/v1/containers/{ref}/attach", tag = "containers",
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
-    responses((status = 101, description = "the connection carries chunks from now on"),
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(in crate::api) async fn attach(
     params: Params,
@@ -80,7 +80,7 @@ pub(in crate::api) async fn attach(
 /// Needs `Connection: Upgrade` and `Upgrade: swarm-chunks`; docs/api.md describes the data after the answer.
 #[utoipa::path(post, path = "/v1/containers/{ref}/files", tag = "containers", request_body = Transfer,
     params(("ref" = String, Path, description = "id, name, or unique prefix of the id")),
-    responses((status = 101, description = "the connection carries chunks from now on"),
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(in crate::api) async fn files(
     params: Params,

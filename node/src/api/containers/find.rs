@@ -98,7 +98,7 @@ impl Container {
     pub(super) fn check_standalone(&self, verb: &str) -> Result<(), ApiError> {
         let Some(task) = self.of_service() else { return Ok(()) };
         Err(ApiError::conflict(format!(
-            "cannot {verb} container {}: it is a task of the service {}, which controls it",
+            "cannot {verb} container {}: it is a task of the service {}, so only the service can change it",
             task.id, self.service.spec.name
         )))
     }

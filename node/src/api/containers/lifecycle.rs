@@ -139,7 +139,7 @@ pub(in crate::api) async fn remove(
 pub(in crate::api) async fn wait(params: Params, mut target: Target) -> Result<Response, ApiError> {
     let condition = params.allow(&["condition"])?.text("condition").unwrap_or("not-running");
     if !["not-running", "next-exit", "removed"].contains(&condition) {
-        let known = "is none of not-running, next-exit, removed";
+        let known = "is not one of: not-running, next-exit, removed";
         return Err(ApiError::invalid(format!("parameter condition: \"{condition}\" {known}")));
     }
     let (until_removed, ending) = (condition == "removed", target.api.ending.clone());
