@@ -14,7 +14,7 @@ use crate::support::{LONG, SOON};
 
 /// The path of a file from the first version.
 pub(crate) fn file(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("released/7ecdda8").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("released/0.1.0").join(name)
 }
 
 /// The first part of `want` that is missing from `have`. Later versions may have more fields.
