@@ -105,24 +105,10 @@ fn new_node(id: u128, role: Role) -> NewNode {
 
 fn spec(name: &str, replicas: u32) -> Box<ServiceSpec> {
     let process = Program { command: vec!["sleep".into(), "1".into()], ..Default::default() };
-    Box::new(ServiceSpec {
-        name: name.parse().expect("valid"),
-        labels: BTreeMap::new(),
-        mode: ServiceMode::Replicated { replicas },
-        task_template: TaskTemplate {
-            runtime: RuntimeSpec::Process(process),
-            ..TaskTemplate::default()
-        },
-        priority: Default::default(),
-        update: Default::default(),
-        job: Default::default(),
-        schedule: None,
-        depends_on: Vec::new(),
-        autoscale: None,
-        endpoint: Default::default(),
-        rollback: Default::default(),
-        min_available: None,
-    })
+    let template =
+        TaskTemplate { runtime: RuntimeSpec::Process(process), ..TaskTemplate::default() };
+    let mode = ServiceMode::Replicated { replicas };
+    Box::new(ServiceSpec::new(name.parse().expect("valid"), mode, template))
 }
 
 fn create(id: u128, name: &str) -> Op {

@@ -50,6 +50,7 @@ pub(super) fn mode(
 }
 
 /// Reservations and limits.
+#[expect(clippy::needless_update, reason = "new fields keep their defaults")]
 pub(super) fn resources(
     service: &Section<'_>,
     deploy: &Section<'_>,
@@ -72,6 +73,7 @@ pub(super) fn resources(
         cpu: cpus(&most, notes).or_else(|| cpus(service, notes)),
         memory: memory(&most, "memory", notes).or_else(|| memory(service, "mem_limit", notes)),
         pids: count(&most, "pids", notes).or_else(|| count(service, "pids_limit", notes)),
+        ..Limits::default()
     };
     let reserved = memory(&least, "memory", notes);
     let reserved = reserved.or_else(|| memory(service, "mem_reservation", notes));
@@ -97,6 +99,7 @@ fn generic(item: &Item) -> Result<BTreeMap<String, u64>, Fault> {
 }
 
 /// Where tasks run.
+#[expect(clippy::needless_update, reason = "new fields keep their defaults")]
 pub(super) fn placement(
     service: &Section<'_>,
     deploy: &Section<'_>,
@@ -123,6 +126,7 @@ pub(super) fn placement(
         constraints,
         preferences: preferences.unwrap_or_default(),
         max_replicas_per_node: section.number("max_replicas_per_node", notes).unwrap_or_default(),
+        ..Placement::default()
     }
 }
 

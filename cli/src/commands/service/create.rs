@@ -375,6 +375,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::needless_update, reason = "new fields keep their defaults")]
     fn rules_of_updates_are_set_one_by_one() {
         let spec = spec(
             "--runtime process --update-parallelism 3 --update-delay 2s --update-monitor 1m \
@@ -395,6 +396,7 @@ mod tests {
             start_timeout_ms: 90_000,
             canary: Some(Share::Percent(25)),
             auto_promote: true,
+            ..UpdatePolicy::default()
         };
         assert_eq!(spec.update, update);
         let rollback = UpdatePolicy {

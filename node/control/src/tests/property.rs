@@ -160,8 +160,7 @@ pub(super) fn policy() -> impl Strategy<Value = UpdatePolicy> {
                 max_failure_permille,
                 order,
                 start_timeout_ms: 30_000,
-                canary: None,
-                auto_promote: false,
+                ..UpdatePolicy::default()
             }
         },
     )

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 use swarm_model::balancer::BalancerSpec;
 use swarm_model::config::ConfigSpec;
 use swarm_model::forecast::Forecast;
-use swarm_model::kind::{Kind, ObjectSpec};
+use swarm_model::kind::{Declaration, Kind, ObjectSpec};
 use swarm_model::meta::{Revision, Version};
 use swarm_model::name::Name;
 use swarm_model::network::NetworkSpec;
@@ -39,25 +39,36 @@ pub struct ApplyRequest {
 }
 
 impl ApplyRequest {
-    /// A request with objects of any kinds.
+    /// A request with objects of several kinds.
+    ///
+    /// # Panics
+    /// When the request has no list for the kind of an object.
     pub fn new(
         objects: Vec<ObjectSpec>,
         services: Vec<ServiceSpec>,
         removed: &[(Kind, Name)],
     ) -> Self {
         let removed = removed.iter().map(|(kind, name)| format!("{kind}/{name}")).collect();
-        let mut request = Self { services, removed, ..Self::default() };
-        for spec in objects {
-            match spec {
-                ObjectSpec::Config(spec) => request.configs.push(spec),
-                ObjectSpec::Secret(spec) => request.secrets.push(spec),
-                ObjectSpec::Volume(spec) => request.volumes.push(spec),
-                ObjectSpec::Network(spec) => request.networks.push(spec),
-                ObjectSpec::Balancer(spec) => request.balancers.push(spec),
-            }
-        }
+        let request = Self {
+            configs: of_kind(&objects),
+            secrets: of_kind(&objects),
+            volumes: of_kind(&objects),
+            networks: of_kind(&objects),
+            services,
+            balancers: of_kind(&objects),
+            removed,
+        };
+        let Self { configs, secrets, volumes, networks, balancers, .. } = &request;
+        let listed =
+            configs.len() + secrets.len() + volumes.len() + networks.len() + balancers.len();
+        assert_eq!(listed, objects.len(), "translators only make objects that `apply` can declare");
         request
     }
+}
+
+/// The specs of the kind `S` among `objects`.
+fn of_kind<S: Declaration>(objects: &[ObjectSpec]) -> Vec<S> {
+    objects.iter().filter_map(S::of).cloned().collect()
 }
 
 /// The changes that were made, or that a dry run would make.
