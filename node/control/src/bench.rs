@@ -61,7 +61,7 @@ impl IdSource for Counter {
     }
 }
 
-/// NodeNames `tasks` tasks with reservations on `nodes` nodes, in services of 100 replicas. Every service has a
+/// Places `tasks` tasks with reservations on `nodes` nodes, in services of 100 replicas. Every service has a
 /// constraint that nine out of ten nodes meet. Every fourth service spreads over zones and racks, and every eighth
 /// uses `binpack`. Calls `reconcile` as the leader does. `stopwatch` returns the time since any fixed moment.
 ///

@@ -1,4 +1,4 @@
-//! NodeNames all tasks of a round: by priority, and waiting tasks before new ones.
+//! Places all tasks of a round: by priority, and waiting tasks before new ones.
 //!
 //! If a task fits nowhere, its predecessor may be stopped first, or tasks of lower priority may be preempted.
 
@@ -65,7 +65,7 @@ fn importance(service: &Service) -> impl Ord + use<> {
 }
 
 impl<'a> Placing<'a> {
-    /// NodeNames tasks by priority. Tasks of equal priority are placed in this order: (1) tasks whose slot has just
+    /// Places tasks by priority. Tasks of equal priority are placed in this order: (1) tasks whose slot has just
     /// lost its place, so that no waiting task takes that place; (2) waiting tasks, oldest first; (3) successors
     /// of tasks for which room is being made; (4) preempted tasks, which would take the room made for others if
     /// they came earlier; (5) all other new tasks. The reasons for waiting are recorded last.
@@ -158,7 +158,7 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// NodeNames `task`, which waits. Returns whether there was a node.
+    /// Places `task`, which waits. Returns whether there was a node.
     fn place_waiting(&mut self, task: &'a Task, need: &Need<'a>) -> bool {
         if self.held_up(need, delayed_until(task, self.scheduler.now())).is_some() {
             self.yield_place(need, Wait::HeldUp);

@@ -1,7 +1,7 @@
 //! Reads contexts and layers, and writes archives.
 //!
-//! Paths and links in these trees are not trusted. `swarm_images::files::open` opens every file and follows no link,
-//! and `resolve` interprets links within the root. This module never writes to a tree.
+//! Paths and links in these trees are not trusted. `swarm_images::files::open` opens every file and follows no
+//! link, and `resolve` interprets links within the root. This module never writes to a tree.
 
 mod archive;
 mod changes;

@@ -220,7 +220,7 @@ impl<'a> Class<'a> {
         }
     }
 
-    /// NodeNames a task on `node`, or not at all.
+    /// Places a task on `node`, or not at all.
     pub(super) fn place_on(
         &mut self,
         nodes: &mut NodeSet<'_>,
@@ -382,7 +382,7 @@ impl<'a> Class<'a> {
         usize::try_from(mixed % count).unwrap_or(0)
     }
 
-    /// NodeNames a task on the node at `at`.
+    /// Places a task on the node at `at`.
     pub(super) fn take(&mut self, nodes: &mut NodeSet<'_>, at: usize) -> NodeId {
         nodes.take(at, &self.needs);
         self.shares[at].held += 1;
@@ -407,7 +407,7 @@ impl<'a> Class<'a> {
         self.tree = None;
     }
 
-    /// NodeNames a task on the node at `at`, where room was reserved for it, without using the tree.
+    /// Places a task on the node at `at`, where room was reserved for it, without using the tree.
     pub(super) fn take_held(&mut self, nodes: &mut NodeSet<'_>, at: usize) -> NodeId {
         self.tree = None;
         self.take(nodes, at)

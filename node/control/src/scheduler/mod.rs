@@ -90,7 +90,7 @@ pub(crate) fn is_untried(facts: Facts<'_>, service: &Service) -> bool {
     Class::new(facts, &mut nodes, service, 1).has_untried(&nodes)
 }
 
-/// NodeNames tasks for one round.
+/// Places tasks for one round.
 #[derive(Debug)]
 pub(crate) struct Scheduler<'a> {
     facts: Facts<'a>,
