@@ -38,18 +38,7 @@ const TLS_ACCESS_DENIED: u8 = 49;
 /// Whether the peer ended the connection because this node's certificate has expired according to the peer's
 /// clock.
 pub(crate) fn says_expired(error: &ConnectionError) -> bool {
-    match error {
-        ConnectionError::ApplicationClosed(close) => close.error_code == EXPIRED,
-        ConnectionError::ConnectionClosed(close) => {
-            close.error_code == TransportErrorCode::crypto(TLS_EXPIRED)
-        }
-        ConnectionError::VersionMismatch
-        | ConnectionError::TransportError(_)
-        | ConnectionError::Reset
-        | ConnectionError::TimedOut
-        | ConnectionError::LocallyClosed
-        | ConnectionError::CidsExhausted => false,
-    }
+    is_refusal(error, EXPIRED, TLS_EXPIRED)
 }
 
 /// Whether this node refused the peer because the key in the peer's certificate differs from the recorded key.
@@ -60,10 +49,15 @@ pub(crate) fn found_other_key(error: &ConnectionError) -> bool {
 
 /// Whether the peer refused this node because the peer has recorded a different key for this node.
 pub(crate) fn says_other_key(error: &ConnectionError) -> bool {
+    is_refusal(error, OTHER_KEY, TLS_ACCESS_DENIED)
+}
+
+/// Whether the peer closed the connection with `code`, or ended the handshake with the TLS alert `alert`.
+fn is_refusal(error: &ConnectionError, code: VarInt, alert: u8) -> bool {
     match error {
-        ConnectionError::ApplicationClosed(close) => close.error_code == OTHER_KEY,
+        ConnectionError::ApplicationClosed(close) => close.error_code == code,
         ConnectionError::ConnectionClosed(close) => {
-            close.error_code == TransportErrorCode::crypto(TLS_ACCESS_DENIED)
+            close.error_code == TransportErrorCode::crypto(alert)
         }
         ConnectionError::VersionMismatch
         | ConnectionError::TransportError(_)
