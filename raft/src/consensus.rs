@@ -38,7 +38,7 @@ use crate::outline::{Outline, OutlineAnswer, Records};
 use crate::pacemaker::{Pacemaker, Random};
 use crate::service::{Guard, Service};
 use crate::snapshot::Snapshots;
-use crate::snapshot_policy::Pace;
+use crate::snapshot_policy::SnapshotSchedule;
 use crate::status::Status;
 use crate::table_access::users;
 use crate::table_check::Held;
@@ -89,7 +89,7 @@ async fn restore(
     config: Config,
     peers: Peers,
     tables: Tables,
-    pace: &Pace,
+    pace: &SnapshotSchedule,
     work: Blocking,
 ) -> Result<Restored, Error> {
     let (user, store_closed) = users();
@@ -113,7 +113,12 @@ async fn restore(
 }
 
 /// Starts the tasks that publish the group's status and take snapshots when they are due.
-fn follow(raft: &Raft, timing: Timing, pace: Pace, tasks: &TaskGroup) -> watch::Receiver<Status> {
+fn follow(
+    raft: &Raft,
+    timing: Timing,
+    pace: SnapshotSchedule,
+    tasks: &TaskGroup,
+) -> watch::Receiver<Status> {
     let (status, reader) = watch::channel(Status::read(&raft.metrics().borrow_watched()));
     tasks.spawn("raft steward", maintenance::run(raft.clone(), timing, status, tasks.token()));
     tasks.spawn("raft snapshots", maintenance::take_snapshots(raft.clone(), pace, tasks.token()));
@@ -137,7 +142,7 @@ impl Consensus {
     async fn restore_and_run(options: Options) -> Result<Self, Error> {
         let config = options.config().validate().map_err(start_error)?;
         let work = if options.inline_io { Blocking::Inline } else { Blocking::Threads };
-        let pace = Pace::new(options.snapshot_interval.max(1));
+        let pace = SnapshotSchedule::new(options.snapshot_interval.max(1));
         let peers = Peers::new(options.transport.clone());
         let restoring = restore(Id(options.node_id), config, peers, options.tables, &pace, work);
         let Restored { raft, published, archive, store_closed } = restoring.await?;

@@ -17,7 +17,7 @@ use swarm_state::machine::Machine;
 
 use crate::change_feed::{News, Publisher};
 use crate::snapshot::Snapshots;
-use crate::snapshot_policy::Pace;
+use crate::snapshot_policy::SnapshotSchedule;
 use crate::types::{Answer, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
 
 /// openraft with the types of this crate.
@@ -31,12 +31,12 @@ pub(crate) struct StateMachine {
     members: StoredMembership,
     publisher: Publisher,
     snapshots: Snapshots,
-    pace: Pace,
+    pace: SnapshotSchedule,
 }
 
 impl StateMachine {
     /// An empty state; openraft restores it from the newest snapshot and the log.
-    pub(crate) fn new(publisher: Publisher, snapshots: Snapshots, pace: Pace) -> Self {
+    pub(crate) fn new(publisher: Publisher, snapshots: Snapshots, pace: SnapshotSchedule) -> Self {
         Self {
             pace,
             machine: Machine::new(),
@@ -158,7 +158,7 @@ pub(crate) struct Builder {
     machine: Machine,
     meta: SnapshotMeta,
     snapshots: Snapshots,
-    pace: Pace,
+    pace: SnapshotSchedule,
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::leader_transfer::successor;
 use crate::machine::Raft;
-use crate::snapshot_policy::Pace;
+use crate::snapshot_policy::SnapshotSchedule;
 use crate::status::{Part, Status};
 use crate::timing::Timing;
 use crate::types::{Id, Types};
@@ -63,7 +63,7 @@ fn whole(server: &RaftServerMetrics<Types>, all: &RaftMetrics<Types>) -> Option<
 }
 
 /// Triggers snapshots when they are due, until cancelled or until openraft has stopped.
-pub(crate) async fn take_snapshots(raft: Raft, pace: Pace, cancel: CancellationToken) {
+pub(crate) async fn take_snapshots(raft: Raft, pace: SnapshotSchedule, cancel: CancellationToken) {
     while cancel.run_until_cancelled(pace.due()).await.is_some() {
         if raft.trigger().snapshot().await.is_err() {
             return;

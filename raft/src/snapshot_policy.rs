@@ -14,7 +14,7 @@ const INTERVALS_MAX: u64 = 20;
 
 /// Counts what was applied since the last snapshot. Clones share it.
 #[derive(Debug, Clone)]
-pub(crate) struct Pace {
+pub(crate) struct SnapshotSchedule {
     count: Arc<Mutex<Count>>,
     due: Arc<Notify>,
 }
@@ -37,7 +37,7 @@ impl Count {
     }
 }
 
-impl Pace {
+impl SnapshotSchedule {
     /// A snapshot is due after `interval` records at the earliest.
     pub(crate) fn new(interval: u64) -> Self {
         let count = Count { interval, records: 0, bytes: 0, snapshot_bytes: 0 };
@@ -90,8 +90,8 @@ mod tests {
 
     #[test]
     fn a_snapshot_costs_at_most_as_much_as_the_log() {
-        let pace = Pace::new(10);
-        let due = |pace: &Pace| pace.with(|count| count.is_due());
+        let pace = SnapshotSchedule::new(10);
+        let due = |pace: &SnapshotSchedule| pace.with(|count| count.is_due());
         pace.applied(9, 900);
         assert!(!due(&pace), "too few records");
         pace.applied(1, 100);

@@ -17,7 +17,7 @@ use crate::facts::{self, Facts, Untried, ended_by_itself};
 use crate::lifecycle;
 use crate::orchestrator::{self, Needs};
 use crate::placing;
-use crate::round_input::{self, Survey};
+use crate::round_input::{self, RoundInput};
 use crate::scheduler::{self, Scheduler};
 use crate::scope::Scope;
 
@@ -28,7 +28,7 @@ use crate::scope::Scope;
 /// A change may be refused if its object has changed in the meantime; the next round decides again.
 pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSource) -> Plan {
     let mut draft = Draft::default();
-    let survey = Survey::new(view, scope);
+    let survey = RoundInput::new(view, scope);
     let former = facts::former(view, survey.services.iter().copied());
     let Scope { led_since, still, ref platforms, .. } = *scope;
     let (gates, none) = (&survey.gates, Untried::default());

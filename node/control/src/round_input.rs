@@ -21,7 +21,7 @@ use crate::scope::Scope;
 
 /// The result.
 #[derive(Debug)]
-pub(crate) struct Survey<'a> {
+pub(crate) struct RoundInput<'a> {
     /// The services to consider, by priority.
     pub(crate) services: Vec<&'a Service>,
     /// Tasks without an existing service.
@@ -31,7 +31,7 @@ pub(crate) struct Survey<'a> {
     pub(crate) gates: Gates,
 }
 
-impl<'a> Survey<'a> {
+impl<'a> RoundInput<'a> {
     /// Finds the objects in `scope`, and all tasks that wait for a node. Tasks that wait for other services are
     /// found only if those services are in `scope`.
     pub(crate) fn new(view: &'a View, scope: &Scope) -> Self {

@@ -22,7 +22,7 @@ use super::{LogStore, Reader, half_open};
 use crate::change_feed;
 use crate::machine::StateMachine;
 use crate::snapshot::Snapshots;
-use crate::snapshot_policy::Pace;
+use crate::snapshot_policy::SnapshotSchedule;
 use crate::table_access::users;
 use crate::types::{Entry, LogId, Payload, Types, Vote, log_id};
 
@@ -114,7 +114,14 @@ fn open(store: Store, work: Blocking) -> (Filled, StateMachine) {
     let log_store = opened.expect("an empty store");
     let (publisher, _) = change_feed::channel();
     let log = Filled { store: log_store, first: Arc::default() };
-    (log, StateMachine::new(publisher, Snapshots::new(store.snapshots, work, user), Pace::new(1)))
+    (
+        log,
+        StateMachine::new(
+            publisher,
+            Snapshots::new(store.snapshots, work, user),
+            SnapshotSchedule::new(1),
+        ),
+    )
 }
 
 struct OnMemory;

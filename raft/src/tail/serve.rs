@@ -210,7 +210,7 @@ mod tests {
     use crate::machine::StateMachine;
     use crate::network::Peers;
     use crate::snapshot::Snapshots;
-    use crate::snapshot_policy::Pace;
+    use crate::snapshot_policy::SnapshotSchedule;
     use crate::table_access::users;
     use crate::types::{
         COMMAND, Encoded, Entry, Id, Payload, Snapshot, SnapshotMeta, StoredMembership, log_id,
@@ -233,7 +233,8 @@ mod tests {
         let log = log.expect("an empty store");
         let archive = Archive::new(log.reader());
         let snapshots = Snapshots::new(store.snapshots, Blocking::Inline, user);
-        let machine = StateMachine::new(change_feed::channel().0, snapshots, Pace::new(1000));
+        let machine =
+            StateMachine::new(change_feed::channel().0, snapshots, SnapshotSchedule::new(1000));
         let (id, handler) = (Id::from(1), Arc::new(LateHandler::default()));
         let transport = Network::new(1).node(id.0, Role::Manager, Arc::new(Nobody), handler);
         let config = Arc::new(Config { enable_tick: false, ..Config::default() });

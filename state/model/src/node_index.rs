@@ -26,7 +26,7 @@ pub struct Entry {
 
 /// All nodes in the order of their ids.
 #[derive(Debug, Default)]
-pub struct Roster {
+pub struct NodeIndex {
     /// The ids are stored separately, so that a search reads little memory.
     ids: Vec<NodeId>,
     entries: Vec<Entry>,
@@ -34,7 +34,7 @@ pub struct Roster {
     answers: Mutex<BTreeMap<NodeAttribute, Arc<Answers>>>,
 }
 
-impl Roster {
+impl NodeIndex {
     /// Builds the index. `nodes` must be in the order of their ids.
     pub(crate) fn new<'a>(nodes: impl Iterator<Item = &'a Arc<Node>>) -> Self {
         let entry = |node: &Arc<Node>| Entry {

@@ -11,7 +11,7 @@ use imbl::OrdMap;
 
 use crate::id::NodeId;
 use crate::node::Node;
-use crate::node_index::Roster;
+use crate::node_index::NodeIndex;
 
 type ById = OrdMap<NodeId, Arc<Node>>;
 
@@ -19,7 +19,7 @@ type ById = OrdMap<NodeId, Arc<Node>>;
 #[derive(Clone, Default)]
 pub struct Nodes {
     by_id: ById,
-    roster: Arc<OnceLock<Roster>>,
+    roster: Arc<OnceLock<NodeIndex>>,
 }
 
 impl Nodes {
@@ -36,8 +36,8 @@ impl Nodes {
     }
 
     /// The index for searches over all nodes.
-    pub fn roster(&self) -> &Roster {
-        self.roster.get_or_init(|| Roster::new(self.by_id.values()))
+    pub fn roster(&self) -> &NodeIndex {
+        self.roster.get_or_init(|| NodeIndex::new(self.by_id.values()))
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::node::Node;
-use swarm_model::node_index::{Answers, Entry, Roster};
+use swarm_model::node_index::{Answers, Entry, NodeIndex};
 use swarm_model::placement::{Constraint, NodeAttribute};
 use swarm_model::resources::Resources;
 use swarm_model::task::Task;
@@ -80,7 +80,7 @@ struct Verdicts<'a> {
 /// All nodes, by id.
 #[derive(Debug)]
 pub(crate) struct NodeSet<'a> {
-    roster: &'a Roster,
+    roster: &'a NodeIndex,
     infos: Vec<NodeInfo<'a>>,
     /// Generic resources used by this round's placements.
     generic: BTreeMap<usize, Resources>,

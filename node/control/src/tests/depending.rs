@@ -14,7 +14,7 @@ use swarm_model::task_state::ObservedState;
 use swarm_model::update::{Order, UpdatePhase};
 
 use super::forecasting::{change, told};
-use crate::round_input::Survey;
+use crate::round_input::RoundInput;
 use crate::testing::{Cluster, OFFERED_MEMORY, job, program, spec, template};
 use crate::{Scope, explain, held_back, rebalance};
 
@@ -375,7 +375,7 @@ fn waiting_for_other_services_costs_nothing_until_they_change() {
     cluster.settle();
     let looked_at = |service| {
         let scope = Scope { services: [service].into(), ..Scope::default() };
-        let found = Survey::new(cluster.view(), &scope).services;
+        let found = RoundInput::new(cluster.view(), &scope).services;
         let mut names: Vec<_> = found.iter().map(|it| it.spec.name.to_string()).collect();
         names.sort();
         names

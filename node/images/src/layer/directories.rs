@@ -16,7 +16,7 @@ use rustix::fs::{
 use rustix::io::Errno;
 
 use super::attributes::Attributes;
-use super::lower_layers::{Below, Found, OPAQUE, open};
+use super::lower_layers::{Found, LowerLayers, OPAQUE, open};
 use crate::Error;
 
 /// Maximum depth of nested directories. Removing them needs an open file per level.
@@ -30,7 +30,7 @@ const PATHS_MAX: usize = 64 << 20;
 /// An open directory of the layer. New entries change its modification time, so dropping this value restores the
 /// time.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct Directory {
     pub(super) dir: OwnedFd,
     /// Its path, without links.
     pub(super) path: PathBuf,
@@ -38,7 +38,7 @@ pub(super) struct Place {
     mtime: i64,
 }
 
-impl Place {
+impl Directory {
     fn open(root: &OwnedFd, path: &Path) -> Result<Self, Errno> {
         let dir = open(root, path, OFlags::RDONLY | OFlags::DIRECTORY)?;
         let mtime = fstat(&dir)?.st_mtime;
@@ -46,7 +46,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Directory {
     fn drop(&mut self) {
         let time = Timespec { tv_sec: self.mtime, tv_nsec: 0 };
         let times = Timestamps { last_access: time, last_modification: time };
@@ -59,14 +59,14 @@ impl Drop for Place {
 
 /// The directories of a layer that is being unpacked.
 #[derive(Debug)]
-pub(super) struct Places {
+pub(super) struct Directories {
     pub(super) base: PathBuf,
     root: OwnedFd,
-    below: Below,
+    below: LowerLayers,
     /// Whether whiteouts delete files of the lower layers. If not, they are treated as ordinary devices.
     has_whiteouts: bool,
     /// The last lookup. Archives usually list their members directory by directory, so the result is often reused.
-    last: Option<(PathBuf, Rc<Place>)>,
+    last: Option<(PathBuf, Rc<Directory>)>,
     opaque: BTreeSet<PathBuf>,
     /// Size of the paths in `opaque`.
     kept: usize,
@@ -87,8 +87,8 @@ impl From<Errno> for Nowhere {
     }
 }
 
-impl Places {
-    pub(super) fn new(base: &Path, below: Below, has_whiteouts: bool) -> Result<Self, Error> {
+impl Directories {
+    pub(super) fn new(base: &Path, below: LowerLayers, has_whiteouts: bool) -> Result<Self, Error> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root =
             rustix::fs::open(base, flags, Mode::empty()).map_err(Error::errno("open", base))?;
@@ -113,7 +113,7 @@ impl Places {
     }
 
     /// The directory `path`; missing parts are created.
-    pub(super) fn directory(&mut self, path: &Path) -> Result<Rc<Place>, Nowhere> {
+    pub(super) fn directory(&mut self, path: &Path) -> Result<Rc<Directory>, Nowhere> {
         if let Some((asked, place)) = &self.last
             && asked == path
         {
@@ -121,11 +121,11 @@ impl Places {
         }
         // This path may lead to the same directory as the last one, which must be closed first.
         self.forget();
-        let place = match Place::open(&self.root, path) {
+        let place = match Directory::open(&self.root, path) {
             Ok(place) => place,
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => {
                 let real = self.resolve(path, true)?;
-                Place::open(&self.root, &real)?
+                Directory::open(&self.root, &real)?
             }
             Err(error) => return Err(error.into()),
         };
@@ -211,7 +211,7 @@ impl Places {
         };
         if make {
             let above = path.parent().unwrap_or(Path::new(""));
-            let parent = Place::open(&self.root, above)?;
+            let parent = Directory::open(&self.root, above)?;
             let name = path.file_name().ok_or(Errno::INVAL)?;
             if was_deleted {
                 unlinkat(&parent.dir, name, AtFlags::empty())?;
@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn the_paths_of_emptied_directories_are_limited() {
         let dir = tempfile::tempdir().unwrap();
-        let mut places = Places::new(dir.path(), Below::default(), true).unwrap();
+        let mut places = Directories::new(dir.path(), LowerLayers::default(), true).unwrap();
         places.kept = PATHS_MAX;
         assert_eq!(places.hide(Path::new("a")), Err(Errno::NOBUFS));
     }

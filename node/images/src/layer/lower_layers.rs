@@ -67,9 +67,9 @@ pub fn open(root: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno
 
 /// The layers below another one, the top one first.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Below(pub(crate) Vec<PathBuf>);
+pub(crate) struct LowerLayers(pub(crate) Vec<PathBuf>);
 
-impl Below {
+impl LowerLayers {
     /// Finds `path` in them. Like [`Found::open`], it follows no link.
     pub(super) fn find(&self, path: &Path) -> Result<Option<Found>, Errno> {
         let mut layers = Vec::new();

@@ -23,7 +23,7 @@ pub(crate) use attributes::{set_sum, sum};
 pub use directories::DEPTH_MAX;
 pub use extents::{EXTENTS_MAX, Extents};
 pub use inflate::inflate;
-pub(crate) use lower_layers::Below;
+pub(crate) use lower_layers::LowerLayers;
 pub use lower_layers::open;
 pub(crate) use tar::Members;
 pub(crate) use tree::Contents;
@@ -50,7 +50,7 @@ pub(crate) fn unpack(
     blob: impl Read + Send,
     layer: Digest,
     into: &Path,
-    below: Below,
+    below: LowerLayers,
     reserve: u64,
 ) -> Result<Contents, Error> {
     let tree = Tree::new(Form::Layer(layer), into, below, DiskReserve::new(reserve))?;
@@ -93,7 +93,7 @@ pub(crate) fn unpack(
 /// After an error, the directory contains some of the files and must be removed.
 pub fn unpack_files(archive: impl Read + Send, into: &Path, reserve: u64) -> Result<(), Error> {
     let damaged = |why| Error::Damaged { what: "the archive".to_owned(), why };
-    let tree = Tree::new(Form::Files, into, Below::default(), DiskReserve::new(reserve))?;
+    let tree = Tree::new(Form::Files, into, LowerLayers::default(), DiskReserve::new(reserve))?;
     let mut members = Members::new(inflate(archive).map_err(damaged)?);
     let contents = tree.write(&mut members)?;
     if contents.members == 0 {

@@ -13,7 +13,7 @@ use crate::testing::{Tar, gzip, is_root};
 /// Unpacks a layer on top of others (the top one first) into a new directory.
 fn unpacked(layer: &[u8], below: &[PathBuf]) -> Result<(tempfile::TempDir, Contents), Error> {
     let dir = tempfile::tempdir().unwrap();
-    let below = Below(below.to_vec());
+    let below = LowerLayers(below.to_vec());
     let contents = unpack(gzip(layer).as_slice(), Digest::of(layer), dir.path(), below, 0)?;
     Ok((dir, contents))
 }
@@ -332,7 +332,7 @@ fn a_damaged_or_different_layer_is_refused() {
     let (other, packed) = (Digest::of(b"other"), gzip(&layer));
     let try_with = |bytes: &[u8], digest| {
         let dir = tempfile::tempdir().unwrap();
-        unpack(bytes, digest, dir.path(), Below::default(), 0).unwrap_err()
+        unpack(bytes, digest, dir.path(), LowerLayers::default(), 0).unwrap_err()
     };
     let error = try_with(&packed, other);
     assert!(matches!(error, Error::Mismatch { .. }), "{error}");
@@ -362,8 +362,8 @@ fn unpacking_ends_before_the_disk_is_full() {
         let layer = layer.bytes();
         let dir = tempfile::tempdir().unwrap();
         let digest = Digest::of(&layer);
-        let error =
-            unpack(layer.as_slice(), digest, dir.path(), Below::default(), u64::MAX).unwrap_err();
+        let error = unpack(layer.as_slice(), digest, dir.path(), LowerLayers::default(), u64::MAX)
+            .unwrap_err();
         assert!(matches!(error, Error::DiskFull { .. }), "{error}");
         let error = unpack_files(layer.as_slice(), dir.path(), u64::MAX).unwrap_err();
         assert!(matches!(error, Error::DiskFull { .. }), "{error}");
@@ -464,7 +464,7 @@ proptest! {
             tar.pax(&records).entry(kinds[*kind], "x", "", content)
         });
         let layer = tar.bytes();
-        let below = Below(vec![base.clone()]);
+        let below = LowerLayers(vec![base.clone()]);
         drop(unpack(layer.as_slice(), Digest::of(&layer), &inner, below, 0));
         drop(unpack_files(layer.as_slice(), &files, 0));
         prop_assert_eq!(before, (seen(&outside), seen(&base)));

@@ -19,8 +19,8 @@ use swarm_file::DiskReserve;
 use tar::EntryType;
 
 use super::attributes::{Attributes, set_sum, sum};
-use super::directories::{DEPTH_MAX, Nowhere, Place, Places};
-use super::lower_layers::{Below, open};
+use super::directories::{DEPTH_MAX, Directories, Directory, Nowhere};
+use super::lower_layers::{LowerLayers, open};
 use super::tar::{Member, Members};
 use crate::error::plain;
 use crate::{Digest, Error};
@@ -71,7 +71,7 @@ pub(crate) struct Contents {
 #[derive(Debug)]
 pub(super) struct Tree {
     form: Form,
-    places: Places,
+    places: Directories,
     contents: Contents,
     room: DiskReserve,
     buffer: Vec<u8>,
@@ -79,7 +79,7 @@ pub(super) struct Tree {
 
 /// The directory and name of a member.
 struct Spot<'a> {
-    place: &'a Place,
+    place: &'a Directory,
     name: &'a OsStr,
     shown: &'a Path,
 }
@@ -89,10 +89,10 @@ impl Tree {
     pub(super) fn new(
         form: Form,
         base: &Path,
-        below: Below,
+        below: LowerLayers,
         room: DiskReserve,
     ) -> Result<Self, Error> {
-        let places = Places::new(base, below, form != Form::Files)?;
+        let places = Directories::new(base, below, form != Form::Files)?;
         Ok(Self { form, places, contents: Contents::default(), room, buffer: vec![0; PART] })
     }
 
@@ -472,7 +472,7 @@ mod tests {
         let write = |form: Form, left: u64| {
             let dir = tempfile::tempdir().unwrap();
             let room = DiskReserve::new(0);
-            let mut tree = Tree::new(form, dir.path(), Below::default(), room).unwrap();
+            let mut tree = Tree::new(form, dir.path(), LowerLayers::default(), room).unwrap();
             // Writing millions of entries would take minutes.
             tree.contents.members = MEMBERS_MAX - left;
             let written = tree.write(&mut Members::new(archive.as_slice()));

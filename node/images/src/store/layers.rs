@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::blobs::{make_folder, names_in};
 use super::index::{Index, Unreadable};
 use super::locks::Locks;
-use crate::layer::{self, Below, Contents};
+use crate::layer::{self, Contents, LowerLayers};
 use crate::{Digest, Error};
 
 /// The prefix of folders that are incomplete or being removed.
@@ -258,7 +258,7 @@ impl Layers {
         let made = self.dir.join(format!("{UNFINISHED}{number}"));
         let path = made.join("fs");
         make_folder(&path)?;
-        let below = Below(below.iter().rev().map(|layer| layer.path.clone()).collect());
+        let below = LowerLayers(below.iter().rev().map(|layer| layer.path.clone()).collect());
         let written =
             blob().and_then(|blob| layer::unpack(blob, diff_id, &path, below, self.reserve));
         let kept = written.and_then(|contents| self.keep(number, &made, diff_id, on, contents));

@@ -11,7 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use swarm_model::id::TaskId;
 
-use super::process_table::Census;
+use super::process_table::ProcessTable;
 use super::processes::Stat;
 use super::record::StartRecord;
 use super::{Inner, usage};
@@ -81,8 +81,9 @@ pub(super) fn find(
 /// other processes requires a scan of all processes.
 fn processes(start: &StartRecord, group: &Group, task: TaskId) -> impl Iterator<Item = i32> {
     let program = start.program.open().map(|_runs| start.program.pid);
-    let all =
-        move || group.members().unwrap_or_else(|| Census::default().related_processes(start, task));
+    let all = move || {
+        group.members().unwrap_or_else(|| ProcessTable::default().related_processes(start, task))
+    };
     let others = iter::once_with(all).flatten().filter(move |pid| Some(*pid) != program);
     program.into_iter().chain(others)
 }

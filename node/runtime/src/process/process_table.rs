@@ -15,7 +15,7 @@ const MARK: &str = "SWARM_TASK_ID=";
 
 /// Reads the processes when first needed, and only once for all tasks.
 #[derive(Debug, Default)]
-pub(super) struct Census {
+pub(super) struct ProcessTable {
     all: OnceCell<Vec<Resident>>,
 }
 
@@ -26,7 +26,7 @@ struct Resident {
     marks: OnceCell<Vec<String>>,
 }
 
-impl Census {
+impl ProcessTable {
     /// The processes in the session that the program of `start` created, and those that have `task` in their
     /// environment.
     pub(super) fn related_processes(&self, start: &StartRecord, task: TaskId) -> BTreeSet<i32> {
@@ -79,7 +79,7 @@ mod tests {
             let (program, stage) = (supervisor, Default::default());
             StartRecord { supervisor, program, boot_id, at, stage }
         };
-        let census = Census::default();
+        let census = ProcessTable::default();
         let found = census.related_processes(&since(0), task);
         let others = census.related_processes(&since(0), TaskId::from_raw(8));
         child.kill().unwrap();

@@ -11,7 +11,7 @@ use rustix::param::{clock_ticks_per_second, page_size};
 use swarm_model::id::TaskId;
 
 use super::launch_record::LaunchRecord;
-use super::process_table::Census;
+use super::process_table::ProcessTable;
 use super::processes::Stat;
 use super::record::StartRecord;
 use super::watch::State;
@@ -38,7 +38,7 @@ pub(super) fn sample(inner: &Inner, tasks: &[TaskId]) -> Samples {
 
 /// CPU time of running tasks since their start; tasks without a known value are left out. Blocking.
 pub(super) fn cpu_times(inner: &Inner, tasks: &[TaskId]) -> CpuTimes {
-    let census = Census::default();
+    let census = ProcessTable::default();
     let of_task = |task: &TaskId| {
         let (start, LaunchRecord { group, .. }) = running(inner, *task).ok()?;
         // Includes exited children: the kernel adds their CPU time to the parent.
@@ -52,7 +52,11 @@ pub(super) fn cpu_times(inner: &Inner, tasks: &[TaskId]) -> CpuTimes {
 }
 
 /// The process ids of a running task. Blocking.
-pub(super) fn pids(inner: &Inner, task: TaskId, census: &Census) -> Result<BTreeSet<i32>, Failure> {
+pub(super) fn pids(
+    inner: &Inner,
+    task: TaskId,
+    census: &ProcessTable,
+) -> Result<BTreeSet<i32>, Failure> {
     let (start, LaunchRecord { group, .. }) = running(inner, task)?;
     Ok(group.members().unwrap_or_else(|| census.related_processes(&start, task)))
 }
@@ -81,7 +85,7 @@ struct Machine {
     /// `/etc/passwd`.
     passwd: Vec<u8>,
     uptime_ms: u64,
-    census: Census,
+    census: ProcessTable,
 }
 
 impl Machine {
@@ -91,7 +95,7 @@ impl Machine {
         Self {
             passwd: fs::read("/etc/passwd").unwrap_or_default(),
             uptime_ms: millis(uptime.unwrap_or(0.0)),
-            census: Census::default(),
+            census: ProcessTable::default(),
         }
     }
 

@@ -10,7 +10,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use super::launch_record::LaunchRecord;
-use super::process_table::Census;
+use super::process_table::ProcessTable;
 use super::processes::{boot_id, kill_all};
 use super::record::{self, RunDir, Stage, StartRecord};
 use super::report::NotStarted;
@@ -261,6 +261,6 @@ fn kill_leftovers(launch: &LaunchRecord, start: Option<&StartRecord>) {
         return;
     }
     if let Some(start) = start.filter(|start| start.boot_id == boot_id()) {
-        kill_all(|| Census::default().related_processes(start, launch.task));
+        kill_all(|| ProcessTable::default().related_processes(start, launch.task));
     }
 }
