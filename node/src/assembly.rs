@@ -9,11 +9,13 @@ use futures::future::BoxFuture;
 use swarm_model::clock::Clock;
 use swarm_model::command::Op;
 use swarm_model::id::{IdSource, Incarnation, TaskId};
-use swarm_model::node::{NewNode, NodeDescription, NodeSpec, Role};
+use swarm_model::new_node::NewNode;
+use swarm_model::node::{NodeDescription, NodeSpec, Role};
 use swarm_model::task::TaskStatus;
 use swarm_net::ca::Identity;
 use swarm_net::frame;
 use swarm_net::gossip::{Gossip, GossipConfig, StatusKey};
+use swarm_net::late::Late;
 use swarm_net::task::TaskGroup;
 use swarm_net::transport::{LateHandler, Transport};
 use swarm_raft::{Consensus, Gate, Options, Status, Tables, Timing};
@@ -22,10 +24,10 @@ use swarm_volumes::Volumes;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::board::{Board, PublishStatus};
 use crate::agent::container::{NoImages, VolumeDisk};
 use crate::agent::offers::Devices;
 use crate::agent::secrets::Secrets;
+use crate::agent::status_table::{PublishStatus, StatusTable};
 use crate::agent::{self, Agent};
 use crate::config::{Bootstrap, ConfigError, NodeConfig, Peers};
 use crate::core::Core;
@@ -34,7 +36,7 @@ use crate::images::{self, NodeImages};
 use crate::leader::{self, lineage};
 use crate::membership::keys::KeyRing;
 use crate::membership::members::ReplicaMembers;
-use crate::membership::{nearest_peers, upkeep};
+use crate::membership::{maintenance, nearest_peers};
 use crate::node::Node;
 use crate::proxy::Proxy;
 use crate::reach::upgrader::Upgrader;
@@ -164,7 +166,7 @@ async fn start_parts(mut parts: Parts) -> Result<Node, AssemblyError> {
         place: watch::Sender::new(parts.config.advertise),
         disk: guard(parts.work, &parts.data_dir),
         volumes: Arc::new(Volumes::new(&parts.data_dir)),
-        board: std::sync::OnceLock::new(),
+        board: Late::new(),
         data_dir: parts.data_dir,
         description: parts.description,
         started_at: parts.clock.now(),
@@ -244,7 +246,7 @@ async fn stand_alone(
 
 fn spawn_loops(core: &Arc<Core>, peers: &Peers) {
     core.tasks.spawn("leader", leader::run(core.clone()));
-    core.tasks.spawn("upkeep", upkeep::run(core.clone(), peers.clone()));
+    core.tasks.spawn("upkeep", maintenance::run(core.clone(), peers.clone()));
     core.tasks.spawn("epoch", epoch::run(core.clone()));
     core.tasks.spawn("disk pressure", pressure::run(core.clone()));
     core.tasks.spawn("volumes", volumes::run(core.clone()));
@@ -347,8 +349,8 @@ async fn start_agent(
     table: AgentTable,
     devices: Devices,
 ) -> Result<(), AssemblyError> {
-    let board = Arc::new(Board::new(Arc::new(StatusGossip(core.gossip.clone()))));
-    core.board.get_or_init(|| board.clone());
+    let board = Arc::new(StatusTable::new(Arc::new(StatusGossip(core.gossip.clone()))));
+    core.board.set(board.clone());
     let secrets = Secrets::new(table.secrets(), core.identity.borrow().key(), core.work);
     let volumes = VolumeDisk { volumes: core.volumes.clone(), work: core.work };
     volumes::clean(core).await;

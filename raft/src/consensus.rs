@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::Config;
 use openraft::async_runtime::watch::WatchReceiver;
+use swarm_file::blocking::Blocking;
 use swarm_model::event::Event;
 use swarm_model::id::NodeId;
 use swarm_model::meta::Revision;
@@ -24,9 +25,7 @@ use swarm_state::store::Position;
 use tokio::sync::{Notify, broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::blocking::{Blocking, users};
 use crate::change_feed::{self, News, Published};
-use crate::coherence::Held;
 use crate::contact::Contact;
 use crate::error::{Error, stopped};
 use crate::gate::Gate;
@@ -36,11 +35,13 @@ use crate::maintenance;
 use crate::network::Peers;
 use crate::options::{Options, Tables};
 use crate::outline::{Outline, OutlineAnswer, Records};
-use crate::pace::Pace;
 use crate::pacemaker::{Pacemaker, Random};
 use crate::service::{Guard, Service};
 use crate::snapshot::Snapshots;
+use crate::snapshot_policy::SnapshotSchedule;
 use crate::status::Status;
+use crate::table_access::users;
+use crate::table_check::Held;
 use crate::tail::{Archive, Tail, TailServer};
 use crate::timing::Timing;
 use crate::types::Id;
@@ -88,7 +89,7 @@ async fn restore(
     config: Config,
     peers: Peers,
     tables: Tables,
-    pace: &Pace,
+    pace: &SnapshotSchedule,
     work: Blocking,
 ) -> Result<Restored, Error> {
     let (user, store_closed) = users();
@@ -112,7 +113,12 @@ async fn restore(
 }
 
 /// Starts the tasks that publish the group's status and take snapshots when they are due.
-fn follow(raft: &Raft, timing: Timing, pace: Pace, tasks: &TaskGroup) -> watch::Receiver<Status> {
+fn follow(
+    raft: &Raft,
+    timing: Timing,
+    pace: SnapshotSchedule,
+    tasks: &TaskGroup,
+) -> watch::Receiver<Status> {
     let (status, reader) = watch::channel(Status::read(&raft.metrics().borrow_watched()));
     tasks.spawn("raft steward", maintenance::run(raft.clone(), timing, status, tasks.token()));
     tasks.spawn("raft snapshots", maintenance::take_snapshots(raft.clone(), pace, tasks.token()));
@@ -136,7 +142,7 @@ impl Consensus {
     async fn restore_and_run(options: Options) -> Result<Self, Error> {
         let config = options.config().validate().map_err(start_error)?;
         let work = if options.inline_io { Blocking::Inline } else { Blocking::Threads };
-        let pace = Pace::new(options.snapshot_interval.max(1));
+        let pace = SnapshotSchedule::new(options.snapshot_interval.max(1));
         let peers = Peers::new(options.transport.clone());
         let restoring = restore(Id(options.node_id), config, peers, options.tables, &pace, work);
         let Restored { raft, published, archive, store_closed } = restoring.await?;

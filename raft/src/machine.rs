@@ -16,8 +16,8 @@ use swarm_state::codec;
 use swarm_state::machine::Machine;
 
 use crate::change_feed::{News, Publisher};
-use crate::pace::Pace;
 use crate::snapshot::Snapshots;
+use crate::snapshot_policy::SnapshotSchedule;
 use crate::types::{Answer, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
 
 /// openraft with the types of this crate.
@@ -31,12 +31,12 @@ pub(crate) struct StateMachine {
     members: StoredMembership,
     publisher: Publisher,
     snapshots: Snapshots,
-    pace: Pace,
+    pace: SnapshotSchedule,
 }
 
 impl StateMachine {
     /// An empty state; openraft restores it from the newest snapshot and the log.
-    pub(crate) fn new(publisher: Publisher, snapshots: Snapshots, pace: Pace) -> Self {
+    pub(crate) fn new(publisher: Publisher, snapshots: Snapshots, pace: SnapshotSchedule) -> Self {
         Self {
             pace,
             machine: Machine::new(),
@@ -133,7 +133,8 @@ impl RaftStateMachine<Types> for StateMachine {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, bytes: Bytes) -> io::Result<()> {
         let kept = bytes.clone();
         let work = self.snapshots.work();
-        let machine = work.run(move || Machine::restore(&kept).map_err(io::Error::other)).await?;
+        let machine =
+            work.try_run(move || Machine::restore(&kept).map_err(io::Error::other)).await?;
         // Restore first, then store: bytes that are not a valid state must not replace the old snapshot.
         self.snapshots.save(meta.clone(), bytes).await?;
         self.machine = machine;
@@ -157,7 +158,7 @@ pub(crate) struct Builder {
     machine: Machine,
     meta: SnapshotMeta,
     snapshots: Snapshots,
-    pace: Pace,
+    pace: SnapshotSchedule,
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
@@ -166,7 +167,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let machine = self.machine.clone();
         let work = self.snapshots.work();
-        let bytes = work.run(move || machine.snapshot().map_err(io::Error::other)).await?;
+        let bytes = work.try_run(move || machine.snapshot().map_err(io::Error::other)).await?;
         let bytes = Bytes::from(bytes);
         self.snapshots.save(self.meta.clone(), bytes.clone()).await?;
         self.pace.took(bytes.len() as u64);

@@ -4,6 +4,7 @@
 mod addresses;
 mod authorities;
 mod clocks;
+mod descriptions;
 mod disks;
 mod drains;
 mod health;
@@ -142,6 +143,7 @@ pub const ALL: [Scenario; 66] = [
     Scenario { name: "dark-links", shape: THREE_AND_TWO, body: links::dark },
     Scenario { name: "addresses-change", shape: THREE_AND_TWO, body: links::readdressed },
     Scenario { name: "only-the-newest-stays", shape: THREE, body: addresses::newest_stays },
+    Scenario { name: "delayed-description", shape: THREE_AND_TWO, body: descriptions::delayed },
     Scenario { name: "bridge", shape: FIVE, body: links::bridge },
     Scenario { name: "ring-of-majorities", shape: FIVE, body: links::ring },
     Scenario { name: "flapping-link", shape: FIVE, body: links::flapping },

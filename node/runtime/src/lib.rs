@@ -3,7 +3,6 @@
 //! A runtime starts one program once and reports how it ended. Other crates decide what runs, when and how often.
 
 pub mod archive;
-pub mod blocking;
 mod bpf;
 pub mod cgroup;
 pub mod chunk;
@@ -40,10 +39,12 @@ use swarm_model::resources::Limits;
 use swarm_model::runtime::Signal;
 use tokio::net::TcpStream;
 
+pub use swarm_file::blocking;
+
 pub use container::{
-    Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Kept, Mount, Network,
-    Owner, Propagation, SHARED, Seccomp, Sharing, Source, Ulimit, check_names, check_user,
-    is_half_filled, remove as remove_tree,
+    Access, Borrowed, Capabilities, Container, Content, Cpu, Device, Dns, Mount, Network, Owner,
+    Propagation, SHARED, Seccomp, Sharing, Source, StandaloneState, Ulimit, check_names,
+    check_user, is_half_filled, remove as remove_tree,
 };
 pub use exec::{Entrance, Errand, ExecInput, ExecOutput, ExecRequest, ExecSession};
 pub use failure::Failure;

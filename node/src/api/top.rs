@@ -8,7 +8,7 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use swarm_control::places::Places;
+use swarm_control::node_names::NodeNames;
 use swarm_control::task_name;
 use swarm_model::id::{NodeId, TaskId};
 use swarm_model::slot::Slot;
@@ -23,7 +23,7 @@ use super::request::Params;
 use super::state::Api;
 use super::types::ErrorBody;
 use super::{resolve, session, tasks};
-use crate::reach::busy::{Busy, TaskTop};
+use crate::reach::cpu_use::{Busy, TaskTop};
 use crate::reach::top::TASKS_MAX;
 
 /// The processes of one task.
@@ -163,7 +163,10 @@ fn running<'a>(tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a Task> {
 /// Asks all nodes at the same time.
 async fn entries(api: &Api, view: &View, tasks: Vec<&Task>) -> Result<Vec<TopEntry>, ApiError> {
     if tasks.len() > TASKS_MAX {
-        let many = format!("{} tasks are more than the {TASKS_MAX} shown at once", tasks.len());
+        let many = format!(
+            "there are {} tasks, but at most {TASKS_MAX} can be shown at once",
+            tasks.len()
+        );
         return Err(ApiError::invalid(format!("{many}: ask for one service")));
     }
     let mut by_node: BTreeMap<NodeId, Vec<&Task>> = BTreeMap::new();
@@ -172,8 +175,9 @@ async fn entries(api: &Api, view: &View, tasks: Vec<&Task>) -> Result<Vec<TopEnt
             by_node.entry(node).or_default().push(task);
         }
     }
-    let places = Places::of(view);
-    let asked = by_node.into_iter().map(|(node, tasks)| of_node(api, view, &places, node, tasks));
+    let node_names = NodeNames::of(view);
+    let asked =
+        by_node.into_iter().map(|(node, tasks)| of_node(api, view, &node_names, node, tasks));
     let mut all = join_all(asked).await.concat();
     all.sort_by_cached_key(|entry| place_of(view, entry));
     Ok(all)
@@ -189,14 +193,14 @@ fn place_of(view: &View, entry: &TopEntry) -> (String, Option<Slot>, TaskId) {
 async fn of_node(
     api: &Api,
     view: &View,
-    places: &Places<'_>,
+    node_names: &NodeNames<'_>,
     node: NodeId,
     tasks: Vec<&Task>,
 ) -> Vec<TopEntry> {
-    let at = places.get(node).to_string();
+    let at = node_names.get(node).to_string();
     let ids = tasks.iter().map(|task| task.id).collect();
     let (told, lost) = match api.backend.top(node, ids).await {
-        Ok(told) => (told, "its node does not know the task".to_owned()),
+        Ok(told) => (told, "its node has no such task".to_owned()),
         Err(error) => (Vec::new(), error.to_string()),
     };
     let mut told: BTreeMap<_, _> = told.into_iter().map(|top| (top.task, top)).collect();

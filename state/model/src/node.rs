@@ -6,14 +6,14 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{Incarnation, NodeId, TokenId};
+use crate::id::{Incarnation, NodeId};
 use crate::labels::validate_labels;
 use crate::meta::Meta;
 use crate::public_key::PublicKey;
 use crate::resources::Resources;
 use crate::spec_error::{SpecError, at_most};
 use crate::units::Timestamp;
-use crate::word::UnknownWord;
+use crate::unknown_variant::UnknownVariant;
 
 /// The role of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -36,13 +36,13 @@ impl fmt::Display for Role {
 }
 
 impl FromStr for Role {
-    type Err = UnknownWord;
+    type Err = UnknownVariant;
 
-    fn from_str(text: &str) -> Result<Self, UnknownWord> {
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
         match text {
             "worker" => Ok(Self::Worker),
             "manager" => Ok(Self::Manager),
-            _ => Err(UnknownWord { given: text.to_owned(), allowed: "worker, manager" }),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "worker, manager" }),
         }
     }
 }
@@ -74,14 +74,14 @@ impl fmt::Display for Availability {
 }
 
 impl FromStr for Availability {
-    type Err = UnknownWord;
+    type Err = UnknownVariant;
 
-    fn from_str(text: &str) -> Result<Self, UnknownWord> {
+    fn from_str(text: &str) -> Result<Self, UnknownVariant> {
         match text {
             "active" => Ok(Self::Active),
             "pause" => Ok(Self::Pause),
             "drain" => Ok(Self::Drain),
-            _ => Err(UnknownWord { given: text.to_owned(), allowed: "active, pause, drain" }),
+            _ => Err(UnknownVariant { given: text.to_owned(), allowed: "active, pause, drain" }),
         }
     }
 }
@@ -251,22 +251,4 @@ impl Node {
         self.spec.availability == Availability::Active
             && self.status.reachability == Reachability::Ready
     }
-}
-
-/// A node that joins the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewNode {
-    /// Its id.
-    pub id: NodeId,
-    /// Role, availability, labels.
-    pub spec: NodeSpec,
-    /// The node's own description.
-    pub description: NodeDescription,
-    /// Its listening address.
-    pub addr: String,
-    /// The limited token that it used.
-    pub token: Option<TokenId>,
-    /// The key in its certificate. `None` while a member runs a program that does not know this field.
-    #[serde(default)]
-    pub public_key: Option<PublicKey>,
 }

@@ -16,8 +16,8 @@ use swarm_model::task_state::ObservedState;
 
 use super::filter::{self, Candidate, Refusal};
 use super::node_info::NodeSet;
+use super::pending_reason;
 use super::preferences::{self, Preferences};
-use super::refused;
 use super::releases::{self, Fate};
 use super::tree::{Entry, Rank, Tree};
 use crate::enforcer::{Stance, stance};
@@ -279,14 +279,14 @@ impl<'a> Class<'a> {
             return known;
         }
         let would_do = |place: &Candidate<'_>| filter::check_lasting(place).is_ok();
-        let places = (0..nodes.len()).map(|at| self.candidate(nodes, at));
-        let mut places = places.filter(would_do).peekable();
-        let lacks = places.peek().is_some()
-            && places.all(|mut place| {
+        let node_names = (0..nodes.len()).map(|at| self.candidate(nodes, at));
+        let mut node_names = node_names.filter(would_do).peekable();
+        let lacks = node_names.peek().is_some()
+            && node_names.all(|mut place| {
                 place.free.add(&releases::total(self.facts.view, place.node.id, fate));
                 place.lacks_a_port()
             });
-        drop(places);
+        drop(node_names);
         *self.lacks_ports.insert(lacks)
     }
 
@@ -424,7 +424,7 @@ impl<'a> Class<'a> {
     fn reason(&self, nodes: &NodeSet<'_>) -> Rc<str> {
         let refused =
             (0..nodes.len()).filter_map(|at| filter::check(&self.candidate(nodes, at)).err());
-        refused::no_suitable_node(refused, nodes.len()).into()
+        pending_reason::no_suitable_node(refused, nodes.len()).into()
     }
 }
 

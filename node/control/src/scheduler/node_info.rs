@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_model::node::Node;
+use swarm_model::node_index::{Answers, Entry, NodeIndex};
 use swarm_model::placement::{Constraint, NodeAttribute};
 use swarm_model::resources::Resources;
-use swarm_model::roster::{Answers, Entry, Roster};
 use swarm_model::task::Task;
 use swarm_model::units::{Bytes, MilliCpu};
 use swarm_model::view::{NodeUsage, View};
@@ -60,7 +60,7 @@ struct Hold {
 
 /// The reserved room on one node.
 #[derive(Debug, Clone, Default)]
-struct Kept {
+struct HeldResources {
     holds: Vec<Hold>,
     /// The sum of the needs.
     needs: Resources,
@@ -80,11 +80,11 @@ struct Verdicts<'a> {
 /// All nodes, by id.
 #[derive(Debug)]
 pub(crate) struct NodeSet<'a> {
-    roster: &'a Roster,
+    roster: &'a NodeIndex,
     infos: Vec<NodeInfo<'a>>,
     /// Generic resources used by this round's placements.
     generic: BTreeMap<usize, Resources>,
-    kept: BTreeMap<usize, Kept>,
+    kept: BTreeMap<usize, HeldResources>,
     /// The tasks for which room is reserved, and on which node.
     held: BTreeMap<TaskId, usize>,
     /// Every placement of the round.

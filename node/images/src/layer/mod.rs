@@ -3,10 +3,10 @@
 //! Three threads share the work on a layer: one decompresses, one computes the digest, one writes files.
 
 mod attributes;
-mod below;
+mod directories;
 mod extents;
 mod inflate;
-mod places;
+mod lower_layers;
 mod tar;
 #[cfg(test)]
 mod tests;
@@ -20,10 +20,11 @@ use std::thread;
 
 pub use attributes::Attributes;
 pub(crate) use attributes::{set_sum, sum};
-pub(crate) use below::Below;
+pub use directories::DEPTH_MAX;
 pub use extents::{EXTENTS_MAX, Extents};
 pub use inflate::inflate;
-pub use places::DEPTH_MAX;
+pub(crate) use lower_layers::LowerLayers;
+pub use lower_layers::open;
 pub(crate) use tar::Members;
 pub(crate) use tree::Contents;
 use tree::{Form, Tree};
@@ -49,7 +50,7 @@ pub(crate) fn unpack(
     blob: impl Read + Send,
     layer: Digest,
     into: &Path,
-    below: Below,
+    below: LowerLayers,
     reserve: u64,
 ) -> Result<Contents, Error> {
     let tree = Tree::new(Form::Layer(layer), into, below, DiskReserve::new(reserve))?;
@@ -92,7 +93,7 @@ pub(crate) fn unpack(
 /// After an error, the directory contains some of the files and must be removed.
 pub fn unpack_files(archive: impl Read + Send, into: &Path, reserve: u64) -> Result<(), Error> {
     let damaged = |why| Error::Damaged { what: "the archive".to_owned(), why };
-    let tree = Tree::new(Form::Files, into, Below::default(), DiskReserve::new(reserve))?;
+    let tree = Tree::new(Form::Files, into, LowerLayers::default(), DiskReserve::new(reserve))?;
     let mut members = Members::new(inflate(archive).map_err(damaged)?);
     let contents = tree.write(&mut members)?;
     if contents.members == 0 {

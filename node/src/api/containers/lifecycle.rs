@@ -12,7 +12,7 @@ use swarm_model::task_template::STOP_GRACE_MAX_MS;
 use super::changes::attribute;
 use super::find::NOT_STARTED;
 use super::target::Target;
-use crate::agent::board::Stop;
+use crate::agent::status_table::Stop;
 use crate::api::answer;
 use crate::api::errors::ApiError;
 use crate::api::request::{Params, Write};
@@ -139,7 +139,7 @@ pub(in crate::api) async fn remove(
 pub(in crate::api) async fn wait(params: Params, mut target: Target) -> Result<Response, ApiError> {
     let condition = params.allow(&["condition"])?.text("condition").unwrap_or("not-running");
     if !["not-running", "next-exit", "removed"].contains(&condition) {
-        let known = "is none of not-running, next-exit, removed";
+        let known = "is not one of: not-running, next-exit, removed";
         return Err(ApiError::invalid(format!("parameter condition: \"{condition}\" {known}")));
     }
     let (until_removed, ending) = (condition == "removed", target.api.ending.clone());

@@ -50,7 +50,10 @@ impl Found {
 }
 
 /// Opens a path below `root` without following any link.
-pub(super) fn open(root: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno> {
+///
+/// # Errors
+/// Those of `openat2`.
+pub fn open(root: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno> {
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS;
     loop {
@@ -64,9 +67,9 @@ pub(super) fn open(root: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd
 
 /// The layers below another one, the top one first.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Below(pub(crate) Vec<PathBuf>);
+pub(crate) struct LowerLayers(pub(crate) Vec<PathBuf>);
 
-impl Below {
+impl LowerLayers {
     /// Finds `path` in them. Like [`Found::open`], it follows no link.
     pub(super) fn find(&self, path: &Path) -> Result<Option<Found>, Errno> {
         let mut layers = Vec::new();
