@@ -1,4 +1,5 @@
-//! The addresses at which other nodes are dialed: the announced one, and the one from which packets came.
+//! The addresses at which other nodes are dialed: the address that each announces, and the source address of its
+//! packets.
 //!
 //! The certificate proves which node answers, so a wrong address costs only a dial.
 
@@ -13,7 +14,8 @@ use swarm_model::id::NodeId;
 pub(crate) struct NodeAddresses {
     /// The address to dial first.
     pub(crate) first: SocketAddr,
-    /// The source address of its packets, if it differs: the node has moved, or is behind a router.
+    /// The source address of the node's packets, if it differs from `first`. It differs if the node has moved or
+    /// is behind a router.
     pub(crate) other: Option<SocketAddr>,
 }
 
@@ -46,7 +48,7 @@ impl AddressBook {
         true
     }
 
-    /// The node has answered at this address, which is dialed first from now on.
+    /// Records that the node answered at this address. The address is dialed first from now on.
     pub(crate) fn answered(&self, node: NodeId, addr: SocketAddr) {
         if let Some(known) = self.of(node).filter(|known| known.first != addr) {
             self.write(node, NodeAddresses { first: addr, other: Some(known.first) });

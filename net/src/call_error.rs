@@ -22,15 +22,15 @@ pub enum CallError {
         /// The error of the last attempt.
         reason: String,
     },
-    /// This node knows that the other one was removed from the cluster. Nothing was sent; never try again. (A peer
-    /// that counts *this* node as removed answers with a refusal.)
+    /// This node knows that the peer was removed from the cluster. Nothing was sent; never try again. (A peer that
+    /// counts *this* node as removed answers with a refusal.)
     #[error("node {node} was removed from the cluster")]
     PeerRemoved {
         /// The node.
         node: NodeId,
     },
-    /// Another machine answered as the node: the key in its certificate differs from the key that the cluster has
-    /// recorded. Nothing was sent.
+    /// Another machine answered in the node's name: the key in its certificate differs from the key that the
+    /// cluster has recorded. Nothing was sent.
     #[error(
         "a machine that answers as node {node} has a key that differs from the one the cluster \
          has recorded"

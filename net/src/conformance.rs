@@ -306,7 +306,7 @@ pub(crate) async fn epochs(pair: Pair) {
     silent(pair.call(Method::Propose, b"x").await);
     let met = pair.caller_members.foreign().await;
     assert_eq!((met.node, met.epoch, met.left_out), (pair.callee_id, newer, false));
-    // In the other direction, the node with the older epoch is also told about the newer one.
+    // When the call goes in the other direction, the node with the older epoch also learns the newer epoch.
     let last = newer.next(8);
     pair.caller_members.set_epoch(last);
     pair.members.set(pair.caller_id, Membership::Unknown);
@@ -345,7 +345,7 @@ pub(crate) async fn left_out_caller(pair: Pair) {
     pair.caller_members.set_epoch(Epoch::FIRST);
     pair.members.set_epoch(newer);
     pair.members.set(pair.caller_id, Membership::Removed);
-    // A node that was excluded from another epoch must not take this as a removal from its own.
+    // A node that was excluded from another epoch must not conclude that it was removed from its own epoch.
     match pair.call(Method::RaftVote, b"x").await {
         Err(CallError::Refused(refusal)) => assert_eq!(refusal.removed_in(), Some(newer)),
         other => assert!(matches!(other, Err(CallError::Unreachable { .. })), "{other:?}"),

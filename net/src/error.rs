@@ -85,8 +85,8 @@ pub enum Error {
         /// The address.
         addr: SocketAddr,
     },
-    /// The machine at the address presents a certificate for a node that is not a member, or whose recorded key is
-    /// different.
+    /// The machine at the address presents a certificate for a node that is not a member, or whose recorded key
+    /// differs from the key in the certificate.
     #[error(
         "the machine at {addr} is not a manager of this cluster, although the CA has signed its certificate"
     )]
@@ -117,7 +117,7 @@ pub enum Error {
         /// Each address with the reason for its failure.
         tried: String,
     },
-    /// The deadline passed after the request was sent: the cluster may know this node now.
+    /// The deadline passed after the request was sent: the cluster may already have registered this node.
     #[error("{addr} did not answer the request in time; it may have been carried out: try again")]
     NoAnswer {
         /// The address.

@@ -3,8 +3,8 @@
 //! A message is encoded in the oldest version that can express it, so older nodes can read every message that uses
 //! no new fields.
 //!
-//! Types on the wire are append-only enums and plain structs. They are not recursive and have no zero-sized
-//! elements in sequences: either would let a few bytes of input consume a lot of memory. Storage formats are
+//! Types on the wire are append-only enums and plain structs. They must not be recursive or have sequences of
+//! zero-sized elements, because either would let a few bytes of input consume a lot of memory. Storage formats are
 //! defined elsewhere.
 
 use bytes::Bytes;

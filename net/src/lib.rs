@@ -1,8 +1,8 @@
 //! The network between nodes: identities (`ca`), the QUIC mesh (`quic`), calls and streams on it (`rpc`,
 //! `transport`), and gossip.
 //!
-//! This crate knows a method by its name, callers and shape only; the handlers of the node decide what a message
-//! means. The crate exposes no types of quinn, rustls or foca.
+//! This crate knows only a method's name, its allowed callers and its shape (unary or stream). The node's handlers
+//! decide what a message means. The crate exposes no types of quinn, rustls or foca.
 
 mod address_book;
 pub mod ca;

@@ -117,8 +117,8 @@ impl MessageSender {
         }
     }
 
-    /// Waits until the peer has dropped its receiver or is gone. Unlike a failing [`MessageSender::send`],
-    /// this also notifies a sender that has nothing to send or waits for space.
+    /// Waits until the peer has dropped its receiver or is gone. A sender could also learn this from a failed
+    /// [`MessageSender::send`], but not while it has nothing to send or is waiting for space.
     pub fn closed(&self) -> BoxFuture<'static, ()> {
         match &self.0 {
             Sending::Quic(writer) => writer.stopped(),

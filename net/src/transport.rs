@@ -1,7 +1,7 @@
 //! The interface of a transport: what it offers, what it needs from the node, and how calls fail.
 //!
 //! `quic` implements it between machines, `sim` inside one test. Neither retries for the caller, with one
-//! exception: a call on a connection that the restarted peer no longer knows is sent once more.
+//! exception: if the peer has restarted and no longer knows the connection, the call is sent once more.
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
@@ -55,12 +55,13 @@ pub enum Membership {
     Member(Role),
     /// It belonged to the cluster and can never return.
     Removed,
-    /// The local replica lists other members, but not the peer, which may have joined a moment ago or never. The
-    /// peer's only right is to take part in consensus, so that a replica that was offline can catch up.
+    /// The local replica lists other members, but not the peer. The peer may have joined a moment ago, or may
+    /// never have joined. It is only allowed to take part in consensus, so that a replica that was offline can
+    /// catch up.
     Unlisted,
-    /// The same as `Unlisted`, but the local node was offline, and no manager in its member list has accepted its
-    /// certificate yet. The cluster's CA may have been replaced meanwhile, so the caller may be using a stolen
-    /// key. The caller has no rights.
+    /// The same as `Unlisted`, but the local node was offline, and no manager in its member list has accepted the
+    /// local node's certificate yet. The cluster's CA may have been replaced meanwhile, so the caller may be using
+    /// a stolen key. The caller has no rights.
     Unconfirmed,
     /// The local replica is still empty, so the role in the peer's certificate applies.
     Unknown,
@@ -93,8 +94,8 @@ pub trait Members: Send + Sync + 'static {
         None
     }
 
-    /// Reports a node of a newer or rival epoch, or a node of the same or an older epoch that counts this node as
-    /// removed. The implementation decides whether to believe it.
+    /// Reports a node of a newer or rival epoch. Also reports a node of the same or an older epoch, if that node
+    /// counts this one as removed. The implementation decides whether to believe the report.
     fn met(&self, other: Foreign) {
         tracing::debug!(peer = %other.node, epoch = %other.epoch, "met another epoch");
     }
@@ -105,8 +106,8 @@ pub trait Members: Send + Sync + 'static {
         tracing::debug!(peer = %node, %expired_at, "an expired certificate was refused");
     }
 
-    /// Reports that `by` refused this node because this node's certificate has expired according to the clock of
-    /// `by`.
+    /// Reports that node `by` refused this node because, according to its clock, this node's certificate has
+    /// expired.
     fn outdated(&self, by: NodeId) {
         tracing::debug!(peer = %by, "this node's certificate was refused as expired");
     }
@@ -169,7 +170,7 @@ pub trait Transport: Send + Sync + Debug + 'static {
     /// See [`CallError`]; [`CallError::may_have_executed`] tells whether the peer may have acted.
     ///
     /// # Cancel safety
-    /// Dropping the future gives up the answer; the peer may still act.
+    /// Dropping the future abandons the answer; the peer may still act.
     fn call(
         &self,
         to: NodeId,
@@ -225,8 +226,8 @@ pub trait Transport: Send + Sync + Debug + 'static {
     /// packets. A transport that does not measure round trips has nothing to do.
     fn reconnect(&self) {}
 
-    /// Calls `node` once at `addr` to tell it this node's epoch. Meant for an excluded node, which gets no other
-    /// calls. Does not wait.
+    /// Calls `node` once at `addr` to tell it this node's epoch. This is meant for excluded nodes, which get no
+    /// other calls. Does not wait.
     fn tell_epoch(&self, node: NodeId, addr: SocketAddr);
 
     /// Announces this node's address to `targets`, which may be broadcast addresses, so that members dial it.
@@ -235,8 +236,8 @@ pub trait Transport: Send + Sync + Debug + 'static {
         let _nobody_to_tell = targets;
     }
 
-    /// Calls the manager `to` on the join lane, without a client certificate: for a node whose certificate has
-    /// expired. Only this manager can answer. Transports without certificates do not support this.
+    /// Calls the manager `to` on the join lane, without a client certificate. A node uses this when its
+    /// certificate has expired. Only this manager can answer. Transports without certificates do not support this.
     ///
     /// # Errors
     /// The reason why the manager was not reached, or its refusal.

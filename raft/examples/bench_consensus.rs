@@ -1,8 +1,8 @@
 //! Measures one consensus group on this machine: three nodes on loopback QUIC and real disks, each with
 //! a runtime of its own. `cargo run --release -p swarm-raft --example bench_consensus [DIR]`
 //!
-//! Prints writes per second next to the raw limit of the same disk in the same run, the time from losing the
-//! leader to the next accepted write, and the cost of an idle node. The API is not included.
+//! Prints writes per second next to the disk's raw limit, which is measured in the same run. Also prints the time
+//! from losing the leader to the next accepted write, and the cost of an idle node. The API is not included.
 
 #![expect(clippy::print_stdout, clippy::disallowed_methods, reason = "a measuring tool")]
 

@@ -1,4 +1,4 @@
-//! Runs blocking work, waits while the disk is full, and reports when the tables are free again.
+//! Runs blocking work, waits while the disk is full, and reports when the tables are no longer in use.
 
 use std::io;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl Blocking {
     }
 }
 
-/// Whether an operation failed only because the disk is full, so that nothing changed.
+/// Whether an operation failed only because the disk is full. In that case, nothing changed.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::StorageFull
 }
@@ -46,8 +46,8 @@ pub(crate) async fn wait_for_room(error: &io::Error) {
     tokio::time::sleep(ROOM_RETRY).await;
 }
 
-/// Every user of the tables holds a clone. openraft drops its parts one after the other, and the tables are free
-/// after the last one.
+/// Every user of the tables holds a clone. openraft drops its components one by one, and the tables are free once
+/// the last clone is dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct User(#[expect(dead_code, reason = "dropping is its use")] Arc<DropGuard>);
 

@@ -12,7 +12,7 @@ use swarm_model::view::View;
 use swarm_state::feed::{Feed, Gone};
 use tokio::sync::{broadcast, watch};
 
-/// The number of batches by which a listener may lag before it must start again from a view.
+/// A listener that lags by more than this many batches must start again from a view.
 pub const NEWS_KEPT: usize = 1024;
 
 /// The result of one batch of applied records.

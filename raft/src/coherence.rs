@@ -9,7 +9,7 @@ use swarm_state::store::{Error, LogTable, Position, SnapshotTable, Table, VoteTa
 
 use crate::types::{SnapshotMeta, Vote};
 
-/// Positions from the tables that show which file is an old copy.
+/// Positions read from the tables. Comparing them shows which file is an old copy.
 #[derive(Debug)]
 pub(crate) struct Held {
     votes: PathBuf,

@@ -225,8 +225,8 @@ impl Consensus {
     }
 
     /// The events after a revision, oldest first; all stored events for `None`. The stored events go back to the
-    /// snapshot that this node started from or received, unless too many events have occurred since. The events of
-    /// a view are available when the view is published.
+    /// snapshot that this node started from or received, unless there have been too many to keep. The events of a
+    /// view are available when the view is published.
     ///
     /// # Errors
     /// When the stored events do not go back to that revision.
@@ -234,8 +234,8 @@ impl Consensus {
         self.inner.published.events(after)
     }
 
-    /// The state of the group according to this node. It is published when this node's part, the leader, the term
-    /// or the members change. The positions and times in it date from the moment of publication;
+    /// The state of the group according to this node. It is published when this node's Raft role, the leader, the
+    /// term or the members change. The positions and times in it date from the moment of publication;
     /// [`Consensus::status_now`] has the current ones.
     pub fn status(&self) -> watch::Receiver<Status> {
         self.inner.status.clone()
@@ -246,7 +246,7 @@ impl Consensus {
         Status::read(&self.inner.raft.metrics().borrow_watched())
     }
 
-    /// Time since a leader was last heard. Meaningless on the leader itself.
+    /// Time since this node last heard from a leader. Meaningless on the leader itself.
     pub fn leader_silent(&self) -> Option<Duration> {
         Some(self.inner.contact.last().elapsed())
     }
@@ -296,8 +296,8 @@ impl Consensus {
         self.inner.records.of(peer, ends).await
     }
 
-    /// The creation times of the first and the last command in this node's log from record `first` on; `None` if
-    /// there is no command. Blocks on the disk.
+    /// The creation times of the first and the last command in this node's log, starting at record `first`; `None`
+    /// if there is no command. Blocks on the disk.
     ///
     /// # Errors
     /// [`Error::Stopped`], also when the log cannot be read.
@@ -335,7 +335,8 @@ impl Consensus {
         Box::pin(self.inner.service.clone().stream(from, method, hello, stream))
     }
 
-    /// Stops taking part. If this node leads and others vote, it hands over the leadership first.
+    /// Stops taking part in the group. If this node is the leader and there are other voters, it transfers the
+    /// leadership first.
     ///
     /// Everything that was acknowledged is durable even without this call.
     pub async fn shutdown(&self) {

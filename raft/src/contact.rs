@@ -1,5 +1,5 @@
-//! When this node last heard from a valid leader, directly or through another replica. The service and tailing
-//! write it; the pacemaker reads it.
+//! When this node last heard from a valid leader, directly or through another replica. The `service` and `tail`
+//! modules write this time; the pacemaker reads it.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

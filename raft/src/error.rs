@@ -22,7 +22,7 @@ pub enum Error {
         /// The event that interrupted the call.
         reason: String,
     },
-    /// A majority of the voters does not answer. Nothing changed: retry later, or recover.
+    /// A majority of the voters does not answer. Nothing changed: retry later, or recover the cluster.
     #[error("no majority of the voters answered within {} ms", waited.as_millis())]
     NoQuorum {
         /// How long the call was tried.

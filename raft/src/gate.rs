@@ -1,4 +1,4 @@
-//! Controls to what extent this node's replica takes part in the group. A node whose replica may have lost records
+//! Controls how far this node's replica takes part in the group. If the replica may have lost records, the node
 //! must neither answer other nodes nor campaign until it is readmitted.
 //!
 //! The gate decides nothing itself. The node sets it according to how far the replica can be trusted.

@@ -116,8 +116,8 @@ impl Consensus {
 
     /// On the leader: this node, and the members that have answered it recently and in this term.
     ///
-    /// Only these nodes can be relied on. The recorded reachability of a node is seconds behind, and cannot change
-    /// while the group waits for that node.
+    /// Only these nodes can be relied on. The recorded reachability of a node is seconds behind, and cannot be
+    /// updated while the group needs that node for a majority.
     pub fn answering(&self) -> BTreeSet<NodeId> {
         succession::answering(&self.inner.raft.metrics().borrow_watched(), self.inner.timing)
     }
@@ -142,8 +142,8 @@ impl Consensus {
         self.wait_status("handing over the leadership", wait, |status| !status.is_leader()).await
     }
 
-    /// Reports that the leader seems to be gone: this node campaigns as soon as Raft allows it. A wrong hint costs
-    /// nothing, since a majority that still hears from the leader refuses to vote.
+    /// Reports that the leader seems to be gone, so that this node campaigns as soon as Raft allows. A wrong hint
+    /// costs nothing, since a majority that still hears from the leader refuses to vote.
     pub fn campaign_hint(&self) {
         self.inner.hint.notify_one();
     }

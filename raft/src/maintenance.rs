@@ -1,5 +1,5 @@
-//! Background tasks of the group: publish its status, complete a change of the voters that a leader left
-//! unfinished, and hand over the leadership if that change takes this node's vote.
+//! Background tasks of the group. They publish its status and complete any change of the voters that a leader left
+//! unfinished. If that change removes this node's vote, they also hand over the leadership.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -52,8 +52,9 @@ pub(crate) async fn run(
     status.send_replace(Status { part: Part::Stopped, fault, ..last });
 }
 
-/// The status, once openraft's short report `server` and its full report `all` agree. The short report is updated
-/// first. Once the full report has caught up, there is no further update until the short report changes again.
+/// Returns the status once openraft's short report `server` and its full report `all` agree. The short report is
+/// updated first. After the full report has caught up, no further status is published until the short report
+/// changes again.
 fn whole(server: &RaftServerMetrics<Types>, all: &RaftMetrics<Types>) -> Option<Status> {
     let same = all.state == server.state
         && all.vote == server.vote
@@ -83,8 +84,8 @@ async fn settle(raft: &Raft) {
     }
 }
 
-/// Whether this node leads although the loss of its vote is committed. Before that, it may be the only node that
-/// can commit the change.
+/// Whether this node still leads although the record that removes its vote is committed. Until that record is
+/// committed, this node may be the only one that can commit it.
 fn leads_without_a_vote(server: &RaftServerMetrics<Types>) -> bool {
     let mut voters =
         server.membership_config.voter_ids().chain(server.committed_membership_config.voter_ids());

@@ -1,4 +1,5 @@
-//! Chooses the voters among the managers. Pure; repeated whenever a manager joins or leaves.
+//! Chooses the voters among the managers. The choice is a pure function, and is repeated whenever a manager joins
+//! or leaves.
 //!
 //! It proposes nothing and calls no node. The leader compares the result with the current voters and starts a
 //! membership change if they differ.
@@ -17,7 +18,7 @@ pub const DEFAULT_VOTERS: usize = 5;
 /// be reachable before it can take over the seat of a reachable voter in another zone.
 pub const REPLACE_AFTER: Duration = Duration::from_secs(30);
 
-/// The data about one manager or worker as a possible voter.
+/// What is known about a manager or worker as a potential voter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
     /// The node.
@@ -48,7 +49,7 @@ impl Candidate {
 /// A manager that is the leader keeps its seat. Voters keep their seats until they have been unreachable for
 /// [`REPLACE_AFTER`] and a reachable manager can take over. An unreachable manager never becomes a voter. Free
 /// seats go to the zone with the fewest voters. When all voters are reachable, one seat at a time moves to balance
-/// the zones ([`exchange`]). Unreachable voters do not reduce the number of voters: a smaller set would survive
+/// the zones ([`exchange`]). The set does not shrink because voters are unreachable: a smaller set would survive
 /// fewer failures. The result is empty only if no manager can vote. The caller then keeps the current voters.
 pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
     let managers = candidates.iter().filter(|candidate| match candidate.role {
@@ -75,13 +76,14 @@ pub fn choose_voters(candidates: &[Candidate], max: usize) -> BTreeSet<NodeId> {
     voters
 }
 
-/// Finds a voter that should give its seat to a manager in a zone with at least two fewer voters, so that the loss
-/// of one zone costs fewer votes. An exchange requires the right number of voters, all of them reachable. Only
-/// nodes with a zone label are considered.
+/// Finds a voter that should give its seat to a manager in another zone, so that the loss of one zone costs fewer
+/// votes. The other zone must have at least two fewer voters than the voter's zone. An exchange happens only if
+/// the current voters are exactly `voters` and all of them are reachable. Only nodes with a zone label are
+/// considered.
 ///
 /// The exchanges terminate, because each one lowers the sum of the squared voter counts per zone. Only a changed
 /// label, a new or removed member, or a voter that is gone for [`REPLACE_AFTER`] raises that sum. A manager that
-/// comes back must be reachable for that time before an exchange considers it.
+/// comes back must be reachable for [`REPLACE_AFTER`] before an exchange considers it.
 fn exchange(candidates: &[Candidate], voters: &BTreeSet<NodeId>) -> Option<(NodeId, NodeId)> {
     let is_settled = |one: &Candidate| {
         one.is_voter == voters.contains(&one.node) && (one.reachable || !one.is_voter)
@@ -120,7 +122,8 @@ impl<'a> VoterSelection<'a> {
         Self { free, taken: BTreeSet::new(), zones: BTreeMap::new() }
     }
 
-    /// Gives the free seats to nodes of `group`, emptiest zone first, then the leader, then by id.
+    /// Gives the free seats to nodes of `group`. Prefers the zone with the fewest voters, then the leader, then
+    /// goes by id.
     fn fill(&mut self, group: Vec<&'a Candidate>) {
         let mut group: BTreeMap<NodeId, &Candidate> =
             group.into_iter().map(|candidate| (candidate.node, candidate)).collect();
@@ -235,7 +238,7 @@ mod tests {
         let standby = steady(in_zone(manager(4), "b"), 30);
         check(&with(std::slice::from_ref(&standby)), 3, &[1, 3, 4]);
         check(&with(&[standby.clone(), steady(in_zone(manager(5), "c"), 30)]), 3, &[1, 3, 4]);
-        // A manager that comes and goes moves no seats, and a manager without a zone takes no part.
+        // A flapping manager causes no exchange, and a manager without a zone is not considered.
         check(&with(&[steady(standby.clone(), 29)]), 3, &[1, 2, 3]);
         check(&with(&[steady(manager(4), 30)]), 3, &[1, 2, 3]);
         // While one node is unreachable, no reachable voter is exchanged.

@@ -20,8 +20,8 @@ pub const DEFAULT_MAX_LEARNERS: usize = 32;
 const REQUESTS_WAITING: u64 = 4096;
 /// Maximum number of records in one message to a follower. The log store limits the message's size in bytes.
 pub(crate) const RECORDS_PER_MESSAGE: u64 = 1024;
-/// After a snapshot, the log keeps some older records. Their count is the snapshot interval divided by this
-/// number. A follower that lags by fewer records needs no snapshot.
+/// After a snapshot, the log keeps `snapshot_interval / TAIL_PART` older records. A follower that lags by fewer
+/// records than that needs no snapshot.
 const TAIL_PART: u64 = 4;
 
 /// The options of consensus on a node.
@@ -82,8 +82,8 @@ impl Options {
             // A leader that receives no answers (a one-way link) stops its heartbeats, so that another node
             // can lead.
             quorum_loss_probe_interval: Some(3 * election_max),
-            // A follower whose disk lost acknowledged records gets them again. openraft's default is a panic
-            // on the leader: one bad disk would take down node after node.
+            // If a follower's disk has lost acknowledged records, the leader sends them again. By default,
+            // openraft panics on the leader instead, so one bad disk would take down one node after another.
             allow_log_reversion: Some(true),
             // Followers write at the same time as the leader.
             broadcast_submitted_on_append: Some(true),

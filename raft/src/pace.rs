@@ -1,9 +1,9 @@
-//! Decides when a snapshot is due: after a number of records, but not before the log has grown by the size of the
-//! last snapshot.
+//! Decides when a snapshot is due. A set number of records must have been applied, and the log must have grown by
+//! the size of the last snapshot.
 //!
 //! A snapshot holds the whole state. With a fixed number of records between snapshots, a large state would be
-//! written again and again, which wears flash cards and slows busy machines. With this rule, snapshots write at
-//! most as many bytes as the log itself.
+//! written again and again, which wears out flash cards and slows busy machines. With the size condition,
+//! snapshots write at most as many bytes as the log itself.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

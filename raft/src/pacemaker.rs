@@ -1,9 +1,9 @@
-//! Raft's timers: heartbeats while this node leads, and a campaign when its leader has been silent for a whole
-//! lease. openraft's own ticker is off: it wakes up five times per heartbeat and waits for a second, random time
-//! after the lease.
+//! Raft's timers. They send heartbeats while this node leads, and start a campaign when the leader has been silent
+//! for a whole lease. openraft's own ticker is disabled, because it wakes up five times per heartbeat and adds a
+//! random wait after the lease.
 //!
-//! Campaigns begin with a pre-vote, so a wrong guess costs nothing. Voters take turns: the lowest id starts when
-//! the lease expires, the next one a stagger later.
+//! Campaigns begin with a pre-vote, so a wrong guess costs nothing. Voters take turns: the one with the lowest id
+//! campaigns when the lease expires, and the next one after the `stagger` delay.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub(crate) struct Pacemaker {
 enum Duty {
     /// Send heartbeats.
     Lead,
-    /// Campaign when the leader is silent. `rank` voters campaign earlier.
+    /// Campaign when the leader is silent. `rank` is the number of voters that campaign before this node.
     Watch { rank: u32 },
     /// This node is the only voter: become the leader.
     Rule,
@@ -108,8 +108,8 @@ impl Pacemaker {
         }
     }
 
-    /// When this node may campaign, based on its own last contact with a leader. Other nodes' contacts do not
-    /// count, because a leader that reaches only a few nodes would then prevent an election.
+    /// When this node may campaign, based on its own last contact with a leader. Contacts that other nodes report
+    /// do not count. If they did, a leader that reaches only a few nodes could prevent an election.
     fn lease_end(&mut self, rank: u32) -> Instant {
         let jitter = self.random.up_to(self.timing.stagger / 4);
         let lease = self.timing.election_max + LEASE_SLACK;
@@ -166,8 +166,9 @@ fn duty(server: &openraft::metrics::RaftServerMetrics<crate::types::Types>) -> D
         ServerState::Shutdown => Duty::Rest,
         ServerState::Follower | ServerState::Candidate | ServerState::Learner => {
             if !voters.contains(&server.id) {
-                // Until the record that takes its vote is committed, this node may be the only one that has the
-                // record, and so the only one that can win (Raft dissertation, section 4.2.2). It campaigns last.
+                // The newest membership record removes this node's vote. Until the record is committed, this node
+                // may be the only one that has it, and therefore the only one that can win an election (Raft
+                // dissertation, section 4.2.2). This node campaigns last.
                 let mut former = server.committed_membership_config.voter_ids();
                 if former.any(|id| id == server.id) {
                     return Duty::Watch { rank: u32::try_from(voters.len()).unwrap_or(u32::MAX) };

@@ -45,7 +45,7 @@ impl Consensus {
     /// [`Error::Unknown`] and [`Error::Stopped`]: the command may have been applied, or may still be applied.
     ///
     /// # Cancel safety
-    /// Dropping the future gives up the answer; the command may still be applied.
+    /// Dropping the future abandons the answer; the command may still be applied.
     pub async fn propose(&self, command: &Command) -> Result<Applied, Error> {
         self.propose_within(command, PROPOSE_DEADLINE).await
     }

@@ -18,18 +18,18 @@ use crate::error::Error;
 use crate::types::{AppendRequest, LogId, Vote, log_id};
 use crate::wire::Ballot;
 
-/// How long the other voters may take to prove that they are a majority without the lost member.
+/// The time limit for the other voters to prove that they form a majority without the lost member.
 const MAJORITY: Duration = Duration::from_secs(2);
 /// Interval at which a member checks whether it has enough records, even without a notification.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// The condition under which a removed member may return: it must have a record that a majority committed without
-/// it.
+/// The condition for a removed member's return: the member must have a certain record, which a majority committed
+/// without the member's help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readmission {
     /// The term of the leader that removed the member, and of the record.
     pub term: Term,
-    /// The record. A member without it does not vote.
+    /// The record. The member does not vote until it has this record.
     pub record: Revision,
 }
 
@@ -83,9 +83,9 @@ impl Consensus {
         Err(Error::Unknown { reason: "this node has already promised its vote".into() })
     }
 
-    /// Lets this node receive records, and waits until the record of `grounds` is durable here. Only then may the
-    /// node take part fully. It must not vote earlier: without the records that the lost replica had acknowledged,
-    /// it could help to elect a leader that also lacks them.
+    /// Lets this node receive records, and waits until the record that `grounds` names is durable here. Only then
+    /// may the node take part fully. It must not vote earlier: without the records that the lost replica had
+    /// acknowledged, it could help to elect a leader that also lacks them.
     ///
     /// # Errors
     /// [`Error::Stopped`].
@@ -109,9 +109,9 @@ impl Consensus {
         }
     }
 
-    /// Whether this node would accept a heartbeat from the leader in `vote`, with `last` as the newest record. It
-    /// would if it follows that leader and has that record. In that case, the vote and the record are durable
-    /// here.
+    /// Whether this node would accept a heartbeat from the leader in `vote`, with `last` as the newest record.
+    /// This is true if this node follows that leader and has that record. In that case, the vote and the record
+    /// are durable here.
     async fn would_accept(&self, vote: Vote, last: Option<LogId>) -> Result<bool, Error> {
         let heartbeat =
             AppendRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: None };

@@ -1,4 +1,5 @@
-//! Works on the replica of a stopped node: reads all of it, and founds a new group with one voter on it.
+//! Works on the replica of a stopped node: reads the whole replica, and uses it to found a new group with one
+//! voter.
 //!
 //! No other process may use the tables meanwhile. A person decides whether the loss is acceptable; see
 //! docs/design/recovery.md.
@@ -24,7 +25,7 @@ use crate::snapshot;
 use crate::types::{self, Id, Membership, Payload, SnapshotMeta, StoredMembership};
 use crate::wire::{Ballot, LogAt, SnapshotHead};
 
-/// A new group begins this many terms and log indexes after the highest ones that its founder knows. The lost
+/// A new group's first term and log index exceed the highest ones that its founder knows by this amount. The lost
 /// members may have committed records that the founder never received. The gap ensures that no new record gets the
 /// same term or index as one of those records.
 pub const LEAP: u64 = 1 << 20;
@@ -181,15 +182,17 @@ pub fn beyond(last: Position) -> Position {
     Position { index: last.index.saturating_add(LEAP), term: last.term.saturating_add(LEAP) }
 }
 
-/// Makes `founder` the only voter of a new group, whose state at position `at` is `machine`. Discards the old
-/// group. Blocks on the disk.
+/// Makes `founder` the only voter of a new group. The group starts at position `at` with the state `machine`.
+/// Discards the old group. Blocks on the disk.
 ///
-/// Writing the new snapshot is the decisive step. Before that step, the replica belongs to the old group, apart
-/// from a vote for itself in a term that no other node reaches. After that step, it belongs to the new group. The
-/// call can therefore be repeated after a crash, and the next start removes the rest of the old log.
+/// Writing the new snapshot is the commit point. Before that point, the replica belongs to the old group; the only
+/// change is a vote for itself, in a term that no other node reaches. After that point, the replica belongs to the
+/// new group. The call can therefore be repeated after a crash, and the next start removes the rest of the old
+/// log.
 ///
 /// # Errors
-/// Disk errors. The replica then belongs to the old group or to the new one, and is complete in both cases.
+/// When the disk fails. The replica then belongs to either the old group or the new one, and is complete in both
+/// cases.
 pub fn found(
     tables: &mut Tables,
     machine: &Machine,

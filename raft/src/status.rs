@@ -1,4 +1,4 @@
-//! The state of the consensus group according to a node: its own part, the leader, the members, the lag.
+//! The state of the consensus group according to a node: its own Raft role, the leader, the members, the lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use swarm_model::meta::{Revision, Term};
 
 use crate::types::{self, LogId, Types};
 
-/// A node's part in the consensus group, as opposed to the role that a person gives the node.
+/// A node's Raft role in the consensus group, as opposed to the role that a user gives the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
     /// Proposes for the group.
@@ -27,7 +27,7 @@ pub enum Part {
 /// The state of the consensus group according to a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    /// This node's part.
+    /// This node's Raft role.
     pub part: Part,
     /// The term it is in.
     pub term: Term,
@@ -47,7 +47,7 @@ pub struct Status {
     pub joint: bool,
     /// On the leader: the lag of each other member in records, if the leader has heard from it in this term.
     pub lag: BTreeMap<NodeId, u64>,
-    /// On the leader: how long ago it last had proof that a majority follows it.
+    /// On the leader: the time since a majority last acknowledged its leadership.
     pub quorum_acked: Option<Duration>,
     /// The fault that led to [`Part::Stopped`], if any.
     pub fault: Option<String>,

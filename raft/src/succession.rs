@@ -1,4 +1,5 @@
-//! Chooses the node that a leader hands over to. It only reads the leader's metrics, and transfers nothing.
+//! Chooses the node that a leader hands over to. This module only reads the leader's metrics, and transfers
+//! nothing.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,7 @@ pub(crate) fn answering(metrics: &RaftMetrics<Types>, timing: Timing) -> BTreeSe
     recent.map(|(id, _)| id.0).chain([metrics.id.0]).collect()
 }
 
-/// The voter with the newest log among the other voters that answer and are `fit`.
+/// Among the other voters that answer and are `fit`, the one with the newest log.
 pub(crate) fn successor(
     metrics: &RaftMetrics<Types>,
     timing: Timing,

@@ -1,4 +1,4 @@
-//! Timeouts of elections. Only numbers; the pacemaker does the waiting.
+//! Timeouts of elections. This module only defines the values; the pacemaker runs the timers.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ impl Timing {
     ///
     /// A lost leader is replaced after 0.5 to 0.8 s. A leader loses the leadership only if it stalls for half a
     /// second, which does not happen even on a busy two-core machine. Heartbeats are the largest cost of an idle
-    /// node, so they are no more frequent than these timeouts need.
+    /// node, so they are sent only as often as these timeouts require.
     pub const LAN: Self = Self {
         heartbeat: Duration::from_millis(300),
         election_min: Duration::from_millis(400),
@@ -28,8 +28,8 @@ impl Timing {
         stagger: Duration::from_millis(80),
     };
 
-    /// For links with round trips up to `slow` (99th percentile): timeouts of ten round trips, but never less than
-    /// [`Timing::LAN`].
+    /// Timeouts for links whose 99th-percentile round trip is at most `slow`. The lease lasts ten round trips. No
+    /// timeout is shorter than in [`Timing::LAN`].
     pub fn for_round_trip(slow: Duration) -> Self {
         let lan = Self::LAN;
         let election_max = lan.election_max.max(10 * slow);

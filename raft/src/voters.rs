@@ -1,4 +1,4 @@
-//! The voters of the group, with the old and the new set apart while they change (joint consensus).
+//! The voters of the group. During a change (joint consensus), the old and the new set are kept separate.
 //!
 //! A majority of the union of both sets need not be a majority of either set, so the union proves nothing.
 
@@ -10,8 +10,8 @@ use swarm_model::id::NodeId;
 use crate::consensus::Consensus;
 use crate::types;
 
-/// The sets of voters in the newest membership record of a log: one, two during a change, or none if the log is
-/// empty.
+/// The sets of voters in the newest membership record of a log. There is normally one set. There are two during a
+/// change, and none if the log is empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Voters {
     /// The old set comes first.

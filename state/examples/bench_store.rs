@@ -1,9 +1,10 @@
 //! Compares storage engines for the Raft log: a raw file, the log table, sled.
 //!
 //! `bench_store DIR [ROUNDS]` prints the table of docs/design/storage.md. It measures durable commits of 1, 8 and
-//! 64 entries of 256 bytes; each is a group commit with one entry per waiting writer. The engines take turns.
-//! Afterwards, the benchmark flips single bits and shows how each engine reacts. Bytes are counted at the device,
-//! so they are exact only if DIR is a file system of its own. The ratio is relative to a raw append + `fdatasync`.
+//! 64 entries, with 256 bytes per entry. Each commit is a group commit with one entry per waiting writer. The
+//! engines take turns. Afterwards, the benchmark flips single bits and shows how each engine reacts. Bytes are
+//! counted at the device, so they are exact only if DIR is a file system of its own. The ratio is relative to a
+//! raw append + `fdatasync`.
 #![expect(
     clippy::print_stdout,
     clippy::disallowed_methods,
@@ -112,9 +113,9 @@ fn payload(seed: u64) -> Bytes {
     Bytes::from(bytes)
 }
 
-/// Bytes that the block device below `dir` has written, including those of the file system and of other programs.
-/// The figure is therefore exact only on a dedicated file system, such as ext4 on a loop device. (The per-process
-/// counter is not usable: it counts a whole large folio for each small write.)
+/// Bytes written to the block device that holds `dir`, including the writes of the file system itself and of other
+/// programs. The figure is therefore exact only on a dedicated file system, such as ext4 on a loop device. (The
+/// per-process counter is not usable: it counts a whole large folio for each small write.)
 fn device_bytes(dir: &Path) -> u64 {
     let device = fs::metadata(dir).unwrap().dev();
     let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xf_ff00));

@@ -107,8 +107,8 @@ pub fn decode_command(bytes: &[u8]) -> Result<Command, CodecError> {
     decode(COMMANDS, COMMAND_BYTES_MAX, bytes)
 }
 
-/// The stored form of a snapshot, in a format that is not older than `oldest`. `oldest` avoids failed attempts in
-/// older formats, each of which would cost as much as writing the snapshot.
+/// The stored form of a snapshot, in a format that is not older than `oldest`. Passing `oldest` skips attempts in
+/// older formats. Each failed attempt would cost as much as writing the whole snapshot.
 pub(crate) fn encode_snapshot<T: Serialize>(
     oldest: Format,
     value: &T,
@@ -243,7 +243,8 @@ mod tests {
         }
     }
 
-    /// The format of the command that creates a service of format 1 with this change.
+    /// Applies `change` to a service that format 1 can express, and returns the format of the command that creates
+    /// it.
     fn create(change: &dyn Fn(&mut ServiceSpec)) -> u8 {
         let mut found = sample::ops().into_iter().find_map(|op| match without_newer_fields(op) {
             Op::CreateService { spec, .. } => Some(spec),

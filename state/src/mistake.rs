@@ -1,8 +1,8 @@
 //! Typical mistakes of systems like this one. Planting them shows that the test suite finds them:
 //! `chaos-tests/mistakes` runs the suite against each mistake.
 //!
-//! The mistakes are compiled only with the feature `mistakes`, which only that script enables. A build without
-//! debug assertions refuses the feature. Each mistake is a call of [`plant`] or [`planted`] on a separate line, so
+//! The mistakes are compiled only with the feature `mistakes`, which only that script enables. The feature does
+//! not compile without debug assertions. Each mistake is a call of [`plant`] or [`planted`] on a separate line, so
 //! that the code around it stays readable. The list below describes the mistakes.
 
 #[cfg(all(feature = "mistakes", not(debug_assertions)))]
@@ -17,7 +17,7 @@ pub enum Mistake {
     CutAgreed,
     /// Records of another history are accepted if their terms and indexes match.
     TrustNumbers,
-    /// A vote is answered before it is durable, and is never written.
+    /// A vote request is answered before the vote is durable, and the vote is never written.
     ForgetVote,
     /// The high-water mark of the log is never saved.
     LoseHighWater,
@@ -45,7 +45,7 @@ pub enum Mistake {
     IgnoreVersion,
     /// A slot that was filled after the plan's base is filled again.
     FillSlotTwice,
-    /// Plans that do not know of each other assign more to a node than fits.
+    /// Plans that are unaware of each other overcommit a node's resources.
     PromiseTwice,
     /// If a job's successful task is reported again, it counts again, for another slot.
     CountTwice,
@@ -113,7 +113,7 @@ pub const fn planted(_mistake: Mistake) -> bool {
     false
 }
 
-/// Replaces the right `value` by `wrong` if this mistake is active.
+/// Replaces the correct `value` by `wrong` if this mistake is active.
 #[inline]
 pub fn plant<T>(mistake: Mistake, value: &mut T, wrong: T) {
     if planted(mistake) {

@@ -20,17 +20,17 @@ pub struct Authorities {
     /// The current CA, then the earlier ones that are still trusted, because some members have certificates that
     /// they signed.
     pub trusted: Vec<Vec<u8>>,
-    /// Each CA since the first one, signed by its predecessor, the newest first. They let a node that only knows
-    /// an earlier CA verify certificates from the current one.
+    /// The certificate of each CA after the first, signed by its predecessor, newest first. They let a node that
+    /// only knows an earlier CA verify certificates from the current one.
     pub bridges: Vec<Vec<u8>>,
-    /// The previous CA. It lets a new node with a join token for that CA tell that it reached the right cluster,
-    /// and that the token is outdated.
+    /// The previous CA. With it, a new node whose join token is for that CA can tell that it has reached the right
+    /// cluster, and that the token is outdated.
     pub replaced: Option<Vec<u8>>,
 }
 
 impl Authorities {
-    /// Whether these CAs should replace `known` on a node. A retired CA never becomes trusted again, even if the
-    /// replica of a node that has just started still lists it.
+    /// Whether these CAs should replace `known` on a node. A retired CA never becomes trusted again, even if a
+    /// node has just started and its replica still lists that CA.
     pub fn supersede(&self, known: &Self) -> bool {
         match (self.trusted.first(), known.trusted.first()) {
             (None, _) => false,

@@ -51,8 +51,8 @@ impl Identity {
     /// certificate follows in the same bytes.
     ///
     /// # Errors
-    /// When the certificate is for another key, node or cluster, was not signed by the CA, or the CA is older than
-    /// the one that this node knows.
+    /// When the certificate is for another key, node or cluster, when the CA did not sign it, or when the CA is
+    /// older than the one that this node knows.
     pub fn renewed(&self, mut certificate: Vec<u8>) -> Result<Self, Error> {
         let ca = certificate.split_off(certificate::length(&certificate)?);
         let ca = if ca.is_empty() { self.ca.clone() } else { ca };
@@ -80,9 +80,9 @@ impl Identity {
         &self.authorities
     }
 
-    /// The CAs (DER) whose certificates this node accepts: those of the cluster, as far as this node knows them.
-    /// If the node's own certificate is from a newer CA, the node was offline when the CA was replaced. In that
-    /// case, it accepts only the newer CA.
+    /// The CAs (DER) whose certificates this node accepts. These are normally the cluster's CAs, as far as this
+    /// node knows them. If the node's own certificate is from a newer CA than those, the node was offline when the
+    /// CA was replaced. In that case, it accepts only the newer CA.
     pub(crate) fn roots(&self) -> Vec<Vec<u8>> {
         let Some(present) = self.authorities.trusted.first() else { return vec![self.ca.clone()] };
         if is_older(present, &self.ca) {
@@ -92,8 +92,9 @@ impl Identity {
         }
     }
 
-    /// The certificate chain (DER) that this node presents: its own certificate; its CA's certificate, for joining
-    /// nodes that only know the CA's digest; and the certificates that link earlier CAs to the current one.
+    /// The certificate chain (DER) that this node presents. It consists of the node's own certificate, its CA's
+    /// certificate, and the certificates that link earlier CAs to the current one. The CA's certificate is for
+    /// joining nodes, which only know the CA's digest.
     pub(crate) fn chain(&self) -> Vec<Vec<u8>> {
         let Authorities { bridges, replaced, .. } = &self.authorities;
         let own = [&self.certificate, &self.ca].into_iter();
@@ -110,7 +111,7 @@ impl Identity {
         self.contents.node_id
     }
 
-    /// The role at the time of issue; the member list may have a newer one.
+    /// The node's role when the certificate was issued; the member list may have a newer one.
     pub fn role(&self) -> Role {
         self.contents.role
     }
@@ -172,7 +173,7 @@ impl Identity {
     /// Reads the file's contents.
     ///
     /// # Errors
-    /// When they are damaged or do not match.
+    /// When the contents are damaged, or the key and the certificates do not match.
     pub(crate) fn from_pem(text: &str) -> Result<Self, Error> {
         let parts = pem::parse_many(text.as_bytes()).map_err(|e| Error::certificate(WHAT, e))?;
         match &parts[..] {
@@ -291,7 +292,7 @@ mod tests {
     #[test]
     fn a_renewal_by_a_newer_ca_brings_that_ca_and_an_older_one_is_refused() {
         let first = root(5);
-        // The clock has gone back meanwhile.
+        // The clock has been set back in the meantime.
         let second = first.successor(Timestamp::default()).expect("created");
         let node = identity(&first, 9, Role::Worker);
         let request = node.key().request().expect("signed");

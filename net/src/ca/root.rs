@@ -110,7 +110,7 @@ impl Root {
         file::replace(path, &text)
     }
 
-    /// Reads the output of [`Root::save_all`]; none if there is no file. Blocks on the disk.
+    /// Reads the output of [`Root::save_all`]. The list is empty if there is no file. Blocks on the disk.
     ///
     /// # Errors
     /// When the file is damaged.
@@ -157,8 +157,8 @@ impl Root {
         digest(&self.certificate)
     }
 
-    /// Signs a certificate (DER) for the key in `request` (DER), valid from an hour before `now` until `validity`
-    /// after it. Names in the request are ignored.
+    /// Signs a certificate (DER) for the key in `request` (DER), valid from an hour before `now` until `now` plus
+    /// `validity`. Names in the request are ignored.
     ///
     /// # Errors
     /// When the request is malformed, not signed by its own key, or not for an Ed25519 key.
@@ -203,7 +203,7 @@ impl Root {
     /// certificate may have expired.
     ///
     /// # Errors
-    /// When either is malformed, another CA signed the certificate, or the keys differ.
+    /// When the certificate or the request is malformed, another CA signed the certificate, or the keys differ.
     pub fn holder(&self, certificate: &[u8], request: &[u8]) -> Result<NodeId, Error> {
         let issuer = certificate::parse(&self.certificate)?;
         certificate::parse(certificate)?
@@ -212,7 +212,7 @@ impl Root {
         holder(certificate, request).map(|(node, _key)| node)
     }
 
-    /// Certificate and private key as PEM: for other managers and for the file.
+    /// Certificate and private key as PEM, for sending to other managers and for storing on disk.
     pub fn to_pem(&self) -> Zeroizing<String> {
         let key = Zeroizing::new(pem::encode(&pem::Pem::new("PRIVATE KEY", self.key.pkcs8())));
         let certificate = pem::encode(&pem::Pem::new("CERTIFICATE", &self.certificate[..]));
@@ -274,7 +274,7 @@ fn authority(cluster_id: ClusterId, created_at: Timestamp) -> Result<Certificate
 /// Does not check who has signed the certificate: the caller has to know the key, or use [`Root::holder`].
 ///
 /// # Errors
-/// When either is malformed, or the keys differ.
+/// When the certificate or the request is malformed, or the keys differ.
 pub fn holder(certificate: &[u8], request: &[u8]) -> Result<(NodeId, PublicKey), Error> {
     let contents = NodeCertificate::read(certificate)?;
     if requested_key(request)? != contents.public_key {
@@ -302,7 +302,7 @@ fn read_request(request: &[u8]) -> Result<CertificateSigningRequestParams, Error
         .map_err(|error| Error::certificate(REQUEST, error))
 }
 
-/// The key for which `request` (DER) asks for a certificate. The request is signed with it.
+/// The key that `request` (DER) asks to have certified. The request must be signed with that key.
 ///
 /// # Errors
 /// When the request is malformed, not signed by its own key, or not for an Ed25519 key.

@@ -2,8 +2,8 @@
 //!
 //! A sealed value is `format u8, salt 16, ciphertext and tag of ChaCha20-Poly1305`. Each value has its own
 //! encryption key, derived from the sealing key and the salt. The salt is an HMAC of context and data. The result
-//! therefore does not depend on random numbers or counters, and only equal data in the same context gives equal
-//! values.
+//! therefore does not depend on random numbers or counters. Two sealed values are equal only if both their data
+//! and their context are equal.
 
 use std::fmt;
 
@@ -48,7 +48,7 @@ impl SealKey {
         Self::from_bytes(node.derive(purpose))
     }
 
-    /// The bytes, for other managers and for the file.
+    /// The raw bytes, for sending to other managers and for storing on disk.
     pub fn expose(&self) -> &[u8; 32] {
         &self.0
     }
@@ -77,7 +77,7 @@ impl SealKey {
         Ok([&[FORMAT][..], salt, &text].concat())
     }
 
-    /// Decrypts a value of [`SealKey::seal`].
+    /// Decrypts the output of [`SealKey::seal`].
     ///
     /// # Errors
     /// When key or context differ, or the value is damaged.

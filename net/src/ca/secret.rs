@@ -1,4 +1,4 @@
-//! The secret that managers share. The secrets of join tokens are derived from it and never stored.
+//! The secret that managers share. The secrets of join tokens are derived from it, and are never stored.
 
 use std::fmt;
 
@@ -33,13 +33,13 @@ impl ClusterSecret {
         Self(Zeroizing::new(bytes))
     }
 
-    /// The bytes, for other managers and for the file.
+    /// The raw bytes, for sending to other managers and for storing on disk.
     pub fn expose(&self) -> &[u8; 32] {
         &self.0
     }
 
-    /// The secret part of the token for `role`; it differs for each `rotation`. The cluster secret alone is enough
-    /// to derive it for any rotation, unlike [`ClusterSecret::drawn_secret`].
+    /// The secret part of the token for `role`; it differs for each `rotation`. Unlike with
+    /// [`ClusterSecret::drawn_secret`], anyone who has the cluster secret can derive it for any rotation.
     pub fn token_secret(&self, role: Role, rotation: u64) -> [u8; 16] {
         self.derive(&[b"join token 1\0", role_word(role).as_bytes(), &rotation.to_be_bytes()])
     }

@@ -1,6 +1,6 @@
 //! Fuzz targets for certificates, certificate requests, key files and join tokens.
 //!
-//! The keys beside this file are used nowhere else. They are fixed so that a seed reproduces a run.
+//! The keys in this directory are used nowhere else. They are fixed so that a seed reproduces a run.
 
 use std::time::Duration;
 

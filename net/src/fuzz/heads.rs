@@ -27,7 +27,7 @@ pub(super) const ANSWER: Target = Target::new("net.answer-head", answer, || {
     let done = wire::encode_answer(Status::Done, 300).expect("is short").to_vec();
     vec![done, wire::encode_message(7).expect("is short").to_vec()]
 });
-/// The first message of an accepting side.
+/// The first message from the side that accepts a connection.
 pub(super) const HELLO: Target = Target::new("net.hello", message::<Hello>, || {
     let hello = |addr: &str| {
         let observed: SocketAddr = addr.parse().expect("is an address");

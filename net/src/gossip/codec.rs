@@ -122,7 +122,8 @@ pub(crate) fn take_header(mut buf: impl Buf) -> Result<Header<Identity>, CodecEr
     Ok(Header { src, src_incarnation, dst, message })
 }
 
-/// Appends `built` to `buf` if it fits. Building it separately avoids a partly written item.
+/// Appends `built` to `buf` if it fits. Items are built in a separate buffer, so that `buf` never holds a partial
+/// item.
 fn put_whole(built: &[u8], mut buf: impl BufMut) -> Result<(), CodecError> {
     if buf.remaining_mut() < built.len() {
         return Err(CodecError::Full);

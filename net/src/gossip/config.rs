@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-/// Gossip's timings. All are lower bounds: a slow link or a starved node stretches them.
+/// Gossip's timings. All are lower bounds: a slow link or a CPU-starved node lengthens them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GossipConfig {
     /// Interval between probes; each goes to one random peer.
@@ -12,9 +12,9 @@ pub struct GossipConfig {
     /// If an answer takes longer than this, other nodes are asked to probe, too. The timeout is at least three
     /// round trips.
     pub probe_timeout: Duration,
-    /// A suspected node has this much time to refute before it is declared down.
+    /// The time that a suspected node has to refute the suspicion before it is declared down.
     pub suspicion: Duration,
-    /// Interval at which two nodes compare everything they know, varied by up to a fifth.
+    /// Interval at which two nodes compare everything they know, with a jitter of up to 20 %.
     pub sync_interval: Duration,
     /// The longest wait between two attempts to reach a known peer that is not alive.
     pub announce_interval: Duration,

@@ -30,9 +30,9 @@ const SYNC_BYTES: usize = 512 * 1024;
 /// Minimum time between two push/pulls with the same peer.
 const SYNC_PAUSE: Duration = Duration::from_millis(250);
 /// If this process was suspended for at least this long, its connections are replaced. The old connections could
-/// wait up to four times the length of the suspension before they retransmit lost packets.
+/// otherwise wait up to four times as long as the suspension before retransmitting lost packets.
 const SUSPENSION: Duration = Duration::from_secs(3);
-/// Maximum number of members, and of heads (versions of status maps), that are accepted from one message.
+/// Maximum number of members accepted from one message. The same limit applies to heads (versions of status maps).
 const MAX_RECORDS: usize = 8192;
 
 /// Work for the driver.
@@ -82,7 +82,8 @@ impl Core {
         }
     }
 
-    /// Detects that this process did not run for a while. Call it before every other method with a time argument.
+    /// Detects that this process did not run for a while. Call this before any other method that takes the current
+    /// time.
     pub(crate) fn wake(&mut self, now: Instant) {
         if self.swim.wake(now).is_some_and(|stall| stall >= SUSPENSION) {
             self.outputs.push(Output::Suspended);
@@ -256,7 +257,7 @@ impl Core {
             self.outputs.push(Output::Address(node, addr));
         }
         if self.sync_at.is_none() && self.swim.active().next().is_some() {
-            // This node has just joined, or was alone: it asks for everything at once.
+            // This node has just joined, or had no peers until now, so it starts a push/pull at once.
             self.sync_at = Some(now);
         }
     }

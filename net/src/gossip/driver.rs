@@ -94,8 +94,8 @@ impl Gossip {
         Self { shared }
     }
 
-    /// Sets the other nodes of the cluster from the member list; call it again when the list changes. This node
-    /// keeps announcing itself to nodes that are down until they are alive again.
+    /// Sets the other nodes of the cluster from the member list; call it again when the list changes. If one of
+    /// them is down, this node keeps announcing itself to it until it is alive again.
     pub fn seed_peers(&self, peers: Vec<(NodeId, SocketAddr)>) {
         for (node, addr) in &peers {
             if self.shared.transport.address(*node).is_none() {
@@ -161,8 +161,8 @@ impl Gossip {
 }
 
 impl Statuses {
-    /// The maps that changed since the last call, in full; waits if there is none. An empty map may belong to a
-    /// node that is gone.
+    /// The complete maps that have changed since the last call; waits if none has changed. An empty map may belong
+    /// to a node that is gone.
     ///
     /// # Cancel safety
     /// Cancel-safe: changes that were not returned are returned by the next call.
@@ -173,7 +173,7 @@ impl Statuses {
                 return changed;
             }
             if self.revision.changed().await.is_err() {
-                // The sender cannot be gone while a handle such as this one exists.
+                // The sender cannot have been dropped while this handle exists.
                 std::future::pending::<()>().await;
             }
         }

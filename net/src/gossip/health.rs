@@ -1,8 +1,8 @@
 //! This node's confidence in its own judgement: Lifeguard's local health.
 //!
-//! A starved or isolated node hears nothing and would suspect all others. Signs of a fault on this node raise a
-//! score, and the score lengthens the node's own probe and suspicion times, never those of others. Source: Dadgar,
-//! Phillips, Currey, "Lifeguard: SWIM-ing with Situational Awareness" (2018).
+//! A CPU-starved or isolated node receives no answers and would suspect all other nodes. Signs of a fault on this
+//! node therefore raise a score. The score lengthens this node's own probe and suspicion timeouts, never those of
+//! other nodes. Source: Dadgar, Phillips, Currey, "Lifeguard: SWIM-ing with Situational Awareness" (2018).
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const MAX_SCORE: u32 = 8;
 pub(crate) enum Sign {
     /// A probe was answered.
     ProbeAnswered,
-    /// A probe failed, and this number of helpers did not confirm the request.
+    /// A probe failed. `silent` is the number of helpers that did not confirm the request to probe.
     ProbeFailed { silent: u32 },
     /// Other nodes suspected this one, so its own messages were late or lost.
     Suspected,

@@ -12,7 +12,8 @@ pub(crate) struct Identity {
     pub(crate) node: NodeId,
     /// A random number that the process chooses. It distinguishes two processes that do not know each other yet.
     pub(crate) incarnation: Incarnation,
-    /// Increases when the node returns after it was declared down, or when it learns of an earlier process.
+    /// A counter that increases when the node returns after being declared down, or when it learns of an earlier
+    /// process of its own.
     pub(crate) bump: u32,
     /// The address that the node announces.
     pub(crate) addr: SocketAddr,

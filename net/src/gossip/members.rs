@@ -17,7 +17,7 @@ const MAX_FORGOTTEN: usize = 4096;
 pub enum Liveness {
     /// It answers.
     Alive,
-    /// It did not answer recently, or has not sent anything yet. It has a second or two to refute.
+    /// It did not answer recently, or has not sent anything yet. It has a second or two to refute the suspicion.
     Suspect,
     /// It has failed or is cut off.
     Down,
@@ -39,7 +39,7 @@ pub struct MemberInfo {
 /// All other nodes, by id.
 pub type MemberView = Arc<BTreeMap<NodeId, MemberInfo>>;
 
-/// The view and the data for its updates.
+/// The member view, and the data needed to update it.
 #[derive(Debug, Default)]
 pub(crate) struct Members {
     view: BTreeMap<NodeId, MemberInfo>,

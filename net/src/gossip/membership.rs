@@ -1,9 +1,9 @@
-//! Failure detection: SWIM by foca, with Lifeguard's local health. Sans-IO: packets (`inbox`) and time in, packets
-//! and deadlines (`settle`) out.
+//! Failure detection: foca's implementation of SWIM, with Lifeguard's local health. This module does no I/O. Its
+//! inputs are packets (`inbox`) and time, and its outputs are packets and deadlines (`settle`).
 //!
 //! This module adds the following to foca. Timeouts grow when this node is unhealthy ([`super::health`]) and pause
 //! while the process is suspended ([`super::timers`]). Suspected nodes are notified directly. A restarted node
-//! learns at once which incarnation it must exceed. A node that lost all peers forgets their states.
+//! learns at once which earlier identity it must supersede. A node that lost all peers forgets their states.
 
 mod announce;
 mod exchange;
@@ -34,7 +34,7 @@ pub(crate) use exchange::Record;
 
 /// Maximum size of a foca packet. The frame around it adds less than a hundred bytes.
 const MAX_PACKET: usize = 1024;
-/// The number of helpers for a failed probe, and of receivers in each round of updates.
+/// The number of helpers for a failed probe. It is also the number of receivers in each round of updates.
 const FANOUT: usize = 3;
 /// Interval at which a suspected node is notified again.
 const TELL_SUSPECT: Duration = Duration::from_millis(200);
@@ -53,7 +53,7 @@ pub(crate) enum Mail {
     Superseded { bump: u32 },
     /// Confirms that the request to help with this probe arrived.
     Heard { probe: u8 },
-    /// The receiver is suspected, and should refute with a higher number than this one.
+    /// The receiver is suspected. It should refute the suspicion with a count higher than `refutations`.
     Suspected { refutations: u16 },
 }
 
@@ -96,7 +96,8 @@ pub(crate) struct Swim {
 fn foca_config(config: &GossipConfig) -> foca::Config {
     let few = NonZeroUsize::new(FANOUT).expect("not zero");
     foca::Config {
-        // Only the order of these times matters to foca: the real times are set when a timer is scheduled here.
+        // foca only needs these durations to be in the right order. The real durations are chosen when this module
+        // schedules a timer.
         probe_period: config.probe_interval.max(2 * config.probe_timeout),
         probe_rtt: config.probe_timeout,
         num_indirect_probes: few,
@@ -176,7 +177,8 @@ impl Swim {
     }
 
     /// If this process was suspended until `now`, postpones all timers by the lost time, and returns that time.
-    /// Call this first after each pause: timers that are set later must not be postponed.
+    /// Call this before anything else after a pause, because timers that are set after the pause must not be
+    /// postponed.
     pub(crate) fn wake(&mut self, now: Instant) -> Option<Duration> {
         let shift = self.timers.skip_stall(now)?;
         tracing::debug!(stalled = ?shift, "gossip did not run for a while");
@@ -248,7 +250,7 @@ impl Swim {
         (self.round_trips)(node).unwrap_or_default()
     }
 
-    /// How long a suspected node has to refute, if this node is healthy.
+    /// How long a suspected node has to refute the suspicion, provided that this node is healthy.
     fn objection_time(&self, node: NodeId) -> Duration {
         self.config.suspicion.max(6 * self.round_trip(node))
     }

@@ -1,7 +1,7 @@
 //! The probe that is under way, and the suspicions that follow from failed probes.
 //!
-//! foca runs the protocol. This module only watches its packets, to judge this node's own health and to give a
-//! suspected node enough time to refute.
+//! foca runs the protocol. This module only watches foca's packets, in order to judge this node's own health and
+//! to give a suspected node enough time to refute the suspicion.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use tokio::time::Instant;
 use super::health::{LocalHealth, Sign};
 use super::identity::Identity;
 
-/// If other nodes still hear from a suspect, its time to refute is multiplied by this factor.
+/// If other nodes still hear from a suspect, the time that it has to refute the suspicion is multiplied by this
+/// factor.
 const DOUBT: u32 = 3;
 
 /// One round: a ping, and requests to helpers if there is no answer.
@@ -54,7 +55,7 @@ impl Probe {
     }
 }
 
-/// A node that did not answer, and when its time to refute began.
+/// A node that did not answer, and the time since which it has been suspected.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Suspicion {
     pub(crate) of: Identity,
@@ -63,8 +64,8 @@ pub(crate) struct Suspicion {
 }
 
 impl Suspicion {
-    /// When the suspicion becomes a failure: after `patience`, or later if this node is unhealthy or other nodes
-    /// have heard from the suspect.
+    /// The time at which the suspect is declared down. This is after `patience`, or later if this node is
+    /// unhealthy or other nodes have heard from the suspect.
     pub(crate) fn believed_at(
         &self,
         patience: Duration,

@@ -1,9 +1,9 @@
 //! Status maps: each node publishes one small versioned map about itself, which is copied to all nodes.
 //!
 //! Each node writes only its own map. The other nodes hold copies and compare them by [`Head`]s. The copy from the
-//! writer's later process wins; within one process, the higher version wins. Pure: this module decides what to
-//! send, but not when or to whom, and has no clock. Scheme: Scuttlebutt reconciliation (van Renesse et al., 2008)
-//! with bounded tombstones.
+//! writer's later process wins; within one process, the higher version wins. This module is pure: it decides what
+//! to send, but not when or to whom, and has no clock. The algorithm is Scuttlebutt reconciliation (van Renesse et
+//! al., 2008) with bounded tombstones.
 
 mod ledger;
 #[cfg(test)]
@@ -22,12 +22,12 @@ pub(crate) use ledger::{Applied, Delta, Ledger};
 pub const MAX_NODE_BYTES: usize = 64 * 1024;
 /// Maximum number of copies on this node, one per node.
 pub(crate) const MAX_NODES: usize = 4096;
-/// Size limit for all copies, including keys and overhead. It is needed because nothing proves that the nodes they
-/// describe exist.
+/// Size limit for all copies, including keys and overhead. The limit is needed because a peer can send copies for
+/// nodes that do not exist.
 pub(crate) const MAX_ALL_BYTES: usize = 32 << 20;
 /// The number of removed nodes that are remembered, so that a late copy does not bring them back.
 const MAX_FORGOTTEN: usize = 4096;
-/// An epoch rises by one per restart, so one above this limit cannot be genuine.
+/// The epoch increases by one per restart, so an epoch above this limit cannot be genuine.
 const MAX_EPOCH: u64 = 1 << 40;
 
 /// The subject of a published value. Append-only: a variant's position is its wire encoding.
@@ -59,8 +59,8 @@ pub enum StatusError {
     },
 }
 
-/// One process of a writer. A later process always has a higher epoch; the incarnation distinguishes two processes
-/// that have not heard of each other yet.
+/// One process of the node that writes a map. A later process always has a higher epoch. The incarnation
+/// distinguishes two processes that have not heard of each other yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Life {
     pub(crate) epoch: u64,
@@ -138,7 +138,7 @@ impl StatusMap {
     /// Compares with a peer's head; true if the peer has a newer copy of that node's map.
     ///
     /// If the head is for this node's own map but this process did not write it, it comes from an earlier process.
-    /// In that case, this node raises its own head above it.
+    /// In that case, this node raises its own epoch above the head's epoch.
     pub(crate) fn observe(&mut self, head: Head) -> bool {
         if head.life.epoch > MAX_EPOCH || self.forgotten.contains(&head.node) {
             return false;
@@ -157,8 +157,8 @@ impl StatusMap {
         }
     }
 
-    /// The data that a peer with `digest` lacks: one whole delta per node until `budget` bytes are used, and at
-    /// least one delta.
+    /// The data that a peer with `digest` lacks, as one whole delta per node. Stops before exceeding `budget`
+    /// bytes, but always includes the first delta.
     pub(crate) fn deltas_for(&self, digest: &[Head], budget: usize) -> Vec<Delta> {
         let theirs: BTreeMap<NodeId, &Head> = digest.iter().map(|head| (head.node, head)).collect();
         let mut used = 0;
@@ -185,7 +185,7 @@ impl StatusMap {
     }
 
     /// The changes of `node` after `base`, in pieces of at most `piece` bytes that can be sent separately and in
-    /// order; `None` if that is impossible and the peer must ask for the whole map.
+    /// order. Returns `None` if the changes cannot be split this way. The peer must then ask for the whole map.
     pub(crate) fn pieces(&self, node: NodeId, base: u64, piece: usize) -> Option<Vec<Delta>> {
         self.ledgers.get(&node)?.pieces(node, base, piece)
     }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A timer that is overdue by more than this indicates a stall: answers from other nodes may still be unread in
-/// the socket.
+/// If a timer is overdue by more than this, the process has stalled. Answers from other nodes may still be unread
+/// in the socket.
 const STALL: Duration = Duration::from_millis(250);
-/// Time after a stall for reading what arrived in the meantime.
+/// The time allowed after a stall for reading the packets that arrived during it.
 const CATCH_UP: Duration = Duration::from_millis(200);
 
 /// A queue of `T`s by due time.

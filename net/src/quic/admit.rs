@@ -21,11 +21,11 @@ use crate::rpc::{Lane, Refusal, RefusalCode, admission};
 pub(crate) enum Guest {
     /// An unauthenticated caller on the join lane.
     Stranger,
-    /// A node according to its certificate.
+    /// A node, identified by its certificate.
     Node {
         /// The node.
         id: NodeId,
-        /// Its role at the time of issue.
+        /// Its role when the certificate was issued.
         role: Role,
         /// The certificate's expiry.
         expires_at: Timestamp,

@@ -1,5 +1,5 @@
-//! Beacons: a node that hears no leader broadcasts its address on its network segment, since all addresses may
-//! have changed at once. Beacons go to the mesh's own port.
+//! Beacons: a node that does not hear from a leader broadcasts its address on its network segment, because the
+//! addresses of all nodes may have changed at once. Beacons are sent to the mesh's own port.
 //!
 //! The content of a beacon is not trusted: `beacon_reply` dials the sender, whose certificate proves its identity.
 
@@ -97,7 +97,8 @@ impl AsyncUdpSocket for BeaconSocket {
             for (buffer, meta) in buffers.iter().zip(metas).take(count) {
                 let datagram = buffer.get(..meta.len).unwrap_or_default();
                 if let Some(beacon) = Beacon::decode(datagram) {
-                    // A node that gets no answer sends another beacon.
+                    // It is safe to drop the beacon if the queue is full: a node that gets no answer sends
+                    // another.
                     let _full = self.heard.try_send((meta.addr.ip(), beacon));
                     meta.len = 0;
                 }

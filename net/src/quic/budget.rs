@@ -1,4 +1,5 @@
-//! Limits the memory for requests and messages of one member. Those that exceed the limit wait.
+//! Limits the memory used by one member's requests and messages. A request or message that would exceed the limit
+//! waits.
 //!
 //! Flow control limits the unread bytes. This module limits the bytes that were read and are still being
 //! processed. Small messages are not counted, so that a heartbeat never waits behind a burst.

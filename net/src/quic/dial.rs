@@ -21,8 +21,8 @@ use crate::frame;
 use crate::transport::{CallError, Membership};
 
 impl Link {
-    /// Returns the connection. If there is none, waits for the end of a back-off and for a dial, and fails if the
-    /// dial fails.
+    /// Returns the connection. If there is none, waits until any back-off has ended and a dial has finished. Fails
+    /// if that dial fails.
     pub(crate) async fn connection(
         self: &Arc<Self>,
         shared: &Arc<Shared>,
@@ -43,7 +43,8 @@ impl Link {
         }
     }
 
-    /// Sends a datagram now, or after the dial that it starts has succeeded.
+    /// Sends a datagram. If there is no connection, starts a dial and sends the datagram once the dial has
+    /// succeeded.
     pub(crate) fn datagram(
         self: &Arc<Self>,
         shared: &Arc<Shared>,
@@ -146,7 +147,7 @@ impl Link {
         }
     }
 
-    /// Dials the node's announced address, and a little later also the source addresses of its packets. The
+    /// Dials the node's announced address, and shortly afterwards the source addresses of the node's packets. The
     /// addresses differ if the node has moved or is behind a router, or if the announcement came from an earlier
     /// process of the node.
     async fn dial(&self, shared: &Shared) -> Result<Connection, CallError> {

@@ -19,10 +19,10 @@ use super::beacon::{Beacon, BeaconSocket};
 use crate::Error;
 use crate::ca::NodeKey;
 
-/// Interval at which the port is checked until it is free.
+/// Interval between checks of whether the port is free.
 const LOOK: Duration = Duration::from_millis(1);
 
-/// The port's socket, which is dropped when its last user is.
+/// The port's socket. It is dropped together with its last user.
 pub(crate) type Port = Weak<dyn AsyncUdpSocket>;
 
 /// The beacons that arrive at the port.
@@ -57,14 +57,14 @@ pub(crate) fn bind(
     Ok((endpoint.map_err(failed)?, port, beacons))
 }
 
-/// Frees the port of a closed endpoint at once. Its connections may still exist: usually for a few round trips,
-/// but for the maximum idle time if only one packet was exchanged (quinn-proto 0.11.19). They are moved to a dummy
-/// socket and end there.
+/// Frees the port of a closed endpoint at once. The endpoint's connections may still exist. They usually last a
+/// few round trips, but they last for the maximum idle time if only one packet was exchanged (quinn-proto
+/// 0.11.19). They are moved to a dummy socket, where they end.
 ///
 /// # Errors
-/// When the system provides no such socket.
+/// When the system cannot provide the dummy socket.
 pub(crate) async fn release(endpoint: &Endpoint, port: &Port) -> io::Result<()> {
-    // An endpoint also listens on its previous socket, so its socket is replaced twice.
+    // An endpoint also keeps listening on its previous socket, so the socket must be replaced twice.
     for _ in 0..2 {
         endpoint.rebind(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?)?;
     }

@@ -64,7 +64,7 @@ pub(super) fn heed(
     let Some((epoch, left_out)) = read_closing_message(&close.reason) else { return };
     let matters = match shared.members.epoch().map(|ours| ours.meet(epoch)) {
         Some(Encounter::Newer | Encounter::Rival) => true,
-        // A node that lost its replica, or founded a cluster of its own, may not know that it was removed.
+        // A node that has lost its replica, or has founded a cluster of its own, may not know that it was removed.
         Some(Encounter::Same | Encounter::Older) | None => left_out,
     };
     if matters {
@@ -79,8 +79,8 @@ pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) 
         let dialed = shared.endpoint.connect_with(config, addr, &server_name(node));
         let connection = dialed.map_err(|error| error.to_string())?.await;
         let connection = connection.map_err(|error| error.to_string())?;
-        // If the other node also counts this node as excluded, it refuses the connection. Such a node is a rival
-        // or has a newer epoch.
+        // If the other node also counts this node as excluded, it refuses the connection. Such a node belongs to a
+        // rival epoch or to a newer epoch.
         let turned_away = |error: &ConnectionError| {
             heed(shared, node, &connection, error);
             error.to_string()
@@ -107,7 +107,7 @@ pub(super) async fn tell_epoch(shared: &Shared, node: NodeId, addr: SocketAddr) 
     }
 }
 
-/// Reports the node at the other end, which belongs to another epoch or counts this node as left out.
+/// Reports the peer to the member list. The peer belongs to another epoch, or counts this node as left out.
 fn tell(shared: &Shared, node: NodeId, connection: &Connection, (epoch, left_out): (Epoch, bool)) {
     let Some((certificate, shown)) = expiry::certificate(connection) else { return };
     let role = shown.role;

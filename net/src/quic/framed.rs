@@ -17,7 +17,7 @@ use crate::frame::FrameError;
 use crate::rpc::wire::{self, ANSWER_HEAD, MESSAGE_HEAD, REQUEST_HEAD, RequestHead, Status};
 use crate::transport::CallError;
 
-/// Up to this size, copying is cheaper than one more segment.
+/// Up to this size, copying is cheaper than sending one more segment.
 const COPY_LIMIT: usize = 1024;
 /// The number of chunks (mostly one packet each) that are taken from the connection under one lock.
 const CHUNKS: usize = 16;
@@ -115,14 +115,14 @@ impl FrameReader {
         Self { stream, chunks: VecDeque::new(), buffered: 0, budget, share, due: None }
     }
 
-    /// A reader for unrequested frames. A frame counts against the budget until the next one is read or the reader
-    /// is dropped.
+    /// A reader for frames that this node did not request. A frame counts against the budget until the next one is
+    /// read or the reader is dropped.
     pub(crate) fn within(stream: RecvStream, budget: Budget) -> Self {
         Self { budget: Some(budget), ..Self::new(stream) }
     }
 
     async fn admit(&mut self, length: usize) {
-        // The previous frame was processed: release its share first, since this frame may be waiting for it.
+        // The previous frame was processed: release its budget share first, since this frame may need that share.
         self.share = None;
         if let Some(budget) = &self.budget {
             self.share = budget.take(length).await;
@@ -173,7 +173,7 @@ impl FrameReader {
         Ok(Some(self.take(length)))
     }
 
-    /// Reads exactly `length` bytes. The length was checked before.
+    /// Reads exactly `length` bytes. The caller has already checked the length.
     pub(crate) async fn body(&mut self, length: usize) -> Result<Bytes, CallError> {
         self.admit(length).await;
         if self.buffer(length).await? {
@@ -185,7 +185,7 @@ impl FrameReader {
 
     /// Waits for the end of the stream.
     ///
-    /// Without this, dropping the stream would send one more frame that asks the peer to stop.
+    /// Without this, dropping the stream would send an extra frame to ask the peer to stop.
     pub(crate) async fn end(&mut self) -> Result<(), CallError> {
         if self.buffer(1).await? {
             return Err(CallError::Protocol(FrameError::Trailing { surplus: self.buffered }));

@@ -8,8 +8,8 @@ use swarm_model::epoch::Epoch;
 /// The prefix of a closing message that contains an epoch.
 const MARK: &[u8] = b"epoch:";
 
-/// The first message of the accepting side. It tells the dialing side that it was admitted, which a completed
-/// TLS 1.3 handshake does not prove.
+/// The first message of the accepting side. It confirms that the dialing side was admitted. A completed TLS 1.3
+/// handshake does not prove that.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Hello {
     /// The source address of the dialing side's packets.

@@ -1,5 +1,5 @@
-//! The only call that a node without a valid certificate may make. It goes to a manager of the cluster whose CA
-//! the node knows from its token or its old certificate.
+//! The only call that a node without a valid certificate may make. The call goes to a manager. The node knows the
+//! cluster's CA from its join token or from its old certificate.
 //!
 //! Nothing is sent before the peer has presented a manager certificate signed by that CA.
 
@@ -31,13 +31,13 @@ use crate::transport::CallError;
 /// The expected server name: a joining node does not know its peer's id yet.
 const NAME: &str = "join.swarm";
 
-/// Sends `body` to the first of `addrs` that answers as a manager of the cluster whose CA has the SHA-256
-/// `ca_digest`, and returns its answer.
+/// Sends `body` to the first of `addrs` that answers as a manager of the cluster, and returns the answer.
+/// `ca_digest` is the SHA-256 of the cluster's CA.
 ///
 /// # Errors
-/// The problem with the addresses, the cluster or the clocks, or the cluster's refusal. A temporary refusal (not
-/// the leader, not now) is returned only if no other address gave a better result. Only [`Error::NoAnswer`] leaves
-/// open whether the request was executed.
+/// When there is a problem with the addresses, the cluster or the clocks, or when the cluster refuses the request.
+/// A temporary refusal (not the leader, not now) is returned only if no other address gave a better result. Only
+/// [`Error::NoAnswer`] leaves open whether the request was executed.
 pub async fn join_call(
     addrs: &[SocketAddr],
     ca_digest: [u8; 32],
@@ -116,7 +116,8 @@ async fn ask_each(
             Ok(answer) => return Ok(answer),
             Err(Attempt::Final(error)) => return Err(error),
             Err(Attempt::Next(reason)) => tried.push(format!("{addr}: {reason}")),
-            // A manager that names the leader need not be asked again, because the leader is asked next.
+            // If a manager's answer names the leader, the leader is asked next, so this manager need not be asked
+            // again.
             Err(Attempt::Refused(refusal)) if !refusal.detail.is_empty() => {
                 return Err(Error::Refused(refusal));
             }

@@ -7,11 +7,11 @@ use quinn::{IdleTimeout, TransportConfig, VarInt};
 
 use crate::rpc::Lane;
 
-/// Bytes a peer may send on one stream before they are read.
+/// The number of unread bytes that a peer may have sent on one stream.
 pub(crate) const STREAM_WINDOW: u32 = 256 << 10;
-/// Bytes an admitted peer may send on one connection before they are read.
+/// The number of unread bytes that an admitted peer may have sent on one connection.
 pub(crate) const CONNECTION_WINDOW: u32 = 4 << 20;
-/// Bytes unsent or unacknowledged on one connection before writers wait.
+/// Writers wait once this many bytes on one connection are unsent or unacknowledged.
 const SEND_WINDOW: u64 = 4 << 20;
 /// Concurrent streams of a peer that is not admitted yet or has no certificate (join lane).
 pub(crate) const STRANGER_STREAMS: u32 = 4;
@@ -19,7 +19,7 @@ pub(crate) const STRANGER_STREAMS: u32 = 4;
 const MEMBER_STREAMS: u32 = 32;
 /// Concurrent streams of a member on the rpc lane, where each waiting API client of the node uses one.
 const RPC_STREAMS: u32 = 1024;
-/// Bytes of requests and messages of one member on one lane that are being read or processed.
+/// The limit in bytes for the requests and messages that are being read or processed, per member and lane.
 pub(crate) const MEMBER_BYTES: usize = 8 << 20;
 /// The same limit for one connection without a certificate.
 pub(crate) const STRANGER_BYTES: usize = 256 << 10;
@@ -65,7 +65,7 @@ pub(crate) const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
 /// Time limit for receiving a stream message, measured from its first byte. [`SLOWEST`] adds time for long
 /// messages.
 pub(crate) const MESSAGE_DEADLINE: Duration = Duration::from_secs(20);
-/// The lowest rate for a long message in bytes per second: half the rate of a bad link.
+/// The lowest allowed transfer rate for a long message, in bytes per second. It is half the rate of a bad link.
 pub(crate) const SLOWEST: u32 = 32 << 10;
 /// Interval at which the certificates of live connections are checked.
 pub(crate) const EXPIRY_CHECK: Duration = Duration::from_secs(10);
@@ -83,8 +83,8 @@ pub(crate) const STRANGER_LIFETIME: Duration = Duration::from_secs(30);
 pub(crate) const CLOSE_DEADLINE: Duration = Duration::from_millis(500);
 
 /// The initial round-trip estimate. It determines the time between the first retransmissions of a handshake, and
-/// therefore how long it takes to dial a node that is just starting. On a slower link, it only causes a few
-/// duplicate packets.
+/// therefore how long it takes to dial a node that is just starting. On a link with a longer round trip, the low
+/// estimate only causes a few duplicate packets.
 const FIRST_ROUND_TRIP: Duration = Duration::from_millis(100);
 
 /// The idle time after which a connection is dead, and the keep-alive interval of the dialing side.
@@ -92,7 +92,8 @@ const fn silence(lane: Lane) -> (Duration, Option<Duration>) {
     match lane {
         Lane::Join => (Duration::from_secs(10), None),
         Lane::Raft | Lane::Rpc => (Duration::from_secs(10), Some(Duration::from_secs(4))),
-        // Each probe goes to a random peer: the connection is kept for the next probe.
+        // Each probe goes to a random peer, so the connection must stay open until the next probe of the same
+        // peer.
         Lane::Gossip => (Duration::from_secs(90), None),
         // This lane is rarely used, and a node that waits for a slow registry has nothing to send meanwhile.
         Lane::Bulk => (Duration::from_secs(60), None),

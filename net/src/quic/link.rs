@@ -118,14 +118,14 @@ impl Link {
         });
     }
 
-    /// Called when the peer is known to be alive. Ends a back-off, and restarts a dial that is older than
-    /// `patience`.
+    /// Called when the peer is known to be alive. Ends a back-off, and restarts a dial that has been running for
+    /// longer than `patience`.
     pub(crate) fn seen(&self, patience: Duration) {
         self.hurry(patience);
     }
 
-    /// Closes the connection, with `why` for the peer's log, so that pending calls need not wait for their
-    /// deadlines. The next call dials again.
+    /// Closes the connection, so that pending calls need not wait for their deadlines. `why` is sent for the
+    /// peer's log. The next call dials again.
     pub(crate) fn reconnect(&self, why: &[u8]) {
         self.end(codes::DONE, why);
         self.hurry(Duration::ZERO);

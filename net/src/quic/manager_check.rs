@@ -1,4 +1,4 @@
-//! Decides whether the peer of a node without a valid certificate is a manager of its cluster.
+//! Lets a node without a valid certificate check that its peer is a manager of the cluster.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ const PEER: &str = "peer's certificate";
 /// The managers that a node without a valid certificate trusts.
 #[derive(Clone)]
 pub(super) enum Trusted {
-    /// The managers of the cluster whose CA has this SHA-256, which a join token contains.
+    /// The managers of the cluster whose CA has this SHA-256. The digest comes from a join token.
     Token([u8; 32]),
     /// The managers of a cluster that had one of these CAs, whatever CA it has now.
     Successors(Arc<RootCertStore>),

@@ -34,12 +34,13 @@ impl Pool {
         Lane::ALL.into_iter().filter_map(move |lane| self.known(node, lane))
     }
 
-    /// The node is alive: dials that are older than `patience` start over.
+    /// Called when the node is known to be alive. Restarts dials that have been running for longer than
+    /// `patience`.
     pub(crate) fn seen(&self, node: NodeId, patience: Duration) {
         self.of(node).for_each(|link| link.seen(patience));
     }
 
-    /// The node's address has changed, and the old address no longer answers.
+    /// Called when the node's address has changed and the old address no longer answers.
     pub(crate) fn moved(&self, node: NodeId) {
         self.of(node).for_each(|link| link.reconnect(b"moved"));
     }
@@ -56,7 +57,7 @@ impl Pool {
         links.values().filter_map(|link| link.live()).collect()
     }
 
-    /// This node has a new certificate.
+    /// Called when this node has a new certificate.
     pub(crate) fn renew(&self) {
         let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
         links.values().for_each(|link| link.renew());

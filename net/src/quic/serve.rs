@@ -17,7 +17,7 @@ use crate::rpc::{Kind, Lane, Method, Refusal, RefusalCode};
 use crate::stream::{MessageReceiver, MessageSender, MessageStream};
 use crate::transport::{CallError, Caller, Peer};
 
-/// The other end of a connection and its rights, according to the current member list; no peer means an
+/// The other end of a connection and its rights, according to the current member list. The peer is absent for an
 /// unauthenticated caller.
 ///
 /// A removed node is cut off at once, and so is a node whose certificate has expired or does not contain the
@@ -95,7 +95,7 @@ pub(crate) async fn serve_stream(
     }
 }
 
-/// Reads a request and checks it. An error without a refusal means that the caller is gone.
+/// Reads a request and checks it. An error that carries no refusal means that the caller is gone.
 async fn read(
     shared: &Shared,
     connection: &Connection,

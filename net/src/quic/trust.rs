@@ -1,8 +1,8 @@
-//! Decides which certificates the mesh accepts: those that the cluster's CA has signed, that have not expired, and
-//! that have the recorded key of their node.
+//! Decides which certificates the mesh accepts. A certificate must be signed by the cluster's CA, must not have
+//! expired, and must have the key that is recorded for its node.
 //!
-//! The start of a certificate's validity is not checked. The CA signs only certificates that are valid at once, so
-//! a certificate "from the future" only shows that this machine's clock is behind.
+//! The start of a certificate's validity is not checked. The CA signs only certificates that are valid
+//! immediately, so a certificate "from the future" only shows that this machine's clock is behind.
 
 use std::fmt;
 use std::sync::Arc;
@@ -68,8 +68,8 @@ impl<V: ?Sized> Trust<V> {
             || self.members.membership(shown.node_id) == Membership::Removed
     }
 
-    /// Verifies `leaf`. If its only fault is that it has expired or has the wrong key, reports that to the member
-    /// list.
+    /// Verifies `leaf`. If the certificate's only fault is that it has expired or has the wrong key, reports the
+    /// fault to the member list.
     fn check<T>(
         &self,
         leaf: &CertificateDer<'_>,
@@ -85,8 +85,8 @@ impl<V: ?Sized> Trust<V> {
             self.members.expired(read.node_id, read.expires_at);
         }
         // The certificate may belong to a member that was offline while the CA was replaced. Reporting the
-        // certificate as expired makes the member try to renew it, and so find out whether it is still a member.
-        // Anybody can present a member's public key here, but only the member can renew the certificate.
+        // certificate as expired makes that node try to renew it. The attempt tells the node whether it is still a
+        // member. Anybody can present a member's public key here, but only the member can renew the certificate.
         if is_of_another_ca(&result) && self.was_member(&read) {
             return Err(TlsError::InvalidCertificate(CertificateError::Expired));
         }

@@ -26,7 +26,7 @@ pub(crate) enum Standing {
 }
 
 impl Standing {
-    /// The role for the handler. An unlisted node has the fewest rights.
+    /// The role that is passed to the handler. An unlisted node has the fewest rights.
     pub(crate) fn role(self) -> Role {
         match self {
             Self::Member(role) | Self::Certified(role) => role,

@@ -3,7 +3,7 @@
 //! A method that is not listed here does not exist. A call may reach the handler twice (it is sent again if the
 //! peer has restarted), so each method must be idempotent.
 
-/// Each lane has its own connection, so that Raft never waits for other traffic.
+/// A class of traffic. Each lane has its own connection, so that Raft never waits for other traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     /// Calls of nodes without a valid certificate.
@@ -53,8 +53,8 @@ pub enum Kind {
 pub enum Callers {
     /// Anyone, without a certificate.
     Anonymous,
-    /// Any node that has a certificate and was not removed, even if the callee does not list it as a member. The
-    /// callee may have been offline for so long that it knows none of the current members.
+    /// Any node that has a certificate and has not been removed, even if the callee does not list that node as a
+    /// member. The callee may have been offline for so long that it knows none of the current members.
     Certified,
     /// Any member.
     Member,
@@ -65,7 +65,7 @@ pub enum Callers {
 /// The rule of one method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Rule {
-    /// The lane that carries it; on any other it is refused.
+    /// The lane that carries the method. A call on any other lane is refused.
     pub lane: Lane,
     /// Its shape.
     pub kind: Kind,
@@ -151,8 +151,8 @@ methods! {
     NodeStatus = 27, Rpc Unary Member;
     /// Removes a caller that lost its replica from the consensus group, so that it can start again as a learner.
     Readmit = 28, Rpc Unary Member;
-    /// The caller sends its incarnation, and asks for the newest other incarnation of the caller that the callee
-    /// knows.
+    /// The caller sends its incarnation. The callee answers with the newest of the caller's other incarnations
+    /// that it knows.
     Incarnation = 29, Rpc Unary Certified;
     /// The time on the callee.
     Clock = 30, Rpc Unary Member;
@@ -166,17 +166,17 @@ methods! {
     Forward = 34, Rpc Stream Manager;
     /// The processor time that tasks of the callee have used.
     TaskLoad = 35, Rpc Unary Manager;
-    /// The parts of an image that the callee has.
+    /// Asks which parts of an image the callee has.
     ImageFind = 36, Rpc Unary Member;
     /// A part of an image from the callee.
     ImageBlob = 37, Bulk Stream Member;
-    /// The sealed form of a secret that the caller wants to store.
+    /// Returns the sealed form of a secret that the caller wants to store.
     Seal = 38, Rpc Unary Member;
     /// A new key for secrets, which the callee keeps.
     HoldSealingKey = 39, Rpc Unary Manager;
     /// The key of a new certificate authority, which the callee keeps.
     HoldCa = 45, Rpc Unary Manager;
-    /// The login for a registry that tasks of the caller need.
+    /// The registry login that the caller's tasks need.
     RegistryLogin = 42, Rpc Unary Member;
     /// The caller and the callee agree on keys for the packets of their containers.
     NetworkKeys = 46, Rpc Unary Member;

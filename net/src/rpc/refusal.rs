@@ -1,4 +1,4 @@
-//! The answer of a node that refuses a request. It is sent over the wire, so it is append-only.
+//! The answer of a node that refuses a request. Its types are sent over the wire, so they are append-only.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -75,8 +75,8 @@ impl Refusal {
         Self::new(RefusalCode::Removed, message).with_detail(detail.unwrap_or_default())
     }
 
-    /// If the caller was refused because it was removed: the epoch from which it was removed. A node that was
-    /// excluded from another epoch has not been removed from its own.
+    /// The epoch from which the caller was removed, if its removal is the reason for this refusal. Exclusion from
+    /// another epoch does not mean that a node has been removed from its own epoch.
     pub fn removed_in(&self) -> Option<Epoch> {
         let detail = || <[u8; 16]>::try_from(&*self.detail).ok();
         (self.code == RefusalCode::Removed).then(detail).flatten().map(Epoch::from_bytes)

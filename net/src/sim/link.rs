@@ -48,7 +48,7 @@ impl Link {
         (!self.loses(rng)).then_some(transit)
     }
 
-    /// The time from sending a delivered datagram until its duplicate arrives, if there is one.
+    /// The delay between sending a datagram and the arrival of its duplicate; `None` if it is not duplicated.
     pub(crate) fn echo(&self, rng: &mut StdRng) -> Option<Duration> {
         let again = self.replay > 0.0 && rng.random_range(0.0..1.0) < self.replay;
         again.then(|| self.transit(rng))

@@ -3,8 +3,8 @@
 //!
 //! It implements [`Transport`](crate::transport::Transport) with the same admission rules, limits and errors as
 //! QUIC. It uses the runtime's clock, so with a paused clock hours pass in seconds. It does not model packets,
-//! congestion or TLS, only what users of QUIC observe: packet loss delays messages, and a cut link is silent until
-//! the idle timeout.
+//! congestion or TLS. It only models what users of QUIC observe: packet loss delays messages, and a cut link is
+//! silent until the idle timeout.
 
 mod connection;
 mod fabric;

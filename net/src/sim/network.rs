@@ -33,7 +33,7 @@ impl Network {
     }
 
     /// Starts node `id`, certified as `role`. If the id is already known, the node restarts: its earlier process
-    /// ends, its address stays, and its peers' old connections are reset.
+    /// ends, it keeps its address, and its peers' old connections are reset.
     pub fn node(
         &self,
         id: NodeId,
@@ -59,7 +59,7 @@ impl Network {
         Arc::new(Port::new(self.0.clone(), id, addresses, life))
     }
 
-    /// Kills node `id` without notice: its peers learn it from time-outs, or when the node restarts.
+    /// Kills node `id` without notice: its peers find out through timeouts, or when the node restarts.
     pub fn stop(&self, id: NodeId) {
         let orphans = {
             let state = self.0.state();

@@ -78,7 +78,8 @@ impl Inner {
         self.addresses.of(node).map(|known| known.first)
     }
 
-    /// The peer, if it runs at a known address, and this node as the peer sees it. Does not wait.
+    /// Returns the peer, provided that it is running at a known address, and the peer's view of this node. Does
+    /// not wait.
     fn find(&self, to: NodeId) -> Result<(Slot, Peer, Standing), CallError> {
         let NodeAddresses { first, other } =
             self.addresses.of(to).ok_or(CallError::UnknownAddress { node: to })?;
@@ -113,7 +114,8 @@ impl Inner {
     }
 
     /// Returns the node whose certificate has expired according to its peer's clock, and the expiry time. The
-    /// refusing node reports the expiry to its member list, and so does a refused caller.
+    /// refusing node reports the expiry to its member list. If the caller was refused, it reports that to its own
+    /// member list.
     fn expired(
         &self,
         state: &State,
@@ -293,7 +295,7 @@ impl Inner {
 
     fn datagram(&self, to: NodeId, payload: Bytes) -> Result<(), CallError> {
         if !self.fabric.state().is_open((self.me, to, Lane::Gossip)) {
-            // Nobody gets the datagram, so nobody refuses it either.
+            // No node receives the datagram, so no node refuses it.
             return self.address(to).map(drop).ok_or(CallError::UnknownAddress { node: to });
         }
         let (slot, from) = match self.find(to) {

@@ -12,8 +12,9 @@ use crate::transport::{CallError, Carried};
 /// The most messages in transit in one direction.
 pub(super) const WINDOW: usize = 64;
 
-/// Moves messages from `source` to `sink` until either ends, the connection closes or a node dies. `lives` are the
-/// cancellation tokens of the two nodes. A dead node's end falls silent without closing.
+/// Moves messages from `source` to `sink` until one of them ends, the connection closes or a node dies. `lives`
+/// are the cancellation tokens of the two nodes. When a node dies, its end of the stream goes silent but does not
+/// close.
 pub(super) async fn pump(
     path: Path,
     source: mpsc::Receiver<Carried>,
@@ -48,7 +49,7 @@ pub(super) async fn pump(
     }
 }
 
-/// Gives each message its time of arrival, never before that of an earlier message.
+/// Assigns each message an arrival time. A message never arrives before one that was sent earlier.
 async fn depart(
     path: &Path,
     mut source: mpsc::Receiver<Carried>,

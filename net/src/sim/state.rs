@@ -31,7 +31,7 @@ const PORT: u16 = 2377;
 pub(crate) struct Slot {
     pub(crate) role: Role,
     pub(crate) addr: SocketAddr,
-    /// Where it dials other nodes.
+    /// The addresses at which it dials other nodes.
     pub(crate) addresses: Arc<AddressBook>,
     pub(crate) members: Arc<dyn Members>,
     pub(crate) handler: Arc<dyn Handler>,
@@ -52,8 +52,8 @@ pub struct Certificate {
     pub key: PublicKey,
     /// The CA that has signed it.
     pub ca: Vec<u8>,
-    /// The certificates that link earlier CAs to `ca`. Nodes that know only an earlier CA accept the certificate,
-    /// too.
+    /// The certificates that link earlier CAs to `ca`. They let nodes that know only an earlier CA accept this
+    /// certificate.
     pub bridges: Vec<Vec<u8>>,
     /// The CAs whose certificates the node accepts.
     pub accepts: Vec<Vec<u8>>,
@@ -122,8 +122,8 @@ impl State {
         SocketAddr::from(([10, b, c, d], PORT))
     }
 
-    /// The expiry time of the certificate of `shown`, if `judge` refuses that certificate. `judge` refuses it if
-    /// it has expired according to `judge`'s clock, or comes from a CA that `judge` does not trust.
+    /// The expiry time of the certificate of `shown`, if `judge` refuses that certificate. The certificate is
+    /// refused if it has expired according to `judge`'s clock, or comes from a CA that `judge` does not trust.
     pub(crate) fn expired(&self, shown: NodeId, judge: NodeId) -> Option<Timestamp> {
         let (shown, _) = self.certificates.get(&shown)?;
         let (judge, clock) = self.certificates.get(&judge)?;

@@ -55,7 +55,8 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// The bucket of `value`: the value itself below [`PER_OCTAVE`], then [`PER_OCTAVE`] buckets per power of two.
+/// The bucket of `value`. Each value below [`PER_OCTAVE`] has its own bucket. Above that, there are [`PER_OCTAVE`]
+/// buckets per power of two.
 fn bucket(value: u64) -> usize {
     if value < PER_OCTAVE {
         return usize::try_from(value).unwrap_or(0);

@@ -1,7 +1,7 @@
-//! Runs openraft's own storage suite on the real tables: on a simulated disk and on this machine's.
+//! Runs openraft's own storage suite on the real tables: on a simulated disk and on a real one.
 //!
-//! Some of its cases begin a log at index 1, which Raft never does and the tables refuse. For these cases, the
-//! missing records are added to the tables and hidden from the suite.
+//! Some of the suite's cases begin a log at index 1. Raft never does that, and the tables refuse it. For these
+//! cases, the missing records are added to the tables and hidden from the suite.
 
 use std::fmt::Debug;
 use std::io;

@@ -101,7 +101,7 @@ impl LogStore {
 }
 
 impl Reader {
-    /// The lowest index that this log can still have.
+    /// The lowest index that may still be in this log.
     pub(crate) fn first_index(&self) -> u64 {
         self.log.first_index()
     }
@@ -125,7 +125,7 @@ impl Reader {
         Ok(self.sync.save_high_water()?)
     }
 
-    /// The records of `range` that are here.
+    /// The records in `range` that this log has.
     pub(crate) fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let start = range.start.max(self.log.first_index());
         let records = match self.log.read(start..range.end, max_bytes) {
@@ -225,8 +225,8 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         if let Some(committed) = committed {
-            // The position reaches the disk a moment later. A restart before that finds an older position, and the
-            // leader reports the current one.
+            // The position reaches the disk a moment later. If the node restarts before then, it finds an older
+            // position, and learns the current one from the leader.
             self.meta.note_committed(committed.index, &frame::encode(&LogAt::from(&committed)));
             self.agreed = committed.index.saturating_add(1);
         }

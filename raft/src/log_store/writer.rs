@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::blocking::{Blocking, User};
 use crate::types::Types;
 
-/// Maximum number of requests that wait for the disk. Beyond that, the core itself has to wait.
+/// Maximum number of requests that wait for the disk. When the queue is full, openraft's core has to wait.
 const QUEUE: usize = 1024;
 /// Interval at which the core checks whether a full queue has room again.
 const FULL_RETRY: Duration = Duration::from_millis(1);
@@ -31,12 +31,12 @@ const QUIET: Duration = Duration::from_secs(1);
 const ANSWERED: Duration = Duration::from_millis(20);
 /// Batches after which the commit position is written even without idle time.
 const BATCHES: u32 = 64;
-/// Time after which the high-water mark and the commit position are saved even if the disk is never idle: after a
-/// power cut, the node still knows what was committed before.
+/// The high-water mark and the commit position are saved after this time even if the disk is never idle. After a
+/// power cut, the node therefore still knows what had been committed earlier.
 const BUSY: Duration = Duration::from_secs(5);
 
-/// Duration of a simulated sync. It is longer than a round trip, so that a power cut exposes a majority that
-/// acknowledged records before syncing them.
+/// Duration of a simulated sync. It is longer than a round trip, so that a simulated power cut reveals the bug if
+/// a majority acknowledges records before syncing them.
 const SIMULATED_SYNC: Duration = Duration::from_millis(8);
 
 pub(super) enum Job {

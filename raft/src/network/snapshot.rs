@@ -13,14 +13,14 @@ use super::{OPEN_DEADLINE, within};
 use crate::types::{Snapshot, Types, Vote};
 use crate::wire::{SnapshotAnswer, SnapshotHello};
 
-/// Bytes of one chunk: small enough not to delay the records on the same connection.
+/// The size of one chunk in bytes. It is small enough not to delay the records on the same connection.
 pub(crate) const CHUNK: usize = 256 * 1024;
 /// How long one chunk may wait for a slow link.
 const CHUNK_DEADLINE: Duration = Duration::from_secs(10);
 /// How long the follower may take to store and install the snapshot.
 pub(crate) const INSTALL_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Why a snapshot did not arrive.
+/// Why a snapshot was not delivered.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SendError {
     #[error("the snapshot could not be sent")]

@@ -1,9 +1,9 @@
-//! Outlines of logs: two replicas compare them to find out whether their records belong to different histories,
-//! even if the terms and indexes are equal.
+//! Outlines (summaries) of logs. Two replicas compare their outlines to find out whether their records belong to
+//! different histories, even if the terms and indexes are equal.
 //!
 //! Two clones of a cluster commit records independently. Raft treats records of the same term and index as equal,
-//! so only the content shows that a disk of one clone was mixed with the other clone's disks. The node decides how
-//! to react.
+//! so if a disk from one clone ends up in the other, only the records' content reveals it. The node decides how to
+//! react.
 
 mod exchange;
 
@@ -72,7 +72,8 @@ pub enum Relation {
 /// The position at which two histories diverge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Divergence {
-    /// Records below this index are the same, as far as both logs still have them.
+    /// Records below this index are the same in both logs, except for any that can no longer be compared because
+    /// they were purged.
     pub same: u64,
     /// The first record that differs is between `same` and this index.
     pub differ: u64,
@@ -101,13 +102,13 @@ impl Outline {
         self.places.keys().copied().collect()
     }
 
-    /// The positions that other logs are not likely to have in their outlines.
+    /// The positions in this outline that the outlines of other logs are unlikely to include.
     pub fn bounds(&self) -> Vec<u64> {
         let (first, last) = (self.places.keys().next(), self.places.keys().next_back());
         first.into_iter().chain(last).copied().chain([self.agreed]).collect()
     }
 
-    /// Whether a record of `term` before index `end` is impossible in any log of this history.
+    /// Whether no log of this history can have a record of `term` before index `end`.
     ///
     /// The records before `agreed` were committed no later than this replica's term. Every leader of a later term
     /// had them and replaced none of them.
@@ -115,8 +116,8 @@ impl Outline {
         end <= self.agreed && term > self.term
     }
 
-    /// Whether the logs have records of different terms at one position. Either Raft replaces one of them, or the
-    /// logs belong to different histories.
+    /// Whether the logs have records of different terms at one position. If so, either Raft will replace one of
+    /// the records, or the logs belong to different histories.
     pub fn conflicts(&self, other: &Self) -> bool {
         let differs = |(end, (term, _)): (&u64, &(u64, u64))| {
             other.places.get(end).is_some_and(|(theirs, _)| theirs != term)
@@ -124,8 +125,8 @@ impl Outline {
         self.places.iter().any(differs)
     }
 
-    /// The position at which the other log has a record of a different term in place of a record that this replica
-    /// knows to be committed.
+    /// The position at which this replica has a record that it knows to be committed, while the other log has a
+    /// record of a different term.
     ///
     /// Every committed record is on a majority of the voters. If a majority has a different record at that
     /// position, this log belongs to another history.
@@ -171,7 +172,7 @@ impl Outline {
                 break;
             }
         }
-        // This check also works where one of the logs was purged.
+        // This check also works for positions that one of the logs has purged.
         let excluded = [(self, other), (other, self)].into_iter().find_map(|(one, two)| {
             two.places.iter().find(|(end, (term, _))| one.excludes(**end, *term))
         });

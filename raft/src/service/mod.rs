@@ -80,7 +80,7 @@ impl Service {
     ) -> Result<Bytes, Refusal> {
         let _under_way = self.calls.read().await;
         let passes = match method {
-            // This call passes a closed gate: nodes compare their logs to decide whether the gate opens.
+            // This call passes a closed gate: nodes must compare their logs to decide whether to open the gate.
             Method::RaftOutline => true,
             Method::RaftHeartbeat => self.gate.lets_records_in(),
             _ => self.gate.is_open(),
@@ -164,7 +164,7 @@ impl Service {
                 AppendAnswer::HigherVote((&vote).into())
             }
             (AppendEntriesResponse::Conflict, Some(at)) => AppendAnswer::Conflict(at),
-            // There is nothing before the first record that could differ.
+            // No record precedes the first one, so there can be no conflict.
             (AppendEntriesResponse::Conflict, None) | (AppendEntriesResponse::Success, _) => {
                 AppendAnswer::Matched(prev)
             }

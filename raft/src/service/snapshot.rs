@@ -107,9 +107,9 @@ pub(crate) async fn install(
 
 /// Passes a snapshot from the leader in `vote` to openraft, and returns this node's vote.
 ///
-/// If the log has the snapshot's last record and later ones, the snapshot only proves that this record is
-/// committed (Raft paper, figure 13, step 6). openraft would install it and move its write position back, before
-/// records that it has already stored.
+/// If the log already has the snapshot's last record and later ones, the snapshot only proves that this record is
+/// committed (Raft paper, figure 13, step 6). openraft would install the snapshot anyway, and move its write
+/// position back to before records that it has already stored.
 async fn accept(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, RaftError<Types>> {
     let last = snapshot.meta.last_log_id;
     let is_in_log = raft.with_raft_state(move |state| {

@@ -11,8 +11,8 @@ use crate::options::RECORDS_PER_MESSAGE;
 use crate::types::{Entry, LogId};
 use crate::wire::LogAt;
 
-/// Maximum size of the records in one message. Smaller than for a follower, because each slow tailing replica
-/// keeps one message in memory here.
+/// Maximum size of the records in one message. The limit is lower than for a follower, because each slow tailing
+/// replica keeps one message in memory here.
 const MESSAGE_BYTES: usize = 512 << 10;
 
 /// Reads the log until it is closed. Clones share it.
@@ -58,8 +58,8 @@ impl Archive {
         self.reader()?.read(first..u64::MAX, MESSAGE_BYTES)
     }
 
-    /// The records after `at`. Only records in the range `agreed` are returned: they are applied here and still in
-    /// the log, so they cannot change.
+    /// The records after `at`. Only records in the range `agreed` are returned: they have been applied here and
+    /// are still in the log, so they cannot change.
     pub(super) fn after(
         &self,
         at: Option<LogAt>,

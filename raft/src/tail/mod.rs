@@ -1,8 +1,8 @@
 //! Tailing: a replica to which the leader sends no records gets them from another replica.
 //!
-//! The tailing replica passes the records to openraft as the leader would: the records are committed, and come
-//! with the vote of a leader whose log has them. The replica sends no acknowledgements, so it never counts towards
-//! a majority. docs/design/raft.md explains why this is safe.
+//! The tailing replica passes the records to openraft as if they came from the leader. The records are committed,
+//! and come with the vote of a leader whose log has them. The replica sends no acknowledgements, so it never
+//! counts towards a majority. docs/design/raft.md explains why this is safe.
 
 mod archive;
 mod serve;
@@ -38,12 +38,12 @@ use crate::timing::Timing;
 use crate::types::{AppendRequest, LogId};
 use crate::wire::{Append, Ballot, SnapshotAnswer, SnapshotHello, TailAsk, TailNews, log_at};
 
-/// After this many leases of silence, a node assumes that the leader sends it no records.
+/// If the leader is silent for this many leases, a node assumes that the leader is not replicating to it.
 const UNFED: u32 = 2;
-/// The same limit for a node whose own records list it as a member of the group: the leader may be slow, or there
-/// may be an election.
+/// The same limit for a node that is a member of the group according to its own log. It is higher because the
+/// leader may be slow, or an election may be under way.
 const UNFED_MEMBER: u32 = 10;
-/// A source that has had no leader for this many leases is dropped when it has no more records.
+/// A source is dropped if it has no more records to send and has had no leader for this many leases.
 const STALE: u32 = 10;
 /// A stream ends after this many leases of silence: the source sends one heartbeat per lease.
 const SILENCE: u32 = 6;
@@ -125,8 +125,8 @@ impl Tail {
                     Err(Error::Stopped) => return,
                     Err(error) => tracing::debug!(peer = %source, %error, "tailing ended"),
                 }
-                // Latency causes small shifts in the reported time of the last contact. Only an active leader
-                // advances that time by more than a lease.
+                // Latency causes small shifts in the reported time of the last contact with the leader. If that
+                // time advances by more than a lease, the leader must be active.
                 if self.contact.last() > heard + self.timing.election_max {
                     failures = 0;
                     tried.clear();
@@ -243,8 +243,8 @@ impl Tail {
         }
     }
 
-    /// Checks that the vote names an elected leader other than this node. This node would not need another replica
-    /// to tell it that it leads.
+    /// Checks that the vote names an elected leader other than this node. If this node were the leader, it would
+    /// not learn that from another replica.
     fn check(&self, vote: Ballot) -> Result<(), Error> {
         if vote.committed && vote.node != self.node_id {
             return Ok(());

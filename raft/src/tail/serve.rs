@@ -1,4 +1,5 @@
-//! Serves replicas that tail this one: sends them each record when it is applied here, and the current leader.
+//! Serves the replicas that tail this one. Sends them each record as soon as it is applied here, and tells them
+//! the current leader.
 //!
 //! Every replica can be tailed, because committed records never change. The node decides which callers are
 //! allowed.
@@ -28,13 +29,13 @@ use crate::wire::{Append, Ballot, LogAt, SnapshotHello, TailAsk, TailNews};
 const SEATS: usize = 64;
 /// Maximum number of snapshots that are sent at the same time. Each one is held in memory while it is sent.
 const SNAPSHOTS: usize = 2;
-/// A replica that lags by more than this many records says so, and the replicas that tail it switch to a better
-/// source.
+/// If a replica lags by more than this many records, it reports the lag, and the replicas that tail it switch to a
+/// better source.
 const BEHIND: u64 = 4096;
 /// How long one message may wait for a slow link.
 const SEND_DEADLINE: Duration = Duration::from_secs(20);
 
-/// Sends committed records to other replicas. Clones share the seats.
+/// Sends committed records to other replicas. Clones share the limit on tailing replicas.
 #[derive(Clone)]
 pub(crate) struct TailServer {
     raft: Raft,
@@ -51,8 +52,8 @@ pub(crate) struct TailServer {
 struct Known {
     /// The vote for the leader.
     vote: Vote,
-    /// The first valid record. The log may still have older records that were never committed: a snapshot replaced
-    /// them, and the log is truncated only after the snapshot's state is published.
+    /// The first valid record. The log may still have older records that were never committed. A snapshot has
+    /// replaced them, but the log is truncated only after the snapshot's state is published.
     kept: u64,
 }
 

@@ -18,8 +18,8 @@ impl Sources {
         Self(Arc::new(nearest_first))
     }
 
-    /// All nodes except `me` in the order in which they are asked: first members of the group, which get records
-    /// from the leader; then other tailing nodes; last the leader itself.
+    /// All nodes except `me`, in the order in which they are asked. Members of the group come first, because they
+    /// get records from the leader. Other tailing nodes follow, and the leader itself comes last.
     pub(super) fn in_order(&self, me: NodeId, group: &Status) -> Vec<NodeId> {
         let members = group.voters.iter().chain(&group.learners).copied();
         let mut seen = BTreeSet::from([me]);

@@ -27,7 +27,8 @@ impl TryFrom<SnapshotHead> for SnapshotMeta {
     type Error = String;
 
     fn try_from(head: SnapshotHead) -> Result<Self, String> {
-        // Without a membership in the log, the snapshot has an empty one, which the conversion would refuse.
+        // If the log had no membership record, the snapshot has an empty membership, which the conversion would
+        // refuse.
         let membership = if head.members == Members::default() {
             Membership::default()
         } else {

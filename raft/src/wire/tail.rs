@@ -1,5 +1,5 @@
-//! Tailing: the messages between a replica to which the leader sends no records, and the replica that sends them
-//! instead.
+//! The messages for tailing. A replica that gets no records from the leader exchanges them with the replica that
+//! supplies its records instead.
 
 use serde::{Deserialize, Serialize};
 

@@ -126,7 +126,7 @@ async fn half_done_change_of_voters_is_finished_by_the_next_leader() {
     assert!(has(&cluster.node(4), 1));
 }
 
-/// Three voters on links that are slow enough to act between the two records of a change.
+/// Three voters on links so slow that a test can act between the two records of a membership change.
 async fn slow_group(seed: u64) -> Cluster {
     let cluster = Cluster::of(3, seed).await;
     cluster.write(&[1, 2, 3], 1).await;
@@ -153,7 +153,7 @@ async fn lost_its_vote(cluster: &Cluster, number: u128) {
     wait_until("the second record of the change", done).await;
 }
 
-/// Requires that node 1 ends up as the leader and the only voter, and that no write is lost.
+/// Asserts that node 1 ends up as the leader and the only voter, and that no write is lost.
 async fn first_node_leads_alone(cluster: &Cluster) {
     let leads = || Some(cluster.node(1).status_now()).filter(|it| it.is_leader() && !it.joint);
     assert_eq!(wait_until("node 1 to lead", leads).await.voters, ids(&[1]));

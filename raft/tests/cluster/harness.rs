@@ -286,7 +286,7 @@ impl Cluster {
         running.map(|running| running.consensus.clone()).collect()
     }
 
-    /// Waits until one of `numbers` leads and the others of them know it; returns its number.
+    /// Waits until one of `numbers` leads and the rest of `numbers` know it; returns the leader's number.
     pub(crate) async fn leader_among(&self, numbers: &[u128]) -> u128 {
         let wanted = numbers.to_vec();
         wait_until("a leader", || {
@@ -308,7 +308,7 @@ impl Cluster {
         .await;
     }
 
-    /// Proposes to the leader among `numbers` until the write succeeds, as a client with one request id does.
+    /// Proposes to the leader among `numbers` until the write succeeds, reusing one request id as a client would.
     pub(crate) async fn write(&self, numbers: &[u128], number: u128) -> Applied {
         let mut attempts = 0;
         loop {

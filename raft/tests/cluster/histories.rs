@@ -22,7 +22,7 @@ async fn leader_that_lacks_committed_records_truncates_no_log() {
     for number in 2..6 {
         cluster.write(&[back, old], number).await;
     }
-    // Time for writing the commit position.
+    // Allow time for the commit position to be written.
     sleep(Duration::from_millis(100)).await;
     cluster.kill(back, false).await;
     cluster.kill(old, false).await;

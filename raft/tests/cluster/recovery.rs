@@ -1,4 +1,5 @@
-//! A survivor founds a new group on its replica: what the group keeps, and a crash at each step.
+//! A surviving node founds a new group from its replica. The tests cover what the group keeps, and a crash at each
+//! step.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use swarm_state::store::{LogOptions, Position, Store};
 
 use crate::harness::{Cluster, has, id, ids};
 
-/// More writes, and more syncs, than the founding of a group needs.
+/// More than the number of writes, or of syncs, that founding a group needs.
 const STEPS: u32 = 24;
 
 fn open(disk: &MemDisk) -> Tables {

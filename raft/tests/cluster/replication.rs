@@ -153,7 +153,7 @@ async fn command_that_a_member_cannot_read_is_refused_until_its_upgrade() {
         let command = Command { request: None, ..sample::command(op) };
         node.propose(&command).await.map(|applied| applied.outcome)
     };
-    // The second node of the samples runs 0.1.0, and it is down.
+    // The second node in the sample data runs 0.1.0 and is down.
     let mut all = sample::ops().into_iter();
     let found = all.by_ref().filter(|op| matches!(op, Op::InitCluster { .. } | Op::AddNode(_)));
     for mut op in found.take(2).collect::<Vec<_>>() {

@@ -26,7 +26,7 @@ async fn append(cluster: &Cluster, prev: At, committed: At, count: usize) {
     stream.recv().await.expect("no error").expect("an answer");
 }
 
-/// Sends a snapshot that ends at record `last` to node 2, and requires that it is acknowledged.
+/// Sends a snapshot that ends at record `last` to node 2, and asserts that it is acknowledged.
 async fn snapshot(cluster: &Cluster, last: u64) {
     /// `SnapshotAnswer::Installed` on the wire: format, variant.
     const INSTALLED: [u8; 2] = [1, 0];
@@ -54,7 +54,7 @@ async fn issue_14_snapshot_of_records_that_are_in_the_log_commits_them() {
     snapshot(&cluster, 5).await;
     applied(5).await;
     assert_eq!(node.status_now().last_log.0, 9);
-    // The later records need no further record to be applied.
+    // The later records are applied without any further record being sent.
     append(&cluster, Some((1, 9)), Some((1, 9)), 0).await;
     applied(9).await;
     // A snapshot beyond the log is installed.

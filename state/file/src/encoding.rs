@@ -10,13 +10,13 @@ pub const MARK: char = '\u{feff}';
 pub struct Syntax {
     /// Whether a line is a comment. In a comment, bytes that are not UTF-8 are accepted and become U+FFFD.
     pub is_comment: fn(&str) -> bool,
-    /// Whether a carriage return within a line is data, as in a script. It still ends the lines of a file that has
-    /// no line feed.
+    /// Whether a carriage return within a line is data, as in a script. In a file without any line feed, a
+    /// carriage return always ends a line.
     pub keeps_carriage_returns: bool,
 }
 
-/// Decodes `bytes`. Removes byte-order marks at the start of lines, since joined files have several, and ends each
-/// line with `\n` alone.
+/// Decodes `bytes`, and converts all line endings to `\n`. Removes a byte-order mark at the start of any line,
+/// since concatenated files may have several.
 ///
 /// # Errors
 /// The message names the line that cannot be read, the reason, and how to save the file.
@@ -82,7 +82,7 @@ fn broken(read: &str) -> String {
     format!("line {line}: it is saved as UTF-16 and damaged: save the file as UTF-8")
 }
 
-/// The number of the line that contains the position after `before`.
+/// The line number of the position that follows `before`.
 fn line_of(before: &[u8]) -> usize {
     before.iter().filter(|byte| **byte == b'\n').count() + 1
 }

@@ -2,7 +2,7 @@
 //!
 //! A file is replaced atomically and has a CRC32C. In a text file, the checksum is a final line of white space.
 //! JSON and PEM ignore that line, so programs that do not verify the checksum can still read the file. A binary
-//! file has no room for a checksum, so the checksum is stored in a second file. A file without a checksum is
+//! file has no room for a checksum, so its checksum is stored in a second file. A file without a checksum is
 //! accepted. One flipped bit is corrected; more damage is an error.
 //!
 //! [`DiskReserve`] keeps space on the disk free for these files. [`encoding`] decodes the text files that users
@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 
 pub use disk_reserve::{DiskReserve, FILES_SHARE, RESERVE_BYTES};
 
-/// Size limit, larger than any file that is written here.
+/// The size limit for a file. It is larger than any file that this crate writes.
 const BYTES_MAX: u64 = 4 << 20;
 /// Number of bits in the checksum, and of white-space characters in its line.
 const BITS: usize = 32;
@@ -53,7 +53,7 @@ pub fn read(path: &Path) -> io::Result<Bytes> {
 /// old or the new content. Blocks on the disk.
 ///
 /// # Errors
-/// Errors of the disk; the old file then stays.
+/// Errors of the disk; the old file is then unchanged.
 pub fn write(path: &Path, text: &[u8]) -> io::Result<()> {
     replace(path, &with_checksum(text))
 }
@@ -98,8 +98,8 @@ pub fn write_bytes(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(path, bytes)
 }
 
-/// Adds a checksum to a text that an older program wrote, and rewrites a text that was corrected. A missing file
-/// is not an error.
+/// Rewrites a text file if a bit had to be corrected, or if an older program wrote it without a checksum. A
+/// missing file is not an error.
 ///
 /// # Errors
 /// The same as for [`read()`] and [`write()`].
@@ -113,8 +113,8 @@ pub fn renew(path: &Path) -> io::Result<()> {
     if !flipped && text.len() < length { Ok(()) } else { write(path, &text) }
 }
 
-/// Adds a checksum to bytes that an older program wrote, and rewrites bytes that were corrected. A missing file is
-/// not an error.
+/// Rewrites a binary file if a bit had to be corrected, or if an older program wrote it without a checksum. A
+/// missing file is not an error.
 ///
 /// # Errors
 /// The same as for [`read_bytes`] and [`write_bytes`].
@@ -169,7 +169,7 @@ fn damaged(path: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, Damaged { path: path.to_owned() })
 }
 
-/// Returns the content, and logs a corrected bit.
+/// Returns the content, and logs the correction if a bit was corrected.
 fn log_correction(path: &Path, bytes: Bytes, flipped: Option<usize>) -> Bytes {
     if let Some(byte) = flipped {
         tracing::warn!(path = %path.display(), byte, "a flipped bit was corrected");
@@ -235,7 +235,7 @@ fn correct(bytes: &[u8], sum: u32) -> Option<(Bytes, Option<usize>)> {
         return Some((bytes, None));
     }
     // A flipped bit changes the checksum by a value that depends only on the bit and the number of bytes after it.
-    // That value is the checksum of the bit followed by zeros, with an empty register.
+    // That value is the CRC of the bit followed by zeros, computed with an initial register of zero.
     let shift = |register: u32, byte: u8| !crc32c::crc32c_append(!register, &[byte]);
     for bit in 0..8 {
         let mut change = shift(0, 1 << bit);

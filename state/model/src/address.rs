@@ -16,8 +16,8 @@ use crate::view::View;
 /// The owner of an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Holder {
-    /// No owner: records the address that was assigned last. The search for a free address starts after it, so
-    /// that addresses are not reused soon.
+    /// Not a real owner: this entry records the address that was assigned last. The search for a free address
+    /// starts after that address, so that addresses are not reused soon.
     Last,
     /// A service, for its whole life: its virtual address.
     Service(ServiceId),

@@ -13,7 +13,7 @@ use crate::slot::Slot;
 use crate::task_state::DesiredState;
 use crate::task_template::TaskTemplate;
 
-/// The position of a message in the order of all assignment messages. An agent ignores messages of a former
+/// The position of a message in the order of all assignment messages. An agent ignores messages from a former
 /// leader.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
@@ -63,7 +63,7 @@ pub struct SecretContent {
     pub data: Data,
 }
 
-/// A message of the leader to one agent.
+/// A message from the leader to one agent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AssignmentMessage {
     /// First message of a session: the ids of all tasks of the node. The agent stops and removes all other tasks;
@@ -83,8 +83,9 @@ pub enum AssignmentMessage {
         /// Tasks to stop and remove.
         removed: Vec<TaskId>,
     },
-    /// The changes of the secrets that the node's tasks use. Sent before new tasks, so that their secrets are
-    /// there. After an [`AssignmentMessage::Full`], all secrets are sent again.
+    /// The changes of the secrets that the node's tasks use. They are sent before new tasks, so that the node
+    /// already has the secrets when the tasks arrive. After an [`AssignmentMessage::Full`], all secrets are sent
+    /// again.
     Secrets {
         /// Its position in the order of messages.
         generation: Generation,

@@ -46,7 +46,8 @@ pub struct NewAuthority {
 }
 
 impl Authority {
-    /// Whether certificates of earlier CAs are still accepted, because a replacement has not ended.
+    /// Whether certificates of earlier CAs are still accepted, because the replacement of a CA is still in
+    /// progress.
     pub fn is_being_replaced(&self) -> bool {
         self.former.iter().any(|former| former.trusted)
     }

@@ -1,4 +1,4 @@
-//! Autoscaling: the number of a service's tasks follows from their CPU use.
+//! Autoscaling: adjusts the number of a service's tasks to their CPU use.
 //!
 //! Plain data and its validation; the leader makes the decisions. The progress of a decision is in the replicated
 //! state, so that the next leader continues it.
@@ -11,13 +11,13 @@ use crate::slot::REPLICAS_MAX;
 use crate::spec_error::SpecError;
 use crate::units::Timestamp;
 
-/// Default window: fewer tasks must be sufficient for this time before any are stopped.
+/// The default window. A service scales down only after fewer tasks would have been sufficient for this long.
 pub const DEFAULT_WINDOW_MS: u64 = 300_000;
 /// The longest window.
 pub const WINDOW_MAX_MS: u64 = 24 * 3600 * 1000;
 /// The highest CPU target, in percent.
 pub const CPU_PERCENT_MAX: u32 = 1000;
-/// The fraction of the window (1/4) for which fewer tasks must be sufficient before the state records the dip.
+/// A dip in load is recorded in the state only after it has lasted for the window divided by this number.
 /// Recording every short dip would fill the log.
 const UNRECORDED_PART: u32 = 4;
 
@@ -81,18 +81,18 @@ impl Autoscale {
         replicas.max(self.min).min(self.max)
     }
 
-    /// How long fewer tasks must be sufficient before any are stopped.
+    /// How long the load must stay low before any tasks are stopped.
     pub fn window(&self) -> Duration {
         Duration::from_millis(self.window_ms)
     }
 
-    /// How long fewer tasks must be sufficient before the state records it.
+    /// How long the load must stay low before the state records the dip.
     pub fn unrecorded(&self) -> Duration {
         self.window() / UNRECORDED_PART
     }
 
-    /// When surplus tasks are stopped, unless they are needed again before then. `low_since` is the field of
-    /// [`ScaleState`].
+    /// The time at which surplus tasks will be stopped, unless they are needed again before then. `low_since` is
+    /// the field of [`ScaleState`].
     pub fn shrinks_at(&self, low_since: Timestamp) -> Timestamp {
         low_since.after(self.window() - self.unrecorded())
     }

@@ -1,5 +1,5 @@
-//! Commands: everything that can change the replicated state. The proposer decides everything that replicas could
-//! decide differently (time, ids, choices) and puts it into the command.
+//! Commands: everything that can change the replicated state. Anything that replicas could decide differently
+//! (time, ids, choices) is decided by the proposer and put into the command.
 //!
 //! The binary form is stored permanently, so variants and fields are only appended.
 
@@ -109,10 +109,10 @@ pub enum Op {
         version: Option<Version>,
         /// The new spec.
         spec: NodeSpec,
-        /// For a drain: when tasks are stopped even if their replacements do not run yet.
+        /// For a drain: the time at which tasks are stopped even if their replacements are not running yet.
         drain_deadline: Option<Timestamp>,
     },
-    /// A node reports its description and address: at its start, and when the address changes.
+    /// A node reports its description and address: at startup, and whenever the address changes.
     DescribeNode {
         /// The node.
         id: NodeId,
@@ -123,7 +123,7 @@ pub enum Op {
         /// Its listening address.
         addr: String,
     },
-    /// The leader noticed that a node is reachable or no longer reachable.
+    /// The leader noticed that a node has become reachable or unreachable.
     SetReachability {
         /// The node.
         id: NodeId,
@@ -156,9 +156,9 @@ pub enum Op {
         version: Option<Version>,
         /// The new spec.
         spec: Box<ServiceSpec>,
-        /// Whether a new template is rolled out by the update rules of the spec, and the old spec is kept in the
-        /// history. It is `false` in commands from old versions of the program, which had neither update rules nor
-        /// a history. Replicas apply such commands without either.
+        /// If true, a new template is rolled out according to the spec's update rules, and the old spec is kept in
+        /// the history. It is `false` in commands from old versions of the program, which had neither update rules
+        /// nor a history. Replicas apply such commands without either.
         #[serde(default)]
         steered: bool,
     },
@@ -199,7 +199,7 @@ pub enum Op {
     ApplyPlan {
         /// The leader's term when it decided.
         term: Term,
-        /// The revision of the view on which it was decided.
+        /// The revision of the view on which the plan is based.
         base: Revision,
         /// The decisions.
         changes: Vec<Change>,
@@ -210,7 +210,7 @@ pub enum Op {
         id: ServiceId,
         /// The expected version; `None` accepts any.
         version: Option<Version>,
-        /// The version of that spec; `None` is the last one that ran.
+        /// The version of that spec; `None` means the last one that ran.
         to: Option<Version>,
     },
     /// Pauses or resumes a service's update.
@@ -221,7 +221,7 @@ pub enum Op {
         paused: bool,
     },
     /// Replaces running tasks by tasks on other nodes; each new task starts before the old one stops. Tasks that
-    /// have changed since the decision stay.
+    /// have changed since the decision are not moved.
     Evict {
         /// At most [`RELOCATIONS_MAX`].
         moves: Vec<Relocation>,
@@ -235,7 +235,7 @@ pub enum Op {
     StopRun {
         /// The job.
         id: ServiceId,
-        /// The run's number; `None` is all.
+        /// The run's number; `None` means all active runs.
         run: Option<u64>,
     },
     /// Promotes the canary of an update: the other slots are updated, too.
@@ -262,7 +262,8 @@ pub enum Op {
         version: Option<Version>,
         /// The new spec; the name cannot change.
         spec: Box<ObjectSpec>,
-        /// The same as for [`Op::CreateObject`]. A secret whose content is unchanged may have an older key.
+        /// The same as for [`Op::CreateObject`]. A secret whose content is unchanged may stay encrypted with an
+        /// older key.
         #[serde(default)]
         key: Option<SealingKeyId>,
     },
@@ -305,19 +306,19 @@ pub enum Op {
     },
     /// Begins to replace the cluster's certificate authority (CA).
     ReplaceCa(Box<NewAuthority>),
-    /// A node has a certificate of a newer CA.
+    /// Reports that a node has a certificate from a newer CA.
     ReportCertificate {
         /// The node itself.
         id: NodeId,
         /// The number of the CA.
         ca: u64,
     },
-    /// Certificates of earlier CAs are no longer accepted. Ignored if there is a newer CA than number `ca`.
+    /// Stops accepting certificates from earlier CAs. Ignored if a CA newer than number `ca` exists.
     RetireCa {
         /// The number of the present CA.
         ca: u64,
     },
-    /// A new leader marks the history of the cluster. See [`Lineage`].
+    /// A new leader adds a random mark to the cluster's history. See [`Lineage`].
     ///
     /// [`Lineage`]: crate::lineage::Lineage
     MarkLineage {
@@ -326,8 +327,8 @@ pub enum Op {
     },
 }
 
-/// Configs have operations of their own, which predate the generic operations for objects. They are still used,
-/// because members of older versions can read them.
+/// Configs have operations of their own, which predate the generic operations for objects. The older operations
+/// are still used, because members that run older versions can read them.
 impl Op {
     /// Stores an object.
     pub fn create_object(id: ObjectId, spec: ObjectSpec) -> Self {

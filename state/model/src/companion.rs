@@ -1,7 +1,7 @@
 //! Companions: additional containers of a task, each with its own image, environment, user and mounts.
 //!
-//! Their mounts, configs and secrets are in the lists of the task's program, so that the cluster tracks them in
-//! one place. A target below [`directory`] belongs to that companion alone.
+//! The mounts, configs and secrets of companions are listed with those of the task's main program, so that the
+//! cluster tracks them in one place. A target below a companion's [`directory`] belongs to that companion alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +19,8 @@ use crate::template;
 pub const COMPANIONS_MAX: usize = 16;
 /// The prefix of the targets that belong to companions.
 pub const COMPANIONS: &str = "/.swarm/containers/";
-/// A config or secret with a target like `/.swarm/env/NAME` is also the environment variable `NAME`, and replaces
-/// `$(NAME)` in the command and the other variables. The value is therefore never written to a disk.
+/// A config or secret with a target like `/.swarm/env/NAME` also sets the environment variable `NAME`. Its value
+/// replaces `$(NAME)` in the command and the other variables. The value is therefore never written to a disk.
 pub const VARIABLES: &str = "/.swarm/env/";
 
 /// The prefix of the targets that belong to the companion `name`, without a trailing slash.

@@ -114,7 +114,8 @@ pub struct HostEntry {
 }
 
 impl HostEntry {
-    /// An entry with an address as people write it: also `[::1]`, or `host-gateway` for the node of the container.
+    /// Creates an entry from an address in the form that users write. This includes `[::1]`, and `host-gateway`
+    /// for the container's node.
     ///
     /// # Errors
     /// When `address` is not a valid address.
@@ -153,7 +154,7 @@ pub enum Network {
 }
 
 impl ContainerSpec {
-    /// Size of its texts in bytes, without those of its program.
+    /// Size of its texts in bytes, excluding the texts of its program.
     pub(crate) fn weight(&self) -> usize {
         let pairs = self.sysctls.iter().map(|(name, value)| name.len() + value.len());
         let devices = self.devices.iter().map(|device| device.path.len() + device.target.len());

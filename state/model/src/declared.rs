@@ -1,8 +1,8 @@
 //! Prepares a service spec before it is proposed: translates syntax that the stored form lacks, and runs stricter
 //! checks than replicas do.
 //!
-//! Not part of [`ServiceSpec::validate`]: replicas of all versions run that function, and must get the same
-//! result.
+//! This is separate from [`ServiceSpec::validate`], because replicas of all versions run that function and must
+//! get the same result.
 
 use crate::companion::CompanionSpec;
 use crate::id::ObjectId;

@@ -13,8 +13,8 @@ pub const EDITS_MAX: usize = 1000;
 
 /// A change of one object. It is refused if the object's version has changed since the decision.
 ///
-/// This type is separate from [`Op`], so that an edit can contain neither further edits nor operations that the
-/// user may not request.
+/// This type is separate from [`Op`], so that an edit cannot contain nested edits or operations that the user is
+/// not allowed to request.
 ///
 /// [`Op`]: crate::command::Op
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,11 +35,11 @@ pub enum Edit {
     UpdateObject {
         /// The object.
         id: ObjectId,
-        /// The version on which the change was decided.
+        /// The version on which the change is based.
         version: Version,
         /// The declaration.
         spec: Box<ObjectSpec>,
-        /// The same as for a new object. A secret whose content is unchanged may have an older key.
+        /// The same as for a new object. A secret whose content is unchanged may stay encrypted with an older key.
         #[serde(default)]
         key: Option<SealingKeyId>,
     },
@@ -49,7 +49,7 @@ pub enum Edit {
         kind: Kind,
         /// The object.
         id: ObjectId,
-        /// The version on which the change was decided.
+        /// The version on which the change is based.
         version: Version,
     },
     /// Creates a service.
@@ -63,7 +63,7 @@ pub enum Edit {
     UpdateService {
         /// The service.
         id: ServiceId,
-        /// The version on which the change was decided.
+        /// The version on which the change is based.
         version: Version,
         /// The declaration.
         spec: Box<ServiceSpec>,
@@ -72,7 +72,7 @@ pub enum Edit {
     RemoveService {
         /// The service.
         id: ServiceId,
-        /// The version on which the change was decided.
+        /// The version on which the change is based.
         version: Version,
     },
 }

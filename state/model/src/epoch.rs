@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::id::NodeId;
 use crate::node::NewNode;
 
-/// Marks have 53 bits, so that a JSON number represents them exactly.
+/// Marks have 53 bits, so that they fit exactly in a JSON number.
 const MARK_MASK: u64 = (1 << 53) - 1;
-/// The lower bits of a mark identify the founder of the epoch; the others are random.
+/// The lower bits of a mark identify the founder of the epoch; the remaining bits are random.
 const FOUNDER_BITS: u32 = 32;
 
 /// The period of a cluster between two recoveries. The first epoch begins with `swarm init`.
@@ -42,7 +42,7 @@ pub enum Encounter {
     Newer,
     /// This epoch is later: the other one is over.
     Older,
-    /// Two survivors recovered the cluster separately: neither epoch may give way to the other automatically.
+    /// Two survivors recovered the cluster separately: neither epoch may replace the other automatically.
     Rival,
 }
 
@@ -58,7 +58,7 @@ impl Epoch {
 
     /// The epoch after this one, founded by `founder`; `draw` supplies random bits.
     ///
-    /// The mark identifies the founder to everybody who knows that node's id: see [`Epoch::is_founded_by`].
+    /// Anyone who knows the founder's id can recognize it in the mark: see [`Epoch::is_founded_by`].
     #[must_use]
     pub fn founded(self, founder: NodeId, draw: u64) -> Self {
         let random = self.next(draw << FOUNDER_BITS);
@@ -68,7 +68,8 @@ impl Epoch {
     /// Whether `node` founded this epoch.
     ///
     /// Epochs of version 0.1.0 have random marks, so the answer is "no" for every node. The chance of a false
-    /// positive is one in 4 billion. The answer proves nothing: anybody can compute the hash.
+    /// positive is one in 4 billion. The answer does not authenticate the node, because anybody can compute the
+    /// hash.
     pub fn is_founded_by(self, node: NodeId) -> bool {
         let founder = (1 << FOUNDER_BITS) - 1;
         self.mark & founder == self.tag_of(node)
@@ -115,7 +116,7 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// A recovery of a cluster without its majority.
+/// A recovery of a cluster that has lost its majority.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovery {
     /// The new epoch.

@@ -45,14 +45,13 @@ pub struct SpecRecord {
     pub by: Option<Actor>,
     /// The reason.
     pub cause: Cause,
-    /// Whether its template once ran in all slots, so that it is a target for rollbacks.
+    /// Whether its template once ran in all slots, which makes it a possible rollback target.
     pub proven: bool,
 }
 
 impl SpecRecord {
     /// The record for the creation of `service`, which was never updated. The record uses the template's version,
-    /// because the service's version may have changed since the creation, through scaling or through runs that a
-    /// user started.
+    /// because scaling or a run that a user started may have changed the service's version since then.
     pub fn of_creation(service: &Service) -> Self {
         Self {
             version: service.template_version,
@@ -82,7 +81,8 @@ impl History {
         self.0.iter().find(|record| record.version == version)
     }
 
-    /// The newest record whose template ran in all slots and is not `current`. A failed update returns to it.
+    /// The newest record whose template has run in all slots and is not `current`. A failed update rolls back to
+    /// this record.
     pub fn proven(&self, current: Version) -> Option<&SpecRecord> {
         self.0.iter().rev().find(|record| record.proven && record.template_version != current)
     }
@@ -98,12 +98,13 @@ impl History {
 
     /// The target of a rollback that names no version.
     ///
-    /// If any template ran in all slots, only such proven templates are candidates, so a version that failed is
-    /// never the target. The target is the newest spec with a proven template other than `current`. If only
-    /// `current` is proven, the target is the newest earlier spec with this template but different settings.
+    /// A template is proven once it has run in all slots. If any template is proven, only proven templates are
+    /// candidates, so a version that failed is never the target. The target is the newest spec with a proven
+    /// template other than `current`. If only `current` is proven, the target is the newest earlier spec with the
+    /// same template but different settings.
     ///
-    /// If no template ran in all slots, the target is the newest earlier spec with another template, or else the
-    /// previous spec.
+    /// If no template is proven, the target is the newest earlier spec with another template, or else the previous
+    /// spec.
     pub fn before(&self, current: Version) -> Option<&SpecRecord> {
         let another = |record: &&SpecRecord| record.template_version != current;
         let earlier = || self.0.iter().rev().skip(1);
@@ -115,7 +116,8 @@ impl History {
         earlier().find(another).or_else(|| earlier().next())
     }
 
-    /// Adds the newest record and drops the oldest ones beyond the limits, but never the target of a rollback.
+    /// Adds the newest record, and drops the oldest ones that exceed the limits. The rollback target is never
+    /// dropped.
     pub fn push(&mut self, record: SpecRecord) {
         let current = record.template_version;
         self.0.push(record);

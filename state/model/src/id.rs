@@ -138,7 +138,7 @@ ids! {
 
 impl Incarnation {
     /// The incarnation for a node's start number `boot`. Copies of one data directory have the same start number;
-    /// the random `drawn` distinguishes their processes.
+    /// the random value `drawn` distinguishes their processes.
     pub const fn of_boot(boot: u64, drawn: u64) -> Self {
         Self(((boot as u128) << 64) | drawn as u128)
     }

@@ -1,7 +1,7 @@
 //! Ingress: ports on which every node answers. They forward to containers in networks.
 //!
-//! A container without a network joins the network [`INGRESS`]. The cluster creates it when a service needs it,
-//! unless a user has already created it.
+//! A container without a network joins the network [`INGRESS`]. The cluster creates this network when a service
+//! needs it, unless a user has already done so.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ pub fn network() -> NetworkSpec {
 }
 
 impl TaskTemplate {
-    /// Adds the network for ingress ports if the task needs it, and removes it otherwise.
+    /// Adds the ingress network to the task's networks if the task needs it, and removes the network if not.
     pub(crate) fn settle_ingress(&mut self) {
         let needs_it = self.ports.iter().any(Port::is_ingress);
         let RuntimeSpec::Container(container) = &mut self.runtime else { return };

@@ -1,4 +1,4 @@
-//! Tells the histories of clones apart by random marks in the replicated state.
+//! Uses random marks in the replicated state to tell the histories of clones apart.
 //!
 //! A clone is a copy of a cluster that runs separately, for example from copied disks. Every leader adds a mark,
 //! and each clone elects its own leaders. The states of two clones therefore have different marks, even if the log
@@ -13,14 +13,14 @@ use crate::meta::Revision;
 /// The number of marks that are kept.
 const KEPT: usize = 128;
 
-/// The newest marks of a state, in order: the revision and random bits of each.
+/// The newest marks of a state, in order. Each consists of a revision and random bits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage(Arc<Vec<(Revision, u64)>>);
 
 /// Two revisions between which two histories diverge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fork {
-    /// Both histories have the same mark here, or no older mark is known.
+    /// Both histories have the same mark here, or no older mark is available.
     pub same: Revision,
     /// Only one history has a mark here, or their marks differ.
     pub differ: Revision,
@@ -58,7 +58,7 @@ impl Lineage {
         Some(Fork { same, differ })
     }
 
-    /// The revision from which all marks are still kept.
+    /// No mark at or after this revision has been dropped.
     fn complete_from(&self) -> Revision {
         let first = self.0.first().filter(|_| self.0.len() >= KEPT);
         first.map_or(Revision(0), |(at, _)| *at)

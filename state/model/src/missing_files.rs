@@ -31,7 +31,8 @@ impl ServiceSpec {
         paths
     }
 
-    /// The paths of [`Self::file_paths`] at which the service has no config or secret, with the missing kind.
+    /// The paths of [`Self::file_paths`] at which the service has no config or secret, each with the kind of
+    /// object that is missing.
     pub fn missing_files(&self) -> BTreeSet<(Kind, String)> {
         let program = self.task_template.runtime.program();
         let configs: Vec<_> = program.configs.iter().map(|it| it.target.as_str()).collect();

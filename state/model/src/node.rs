@@ -154,7 +154,8 @@ pub const WORD_MAX: usize = 64;
 pub const ADDR_MAX: usize = 64;
 
 impl NodeDescription {
-    /// Checks the rules that the types cannot express: a member must not fill the replicated state.
+    /// Checks the rules that the types cannot express. The limits keep a member from filling up the replicated
+    /// state.
     ///
     /// # Errors
     /// The first field that is too long.
@@ -266,7 +267,7 @@ pub struct NewNode {
     pub addr: String,
     /// The limited token that it used.
     pub token: Option<TokenId>,
-    /// The key in its certificate. `None` while a member runs a program that does not know this field.
+    /// The key in its certificate. `None` as long as any member runs a program that does not know this field.
     #[serde(default)]
     pub public_key: Option<PublicKey>,
 }

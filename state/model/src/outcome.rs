@@ -64,8 +64,8 @@ fn no_run(given: Option<u64>) -> String {
     }
 }
 
-/// The action that a user asked for, by the verb in [`Rejection::NoUpdate`]. The verbs are part of the replicated
-/// state, so they never change.
+/// The action that a user asked for, given the verb in [`Rejection::NoUpdate`]. The verbs are part of the
+/// replicated state, so they never change.
 fn action(verb: &str) -> &str {
     match verb {
         "stop" => "pause",
@@ -75,8 +75,8 @@ fn action(verb: &str) -> &str {
     }
 }
 
-/// The advice for an object in use. If all users are tasks, no service uses the object any more, and the tasks are
-/// stopping.
+/// The advice for an object that is in use. If only tasks use the object, no service refers to it any more, and
+/// those tasks are already stopping.
 fn freed_by(users: &[String]) -> &'static str {
     match users.iter().all(|user| user.starts_with(TASK)) {
         true => "try again when it has stopped",
@@ -125,7 +125,7 @@ pub enum Rejection {
         kind: Kind,
         /// Its name.
         name: String,
-        /// The services that use it, or the tasks if no service does any more.
+        /// The services that use it, or the tasks that still use it if no service does.
         users: Vec<String>,
     },
     /// The spec is invalid.
@@ -232,7 +232,7 @@ pub enum Rejection {
     /// request.
     #[error("the key for secrets was just replaced: try again")]
     KeyReplaced,
-    /// Another service has published the port, and one of the two services wants it on all nodes.
+    /// Another service has published the port, and at least one of the two services publishes it on all nodes.
     #[error(
         "port {port} is in use by service {service}: choose another one, or first remove it there with `swarm \
          service update --publish-rm {port} {service}`"

@@ -49,7 +49,7 @@ impl NodeAttribute {
             Self::Ip => {
                 let addr = &node.status.addr;
                 let ip = addr.rsplit_once(':').map_or(addr.as_str(), |(ip, _port)| ip);
-                // In an address with a port, an IPv6 address is in brackets, which are not part of it.
+                // In an address with a port, an IPv6 address is enclosed in brackets, which must be removed.
                 Some(ip.trim_matches(BRACKETS).into())
             }
             Self::Os => Some(node.description.os.as_str().into()),
@@ -98,7 +98,7 @@ pub enum ParsePlacementError {
     /// The value is missing.
     #[error("constraint \"{0}\" has no value: write KEY=='' for a label that is set without one")]
     NoValue(String),
-    /// It has more parentheses than the two around a list.
+    /// It has parentheses other than the pair around a list.
     #[error("constraint \"{0}\" has parentheses in its list: write 'KEY in A,B' or 'KEY in (A,B)'")]
     Parentheses(String),
     /// Its suffix could be either a weight or part of an address.
@@ -243,14 +243,14 @@ impl Constraint {
         !self.empty().is_empty()
     }
 
-    /// The quotes with which the rule writes an empty value; otherwise empty.
+    /// The quotes that the rule uses for an empty value, or an empty string if the rule has no empty value.
     fn empty(&self) -> &str {
         let quotes = self.value.split(',').map(str::trim).find(|value| EMPTY.contains(value));
         quotes.unwrap_or_default()
     }
 
-    /// The same as [`Self::allows_answer`], but quotes are part of the value. Replicas use it for their decisions,
-    /// because all versions must get the same result and version 0.1.0 does not support empty values.
+    /// The same as [`Self::allows_answer`], but quotes are part of the value. Replicas use this function for their
+    /// decisions, because all versions must get the same result, and version 0.1.0 does not support empty values.
     pub fn allows_literally(&self, answer: Option<&str>) -> bool {
         answer.map_or(self.comparison == Comparison::NotEqual, |actual| {
             self.comparison.holds(&self.attribute, actual, &self.value)
@@ -283,7 +283,7 @@ impl FromStr for Constraint {
             Comparison::In => {
                 let list = value.strip_prefix('(').and_then(|inner| inner.strip_suffix(')'));
                 let list = list.unwrap_or(value);
-                // Reading removes one pair of parentheses, so none may be left inside.
+                // Parsing removes only one pair of parentheses, so the list must not contain any others.
                 if list.contains(['(', ')']) {
                     return Err(ParsePlacementError::Parentheses(text.to_owned()));
                 }
@@ -391,7 +391,7 @@ fn split_weight(text: &str) -> Result<(&str, i16), ParsePlacementError> {
     }
 }
 
-/// The last address that a rule compares with. A weight after it could be read as a part of the address.
+/// The last address in a rule's value. A weight that follows this address could be mistaken for a part of it.
 fn last_address(rule: &str) -> Option<String> {
     let rule: Constraint = rule.parse().ok()?;
     let address = rule.value.rsplit(',').next()?.to_owned();

@@ -1,4 +1,5 @@
-//! Plans: the leader's decisions as a list of small changes, each guarded by the version on which it was decided.
+//! Plans: the leader's decisions as a list of small changes, each guarded by the object version on which it is
+//! based.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,8 +37,8 @@ pub struct NewTask {
     pub not_before: Option<Timestamp>,
     /// The restarts of its slot.
     pub restart: RestartRecord,
-    /// Whether it replaces a working task. If so, it is refused if the service or one of its tasks changed since
-    /// the decision.
+    /// Whether it replaces a working task. If so, the new task is refused if the service or one of its tasks
+    /// changed since the decision.
     #[serde(default)]
     pub voluntary: bool,
 }
@@ -124,7 +125,8 @@ pub enum Change {
         /// The step.
         step: UpdateStep,
     },
-    /// Ends a run of a job. Refused if the run has ended, or if its slots have not succeeded as claimed.
+    /// Ends a run of a job. Refused if the run has ended, or if fewer of its slots have succeeded than the
+    /// decision assumed.
     EndRun {
         /// The job.
         service: ServiceId,
@@ -133,7 +135,7 @@ pub enum Change {
         /// Its final phase.
         phase: RunPhase,
     },
-    /// Decides which due times of a job start a run. Refused if due times have been handled since.
+    /// Decides which due times of a job start a run. Refused if due times have been handled since the decision.
     Fire {
         /// The job.
         service: ServiceId,
@@ -160,7 +162,7 @@ pub enum Change {
 pub struct Plan {
     /// The changes in order.
     pub changes: Vec<Change>,
-    /// When to look at services again without an event: for each service, the end of its earliest delay.
+    /// When each service must be reconciled again even without an event: at the end of its earliest delay.
     pub later: BTreeMap<ServiceId, Timestamp>,
     /// Services that did not fit into this plan. The next round follows at once. That round handles these services
     /// and the objects that this plan changes.

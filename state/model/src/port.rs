@@ -1,9 +1,9 @@
 //! Published ports.
 //!
-//! An *ingress* port belongs to a service: every node answers there. Other ports belong to individual tasks. A
-//! node has only one of each port, so these ports are counted as generic resources with names like
-//! `port/8080/tcp`. A port without a number is [`ANY`]: the node chooses a free one when it gets the task, and
-//! reports it in the task's status.
+//! An *ingress* port belongs to a service: every node accepts traffic on it. Other ports belong to individual
+//! tasks. Only one task on a node can use a given port, so these ports are counted as generic resources with names
+//! like `port/8080/tcp`. A port without a number is [`ANY`]: the node chooses a free one when it gets the task,
+//! and reports it in the task's status.
 
 use std::fmt;
 use std::str::FromStr;
@@ -113,7 +113,7 @@ impl Port {
         HostPort { number: self.published, protocol: self.protocol }
     }
 
-    /// Whether all nodes answer there.
+    /// Whether all nodes accept traffic on this port.
     pub fn is_ingress(&self) -> bool {
         self.mode == PublishMode::Ingress
     }
@@ -123,7 +123,7 @@ impl Port {
         (self.is_ingress() || other.is_ingress()) && !self.is_free() && self.host() == other.host()
     }
 
-    /// Whether it is counted as a resource of its node, which has only one of each port.
+    /// Whether it counts as a resource of its node, where only one task can use a given port.
     pub fn is_counted(&self) -> bool {
         !self.is_free() && !self.is_ingress()
     }
@@ -134,8 +134,8 @@ impl Port {
     }
 }
 
-/// Writes the port of a node. Older programs would mistake [`ANY`] for a port number, so it is stored as an enum
-/// variant that older formats lack, which makes older programs refuse it. The variant is encoded as the same bytes
+/// Writes the port of a node. Older programs would mistake [`ANY`] for a port number. To make them refuse it
+/// instead, [`ANY`] is stored as an enum variant that older formats lack. The variant is encoded as the same bytes
 /// as the number 0.
 fn published<S: Serializer>(port: &u16, to: S) -> Result<S::Ok, S::Error> {
     if *port == ANY && !to.is_human_readable() {
@@ -149,8 +149,8 @@ pub(crate) fn kinds(ports: &[Port]) -> impl Iterator<Item = (String, u64)> {
     ports.iter().filter(|port| port.is_counted()).map(|port| (port.host().kind(), 1))
 }
 
-/// The ports that are published under a number other than their target's. If a target is published several times,
-/// only its first port counts.
+/// The ports whose published number differs from their target port. If a target port is published several times,
+/// only its first entry counts.
 pub fn translated(ports: &[Port]) -> Vec<Port> {
     let is_first = |(at, port): &(usize, &Port)| {
         let same = |other: &Port| (other.target, other.protocol) == (port.target, port.protocol);
@@ -160,7 +160,7 @@ pub fn translated(ports: &[Port]) -> Vec<Port> {
     first.filter(|port| port.target != port.published).collect()
 }
 
-/// The form for lists.
+/// The form shown in lists.
 impl fmt::Display for Port {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.published {

@@ -1,4 +1,4 @@
-//! Resources: what nodes offer, and what tasks reserve or may use at most.
+//! Resources: what nodes offer, and what tasks reserve or are limited to.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! When an ended task is replaced, and after which delay.
 //!
-//! The record of past restarts is handed from task to replacement, so that any leader can continue.
+//! Each task passes the record of past restarts on to its replacement, so that a new leader can continue from it.
 
 use std::fmt;
 use std::str::FromStr;

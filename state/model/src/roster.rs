@@ -8,7 +8,7 @@ use crate::node::Node;
 use crate::placement::NodeAttribute;
 use crate::units::{Bytes, MilliCpu};
 
-/// Maximum number of cached attributes. Clusters use fewer, so the limit only bounds the memory.
+/// Maximum number of cached attributes. Real clusters use fewer; the limit exists only to bound memory use.
 const ATTRIBUTES_MAX: usize = 256;
 
 /// The scheduler's data about one node.

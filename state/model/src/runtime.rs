@@ -94,7 +94,8 @@ impl RuntimeSpec {
         }
     }
 
-    /// The image in lists: its name without the digest, or the program of the host.
+    /// The image as shown in lists: its name without the digest. For a program of the host, this is the program
+    /// itself.
     pub fn image(&self) -> String {
         match self {
             Self::Process(program) => {

@@ -334,8 +334,8 @@ pub struct Service {
 }
 
 impl Service {
-    /// The restart policy of its tasks. A successful task of a job is never restarted, unless it is a standalone
-    /// container.
+    /// The restart policy of its tasks. A successful task of a job is never restarted, unless the job is a
+    /// standalone container.
     pub fn restart_policy(&self) -> RestartPolicy {
         let given = self.template.restart_policy;
         let ends = self.spec.mode.is_job() && self.template.standalone().is_none();
@@ -356,7 +356,7 @@ impl Service {
         }
     }
 
-    /// The order in which a slot's task is replaced; `None`: it depends on the free resources.
+    /// The order in which a slot's task is replaced. `None` means that the order depends on the free resources.
     pub fn update_order(&self) -> Option<Order> {
         let writes = || self.template.runtime.program().written_volumes().next().is_some();
         self.update_policy().order.or_else(|| writes().then_some(Order::StopFirst))

@@ -1,8 +1,9 @@
 //! Finds the name that a user probably meant when they misspelt one.
 
-/// Number of letters that are compared: the effort grows with the product of both lengths.
+/// The maximum number of letters that are compared. The cost of a comparison grows with the product of the two
+/// lengths.
 const LETTERS_MAX: usize = 64;
-/// Shorter texts are not searched for inside names, since most names contain them.
+/// Texts shorter than this are not matched as substrings, since most names would contain them.
 const PART_MIN: usize = 3;
 
 /// Sorts `names` by their similarity to `given`, the most similar one first. Case, spaces, hyphens and underscores
@@ -25,7 +26,7 @@ pub fn meant<'n>(given: &str, names: &[&'n str]) -> Option<&'n str> {
     (steps <= 1 + best.len() / 4).then_some(best)
 }
 
-/// The number of letters to change, for the most similar part of the name and for the whole name.
+/// The edit distances to the most similar part of the name and to the whole name.
 fn distance(given: &str, name: &str) -> (usize, usize) {
     let name = letters(name);
     let whole = strsim::levenshtein(given, &name);

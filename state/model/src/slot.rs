@@ -46,7 +46,7 @@ impl Slot {
         }
     }
 
-    /// Its number for programs; 0 if slots are identified by their node.
+    /// The slot number that programs see; 0 if slots are identified by their node.
     pub fn number(self) -> u32 {
         match self {
             Self::Replica(number) | Self::Job { index: number, .. } => number,

@@ -1,7 +1,7 @@
 //! Standalone containers, as `docker run` creates them.
 //!
 //! Such a container is a job with one task on one node. It runs only when a user starts it, and each start is a
-//! run of the job. Its files stay on the node until it is removed. See docs/design/standalone.md.
+//! run of the job. Its files stay on the node until the container is removed. See docs/design/standalone.md.
 
 use std::collections::BTreeMap;
 

@@ -38,7 +38,7 @@ impl ExitStatus {
         self.code.or(self.signal.map(|signal| 128 + signal)).unwrap_or(255)
     }
 
-    /// Whether the program exited with code 0 and had enough memory.
+    /// Whether the program exited with code 0 and was not killed for exceeding its memory limit.
     pub fn success(self) -> bool {
         self.code == Some(0) && !self.oom_killed
     }
@@ -74,7 +74,8 @@ pub struct TaskStatus {
 pub const STATUS_TEXT_MAX: usize = 4096;
 
 impl TaskStatus {
-    /// Checks the rules that the types cannot express: an agent must not fill the replicated state.
+    /// Checks the rules that the types cannot express. The limits keep an agent from filling up the replicated
+    /// state.
     ///
     /// # Errors
     /// The first text that is too long, or too many ports.
@@ -195,7 +196,8 @@ pub struct Task {
 }
 
 impl Task {
-    /// The task for which this task is being preempted, as long as this task still occupies its node.
+    /// The task to which this preempted task is giving up its place; `None` once this task no longer occupies its
+    /// node.
     pub fn makes_room_for(&self) -> Option<TaskId> {
         match self.eviction {
             Some(Eviction::Preempted { by }) if self.holds_node() => Some(by),

@@ -179,7 +179,7 @@ impl TaskTemplate {
         for (field, probe) in [("HealthCheck", &self.health), ("ReadyCheck", &self.ready)] {
             let field = format!("TaskTemplate.{field}");
             match probe {
-                // As in Docker, its probes may take longer than their interval.
+                // As in Docker, the probes of a standalone container may take longer than their interval.
                 Some(probe) if self.standalone().is_some() => {
                     let (interval, timeout) = (probe.interval_ms, probe.timeout_ms);
                     Probe { interval_ms: interval.max(timeout), ..probe.clone() }

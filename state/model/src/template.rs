@@ -1,7 +1,8 @@
 //! Templates such as `{{.Service.Name}}` in commands, environments and host names.
 //!
 //! Replicas check the templates of each command before they apply it, and members of different versions must get
-//! the same result. So the stored syntax stays that of version 0.1.0; [`stored`] translates newer syntax into it.
+//! the same result. Templates are therefore always stored in the syntax of version 0.1.0, and [`stored`]
+//! translates newer syntax into it.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +11,11 @@ use crate::slot::Slot;
 
 /// The syntax for two literal opening braces.
 const BRACES: &str = r#"{{"{{"}}"#;
-/// The stored form of that syntax. Version 0.1.0 reads it as a label. It cannot clash with a real label, because
-/// no label key contains a space.
+/// The stored form of [`BRACES`]. Version 0.1.0 reads it as a label. It cannot clash with a real label, because no
+/// label key contains a space.
 const BRACES_FIELD: &str = r#".Service.Labels. "{{""#;
-/// Fields that version 0.1.0 does not know, with their stored forms, which are made in the same way.
+/// Fields that version 0.1.0 does not know, with their stored forms. Like [`BRACES_FIELD`], each stored form looks
+/// like a label.
 const NEWER_FIELDS: [(&str, &str); 4] = [
     (".Configs", CONFIGS_FIELD),
     (".Secrets", SECRETS_FIELD),
@@ -71,7 +73,7 @@ pub enum Error {
 }
 
 impl Context {
-    /// The values of a task and its service. The others are empty.
+    /// The values of a task and its service. All other fields are empty.
     pub fn of(service: ServiceId, service_name: &str, task: TaskId, slot: Slot) -> Self {
         Self {
             service_id: service.to_string(),
@@ -128,7 +130,7 @@ pub enum Piece<'t> {
     Field(&'t str),
 }
 
-/// The parts of `text` in order, up to the first error. `close` finds the two braces at the end of a field.
+/// The parts of `text` in order, up to the first error. `close` finds the closing braces of a field.
 pub fn pieces<'t>(
     text: &'t str,
     close: impl Fn(&str) -> Option<usize>,
@@ -306,7 +308,7 @@ mod tests {
     fn mistakes_are_named() {
         assert!(matches!(check("{{.Service.Nam}}"), Err(Error::UnknownField(_))));
         assert!(matches!(check("{{.Service.Name"), Err(Error::Unclosed(_))));
-        // Replicas of all versions must give the same answer: the first error counts.
+        // Replicas of all versions must give the same answer: the first error is the one reported.
         assert!(matches!(check("{{.Service.Nam}} {{"), Err(Error::UnknownField(_))));
     }
 }

@@ -241,7 +241,7 @@ pub struct UpdateState {
 }
 
 impl UpdateState {
-    /// Whether it is not completed: new tasks belong to it.
+    /// Whether it has not completed yet. While it is open, new tasks belong to it.
     pub fn is_open(&self) -> bool {
         match self.phase {
             UpdatePhase::Rolling | UpdatePhase::Paused => true,
@@ -254,7 +254,7 @@ impl UpdateState {
         self.phase == UpdatePhase::Rolling && self.canary == Some(Canary::Waiting)
     }
 
-    /// Whether it waits for a user's decision. Until then, some tasks have the previous version.
+    /// Whether it waits for a user's decision. Until the user decides, some tasks keep the previous version.
     pub fn awaits_user(&self) -> bool {
         self.phase == UpdatePhase::Paused || self.awaits_promotion()
     }

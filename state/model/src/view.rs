@@ -26,7 +26,7 @@ use crate::task_template::TaskTemplate;
 use crate::update::UpdateState;
 use crate::volume_data::VolumeData;
 
-/// The resources of one node that its tasks use until they have ended.
+/// The resources that the tasks on one node use. A task counts until it has ended.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeUsage {
     /// Their reservations and published ports.
@@ -111,8 +111,8 @@ impl View {
             .filter_map(|(_, _, task)| self.tasks.get(task))
     }
 
-    /// The template of that version, shared with the tasks that use it. If no task uses it, returns a copy of
-    /// `same`, which must equal that template.
+    /// The template with that version, shared with the tasks that use it. If no task uses it, returns a copy of
+    /// `same`, which must be equal to that template.
     pub fn shared_template(
         &self,
         service: ServiceId,
@@ -134,11 +134,12 @@ impl View {
         Some(Service { template, template_version, ..service.clone() })
     }
 
-    /// Whether the template of `service` is running with no update open or, for a job, has completed a run. Such a
-    /// template is a target for rollbacks, even if the history does not record that yet.
+    /// Whether the template of `service` is a rollback target, even if the history does not record that yet. This
+    /// is the case if a task runs the template and no update is open. For a job, it is the case if the job has no
+    /// history yet and has completed a run.
     pub fn is_proven(&self, service: &Service) -> bool {
         if service.spec.mode.is_job() {
-            // The history records the success of later runs when they complete.
+            // Once a job has a history, successful runs are recorded there when they complete.
             let first = !self.histories.contains_key(&service.id);
             return first && self.runs_of(service.id).any(|run| run.phase == RunPhase::Complete);
         }
@@ -160,8 +161,8 @@ impl View {
         self.runs_of(service).next_back()
     }
 
-    /// The run of `service` to show: the newest active one, else the newest one that was not skipped, else the
-    /// newest.
+    /// The run of `service` to show. This is the newest active run. If there is none, it is the newest run that
+    /// was not skipped, or failing that the newest run.
     pub fn current_run(&self, service: ServiceId) -> Option<&Arc<Run>> {
         let took_place = |run: &&Arc<Run>| !matches!(run.phase, RunPhase::Skipped { .. });
         let newest = || self.runs_of(service).rev();
@@ -291,8 +292,8 @@ impl View {
         Some(task)
     }
 
-    /// Stores a service and updates the indexes. Its name never changes; a service that is being removed frees its
-    /// name at once.
+    /// Stores a service and updates the indexes. A service that is being removed frees its name at once, and a
+    /// standalone container that is renamed frees its old name.
     pub fn put_service(&mut self, service: Service) {
         if let Some(before) = self.services.get(&service.id).cloned() {
             self.free_dependencies(&before);

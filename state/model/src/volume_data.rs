@@ -18,8 +18,8 @@ pub struct VolumeData {
 }
 
 impl VolumeData {
-    /// The node whose data the slot `number` (from 1) uses; `None` if its task may start on any node. Data that no
-    /// slot uses yet, for example after an import, is given to the first slots without data.
+    /// The node that has the data for slot `number` (from 1); `None` if the slot's task may start on any node.
+    /// Data that no slot uses yet, for example after an import, is given to the first slots without data.
     pub fn home(&self, number: u32) -> Option<NodeId> {
         let own = self.nodes.iter().find(|(_, slots)| slots.contains(&number));
         if let Some((node, _)) = own {

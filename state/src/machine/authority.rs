@@ -1,5 +1,5 @@
 //! Commands that replace the cluster's certificate authority (CA). Both CAs are trusted until every member has a
-//! certificate of the new one.
+//! certificate from the new one.
 
 use std::sync::Arc;
 
@@ -29,8 +29,8 @@ impl Change<'_> {
             let why = "a node that may have the new key is no longer a manager: try again";
             return Err(refused("Holders", why));
         }
-        // If a node's key is not recorded, the owner of the former CA's key could get a certificate of the new CA
-        // in the node's name.
+        // If a node's key is not recorded, anyone who has the former CA's key could get a certificate from the new
+        // CA in that node's name.
         let lacks_key = |node: &&Arc<Node>| {
             node.status.reachability == Reachability::Ready && node.certificate.public_key.is_none()
         };
@@ -79,7 +79,7 @@ impl Change<'_> {
         Ok(self.put_node(node, Action::Update))
     }
 
-    /// Ends the trust in the CAs before number `ca`, if `ca` is still the current CA.
+    /// Stops trusting the CAs before number `ca`, if `ca` is still the current CA.
     pub(super) fn retire_ca(&mut self, ca: u64) -> Outcome {
         let authority = self.view.cluster.as_ref().map(|cluster| &cluster.authority);
         if authority.is_none_or(|it| it.number != ca || !it.is_being_replaced()) {

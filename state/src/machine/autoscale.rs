@@ -1,5 +1,5 @@
 //! Steps of autoscaling: the leader's measurements of a service's CPU use, and the resulting number of tasks.
-//! Updates and rollbacks never restore an older number.
+//! Updates and rollbacks never restore an earlier number of tasks.
 
 use std::sync::Arc;
 
@@ -12,10 +12,11 @@ use swarm_model::service::{Service, ServiceMode, ServiceSpec};
 use super::Change;
 
 impl Change<'_> {
-    /// Applies a step; `None` if the service has changed since the decision, or the number would leave its limits.
+    /// Applies a step; `None` if the service has changed since the decision, or if the number of tasks would be
+    /// outside its limits.
     ///
-    /// The new number is stored in the spec, but is not a user's change, so the history does not record it. A
-    /// measurement alone does not raise the service's version, so it never conflicts with a user's change.
+    /// The new number is stored in the spec, but the history does not record it, because no user made the change.
+    /// A measurement alone does not raise the service's version, so it never conflicts with a user's change.
     pub(super) fn step_scaling(
         &mut self,
         id: ServiceId,

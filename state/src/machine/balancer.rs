@@ -33,8 +33,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Refuses `ports` if a balancer other than `own` has published one of these ports. The rejection names
-    /// `kind`.
+    /// Refuses `ports` if a balancer other than `own` has published one of these ports. The rejection refers to an
+    /// object of type `kind`.
     pub(super) fn check_ports_of_balancers(
         &self,
         own: Option<ObjectId>,
@@ -55,7 +55,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// The balancers in the network `spec`, as messages name them. Empty for other kinds of objects.
+    /// The balancers in the network `spec`, as they are named in messages. Empty if `spec` is not a network.
     pub(super) fn balancers_in(&self, spec: &ObjectSpec) -> Vec<String> {
         let is_in =
             |it: &BalancerSpec| spec.kind() == Kind::Network && it.network == spec.name().as_str();

@@ -1,7 +1,7 @@
 //! Free resources of nodes: checks that the tasks which a plan places there still fit.
 //!
-//! The leader uses the same rules for its decisions, so no plan from the newest view is refused. Without this
-//! check, two plans that are unaware of each other could assign the same resources twice.
+//! The leader uses the same rules for its decisions, so a plan that is based on the newest view is never refused.
+//! Without this check, two plans that are unaware of each other could assign the same resources twice.
 
 use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::port::Port;

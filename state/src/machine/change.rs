@@ -52,7 +52,8 @@ impl Change<'_> {
             }
             Decision::SetDesired { task, version, desired } => {
                 let task = self.task_at(*task, *version)?;
-                // If the replacement of an ended task was refused, the next plan must still handle the task's end.
+                // If the replacement of an ended task was refused, leave the ended task unchanged, so that the
+                // next plan handles it again.
                 let unfilled = plan.unfilled.contains(&(task.service, task.slot));
                 if unfilled && task.status.state.is_terminal() {
                     return None;
@@ -166,7 +167,7 @@ impl Change<'_> {
         meta.version > base.into() && meta.version != self.at.into()
     }
 
-    /// Stops a task to make room for `by`, which must still need a node and have the higher priority.
+    /// Stops a task to make room for `by`, which must still need a node and have a higher priority than the task.
     fn preempt(
         &mut self,
         plan: &mut PlanState,
@@ -225,8 +226,8 @@ impl Change<'_> {
         };
         let known = self.view.tasks.contains_key(&new.id);
         let lost = new.node.is_some_and(|node| !self.has_room(node, new.service, &template));
-        // Without this check, two plans from one view would fill the slot twice if the leader gave up on the first
-        // plan too early.
+        // If the leader gives up on a plan too early, it may propose a second plan from the same view. Without
+        // this check, the two plans would fill the slot twice.
         let mut moved_on =
             self.view.tasks_in(new.service, new.slot).any(|task| self.is_later(task.meta, base));
         plant(Mistake::FillSlotTwice, &mut moved_on, false);

@@ -86,7 +86,7 @@ impl Change<'_> {
     pub(super) fn create_token(&mut self, id: TokenId, token: &LimitedToken) -> Outcome {
         let now = self.now;
         self.with_cluster(|cluster| {
-            // Invalid tokens are kept for a while, so that a node that uses one is told the reason.
+            // Invalid tokens are kept for a while, so that a node that presents one can be told why it is invalid.
             if cluster.limited_tokens.len() >= LIMITED_TOKENS_KEPT {
                 cluster.limited_tokens.retain(|_, old| old.is_valid(now));
             }
@@ -95,8 +95,8 @@ impl Change<'_> {
         })
     }
 
-    /// Records the key with which secrets are sealed. The key is outdated at once if one of its holders was
-    /// demoted or removed in the meantime.
+    /// Records the key with which secrets are sealed. The key is marked as outdated immediately if one of its
+    /// holders was demoted or removed in the meantime.
     pub(super) fn set_sealing_key(&mut self, id: SealingKeyId, holders: &[NodeId]) -> Outcome {
         let is_manager = |node: &NodeId| {
             self.view.nodes.get(node).is_some_and(|node| node.spec.role == Role::Manager)

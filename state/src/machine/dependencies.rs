@@ -16,7 +16,7 @@ impl Change<'_> {
     /// # Errors
     /// The error names the shortest cycle.
     pub(super) fn check_cycle(&self, spec: &ServiceSpec) -> Result<(), SpecError> {
-        // The service through which each service was found.
+        // For each service, the service through which the search reached it.
         let mut by_way_of: BTreeMap<&Name, &Name> = BTreeMap::new();
         let mut next = VecDeque::from([spec]);
         while let Some(waiting) = next.pop_front() {

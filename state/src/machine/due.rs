@@ -18,8 +18,8 @@ use crate::mistake::{Mistake, plant};
 pub(super) const ACTIVE_RUNS_MAX: usize = 100;
 
 impl Change<'_> {
-    /// The active run that prevents a new run of `service`, if the limit of concurrent runs is reached. If runs
-    /// replace each other, ends the active runs instead.
+    /// The active run that prevents a new run of `service`, if the limit of concurrent runs is reached. If the
+    /// overlap rule is to replace runs, ends the active runs instead.
     pub(super) fn in_the_way(&mut self, service: &Service) -> Option<u64> {
         let most = match overlap(service) {
             Overlap::Skip => 1,
@@ -52,8 +52,8 @@ impl Change<'_> {
         }
         state.cursor = cursor;
         self.view.put_service(service.clone());
-        // If a wrong clock had advanced the cursor, the leader reports earlier times again. A time that has a run
-        // has already been handled.
+        // If a wrong clock had advanced the cursor, the leader reports earlier due times again. Skip those that
+        // already have a run.
         let undecided: Vec<Timestamp> =
             due.iter().copied().filter(|due| !self.has_run(id, *due)).collect();
         if undecided.is_empty() {

@@ -1,7 +1,7 @@
 //! Several changes of declared objects as one command: either all are applied, or none.
 //!
-//! Services that follow new versions of their configs are updated at the end, so that each of them is updated
-//! once.
+//! Services that are set to follow new versions of their configs are updated at the end, so that each of them is
+//! updated once.
 
 use std::collections::BTreeSet;
 
@@ -68,8 +68,8 @@ impl Change<'_> {
         }
     }
 
-    /// Refuses the change of an object that has changed since `given`. A missing object is refused by the change
-    /// itself.
+    /// Refuses the change of an object that has changed since `given`. If the object does not exist, the change
+    /// itself reports that.
     fn check_version(&self, kind: Kind, id: ObjectId, given: Version) -> Result<(), Rejection> {
         match self.view.objects.get(&id).filter(|object| object.meta.version != given) {
             None => Ok(()),
@@ -81,7 +81,8 @@ impl Change<'_> {
     }
 }
 
-/// Checks the number of changes, and that no object is changed twice: a command gives an object one new version.
+/// Checks the number of changes, and that no object is changed twice, because one command can give an object only
+/// one new version.
 fn check(edits: &[Edit]) -> Result<(), Rejection> {
     let invalid = |reason: String| {
         let error = SpecError::new("Edits", reason);
@@ -98,7 +99,7 @@ fn check(edits: &[Edit]) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Adds the object's name to the name of the invalid field.
+/// Prefixes the name of the invalid field with the object's name.
 fn of(name: &impl std::fmt::Display, refused: Rejection) -> Rejection {
     match refused {
         Rejection::Invalid { kind, error: SpecError { field, reason } } => {

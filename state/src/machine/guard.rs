@@ -1,12 +1,12 @@
 //! `if_revision`: refuses a change that was decided on an outdated view.
 //!
-//! These changes count: specs (also through autoscaling), nodes, configs and other objects, the cluster's
-//! settings, updates that were paused or rolled back, and job runs that a user started or stopped. Changes of
-//! tasks and scheduled runs do not count.
+//! A view is outdated by any change to a spec (including by autoscaling), a node, a config or other object, or the
+//! cluster's settings. It is also outdated when an update is paused or rolled back, and when a user starts or
+//! stops a job run. Changes of tasks and scheduled runs do not count.
 //!
-//! The revision of the newest such change is recorded only from the first guarded command on. Snapshots of older
-//! programs do not contain that revision. If recording began earlier, a replica restored from such a snapshot
-//! would decide differently from the others.
+//! The revision of the newest such change is not recorded until the first command with `if_revision`, because
+//! snapshots written by older programs do not contain that revision. If recording began earlier, a replica
+//! restored from such a snapshot would decide differently from the others.
 
 use swarm_model::autoscale::ScaleStep;
 use swarm_model::command::{Command, Op};
@@ -84,8 +84,8 @@ impl Change<'_> {
         }
     }
 
-    /// Whether `change` was applied and counts: it paused or rolled back an update, or changed the number of
-    /// tasks.
+    /// Whether `change` was applied and outdates earlier views. It does so if it paused or rolled back an update,
+    /// or changed the number of tasks.
     fn shows_intent_of_plan(&self, change: &Decision) -> bool {
         match change {
             Decision::Update {

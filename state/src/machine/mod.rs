@@ -1,4 +1,4 @@
-//! The state machine: applies one command at a time to the view, the same on every node.
+//! The state machine: applies one command at a time to the view, with the same result on every node.
 //!
 //! Synchronous and deterministic; time, ids and choices are inside the command. A command either changes the view
 //! and returns what was done, or changes nothing and returns the reason. Texts that are stored in the view, such
@@ -85,7 +85,7 @@ impl Machine {
         let mut change = Change { view: &mut self.view, at, now, actor, events };
         let outcome = change.guarded(term, command);
         let events = change.events;
-        // The node repeats the same request with the new key, so this answer is not final.
+        // The node will repeat the request with the new key, so this answer is not final.
         let is_final = !matches!(outcome, Err(Rejection::KeyReplaced));
         if let Some(request) = command.request.filter(|_request| is_final) {
             self.requests.remember(request, command.at, at, outcome.clone());
@@ -98,7 +98,7 @@ impl Machine {
         command.request.and_then(|request| self.requests.revision(request))
     }
 
-    /// A copy of `view` for trying commands. It remembers no requests, so its snapshot differs from the
+    /// A copy of `view` for dry runs of commands. It remembers no requests, so its snapshot differs from the
     /// original's.
     pub fn trial(view: View) -> Self {
         Self { view, requests: Requests::default() }

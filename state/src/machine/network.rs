@@ -1,6 +1,6 @@
 //! Networks: their subnets, and the addresses of services and tasks.
 //!
-//! Which address is given follows from the state alone, so all replicas choose the same one.
+//! The choice of an address depends only on the state, so all replicas choose the same one.
 
 use core::net::{Ipv4Addr, SocketAddrV4};
 
@@ -102,7 +102,8 @@ impl Change<'_> {
         holders.into_iter().for_each(|holder| self.view.set_address(id, holder, None));
     }
 
-    /// Gives a service its virtual addresses. It keeps them even if it leaves a network for some time.
+    /// Gives a service its virtual addresses. The service keeps an address even if it temporarily leaves the
+    /// network.
     pub(super) fn address_service(&mut self, id: ServiceId, template: &TaskTemplate) {
         for network in template.runtime.program().networks.iter().map(|it| it.network) {
             self.give(network, Holder::Service(id));
@@ -141,8 +142,8 @@ impl Change<'_> {
         }
     }
 
-    /// Gives `holder` the next free address of a network. If none is free, a task stays without one, and its node
-    /// reports that.
+    /// Gives `holder` the next free address of a network. If none is free, a task gets no address, and its node
+    /// reports the problem.
     pub(super) fn give(&mut self, network: ObjectId, holder: Holder) {
         let Some(subnet) = self.view.subnet(network) else { return };
         if self.view.addresses.contains_key(&(network, holder)) {

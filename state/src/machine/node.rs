@@ -25,7 +25,7 @@ fn invalid(error: SpecError) -> Rejection {
     Rejection::Invalid { kind: Kind::Node, error }
 }
 
-/// Limits the size of what a node reports.
+/// Checks the size limits for the data that a node reports.
 fn check(description: &NodeDescription, addr: &str) -> Result<(), Rejection> {
     description.validate().and_then(|()| validate_addr(addr)).map_err(invalid)
 }
@@ -162,7 +162,7 @@ impl Change<'_> {
         if node.status.reachability != Reachability::Ready {
             node.status.since = self.now;
         }
-        // A node that reports is reachable.
+        // A node that sends a report is evidently reachable.
         node.status.reachability = Reachability::Ready;
         node.status.message.clear();
         node.status.incarnation = incarnation;

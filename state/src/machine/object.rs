@@ -160,8 +160,8 @@ impl Change<'_> {
         Err(SpecError::new("TaskTemplate.Runtime.Process.Configs", reason))
     }
 
-    /// Replaces [`NEWEST`] by the current newest versions. A template uses one version of an object. With
-    /// [`OnChange::Signal`], the template names no version, and always uses the newest one.
+    /// Replaces [`NEWEST`] by the current newest versions. All references to one object in a template get the same
+    /// version. With [`OnChange::Signal`], the template names no version, and always uses the newest one.
     pub(super) fn settle_versions(&self, spec: &mut ServiceSpec) {
         if spec.task_template.on_change == OnChange::Signal {
             let program = spec.task_template.runtime.program_mut();

@@ -1,6 +1,6 @@
 //! Changes the networks of a standalone container while it runs.
 //!
-//! This is the only case in which a task gets another template. Its node follows the new addresses.
+//! This is the only case in which a task gets another template. The task's node applies the new addresses.
 
 use swarm_model::address::Holder;
 use swarm_model::event::Action;

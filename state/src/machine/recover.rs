@@ -1,4 +1,4 @@
-//! The one change that is never proposed: a survivor founds the next epoch of the cluster.
+//! The one change that is never proposed: a surviving node founds the next epoch of the cluster.
 //!
 //! It is applied to the state of a stopped node, and the result becomes the snapshot with which the new epoch
 //! starts. It cannot be proposed because there is no majority.

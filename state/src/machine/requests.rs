@@ -1,8 +1,8 @@
 //! Answers to earlier requests: a retried request gets its first answer, and is not applied again.
 //!
-//! Answers are evicted mainly by count. Their age is measured with the leaders' wall clocks, and a leader whose
-//! clock is off by days would evict all of them. For that reason, age matters only when there are very many
-//! answers.
+//! Answers are evicted mainly by count. Their age is measured with the leaders' wall clocks, so eviction by age
+//! alone would let a leader whose clock is off by days evict all of them. For that reason, age matters only when
+//! there are very many answers.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use swarm_model::units::Timestamp;
 const KEPT_LEAST: usize = 32_768;
 /// Number of answers that are kept while they are young: ten seconds' worth at 13,000 requests per second.
 const KEPT_MOST: usize = 131_072;
-/// How long an answer counts as young. This is longer than a node retries a request for its client.
+/// How long an answer counts as young. This is longer than the time for which a node retries a client's request.
 const YOUNG: Duration = Duration::from_secs(30);
 /// Maximum number of answers that one request drops, so that no command takes long.
 const DROPPED_MOST: usize = 2;

@@ -1,7 +1,7 @@
 //! Runs of jobs: start, progress, end.
 //!
-//! A success is counted in the same log entry that records the end of its task. So each successful slot counts
-//! once, even if the leader changes. The leader decides which tasks a run needs.
+//! A success is counted in the same log entry that records the end of its task. This ensures that each successful
+//! slot counts once, even if the leader changes. The leader decides which tasks a run needs.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -119,7 +119,7 @@ impl Change<'_> {
     }
 
     /// Drops the oldest ended runs of `service`; skipped runs are counted separately. The newest run always stays:
-    /// the next run's number follows from it.
+    /// the next run's number is derived from it.
     pub(super) fn forget_runs(&mut self, service: &Service) {
         let id = service.id;
         let most = usize::try_from(service.spec.job.keep_runs).unwrap_or(usize::MAX);
@@ -154,9 +154,9 @@ impl Change<'_> {
         self.view.nodes.values().filter(fits).map(|node| node.id).collect()
     }
 
-    /// Ends a run as the leader decided at `base`. Returns `None` if the run has already ended, or has made less
-    /// progress than the decision assumed. Also returns `None` if the job has changed, because its deadline or
-    /// number of attempts may now differ.
+    /// Ends a run, following a decision that the leader made at revision `base`. Returns `None` if the run has
+    /// already ended, or has made less progress than the decision assumed. Also returns `None` if the job has
+    /// changed, because its deadline or number of attempts may now differ.
     pub(super) fn end_run(
         &mut self,
         base: Revision,
@@ -172,7 +172,7 @@ impl Change<'_> {
         match phase {
             RunPhase::Active | RunPhase::Skipped { .. } => return None,
             RunPhase::Complete => {
-                // Removed nodes need not succeed.
+                // A run does not need to succeed on nodes that were removed.
                 let gone = |index: u32| {
                     let at = usize::try_from(index).ok().and_then(|it| it.checked_sub(1));
                     let node = at.and_then(|at| run.nodes.get(at));
@@ -234,8 +234,8 @@ impl Change<'_> {
         (run.ended_at, run.ended) = (Some(self.now), Some(self.at));
         let (id, version) = (run.service, run.template_version);
         let service = self.view.services.get(&id).cloned();
-        // Tasks keep the template with which they were created: if the job has changed since, the run does not
-        // prove the new template.
+        // Tasks keep the template with which they were created. If the job's template has changed since then, the
+        // run does not prove that the new one works.
         let proves = service.as_ref().is_some_and(|service| service.template_version == version);
         if run.phase == RunPhase::Complete && proves && self.view.histories.contains_key(&id) {
             self.history(id).note_proven(version);

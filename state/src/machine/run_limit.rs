@@ -1,6 +1,7 @@
 //! The limit of concurrent tasks in the run of a job: whether the run may have one more task.
 //!
-//! A plan from an older view could create too many tasks, or one for a slot that has succeeded since.
+//! Without this check, a plan from an older view could create too many tasks, or create one for a slot that has
+//! succeeded in the meantime.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -175,8 +175,8 @@ impl Machine {
             lineage: view.lineage.clone(),
             addresses: view.addresses.iter().map(|(key, address)| (*key, *address)).collect(),
         };
-        // The oldest format that knows all of these fields is chosen here. `encode_snapshot` would find it, too,
-        // but only after it has written everything else in each older format.
+        // Choose the oldest format that knows all of these fields. `encode_snapshot` would find that format too,
+        // but only after writing the rest of the snapshot in each older format.
         let is_first = stored.histories.is_empty() && stored.runs.is_empty();
         let has_objects = !stored.objects.is_empty() || !stored.former_objects.is_empty();
         let oldest = if !stored.addresses.is_empty() {
@@ -217,7 +217,7 @@ impl Machine {
             ..View::default()
         };
         for service in stored.services {
-            // Tasks with the current template share it with their service again.
+            // Tasks with the current template share one copy of it with their service again.
             templates
                 .entry((service.id, service.template_version))
                 .and_modify(|template| *template = service.template.clone());

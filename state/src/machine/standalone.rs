@@ -27,7 +27,7 @@ pub(super) fn always_restarts(service: &Service) -> bool {
 }
 
 impl Change<'_> {
-    /// Checks the change of a service's name and node. Only a standalone container can get another name.
+    /// Checks the change of a service's name and node. Only a standalone container can be renamed.
     pub(super) fn check_identity(&self, old: &Service, new: &ServiceSpec) -> Result<(), Rejection> {
         let invalid = |field, reason| {
             Err(Rejection::Invalid { kind: Kind::Service, error: SpecError::new(field, reason) })
@@ -57,7 +57,7 @@ impl Change<'_> {
             return attributes;
         };
         let (old, new) = (&old.status, &task.status);
-        // A short program may never be reported as running.
+        // A short-lived program may exit without ever being reported as running.
         let has_run = new.state == ObservedState::Running || new.exit.is_some();
         if old.state < ObservedState::Running && has_run {
             attributes.push(("started", "true".to_owned()));
@@ -74,7 +74,8 @@ impl Change<'_> {
         attributes
     }
 
-    /// Removes a container with `auto_remove` after the end of `task`, unless it was started again.
+    /// If a container has `auto_remove`, removes it after `task` has ended, unless the container was started
+    /// again.
     pub(super) fn remove_at_end(&mut self, task: &Task) {
         let Some(service) = self.view.services.get(&task.service) else { return };
         let is_wanted = service.template.standalone().is_some_and(|it| it.auto_remove);

@@ -35,8 +35,8 @@ impl Change<'_> {
             if own && newer && report.status != task.status {
                 let mut task = Task::clone(task);
                 task.status = report.status.clone();
-                // Older programs can read a snapshot only if `ran_at` is not set, so it is set only in these two
-                // cases.
+                // Older programs cannot read a snapshot in which `ran_at` is set. It is therefore set only for
+                // tasks that belong to an update or have a health probe.
                 let is_timed = task.update.is_some() || task.template.health.is_some();
                 if task.status.state == ObservedState::Running && is_timed {
                     task.ran_at = task.ran_at.or(Some(self.now));

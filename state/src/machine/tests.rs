@@ -444,8 +444,8 @@ fn a_task_makes_room_only_for_one_that_waits() {
         version,
         by: TaskId::from_raw(by),
     };
-    // The first three are refused: the other task has a node, is the same task, or has the same priority. The last
-    // one is valid.
+    // The first three are refused, because the preempting task has a node, is the task itself, or has the same
+    // priority. The last one is valid.
     let changes = vec![preempt(1, 3), preempt(2, 2), preempt(1, 4), preempt(1, 2)];
     let base = Revision(log.next);
     let done = log.apply(Op::ApplyPlan { term: TERM, base, changes });

@@ -59,7 +59,7 @@ impl Change<'_> {
         });
         let Some(record) = found.cloned() else {
             let kept = history.map(|history| history.records()).unwrap_or_default();
-            // A service that never changed has only its current spec.
+            // A service that never changed has only its current spec, so there are no earlier versions to list.
             let kept = if kept.len() < 2 { &[] } else { kept };
             return Err(Rejection::NoSuchVersion {
                 service: service.spec.name.to_string(),
@@ -176,8 +176,8 @@ impl Change<'_> {
         Some(())
     }
 
-    /// Restores the spec of `record`, including its template version: tasks that were created from it are up to
-    /// date again.
+    /// Restores the spec of `record`, including its template version: tasks that were created from that template
+    /// are up to date again.
     fn go_back(&mut self, service: &mut Service, record: SpecRecord, reason: String) {
         if record.template_version != service.template_version {
             let template = self.known_template(service.id, &record.spec.task_template).1;
@@ -188,8 +188,8 @@ impl Change<'_> {
         self.renew(service, spec, Cause::RolledBack { to: record.version });
     }
 
-    /// Adjusts the spec of an automatic rollback. If the number of tasks was last changed without a new template,
-    /// that number is kept, because it is unrelated to the failed version.
+    /// Adjusts the spec of an automatic rollback. If the last change to the number of tasks did not come with a
+    /// new template, that number is kept, because it is unrelated to the failed version.
     fn keep_number(&self, id: ServiceId, back: &mut SpecRecord) {
         let records = self.view.histories.get(&id).map(|history| history.records());
         let since = records.unwrap_or_default().iter().filter(|it| it.version >= back.version);
@@ -220,8 +220,8 @@ impl Change<'_> {
         done
     }
 
-    /// Starts an update to another template, if there are tasks. A job's tasks keep their template: its runs are
-    /// replaced.
+    /// Starts an update to another template, if the service has tasks. Jobs are not updated this way: their tasks
+    /// keep their template, and their runs are replaced instead.
     fn begin(
         &mut self,
         service: &mut Service,
@@ -248,8 +248,8 @@ impl Change<'_> {
         service.template = template;
     }
 
-    /// The version of `template` and its shared copy. If the history already has the same template, it keeps its
-    /// version; otherwise, the version is new.
+    /// The version of `template` and its shared copy. If the history already has the same template, its version is
+    /// reused. If not, the template gets a new version.
     fn known_template(
         &self,
         id: ServiceId,
@@ -272,8 +272,8 @@ impl Change<'_> {
         service.schedule = match (&service.spec.schedule, before) {
             (None, _) => None,
             (Some(now), Some(before)) if now.is_at(before) => service.schedule,
-            // A new schedule starts now, so that earlier times do not count as missed. If a wrong clock had
-            // advanced the cursor further, the cursor stays where it is.
+            // A new schedule starts now, so that earlier times do not count as missed. If a wrong clock had moved
+            // the cursor into the future, the cursor stays where it is.
             (Some(_), _) => {
                 let before = service.schedule.map(|schedule| schedule.cursor);
                 Some(ScheduleState { cursor: before.map_or(self.now, |it| it.max(self.now)) })
@@ -290,8 +290,8 @@ impl Change<'_> {
         history.push(SpecRecord { version, template_version, spec, at, by, cause, proven });
     }
 
-    /// Called before the spec changes: starts the history with the current spec, and marks a template that runs
-    /// without an update as a target for rollbacks.
+    /// Called before the spec changes. Starts the history with the current spec. If the current template is
+    /// running and no update is open, marks the template as a rollback target.
     fn note_proven_template(&mut self, service: &Service) {
         let runs = self.view.is_proven(service);
         if !self.view.histories.contains_key(&service.id) {

@@ -1,4 +1,5 @@
-//! Volumes: services that mount a volume declare it, and the state records which nodes have its data.
+//! Volumes: a service that mounts a volume implicitly declares it, and the state records which nodes have its
+//! data.
 //!
 //! Data is recorded when a task has run with the volume, not when the task was assigned. Nodes delete data only if
 //! the state says that a user removed the volume, and never because a volume is missing from the state.
@@ -44,8 +45,9 @@ impl Change<'_> {
         }
     }
 
-    /// A unique id, made from the service's random id, the name, and the current time and log position. A cluster
-    /// that was restored from a backup does not reach the same time and position again. The hash is FNV-1a.
+    /// A unique id, made from the service's random id, the name, and the current time and log position. Even a
+    /// cluster that was restored from a backup never repeats the same combination of time and position. The hash
+    /// is FNV-1a.
     fn derive_id(&self, service: ServiceId, name: &str) -> ObjectId {
         let seed = service.raw().to_le_bytes();
         let moment = self.now.as_millis().to_le_bytes();
@@ -65,7 +67,7 @@ impl Change<'_> {
         }
         let number = match task.slot {
             Slot::Replica(number) | Slot::Job { index: number, .. } => Some(number),
-            // The slot belongs to its node, so it needs no record.
+            // The slot is tied to its node anyway, so its number need not be recorded.
             Slot::Node(_) | Slot::JobNode { .. } => None,
         };
         for id in task.template.runtime.program().volumes().filter_map(|volume| volume.volume) {

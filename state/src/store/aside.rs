@@ -11,14 +11,14 @@ use super::impact::Impact;
 use super::kv::{self, Kv};
 use super::{Error, FOLDER, Store, Table, migrate, rollback_counter};
 
-/// The folders of Raft's tables. The map (`kv`) is moved first: if a crash follows, the next start finds the map
-/// missing and refuses the other tables.
+/// The folders of Raft's tables. The map (`kv`) is moved first: if the node crashes after that, the next start
+/// finds the map missing and refuses the other tables.
 const REPLICA: [&str; 3] = ["kv", "log", "snapshots"];
 
 impl Store {
     /// Moves the table `lost`, and every table that is lost with it ([`Table::impact`]), to
-    /// `store/replica.damaged` or `store/agent.damaged`, and replaces an earlier copy there. An empty table takes
-    /// its place. The call can be repeated after a crash. Returns the folder.
+    /// `store/replica.damaged` or `store/agent.damaged`. Any earlier copy there is replaced. The store gets empty
+    /// tables in place of the moved ones. The call can be repeated after a crash. Returns the folder.
     ///
     /// A node without its replica must neither vote nor campaign before it is readmitted: record that durably
     /// *before* this call.

@@ -50,8 +50,8 @@ pub enum Error {
         /// A description of the mismatch.
         what: String,
     },
-    /// A table is older than the other tables say it should be. Either it is an old copy, or the disk did not keep
-    /// what it had synced. Nothing was changed.
+    /// A table is older than the other tables indicate. Either it is an old copy, or the disk did not keep what it
+    /// had synced. Nothing was changed.
     #[error(
         "{file} ({table}) has {found}, but {expected} was stored durably here before: it is an \
          old copy or the disk lost writes; {}", table.advice()
@@ -124,7 +124,7 @@ pub enum Error {
     },
 }
 
-/// Whether the error came from the device, and not from rules of the file system.
+/// Whether the error came from the device, as opposed to a rule of the file system.
 fn is_disk_error(error: &io::Error) -> bool {
     const EIO: i32 = 5;
     const EUCLEAN: i32 = 117;

@@ -1,5 +1,5 @@
-//! Maps an error to its table, and to the consequence for the node: which tables are lost together, whether the
-//! node can continue without them, and whether a restart or more disk space would help.
+//! Maps an error to its table, and to the consequence for the node. The consequence says which tables are lost
+//! together, whether the node can continue without them, and whether a restart or more disk space would help.
 
 use std::fmt;
 
@@ -24,14 +24,15 @@ pub enum Impact {
     /// Raft's tables (log, vote, positions, snapshots) are lost together. A node without them must neither vote
     /// nor answer until it is readmitted.
     Replica,
-    /// The agent's table is lost. The replica is intact; the leader and the runtime know the tasks.
+    /// The agent's table is lost. The replica is intact; the leader and the runtime still know the tasks.
     Agent,
     /// The disk is failing. Writes after the last successful sync are not durable, and this process must end. The
     /// next start determines what is stored.
     Disk,
     /// The disk is full: the operation may be retried when there is space.
     Full,
-    /// No consequence: a caller's mistake, another owner, an unknown format, or the names of images.
+    /// The node is not affected. The error is a caller's mistake, or concerns another owner, an unknown format, or
+    /// the names of images.
     Nothing,
 }
 

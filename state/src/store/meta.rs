@@ -133,7 +133,7 @@ impl MetaTable {
         self.position(HIGH_WATER_KEY)
     }
 
-    /// Sets the mark durably, together with the noted committed record if that is below the mark.
+    /// Sets the mark durably, together with the noted committed record if that record is below the mark.
     pub(super) fn set_high_water(&self, mark: Option<Position>) -> Result<(), Error> {
         let mut writes = vec![match mark {
             Some(mark) => Self::put(HIGH_WATER_KEY, &mark.to_bytes()),
@@ -163,7 +163,7 @@ impl MetaTable {
     fn new_hint(&self, durable_end: u64) -> Option<Write> {
         let mut noted = self.noted();
         let note = noted.as_mut().filter(|note| !note.hinted && note.index < durable_end)?;
-        // If the write fails, the next mark includes it.
+        // If this write fails, the record is written together with the next mark.
         note.hinted = true;
         Some(note.write())
     }
@@ -206,8 +206,8 @@ impl MetaTable {
         }
     }
 
-    /// Notes the index of the newest committed record, with opaque bytes. It costs no disk access: it is written
-    /// together with the next high-water mark, or by [`SyncHandle::hint_committed`].
+    /// Notes the index of the newest committed record, with opaque bytes. The call does not access the disk: the
+    /// note is written together with the next high-water mark, or by [`SyncHandle::hint_committed`].
     ///
     /// [`SyncHandle::hint_committed`]: super::SyncHandle::hint_committed
     pub fn note_committed(&self, index: u64, committed: &[u8]) {

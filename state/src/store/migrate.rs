@@ -1,8 +1,8 @@
 //! Migrates a data directory of an older format to the current one. A new directory gets its format before
 //! anything else is written.
 //!
-//! Rule: a program reads format N and N-1. A step rewrites one table and then sets the format, so that a crash in
-//! between repeats the step.
+//! A program reads formats N and N-1. Each migration step rewrites one table and then sets the format, so that the
+//! step is repeated after a crash in between.
 
 use super::kv::{Kv, Write};
 use super::meta::{FORMAT, MetaTable};

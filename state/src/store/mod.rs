@@ -1,7 +1,7 @@
 //! The tables on disk: Raft log, vote, metadata, snapshots, and the agent's tasks.
 //!
 //! Synchronous and blocking: callers provide threads. The tables report what is durable and refuse data that
-//! cannot be read back. They know neither Raft nor the meaning of a payload. docs/design/storage.md has the
+//! cannot be read back. They know nothing about Raft or the meaning of a payload. docs/design/storage.md has the
 //! formats and the reasons.
 
 mod agent_secrets;
@@ -60,7 +60,7 @@ pub struct Store {
     pub snapshots: SnapshotTable,
     /// The records of this node's agent.
     pub agent_tasks: AgentTable,
-    /// Whether a sync of any table has failed: then no table accepts writes any more.
+    /// Whether a sync of any table has failed. After such a failure, no table accepts writes.
     pub fault: DiskFault,
     counter: RollbackCounter,
 }
@@ -70,8 +70,8 @@ impl Store {
     ///
     /// # Errors
     /// [`Error::InUse`] if another process uses it; [`Error::Damaged`], [`Error::RolledBack`] and
-    /// [`Error::OtherFormat`] if it must not be used. [`Error::impact`] says which part is lost; with
-    /// [`Store::set_aside`] the node starts again without it.
+    /// [`Error::OtherFormat`] if it must not be used. [`Error::impact`] says which part is lost;
+    /// [`Store::set_aside`] lets the node start again without that part.
     pub fn open(dir: &Path) -> Result<Self, Error> {
         let disk = RealDisk::locked(dir)?;
         Self::open_on(Arc::new(disk), dir, LogOptions::default())
@@ -120,8 +120,8 @@ impl Store {
         Ok(Self { log, vote, meta, snapshots, agent_tasks, fault, counter })
     }
 
-    /// A number that grows with every start and every vote of this data directory, even if a part of it was set
-    /// aside. An older copy of the directory has a lower number.
+    /// A number that grows with every start and every vote in this data directory. It keeps growing even if some
+    /// tables were set aside. An older copy of the directory has a lower number.
     pub fn counter(&self) -> u64 {
         self.counter.current()
     }
@@ -141,7 +141,7 @@ impl Store {
     /// again.
     pub fn wipe(dir: &Path) -> Result<(), Error> {
         let lock = RealDisk::locked(dir)?;
-        // Rename the folder first, so that a partly removed one is never taken for a store.
+        // Rename the folder first, so that a partly removed one is never mistaken for a store.
         let (folder, gone) = (dir.join(FOLDER), dir.join("store.gone"));
         let absent_is_fine = |result: io::Result<()>| match result {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

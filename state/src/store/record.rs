@@ -1,10 +1,10 @@
 //! The binary form of a record, and the header of its file. Pure: no I/O.
 //!
-//! Every file of the log and of the key-value journal is a [`Header`], then records until the first zero byte. A
-//! record has its length, index, term and the checksum of the previous record. Two CRC32Cs protect it: one over
-//! its head, so that the length can be trusted, and one over everything. Both are seeded with the file's epoch, so
-//! that bytes of another file are never valid. Both the head and the record end with a non-zero byte, so an
-//! incomplete write is recognizable in a zero-filled file.
+//! Every file of the log and of the key-value journal consists of a [`Header`], followed by records up to the
+//! first zero byte. A record has its length, index, term and the checksum of the previous record. Two CRC32Cs
+//! protect it: one over its head, so that the length can be trusted, and one over everything. Both are seeded with
+//! the file's epoch, so that bytes from another file are never valid. Both the head and the record end with a
+//! non-zero byte, so an incomplete write is recognizable in a zero-filled file.
 
 use crc32c::{crc32c, crc32c_append};
 
@@ -28,9 +28,9 @@ const SECTOR: usize = 512;
 pub(crate) struct Header {
     /// Identifies the table to which the file belongs.
     pub(crate) magic: [u8; 8],
-    /// Grows with each file of a folder and is never reused.
+    /// Increases with each new file in a folder and is never reused.
     pub(crate) epoch: u64,
-    /// Index of its first record. Records of older files from this index on are invalid.
+    /// Index of its first record. In older files, the records from this index on are invalid.
     pub(crate) first: u64,
     /// Records below this index were durable when the file was created.
     pub(crate) durable_end: u64,
@@ -171,9 +171,9 @@ pub(crate) fn decode_head(bytes: &[u8], epoch: u64) -> Option<Head> {
     })
 }
 
-/// Classifies the bytes at `at` in `file`. An incomplete write leaves zeros at the end of a record or head, or
-/// sectors of zeros in it. Complete bytes with a wrong checksum are damage (etcd's log distinguishes them in the
-/// same way).
+/// Classifies the bytes at `at` in `file`. An incomplete write leaves zeros at the end of a record or its head, or
+/// zeroed sectors within the record. Complete bytes with a wrong checksum are damage (etcd's log distinguishes
+/// them in the same way).
 pub(crate) fn decode(file: &[u8], at: usize, epoch: u64) -> Stored {
     let bytes = file.get(at..).unwrap_or_default();
     if bytes.iter().take(HEAD).all(|&byte| byte == 0) {

@@ -1,6 +1,6 @@
 //! One append-only file of records: creating it, reading it, and classifying its end after a crash.
 //!
-//! The log and the journal decide what follows from an incomplete or damaged file.
+//! The log and the journal decide how to handle an incomplete or damaged file.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -168,17 +168,18 @@ impl Found {
         walk
     }
 
-    /// The highest index below which this file shows that all records were durable.
+    /// The highest index for which this file proves that all earlier records were durable.
     pub(crate) fn evidence(&self, from: usize) -> u64 {
         let header = self.header.map_or(0, |header| header.durable_end);
         header.max(record::evidence(&self.bytes, from, self.epoch))
     }
 }
 
-/// Writes `bytes` at `offset`. If the file ends there, fills it with zeros up to the next step.
+/// Writes `bytes` at `offset`. If the write reaches the end of the file, extends the file with zeros up to the
+/// next multiple of `step`.
 ///
-/// Later writes then do not change the file's length, so a sync need not write the file system's journal, and an
-/// incomplete write is recognizable by its zeros. Returns the file's new length.
+/// Because of the zeros, later writes do not change the file's length, so a sync need not write the file system's
+/// journal. The zeros also make an incomplete write recognizable. Returns the file's new length.
 pub(crate) fn write_zeroed(
     file: &dyn DiskFile,
     offset: u64,

@@ -83,7 +83,7 @@ impl SnapshotTable {
         *self.newest.lock().expect("no holder of the number panics") == 0
     }
 
-    /// Starts a snapshot with opaque `meta`; it counts only after [`SnapshotWriter::finish`].
+    /// Starts a snapshot with opaque `meta`; it takes effect only after [`SnapshotWriter::finish`].
     ///
     /// # Errors
     /// [`Error::TooLarge`] for metadata over 1 MiB; otherwise errors of the disk.
@@ -92,8 +92,8 @@ impl SnapshotTable {
         if meta.len() > MAX_META {
             return Err(Error::TooLarge { size: meta.len(), limit: MAX_META });
         }
-        // Two snapshots may be written at the same time, one built here and one received, so each has its own
-        // name.
+        // Two snapshots may be written at the same time, one built here and one received, so each needs its own
+        // file name.
         static UNFINISHED: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
         let turn = UNFINISHED.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let path = self.dir.join(format!("{turn:016x}.tmp"));

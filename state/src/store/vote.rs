@@ -1,4 +1,4 @@
-//! The vote of this node, durable before another node sees it.
+//! This node's vote. It is made durable before any other node sees it.
 //!
 //! Raft defines the bytes.
 
@@ -53,9 +53,9 @@ impl VoteTable {
         self.counter.advance(&[Write::Put(KEY.to_vec(), codec::seal(Kind::Vote, vote))])
     }
 
-    /// Records in another file that there is a newer vote, so that an old copy of this table is detected. Call it
-    /// soon after [`VoteTable::save`], off the critical path. If it is not called, the next `save` does the
-    /// recording. Blocks for one sync if there is anything to record.
+    /// Records in another file that there is a newer vote, so that an old copy of this table is detected. Call
+    /// this function soon after [`VoteTable::save`], off the critical path. If it is not called, the next `save`
+    /// does the recording. Blocks for one sync if there is anything to record.
     ///
     /// # Errors
     /// Errors of writing.

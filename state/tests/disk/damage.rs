@@ -1,5 +1,5 @@
-//! Damages single files of a real file system. Each start either refuses the damaged file by name, or is not
-//! affected. Intact tables stay, and nothing changes silently.
+//! Damages individual files on a real file system. Each start either refuses the damaged file and names it, or is
+//! not affected. Intact tables are kept, and nothing changes silently.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -123,7 +123,7 @@ fn is_refused(dir: &Path, original: &Content, table: Table, folder: &str, what: 
     refused
 }
 
-/// The store starts again without the lost tables, and has all others.
+/// The store starts again without the lost tables, and keeps all the others.
 fn check_rest(dir: &Path, original: &Content, table: Table, what: &str) {
     let disk: Arc<dyn swarm_state::store::disk::Disk> = Arc::new(RealDisk::new());
     Store::set_aside_on(&disk, dir, table).unwrap_or_else(|error| panic!("{what}: {error}"));

@@ -56,7 +56,8 @@ fn check(seed: u64, kind: FaultKind, after: u32) {
     let mut ledger = Ledger::new(seed);
     disk.inject(Fault { kind, after });
     live(&disk, &mut ledger, &when);
-    // The process is killed first: the bytes that the kernel then returns may never have reached the disk.
+    // In some runs, only the process is killed at first. The bytes that the kernel then returns may never have
+    // reached the disk.
     for machine in [after.is_multiple_of(2), true, true] {
         if machine {
             disk.crash()
@@ -102,7 +103,7 @@ fn full_disk_is_named_and_the_store_continues_when_there_is_space() {
     }
 }
 
-/// Runs a script with `free` bytes of space, and with more after the first failed call.
+/// Runs a script with `free` bytes of space. More space is added after the first failed call.
 fn fill(seed: u64, free: u64, crash: bool) {
     let when = format!("seed {seed}, {free} bytes free");
     let disk = MemDisk::new(seed);

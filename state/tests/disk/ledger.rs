@@ -1,7 +1,8 @@
-//! A random script for a store, and a ledger of its answers, which decides what a restart must find.
+//! A random script of calls to a store, and a ledger of the store's answers. The ledger determines what a restart
+//! must find.
 //!
-//! After a restart, acknowledged data must exist. Data in progress may exist, but only completely. There must be
-//! no other data.
+//! After a restart, acknowledged data must exist. Data that was being written may exist, but never in part. There
+//! must be no other data.
 
 use std::collections::BTreeMap;
 
@@ -224,7 +225,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Runs the next `count` calls of the script up to the first failed one, and returns that one.
+    /// Runs the next `count` calls of the script until one fails, and returns the failed call.
     pub(crate) fn go(&mut self, store: &mut Store, count: usize) -> Result<(), Box<(Op, Error)>> {
         for _ in 0..count {
             let op = self.next_op();

@@ -10,7 +10,7 @@ use crate::ledger::Ledger;
 use crate::{open, seeds};
 
 const DIR: &str = "/data";
-/// Calls of a script, which make about 300 changes.
+/// The number of calls in a script. Together they make about 300 changes to the disk.
 const CALLS: usize = 100;
 /// Maximum number of cut points per script.
 const POINTS: u64 = 300;
@@ -26,7 +26,7 @@ fn end(disk: &MemDisk, of_machine: bool) {
     if of_machine { disk.crash() } else { disk.kill() }
 }
 
-/// Cuts the power at change `at`, restarts with another cut early in that start, and continues.
+/// Cuts the power at change `at`, restarts, cuts the power again early in that start, and continues.
 fn check(seed: u64, at: u64) {
     let when = format!("seed {seed}, cut at change {at}");
     let disk = MemDisk::new(seed << 32 | at);

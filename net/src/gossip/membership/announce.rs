@@ -80,7 +80,7 @@ impl Swim {
         seeds.filter_map(absent).collect()
     }
 
-    /// Runs one round, and sets the timer of the next one while a node is missing.
+    /// Runs one round. If a node is still missing, schedules the next round.
     pub(super) fn announce(&mut self, now: Instant) {
         // The calls in this round must not schedule another one.
         self.announcer.armed = true;

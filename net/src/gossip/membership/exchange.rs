@@ -14,8 +14,8 @@ use super::{Due, Identity, Swim};
 use crate::gossip::status::MAX_NODES;
 
 /// Maximum number of known nodes, including those that died in the last hour. Beyond the limit, a node is only
-/// added if it sends messages itself, because nothing proves that the nodes in another node's list exist. (The
-/// limit for status maps is the same.)
+/// added if it contacts this node directly, because the nodes in a peer's list might not exist. (The same limit
+/// applies to status maps.)
 const MAX_MEMBERS: usize = MAX_NODES;
 
 /// One node in a push/pull.

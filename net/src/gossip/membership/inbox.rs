@@ -14,7 +14,7 @@ use super::{Due, Mail, Swim};
 use crate::gossip::codec::take_header;
 use crate::gossip::identity::Identity;
 
-/// Minimum time between two changes of this node's identity, and between two announcements to a peer.
+/// Minimum time between two changes of this node's identity. It also applies between two announcements to a peer.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Swim {
@@ -58,8 +58,8 @@ impl Swim {
             | Message::Gossip
             | Message::Broadcast => {}
         }
-        // The updates after the header are about other nodes, and nothing proves that those nodes exist. Skip the
-        // updates if the member list is full.
+        // The updates after the header are about other nodes, which might not exist. Skip the updates if the
+        // member list is full.
         let taken = if self.room() == 0 { packet.len() - news.len() } else { packet.len() };
         let handled = self.foca.handle_data(&packet[..taken], &mut self.runtime);
         self.settle(now, handled);
@@ -70,8 +70,8 @@ impl Swim {
 
     /// Records that the current probe was answered, by its target or through a helper.
     ///
-    /// Returns the timer that would ask helpers. foca needs it to fire in any case, and firing it now saves a
-    /// wake-up later.
+    /// Returns the timer for the indirect probe through helpers. foca needs this timer to fire even after an
+    /// answer, and firing it now saves a later wake-up.
     fn answered(&mut self, number: u8, by: Option<Identity>) -> Option<Timer<Identity>> {
         let probe = self.probe.as_mut().filter(|probe| probe.number == number)?;
         if by.is_some_and(|by| by != probe.target) {
@@ -91,8 +91,8 @@ impl Swim {
         }
     }
 
-    /// `from` reports that this node had an earlier process with `bump`: choose a higher bump and answer with the
-    /// new identity.
+    /// Handles a report by `from` that this node had an earlier process with `bump`. Chooses a higher bump and
+    /// answers with the new identity.
     pub(crate) fn handle_superseded(&mut self, now: Instant, from: NodeId, bump: u32) {
         if bump < self.me().bump || !self.may_renew(now) {
             return;
@@ -107,7 +107,7 @@ impl Swim {
         }
     }
 
-    /// `from` suspects this node: send a refutation to `from` and to other nodes.
+    /// Handles a notice that `from` suspects this node. Sends a refutation to `from` and to other nodes.
     pub(crate) fn handle_suspected(&mut self, now: Instant, from: NodeId, refutations: u16) {
         let suspect = foca::Member::new(*self.me(), refutations, State::Suspect);
         let applied = self.foca.apply_many(std::iter::once(suspect), false, &mut self.runtime);

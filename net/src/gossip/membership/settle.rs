@@ -108,7 +108,8 @@ impl Swim {
                 let node = member_id.node;
                 let known = self.suspicions.get(&node);
                 if known.is_some_and(|s| s.of == *member_id && s.refutations == *incarnation) {
-                    // The suspicion dates from the first failed probe, whose timer is still running.
+                    // The suspicion began with the first failed probe, and the timer that was set then is still
+                    // running.
                     return;
                 }
                 let suspicion = Suspicion { of: *member_id, refutations: *incarnation, since: now };
@@ -148,9 +149,9 @@ impl Swim {
         }
     }
 
-    /// Forgets foca's states of the other nodes. This node lost all peers, so it was probably cut off. When it
-    /// reconnects, it must not report those peers as down. The view shows them as down until they send messages
-    /// again.
+    /// Forgets foca's states of the other nodes after this node has lost all its peers. This node was probably cut
+    /// off, so it must not report those peers as down when it reconnects. The local view shows them as down until
+    /// they send messages again.
     fn rebuild(&mut self) {
         let Some(identity) = self.me().above(self.me().bump) else { return };
         self.seed = self.seed.wrapping_add(1);

@@ -1,7 +1,7 @@
 //! One node's status map, either the writer's own or a copy.
 //!
-//! The versions of entries come from one counter. Removals stay as tombstones for a while, and removals up to
-//! `floor` may have been dropped. Each map has one writer, so there are no conflicts to resolve.
+//! All entries take their versions from one counter. A removed entry stays as a tombstone for a while; tombstones
+//! up to version `floor` may have been dropped. Each map has one writer, so there are no conflicts to resolve.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ pub(crate) struct Entry {
     pub(crate) value: Option<Bytes>,
 }
 
-/// The changes of one node after `base` up to `version`; with `base` 0, the whole map. Removals up to `floor` are
-/// not included: a peer with an older copy must start over.
+/// The changes of one node's map after `base`, up to `version`. If `base` is 0, this is the whole map. Removals up
+/// to `floor` are not included, so a peer whose copy is older than `floor` must start over.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Delta {
     pub(crate) node: NodeId,
@@ -238,7 +238,7 @@ impl Ledger {
         if delta.base > 0 && !(same && delta.base <= self.version) {
             return Applied::Gap;
         }
-        // A partial delta never has a floor above its base, because the sender would send the whole map instead.
+        // A partial delta never has a floor above its base, because in that case the sender sends the whole map.
         let adds = same && self.version >= delta.base.max(delta.floor);
         let mut next = if adds { self.clone() } else { Self::new(delta.life) };
         if !next.merge(delta) {

@@ -94,7 +94,8 @@ impl World {
 
     /// Starts a new process of this node, which knows no peers.
     pub(super) fn start_alone(&mut self, index: usize) {
-        // Odd processes have small incarnations, so that a later process can have the lower number.
+        // Every other process gets a small incarnation, so that a later process can have a lower number than an
+        // earlier one.
         self.lives += 1;
         let incarnation = Incarnation::from_raw(if self.lives.is_multiple_of(2) {
             self.lives

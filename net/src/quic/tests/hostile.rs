@@ -83,8 +83,7 @@ async fn an_oversized_message_breaks_its_stream_only() {
     let session = Method::Session.number();
     to.write_all(&[1, session, 0, 0, 255, 255, 0, 0, 0, 0]).await.expect("open");
     to.write_all(&[255, 255, 255, 255]).await.expect("open");
-    // The stream carries the echo of the hello and then ends, because the handler failed to receive the next
-    // message.
+    // The stream returns the echoed hello and then ends, because the handler failed to receive the next message.
     let all = timeout(LONG, from.read_to_end(100)).await.expect("in time").expect("ended");
     assert_eq!(all, [0, 0, 0, 0, 0, 0, 0, 0, 0]);
     left.mesh.call(right.id, Method::Propose, Bytes::new(), LONG).await.expect("still here");
@@ -142,7 +141,7 @@ async fn a_flood_of_strangers_locks_no_member_out() {
     let strangers: Vec<_> = (0..100)
         .map(|_| endpoint.connect_with(config.clone(), home.addr, &name).expect("dialed"))
         .collect();
-    // On a busy machine, the handshake may time out among so many others. The next one may succeed.
+    // On a busy machine, this handshake may time out because so many others are pending. A retry may succeed.
     let call = async {
         while let Err(_late) = member.mesh.call(home.id, Method::Propose, Bytes::new(), LONG).await
         {

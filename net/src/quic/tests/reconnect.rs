@@ -218,7 +218,8 @@ async fn a_closed_mesh_frees_its_port_even_during_a_dial() {
     let silent = std::net::UdpSocket::bind(any_port()).expect("a port");
     left.mesh.set_address(right.id, silent.local_addr().expect("bound"));
     let called = left.mesh.call(right.id, Method::Propose, BODY, Duration::from_millis(50)).await;
-    // The dial continues, and would outlive the endpoint by three times a long round-trip estimate.
+    // The dial continues. Its round-trip estimate is long, and it would outlive the endpoint by three times that
+    // estimate.
     called.expect_err("nobody answers there");
     left.mesh.close().await;
     std::net::UdpSocket::bind(left.addr).expect("the port is free");

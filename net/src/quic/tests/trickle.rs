@@ -1,5 +1,6 @@
 //! Members that send one byte per second (slow loris). Their requests end at the deadline and release their
-//! budget, and other callers do not wait meanwhile. Time is paused: it advances while the sockets are silent.
+//! budget, and other callers do not wait meanwhile. The clock is paused, and advances automatically while the
+//! sockets are idle.
 
 use std::time::Duration;
 
@@ -66,7 +67,8 @@ async fn drip_all(all: &mut [Loris], left: &Node, right: &Node) -> Duration {
     }
 }
 
-/// Checks that the budget was released: a request as large as those that exhausted it succeeds.
+/// Checks that the budget was released: a new request succeeds, although it is as large as the ones that exhausted
+/// the budget.
 async fn budget_is_free(left: &Node, right: &Node) {
     let large = Bytes::from(vec![7; ANNOUNCED]);
     let answer = left.mesh.call(right.id, Method::Propose, large.clone(), LONG).await;

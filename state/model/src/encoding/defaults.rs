@@ -1,8 +1,8 @@
 //! The values of fields that are not written.
 //!
 //! The usual default is the value that is encoded as a single zero: `None`, `false`, 0, an empty text, list or
-//! map, the first variant of an enum if it has no fields, or a struct whose fields are all left out. Fields with
-//! another default are listed here.
+//! map, the first variant of an enum (if that variant has no fields), or a struct whose fields are all left out.
+//! Fields with another default are listed here.
 //!
 //! Each entry must agree with the field's `#[serde(default)]`, and can never change: stored bytes depend on it.
 

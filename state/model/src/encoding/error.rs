@@ -25,7 +25,7 @@ pub enum Error {
         /// The field or variant.
         part: String,
     },
-    /// The bytes end before the value does, or announce more bytes than there are.
+    /// The bytes end before the value does, or a length prefix exceeds the remaining input.
     #[error("the data ends in the middle of a value")]
     TooShort,
     /// The bytes do not match the type.

@@ -19,7 +19,7 @@ pub enum Format {
     Sixth,
 }
 
-/// The formats since the third, newest first, each with the first version that reads it.
+/// The formats from the third onwards, newest first, each with the first release that can read it.
 const SINCE: [(Release, Format); 4] = [
     (Release(0, 5), Format::Sixth),
     (Release(0, 4), Format::Fifth),

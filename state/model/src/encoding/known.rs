@@ -1,8 +1,9 @@
 //! The names of fields and variants in the older formats. They are frozen in `known.txt`.
 //!
 //! Each line lists the variants of an enum (`Op::`), or the fields of a struct or of a variant (`Op::StopRun`).
-//! The names after the first bar were added by the second format, those after the second bar by the third, and so
-//! on. An unlisted type belongs to the same format as the field or variant that contains it.
+//! Vertical bars divide the line. The second format added the names after the first bar, the third format those
+//! after the second bar, and so on. An unlisted type belongs to the same format as the field or variant that
+//! contains it.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -12,10 +13,11 @@ use super::Format;
 /// The owner of a name: type and variant. The variant is empty for a struct.
 pub(super) type Owner = (&'static str, &'static str);
 
-/// Used instead of a variant's name for the list of variants.
+/// The placeholder that takes the place of a variant's name in the entry that lists an enum's variants.
 const VARIANTS: &str = "::";
 
-/// The names of one owner, by the format that added them. Those of the newest format are not listed.
+/// The names of one owner, grouped by the format that added them. Names that the newest format added are not
+/// listed.
 #[derive(Debug)]
 pub(super) struct Names([Vec<&'static str>; Format::ALL.len() - 1]);
 

@@ -37,11 +37,11 @@ pub use error::Error;
 pub use format::Format;
 pub(crate) use type_names::NEW_WORD;
 
-/// Writes `value` in the oldest format that can express it, but none older than `oldest`. The version byte is
+/// Writes `value` in the oldest format that can express it and is not older than `oldest`. The version byte is
 /// written first. `first` is the version byte of the first format.
 ///
 /// # Errors
-/// For a list or map of unknown length, which plain data never has.
+/// When a list or map has an unknown length. This never happens with plain data.
 pub fn encode<T: Serialize + ?Sized>(
     first: u8,
     oldest: Format,

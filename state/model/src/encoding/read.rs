@@ -15,7 +15,7 @@ use super::{Error, Format, defaults};
 /// A struct without written fields is one byte of input, but may take hundreds of bytes in memory. The reader
 /// always accepts this number of such structs.
 const EMPTY_MIN: usize = 4096;
-/// The reader accepts one more such struct per this number of input bytes.
+/// Beyond [`EMPTY_MIN`], the reader accepts one more such struct per `EMPTY_COST` bytes of input.
 const EMPTY_COST: usize = 16;
 
 /// Reads a value; also returns the number of bytes after it.
@@ -46,8 +46,8 @@ impl<'de> Reader<'de> {
         T::try_from(number).map_err(|_range| Error::invalid("a number is out of range"))
     }
 
-    /// Reads a number of elements or bytes. Each takes at least one byte, so a number above the remaining length
-    /// is refused.
+    /// Reads a count of elements or bytes. Every element takes at least one byte, so a count that exceeds the
+    /// remaining input is refused.
     fn length(&mut self) -> Result<usize, Error> {
         let length = self.number()?;
         if length <= self.bytes.len() { Ok(length) } else { Err(Error::TooShort) }

@@ -161,8 +161,8 @@ fn needed<T: DeserializeOwned + Serialize + PartialEq + std::fmt::Debug>(json: &
     version(&spec).expect("a known version")
 }
 
-/// A new field whose default is not zero would require the newest format for everything, so it needs a line in
-/// `defaults.rs`.
+/// A new field whose default is not zero needs a line in `defaults.rs`. Without that line, every value would
+/// require the newest format.
 #[test]
 fn omitted_fields_are_read_with_their_defaults() {
     assert_eq!(needed::<ClusterSpec>("{}"), Format::First);

@@ -1,6 +1,6 @@
 //! Names of types with a special encoding.
 
-/// The name of a transparent newtype. It wraps the texts that the second format added, such as new constraint
+/// The name of a transparent newtype that wraps the texts that the second format added, such as new constraint
 /// operators. Programs that know only the first format cannot parse these texts. Texts that a later format adds
 /// need another name here, and a line in `write.rs`.
 pub(crate) const NEW_WORD: &str = "NewWord";

@@ -356,7 +356,7 @@ fn changes() -> Vec<Change> {
     ]
 }
 
-/// Every kind of change, in an order in which each finds the objects that it needs.
+/// Every kind of change, ordered so that the objects that each one needs already exist.
 pub fn ops() -> Vec<Op> {
     let describe = |id, incarnation| Op::DescribeNode {
         id,

@@ -11,7 +11,7 @@ use crate::name::Name;
 use crate::port::{PORTS_MAX, Port, Protocol, PublishMode};
 use crate::spec_error::SpecError;
 
-/// Maximum length of a host name. It leaves room for the names of a task and of the network.
+/// Maximum length of a host name. The limit leaves room for adding the names of a task and of the network.
 const HOSTNAME_MAX: usize = 160;
 
 /// The spec of a balancer.

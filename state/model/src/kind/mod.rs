@@ -1,8 +1,8 @@
 //! The kinds of objects.
 //!
 //! Configs, secrets, volumes, networks and balancers are *named objects*: their ids, versions, events, snapshots,
-//! permissions, API routes and command lines follow from the table below. A new kind needs a file here with its
-//! spec, which implements [`Named`], and a row at the end of the table.
+//! permissions, API routes and command lines are derived from the table below. A new kind needs a file here with
+//! its spec, which implements [`Named`], and a row at the end of the table.
 
 pub mod balancer;
 pub mod config;
@@ -23,8 +23,8 @@ use network::NetworkSpec;
 use secret::SecretSpec;
 use volume::VolumeSpec;
 
-// Each row has a kind, its name, a command that shows such objects and, for named objects, the spec. Stored data
-// contains row numbers, so the order must not change.
+// Each row has a kind, its name, and a command that lists such objects. Rows for named objects also have the spec
+// type. Stored data contains row numbers, so the order must not change.
 kinds! {
     /// The cluster itself.
     Cluster("cluster", "swarm status"),

@@ -16,12 +16,13 @@ macro_rules! kinds {
             /// The kinds of named objects.
             pub const NAMED: &'static [Self] = &[$($($spec::KIND,)?)*];
 
-            /// A hint for an object that was not found, as the end of a sentence.
+            /// A hint for an object that was not found. It is worded to end a sentence.
             pub(crate) fn where_to_look(self) -> &'static str {
                 match self { $(Self::$kind => concat!(": see `", $command, "`"),)* }
             }
 
-            /// Calls a function with the type of this kind's spec; `None` if it is not a kind of named objects.
+            /// Calls a function with the type of this kind's spec; `None` if objects of this kind are not named
+            /// objects.
             pub fn visit<V: SpecVisitor>(self, visitor: V) -> Option<V::Output> {
                 $($(if self == Self::$kind {
                     return Some(visitor.visit::<$spec>());

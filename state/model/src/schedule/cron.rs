@@ -140,8 +140,8 @@ impl Cron {
         Some((hour, self.minutes.next(0, 59)?, self.seconds.next(0, 59)?))
     }
 
-    /// Whether it matches every hour, in any notation. When daylight saving time begins or ends, such a schedule
-    /// follows the elapsed time instead of the time of day.
+    /// Whether it matches every hour, in any notation. When daylight saving time starts or ends, such a schedule
+    /// follows elapsed time instead of the wall clock.
     pub fn matches_every_hour(&self) -> bool {
         (0..24).all(|hour| self.hours.has(hour))
     }

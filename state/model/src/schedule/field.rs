@@ -45,7 +45,8 @@ impl Kind {
         let (name, least, most) = (self.name, self.least, self.most);
         let word = self.words.iter().position(|word| word.eq_ignore_ascii_case(text));
         if let Some(at) = word.and_then(|at| u8::try_from(at).ok()) {
-            // Months count from 1 and weekdays from 0: in each case, the field's smallest number.
+            // Months count from 1 and weekdays from 0, so the first name always stands for the field's smallest
+            // number.
             return Ok(at + least);
         }
         let plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -57,7 +58,7 @@ impl Kind {
         number.ok_or_else(|| format!("\"{text}\" is not a valid {name}: {least} to {most}{words}"))
     }
 
-    /// One part of a list: `*`, a number or a range. All but a single number may have a step.
+    /// One part of a list: `*`, a number or a range. A `*` or a range may have a step.
     fn part(&self, text: &str) -> Result<u64, String> {
         let (range, step) = match text.split_once('/') {
             Some((range, step)) => (range, Some(step)),

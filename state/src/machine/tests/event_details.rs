@@ -1,4 +1,5 @@
-//! Details in events that the state no longer has: the user who asked, and previous values of a node.
+//! Details that events record but the state does not keep: the user who asked for a change, and a node's previous
+//! values.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Moves that users request: the tasks on which they are recorded.
+//! Moves that users request, and which tasks record such a request.
 
 use swarm_model::command::{RELOCATIONS_MAX, Relocation};
 use swarm_model::task::Eviction;

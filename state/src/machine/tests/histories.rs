@@ -1,4 +1,4 @@
-//! Random histories of commands: every replica gets the same state, also from a snapshot.
+//! Random histories of commands: every replica reaches the same state, even one that is restored from a snapshot.
 
 use swarm_model::object::{NEWEST, ObjectSpec};
 use swarm_model::runtime::{ConfigReference, SecretReference};

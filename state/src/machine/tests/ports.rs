@@ -15,7 +15,7 @@ fn web(name: &str, mode: PublishMode) -> Box<ServiceSpec> {
     spec.task_template.ports =
         vec![Port { protocol: Protocol::Tcp, target: 8080, published: 80, mode }];
     let mut spec = spec.declared().expect("is valid");
-    // As the API does.
+    // Set the network's id, as the API does.
     for network in &mut spec.task_template.runtime.program_mut().networks {
         network.network = INGRESS_ID;
     }

@@ -7,7 +7,8 @@ use super::*;
 
 const WEB: ServiceId = ServiceId::from_raw(7);
 
-/// A service of two tasks between one and `max`; each `force` gives another template.
+/// A service with `replicas` tasks that scales between one and `max`. Each value of `force` gives a different
+/// template.
 fn scaled(replicas: u32, max: u32, force: u64) -> Box<ServiceSpec> {
     let mut spec = spec("web", replicas);
     spec.autoscale = Some(Autoscale { min: 1, max, cpu_percent: 70, window_ms: 60_000 });

@@ -89,7 +89,7 @@ fn a_secret_is_refused_if_its_key_was_replaced_until_it_is_sealed_again() {
     assert_eq!(log.apply(create(b"old", key)), Err(Rejection::KeyReplaced));
     log.command(request, create(b"new", Some(next))).expect("the current key");
     assert_eq!(log.apply(update(b"old", "a", key)), Err(Rejection::KeyReplaced));
-    // Older members name no key, and unchanged content keeps its key.
+    // Members that run older versions name no key, and unchanged content keeps its key.
     log.apply(update(b"older", "a", None)).expect("not checked");
     log.apply(update(b"older", "b", key)).expect("the same content");
 }

@@ -1,8 +1,8 @@
 //! A disk in memory that loses data like a real one: a crash drops or tears writes that were not synced.
 //!
-//! For simulations and tests. Of the writes that were not synced, a random prefix survives a crash; the last one
-//! may be cut at any byte or lack single sectors. Of the renames, creations and removals that were not synced, a
-//! random prefix survives. The same calls and seed give the same disk.
+//! For simulations and tests. A random prefix of the unsynced writes survives a crash. The last surviving write
+//! may be cut off at any byte, or may lack individual sectors. Likewise, a random prefix of the unsynced renames,
+//! creations and removals survives. The same calls and seed produce the same disk contents.
 
 mod platter;
 
@@ -18,7 +18,7 @@ use platter::{Inode, NameOp, Platter, eio, put};
 pub enum FaultKind {
     /// A write fails with EIO after a part of it was done.
     Write,
-    /// A sync of a file or folder fails with EIO, and what it should have synced is lost.
+    /// A sync of a file or folder fails with EIO, and the data that it should have synced is lost.
     Sync,
     /// A read fails with EIO.
     Read,

@@ -1,6 +1,6 @@
 //! An overlay over a disk that is not writable: tables are read from the disk, and changed only in memory.
 //!
-//! It is for a node that only has to answer reads: all changes are lost when its process ends.
+//! It is meant for a node that only has to answer reads. All changes are lost when its process ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

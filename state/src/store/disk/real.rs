@@ -60,7 +60,8 @@ impl RealDisk {
             }
             Err(TryLockError::Error(source)) => return Err(Error::io("lock", &path)(source)),
         }
-        // The process id is only for the error message above: a full disk must not prevent a restart.
+        // Failing to write the process id is not fatal. The id is only used in the error message above, and a full
+        // disk must not prevent a restart.
         if let Err(error) = file.set_len(0).and_then(|()| write!(file, "{}", std::process::id())) {
             tracing::debug!(%error, "process id not written to the lock file");
         }

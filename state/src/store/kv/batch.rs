@@ -64,7 +64,8 @@ pub(in crate::store) fn encode(writes: &[Write]) -> Vec<u8> {
     bytes
 }
 
-/// The map as payloads of records of at most 1 MiB, or with one larger pair each.
+/// The map as a list of record payloads. Each payload is at most 1 MiB, unless it consists of a single larger
+/// pair.
 pub(super) fn image(map: &BTreeMap<Vec<u8>, Vec<u8>>) -> Vec<Vec<u8>> {
     let mut parts = vec![Vec::new()];
     for (key, value) in map {

@@ -1,9 +1,9 @@
-//! Counts the durable batches of a map. Both the map itself and the other map of its store record the number.
-//! Pure.
+//! Counts the durable batches of a map. The count is recorded both in the map itself and in the store's other map.
+//! This module does no I/O.
 //!
-//! After each durable batch, the number is written to the other map without a sync. The recorded number is never
-//! too high. It survives a killed process, but a power cut may revert it. It lets the next start detect that a
-//! durable batch is missing, even if all remaining bytes are valid.
+//! After each durable batch, the count is written to the other map without a sync. The recorded count is never too
+//! high. It survives a killed process, but a power cut may revert it. It lets the next start detect that a durable
+//! batch is missing, even if all remaining bytes are valid.
 
 use super::batch::{Map, Write};
 
@@ -14,22 +14,22 @@ fn read(map: &Map, key: &[u8]) -> u64 {
     map.get(key).and_then(|bytes| bytes.first_chunk()).map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
 
-/// The number of durable batches of this map.
+/// The count of durable batches of this map.
 pub(in crate::store) fn own(map: &Map) -> u64 {
     read(map, OWN)
 }
 
-/// The number of durable batches of the other map; may be too low.
+/// The count of durable batches of the other map; may be too low.
 pub(in crate::store) fn partner_of(map: &Map) -> u64 {
     read(map, PARTNER)
 }
 
-/// Sets the number of this map.
+/// Sets this map's count.
 pub(in crate::store) fn write(count: u64) -> Write {
     Write::Put(OWN.to_vec(), count.to_le_bytes().to_vec())
 }
 
-/// Sets the number of the other map.
+/// Sets the other map's count.
 pub(super) fn partner_write(count: u64) -> Write {
     Write::Put(PARTNER.to_vec(), count.to_le_bytes().to_vec())
 }

@@ -1,4 +1,4 @@
-//! The current file of the journal: found after a restart, rewritten, appended to.
+//! The journal's current file: finding it after a restart, rewriting it, and appending to it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ pub(super) struct FoundJournal {
     pub(super) path: PathBuf,
     pub(super) epoch: u64,
     pub(super) payloads: Vec<Vec<u8>>,
-    /// `None`: it ends in an incomplete write and must be rewritten.
+    /// `None` if the journal ends in an incomplete write and must be rewritten.
     pub(super) journal: Option<Journal>,
     bytes: Vec<u8>,
 }
@@ -53,7 +53,7 @@ pub(super) fn read(
     let mut epochs = segment::epochs(disk, dir, table)?;
     let Some(newest) = epochs.pop() else { return Ok(None) };
     let found = Found::read(disk, dir, table, newest)?;
-    // A file gets its final name only after it is synced, so a missing header must have been lost afterwards.
+    // A file gets its final name only after it is synced, so if the header is missing, it was lost after the sync.
     let header = found
         .header
         .ok_or_else(|| Error::damaged(table, &found.path, 0, "the header is missing"))?;
@@ -138,7 +138,7 @@ impl Journal {
         let zeroed = match write_zeroed(&*file, 0, bytes, 0, STEP) {
             Ok(zeroed) => zeroed,
             Err(error) => {
-                // This frees the space, which a full disk needs elsewhere.
+                // Remove the file to free its space, because the disk may be full.
                 drop(disk.remove(&made));
                 return Err(Error::io("write", &made)(error));
             }
@@ -175,7 +175,7 @@ impl Journal {
     /// Records that everything below `end` is durable, and writes a mark to the file if no other write follows.
     /// Without the mark, damage to the last batch could look like an incomplete write.
     ///
-    /// The mark itself needs no sync: only a power cut can lose it, and is never written too early.
+    /// The mark itself needs no sync. Only a power cut can lose it, and it is never written too early.
     pub(super) fn synced(&mut self, end: u64) {
         self.durable_end = end;
         let room = self.offset + u64::try_from(record::OVERHEAD).expect("a small constant");

@@ -1,8 +1,8 @@
 //! A small ordered map on disk for vote, metadata and agent records.
 //!
 //! It is held in memory and written as a journal of batches, in the log's record format. The journal is rewritten
-//! when it has grown to several times its content. Not for large data. docs/design/storage.md explains why it is
-//! not sled.
+//! when it has grown to several times its content. It is not meant for large data. docs/design/storage.md explains
+//! why sled is not used.
 
 mod batch;
 mod count;
@@ -25,7 +25,7 @@ use super::record::MAX_PAYLOAD;
 use super::{DiskFault, Error, Table};
 use file::Journal;
 
-/// A journal is never rewritten below this length.
+/// A journal shorter than this is never rewritten.
 const COMPACT_FLOOR: u64 = 64 << 10;
 /// A journal is rewritten when it is this many times as long as its content.
 const COMPACT_FACTOR: u64 = 4;
@@ -97,7 +97,7 @@ impl Kv {
         ReadMap::read(disk, dir, table)
     }
 
-    /// Creates a map that contains `writes`, atomically and durably, in a folder that has none.
+    /// Creates a map that contains `writes`, atomically and durably. The folder must not have a map yet.
     pub(super) fn create(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -163,8 +163,8 @@ impl Kv {
     /// none of it, unless the batch is larger than one record (4 MiB).
     ///
     /// # Errors
-    /// [`Error::TooLarge`], [`Error::DiskFull`], [`Error::Io`]: nothing changed, and the call may be retried. A
-    /// restart may find the failed batch applied, unless a later one succeeded.
+    /// [`Error::TooLarge`], [`Error::DiskFull`], [`Error::Io`]: nothing changed, and the call may be retried.
+    /// After a restart, the failed batch may turn out to be applied, unless a later batch succeeded.
     pub fn apply(&self, writes: &[Write]) -> Result<(), Error> {
         self.write(|_map| writes.to_vec())
     }
@@ -213,7 +213,7 @@ impl Kv {
     /// Makes durable all batches that were applied before the call.
     ///
     /// # Errors
-    /// [`Error::Poisoned`] if the disk fails, now and in all later calls.
+    /// [`Error::Poisoned`] if the disk fails. All later calls then return the same error.
     pub fn sync(&self) -> Result<(), Error> {
         let _one_at_a_time = self.0.syncing.lock().expect("no holder of the map panics");
         self.0.fault.check()?;

@@ -55,7 +55,7 @@ impl ReadMap {
     }
 }
 
-/// Refuses a map with fewer batches than the other one has recorded.
+/// Refuses a map that has fewer batches than the other map has recorded for it.
 pub(in crate::store) fn check_counts(one: &ReadMap, two: &ReadMap) -> Result<(), Error> {
     for (map, other) in [(one, two), (two, one)] {
         let (found, expected) = (own(&map.map), partner_of(&other.map));

@@ -50,8 +50,8 @@ impl Cache {
         }
     }
 
-    /// The records of `range` while their payloads fit into `max_bytes`, at least one; `None` if the first one is
-    /// not cached.
+    /// The records of `range`, as many as fit into `max_bytes` of payload, but at least one; `None` if the first
+    /// record is not cached.
     pub(super) fn read(&self, range: &Range<u64>, max_bytes: usize) -> Option<Vec<Record>> {
         let oldest = self.records.front()?.index;
         let skip = usize::try_from(range.start.checked_sub(oldest)?).ok()?;

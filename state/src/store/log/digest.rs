@@ -1,7 +1,8 @@
 //! Digests of the log's content, so that two replicas can compare their records and not only the indexes.
 //!
-//! In memory only, eight bytes per record: the sum of the hashes of all records up to that one. Replicas purge at
-//! different positions, so only the difference of two sums can be compared between them.
+//! The digests are kept only in memory, and take eight bytes per record. A record's digest is the sum of the
+//! hashes of all records up to that one. Replicas purge at different positions, so they cannot compare the sums
+//! directly, only the difference between two sums.
 
 use std::collections::VecDeque;
 
@@ -14,8 +15,9 @@ pub struct Digest {
     pub end: u64,
     /// The term of that last record; 0 before the first one.
     pub term: u64,
-    /// The sum of the records' hashes. If two replicas have the same records between two positions, the difference
-    /// of the sums there is the same. If the records differ, so does the difference, almost certainly.
+    /// The sum of the records' hashes. If two replicas have the same records between two positions, the sum grows
+    /// by the same amount between those positions on both replicas. If the records differ, the amounts almost
+    /// certainly differ too.
     pub sum: u64,
 }
 

@@ -63,7 +63,7 @@ impl LogTable {
         SyncHandle::new(self.shared.clone())
     }
 
-    /// The lowest index that the log has, or can have after the next append.
+    /// The index of the first record, or of the next one if the log is empty.
     pub fn first_index(&self) -> u64 {
         self.shared.state().start
     }
@@ -156,7 +156,8 @@ impl LogTable {
             end >= self.shared.options.segment_bytes && !segment.offsets.is_empty()
         };
         if self.dirty_tail {
-            // This must be durable: otherwise a crash could restore the failed records in place of these.
+            // The new segment must be durable. If it were not, a crash could bring back the records of the failed
+            // write in place of the new ones.
             let handle = self.sync_handle();
             let _no_sync_meanwhile = handle.pause()?;
             let end = self.shared.state().end;
@@ -198,7 +199,7 @@ impl LogTable {
     /// Durable. Files are removed as a whole, so disk space is freed in steps.
     ///
     /// # Errors
-    /// Errors of the disk: the log then has all of the records, or none of them.
+    /// Errors of the disk: either all of the records were purged, or none.
     pub fn purge_upto(&mut self, last: Position) -> Result<(), Error> {
         let handle = self.sync_handle();
         let mut mark = handle.pause()?;
@@ -207,7 +208,7 @@ impl LogTable {
         }
         // The remaining records must not depend on files that are removed.
         handle.sync_paused(&mut mark)?;
-        // This is written first, so that a restart can always account for missing old files.
+        // The purged position is written first, so that a restart can always explain why old files are missing.
         self.shared.meta.set_last_purged(last)?;
         let beyond = {
             let mut state = self.shared.state();
@@ -226,7 +227,7 @@ impl LogTable {
         Ok(())
     }
 
-    /// Records how far the log is durable, for a clean stop or an idle phase.
+    /// Records how far the log is durable, at a clean stop or while the log is idle.
     ///
     /// # Errors
     /// Errors of the disk.

@@ -1,10 +1,10 @@
 //! Reads the log after a restart and classifies its end.
 //!
 //! A segment invalidates all records of older segments from its own first index on. Creating one new file is
-//! therefore enough to truncate the log. If the records end too early, the cause is an incomplete write, damage,
-//! or an old copy. An incomplete write whose sync never finished is cut off with a warning; damage and old copies
-//! are refused. The three causes are distinguished by the high-water mark, by the durable position in later
-//! records, and by the zeros that an incomplete write leaves.
+//! therefore enough to truncate the log. If the records end too early, there are three possible causes: an
+//! incomplete write, damage, or an old copy. An incomplete write whose sync never finished is cut off with a
+//! warning; damage and old copies are refused. The three causes are distinguished by the high-water mark, by the
+//! durable position in later records, and by the zeros that an incomplete write leaves.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -177,7 +177,7 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Returns an error if anything shows that the record after the end was durable.
+    /// Returns an error if there is any evidence that the first missing record had been durable.
     fn judge_end(&self, found: &Found, end: u64, files: &Files, at: usize) -> Result<(), Error> {
         let after = usize::try_from(end).unwrap_or(usize::MAX);
         let mut known = found.evidence(after);

@@ -46,7 +46,7 @@ pub(super) struct State {
     pub(super) segments: VecDeque<Segment>,
     pub(super) cache: Cache,
     pub(super) digests: Digests,
-    /// The lowest index that the log has, or can have after the next append.
+    /// The index of the first record, or of the next one if the log is empty.
     pub(super) start: u64,
     /// The index of the next record.
     pub(super) end: u64,
@@ -135,8 +135,8 @@ impl State {
         }
     }
 
-    /// If the log was purged up to a position beyond its end, continues the log after that position. Returns
-    /// whether that was the case.
+    /// If the log was purged up to a position beyond its end, continues the log after that position and returns
+    /// true.
     pub(super) fn jump_gap(&mut self) -> bool {
         let beyond = self.end < self.start;
         if beyond {
@@ -217,9 +217,9 @@ impl Shared {
         }
     }
 
-    /// Begins a new segment. Without `cut` it starts at the log's end and becomes durable with the next sync. With
-    /// `cut` it starts at that index and is durable immediately. Such a segment cuts off later records in older
-    /// segments, or jumps over a gap.
+    /// Begins a new segment. Without `cut`, the segment starts at the log's end and becomes durable with the next
+    /// sync. With `cut`, it starts at that index and is durable immediately. Such a segment truncates the records
+    /// of older segments from that index on, or skips a gap.
     pub(super) fn begin_segment(&self, cut: Option<u64>) -> Result<(), Error> {
         let (end, start, epoch, last, prev) = {
             let state = self.state();
@@ -295,7 +295,8 @@ pub(super) fn make(
     let zeroed = match write_zeroed(&*file, 0, header.encode().to_vec(), 0, step) {
         Ok(zeroed) => zeroed,
         Err(error) => {
-            // A header that reappears after a crash would invalidate records that are written from now on.
+            // Remove the file durably. If its header reappeared after a crash, it would invalidate the records
+            // that are written from now on.
             fault.watch(&path, disk.remove(&path).and_then(|()| disk.sync_dir(dir)))?;
             return Err(Error::io("write", &path)(error));
         }

@@ -31,8 +31,8 @@ impl SyncHandle {
     /// Makes durable every record that was appended before the call, and returns the newest one.
     ///
     /// # Errors
-    /// [`Error::Poisoned`] if the disk fails, now and in all later calls. After that, only records that were
-    /// already durable may be acknowledged.
+    /// [`Error::Poisoned`] if the disk fails. All later calls then return the same error, and only records that
+    /// were already durable may be acknowledged.
     pub fn sync(&self) -> Result<Option<Position>, Error> {
         let mut saved = self.pause()?;
         self.sync_paused(&mut saved)
@@ -98,8 +98,8 @@ impl SyncHandle {
         if planted(Mistake::LoseHighWater) {
             return Ok(());
         }
-        // A restart may find the new mark even if writing it failed, so the higher of the two marks counts when
-        // records are cut off.
+        // A restart may find the new mark even if writing it failed, so a later truncation must assume the higher
+        // of the old and the new mark.
         let at = saved.at.max(mark);
         *saved = Mark { at, durable: false };
         self.shared.meta.set_high_water(mark)?;
@@ -107,16 +107,16 @@ impl SyncHandle {
         Ok(())
     }
 
-    /// Writes the mark without a sync, if no record was appended after `last`. (If one was, that record already
-    /// shows that `last` was durable.) The mark lets the next start after a kill recognize a broken end of the log
-    /// as damage.
+    /// Writes the mark without a sync, if no record was appended after `last`. A later record would itself show
+    /// that `last` was durable. If the process is killed, the mark lets the next start recognize a broken end of
+    /// the log as damage.
     fn hint(&self, saved: &mut Mark, last: Option<Position>) -> Result<(), Error> {
         let Some(last) = last.filter(|last| Some(*last) != saved.at) else { return Ok(()) };
         if planted(Mistake::LoseHighWater) {
             return Ok(());
         }
         if self.shared.state().end == last.index + 1 {
-            // As in `save`, the mark counts even if writing it fails.
+            // As in `save`, the mark may reach the disk even if the write fails.
             *saved = Mark { at: Some(last), durable: false };
             self.shared.meta.hint_high_water(last)?;
         }

@@ -76,7 +76,7 @@ pub(super) enum Change {
     Done,
     /// The power is cut before it.
     Lost,
-    /// The power is cut after it, but before its result is returned.
+    /// The power is cut after the change, but before its result is returned.
     Unanswered,
 }
 
