@@ -1,7 +1,7 @@
 //! Measures placement: `cargo run --release -p swarm-control --example placements`.
 //!
-//! Optional arguments: nodes (1000), tasks (10000), runs (5). With a fourth argument, a number of nodes, it
-//! measures single changes in a full cluster of that size instead.
+//! Optional arguments: nodes (1000), tasks (10000), runs (5). A fourth argument is a number of nodes. If it is
+//! given, the program instead measures single changes in a full cluster of that size.
 
 use std::time::{Duration, Instant};
 

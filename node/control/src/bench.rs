@@ -104,14 +104,14 @@ pub fn view(nodes: u32, tasks: u32) -> Result<View, ParseNameError> {
 /// The time since any fixed moment.
 pub type Stopwatch<'w> = &'w mut dyn FnMut() -> Duration;
 
-/// The costs of single changes in a full cluster.
+/// The time that each kind of single change takes in a full cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Single {
     /// One more task that fits on one node.
     pub fits: Vec<Duration>,
     /// The same with a constraint and two nested `spread` preferences.
     pub choosy: Vec<Duration>,
-    /// One more task that fits nowhere, including the text of the reason.
+    /// One more task that fits nowhere, including the time to format the reason.
     pub waits: Vec<Duration>,
     /// A task was reported as running: nothing has to be done.
     pub runs: Vec<Duration>,
@@ -244,7 +244,7 @@ impl World {
         stopwatch: Stopwatch<'_>,
     ) -> Result<(Plan, Duration), ParseNameError> {
         let id = ServiceId::draw(&mut self.ids);
-        // The number selects the preferences.
+        // A service's number determines its placement preferences.
         let (first, bound) = match kind {
             Kind::Plain => (1_000_002, false),
             Kind::Choosy => (1_000_000, true),

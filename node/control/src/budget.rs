@@ -1,6 +1,6 @@
 //! `--min-available`: the minimum number of running tasks of a service during planned changes.
 //!
-//! This module decides whether one more task may be stopped; other modules choose the task. The minimum does not
+//! This module decides whether one more task may be stopped. Other modules choose which one. The minimum does not
 //! apply to crashes, lost nodes, scaling down, removal, or constraints that a node no longer meets.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,10 +53,10 @@ pub(crate) fn served(
     serving.map(|task| task.slot).collect()
 }
 
-/// The number of nodes to which a global service's minimum refers, if the minimum is a percentage. Nodes that
-/// accept tasks count. A node that an update in progress excludes counts while it still has a task of the service.
-/// Drained nodes count until the last of them has stopped its task, so that the minimum does not shrink with each
-/// stopped task. From then on, only the remaining nodes count, so that updates can continue.
+/// The number of nodes that counts as 100 % if a global service's minimum is a percentage. It includes the nodes
+/// that accept tasks. A node that is excluded by an ongoing update counts while it still has a task of the
+/// service. Drained nodes count until the last of them has stopped its task, so that the minimum does not shrink
+/// with each stopped task. After that, they no longer count, so that updates can continue.
 fn nodes_of(facts: Facts<'_>, service: &Service) -> usize {
     let (mut open, mut drained, mut drains) = (0, 0, false);
     let updated = service.update.as_ref().is_some_and(UpdateState::is_open);
@@ -107,12 +107,12 @@ pub(crate) fn costs_nothing(
         || others.any(|other| other.id != task.id && serves(facts, other) && !ends(other))
 }
 
-/// The budgets of services during a search for tasks to stop. Each budget is computed once for all considered
-/// tasks.
+/// The budgets of services during a search for tasks to stop. Each budget is computed once and reused for all
+/// candidates.
 #[derive(Debug, Default)]
 pub(crate) struct Budgets(BTreeMap<ServiceId, Option<Budget>>);
 
-/// How much of the budgets a choice of tasks has used so far.
+/// How much of each budget the tasks chosen so far have used.
 #[derive(Debug, Default)]
 pub(crate) struct Spent(BTreeMap<ServiceId, usize>);
 

@@ -1,8 +1,9 @@
 //! Compares declared objects with the existing ones, and returns the changes. Missing objects are created, and
-//! those that differ are updated. Objects that a set created are removed when they are no longer declared.
-//! Services are given in their stored form: valid, with complete node ids and image digests. Changes that the
-//! cluster made to a spec do not count as differences: forced updates, an autoscaled number of tasks, versions of
-//! configs and secrets. The contents of secrets are encrypted; equal contents yield equal ciphertexts.
+//! those that differ are updated. Objects that were created as part of a set are removed when the set no longer
+//! declares them. Services are given in their stored form: valid, with complete node ids and image digests.
+//! Changes that the cluster made to a spec do not count as differences: forced updates, an autoscaled number of
+//! tasks, versions of configs and secrets. Secrets are compared in encrypted form, since equal contents yield
+//! equal ciphertexts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use swarm_model::spec_error::SpecError;
 use swarm_model::task_template::{OnChange, TaskTemplate};
 use swarm_model::view::View;
 
-/// The labels that name the set which created an object: one for `swarm apply --set`, and one for stacks.
+/// The labels that record which set created an object: one for `swarm apply --set`, and one for stacks.
 const SET_LABELS: [&str; 2] = ["swarm.set", STACK_LABEL];
 
 /// Objects that users declare together.
@@ -38,7 +39,7 @@ pub enum Set {
 }
 
 impl Set {
-    /// The label of its objects, and the value of the label.
+    /// The key and the value of the label that marks the set's objects.
     fn label(&self) -> (&'static str, &str) {
         let [named, stack] = SET_LABELS;
         match self {
@@ -59,9 +60,9 @@ pub struct Declared {
     pub services: Vec<ServiceSpec>,
     /// The set that new objects belong to.
     pub set: Option<Set>,
-    /// Whether objects of the set that are not declared are removed. Volumes stay.
+    /// Whether to remove the set's objects that are no longer declared. Volumes are never removed.
     pub prune: bool,
-    /// Objects that are removed if they exist, regardless of their set. Volumes stay.
+    /// Objects that are removed if they exist, regardless of their set. Volumes are never removed.
     pub removed: BTreeSet<(Kind, Name)>,
 }
 
@@ -200,7 +201,7 @@ impl Planner<'_> {
             if let MountSource::Volume(volume) = &mut mount.source
                 && let Ok(name) = volume.name.parse()
             {
-                // The id of a new volume is added when the service is created.
+                // A volume that does not exist yet gets its id filled in when the service is created.
                 let there = self.view.object_named(Kind::Volume, &name);
                 volume.volume = there.map(|object| object.id);
             }
@@ -228,9 +229,9 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Finds the config or secret that a service names, and chooses its version: the one that the service already
-    /// uses if its content is current, or else the newest one. `old` holds the versions that the service used
-    /// before.
+    /// Finds the config or secret that a service names, and chooses its version. The service keeps the version
+    /// that it already uses if that version has the current content. If not, it gets the newest version. `old`
+    /// holds the versions that the service used before.
     fn resolve(
         &self,
         reference: Reference<'_>,
@@ -314,7 +315,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Whether balancers are in the network after the changes.
+    /// Whether any balancer will be in the network after the changes.
     fn has_balancers(&self, network: &Name, declared: &Declared) -> bool {
         let is_removed = |name: &Name| {
             let mut steps = self.done.steps.iter().filter(|it| it.kind == Kind::Balancer);
@@ -325,7 +326,7 @@ impl Planner<'_> {
         old.chain(new).any(|it| it.network == network.as_str())
     }
 
-    /// Whether tasks that have not ended are in the network.
+    /// Whether the network has any task that has not ended.
     fn is_joined(&self, network: ObjectId) -> bool {
         let mut tasks = self.view.tasks.values().filter(|task| task.holds_node());
         tasks.any(|task| task.template.runtime.program().uses().any(|it| it.id == network))
@@ -423,7 +424,8 @@ fn in_order<'a>(view: &'a View, services: &'a [ServiceSpec]) -> Vec<&'a ServiceS
     };
     let (mut seen, mut ordered) = (BTreeSet::new(), Vec::new());
     for spec in services {
-        // The path of the depth-first search: names, each with the number of its dependencies that were visited.
+        // The path of the depth-first search. Each entry has a service's name and the number of its dependencies
+        // visited so far.
         let mut way = vec![(&spec.name, 0)];
         while let Some((name, at)) = way.pop() {
             if at == 0 && !seen.insert(name) {

@@ -1,7 +1,7 @@
 //! The plan under construction. It is bounded, and has at most one change per object. A second change would be
 //! refused, because the first one bumps the object's version.
 //!
-//! It checks no other rules.
+//! This module checks no other rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -216,7 +216,7 @@ impl Draft {
         allowed
     }
 
-    /// The same for `tasks` that are each the only one in their slot; the budget is computed once.
+    /// Like `give_way_within`, for `tasks` that are each the only one in their slot. The budget is computed once.
     pub(crate) fn give_way_within_budget(
         &mut self,
         facts: Facts<'_>,

@@ -21,20 +21,20 @@ use crate::volume_affinity::is_at_home;
 pub(crate) enum Stance {
     /// The task is as it should be.
     Good,
-    /// The task has an older template. This includes a task whose node is excluded only by the new template's
-    /// constraints. Such a task keeps running until the new version has proven itself.
+    /// The task has an older template. This also applies if the task's node meets the old constraints but not the
+    /// new ones. Such a task keeps running until the new version has proven itself.
     Outdated,
     /// The node is being drained. The task runs until its replacement is running, but not past the deadline.
     Drained {
-        /// When the task is stopped at the latest.
+        /// The latest time at which the task is stopped.
         deadline: Option<Timestamp>,
     },
     /// The node no longer meets the constraints under which the task was placed. The task runs until its
     /// replacement is running. If no node can take the replacement, the task is stopped immediately, because
     /// constraints are mandatory. A `NoExecute` taint counts as a constraint.
     Forbidden,
-    /// A user asked to move the task to another node. The task runs until its replacement is running, and stays if
-    /// the replacement does not fit on that node.
+    /// A user asked to move the task to another node. The task runs until its replacement is running. If the
+    /// replacement does not fit on that node, the task stays where it is.
     Evicted {
         /// The other node.
         to: NodeId,
@@ -72,8 +72,9 @@ pub(crate) fn stance(facts: Facts<'_>, service: &Service, task: &Task) -> Stance
     }
 }
 
-/// The node to which `task` should move at a user's request, if the task runs and the request is still valid.
-/// During an update, the update places the tasks. A request that cannot be met expires after a while.
+/// The node to which a user asked to move `task`, if the task is running and the request is still valid. Requests
+/// are ignored during an update, because the update places the tasks. A request that cannot be met expires after a
+/// while.
 fn evicted(facts: Facts<'_>, service: &Service, task: &Task) -> Option<NodeId> {
     let (at, to) = match task.eviction? {
         Eviction::Rebalanced { at, to } => (at, to),
@@ -98,14 +99,13 @@ pub(crate) fn meets_constraints(service: &Service, node: &Node) -> bool {
     allows(service, &service.template, node)
 }
 
-/// Whether the version of `task` differs from the current one of `service`, and `node` is suitable for the task's
-/// version.
+/// Whether `task` has a different version than `service`, and `node` is still suitable for the task's version.
 pub(crate) fn is_left_behind(service: &Service, task: &Task, node: &Node) -> bool {
     !is_current(task, service) && allows(service, &task.template, node)
 }
 
-/// Whether `node` is suitable for the new template, while `service` still carries the template from before the
-/// update.
+/// Whether `node` is suitable for the service's new template. The template is read from the view, because
+/// `service` still carries the one from before the update.
 fn awaits_its_turn(facts: Facts<'_>, service: &Service, node: &Node) -> bool {
     let newest = facts.view.services.get(&service.id);
     newest.is_some_and(|newest| meets_constraints(newest, node))
@@ -116,8 +116,8 @@ fn allows(service: &Service, template: &TaskTemplate, node: &Node) -> bool {
         && taints::effect(service, template, node) != Some(Effect::NoExecute)
 }
 
-/// Whether `task` waits for its unreachable node. It does if its data is on that node, if its slot belongs to the
-/// node, or if both its own template and its replacement's have `reschedule: never`.
+/// Whether `task` waits for its unreachable node. It waits in three cases: its data is on that node, its slot
+/// belongs to that node, or `reschedule: never` is set in both the task's template and its replacement's.
 fn waits_for_its_node(facts: Facts<'_>, service: &Service, task: &Task) -> bool {
     if is_at_home(facts.view, service, task) {
         return true;

@@ -23,7 +23,7 @@ pub fn explain(view: &View, service: ServiceId, now: Timestamp) -> Option<Explan
     explain_with(view, service, now, &Platforms::default())
 }
 
-/// The same, with the platforms of the service's images.
+/// Like [`explain`], but also takes the platforms of the service's images into account.
 pub fn explain_with(
     view: &View,
     service: ServiceId,
@@ -75,7 +75,7 @@ fn bound(view: &View, service: &Service, task: &Task) -> Option<Waiting> {
     Some(Waiting { slot: task.slot, since: task.status.since, reason, until: None })
 }
 
-/// The output of a task's probes, if they prevent it from being running or ready.
+/// The output of a task's probes, if they keep the task from counting as running or ready.
 fn unready(places: &Places<'_>, task: &Task) -> Option<Waiting> {
     let status = &task.status;
     let health = status.health.as_ref().filter(|health| task.is_active() && !health.ready)?;

@@ -22,12 +22,13 @@ use crate::platforms::Platforms;
 pub(crate) enum Gate {
     /// All services on which it depends are up.
     Open {
-        /// The time since which they have been up. It is exact only for services in an update, which rely on it.
+        /// The time since which they have been up. It is exact only for services in an update, because only
+        /// updates depend on the exact time.
         since: Timestamp,
     },
     /// The tasks must wait.
     Shut {
-        /// The services for which they wait, and why those are not up.
+        /// The services that the tasks wait for, and why those services are not up.
         why: Rc<str>,
     },
 }
@@ -57,7 +58,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) platforms: &'a Platforms,
 }
 
-/// Empty data for reading a view without a round.
+/// Empty placeholder data, used to read a view outside of a round.
 #[derive(Debug, Default)]
 pub(crate) struct Nothing {
     former: BTreeMap<ServiceId, Service>,
@@ -66,7 +67,7 @@ pub(crate) struct Nothing {
     platforms: Platforms,
 }
 
-/// The services of `view` for [`Facts::former`].
+/// Builds [`Facts::former`] for `services`.
 pub(crate) fn former<'s>(
     view: &View,
     services: impl Iterator<Item = &'s Service>,
@@ -88,7 +89,7 @@ pub(crate) enum Host<'a> {
 }
 
 impl<'a> Host<'a> {
-    /// Classifies a member.
+    /// Classifies a node that is a member of the cluster.
     pub(crate) fn member(node: &'a Node) -> Self {
         match node.status.reachability {
             Reachability::Down => Self::Down(node),
@@ -98,7 +99,7 @@ impl<'a> Host<'a> {
 }
 
 impl<'a> Facts<'a> {
-    /// Facts for reading `view` without a round.
+    /// Facts for reading `view` outside of a round.
     pub(crate) fn for_reading(view: &'a View, now: Timestamp, nothing: &'a Nothing) -> Self {
         let Nothing { former, untried, gates, platforms } = nothing;
         let (led_since, still) = (Timestamp::default(), false);

@@ -68,7 +68,7 @@ fn state(view: &View, name: &Name, exact: bool) -> State {
         heard && task.is_active() && task.status.is_ready()
     };
     let mut running = view.tasks_of(service.id).map(AsRef::as_ref).filter(runs);
-    // The smaller value, in case a node's clock is wrong.
+    // Use the earlier time, in case a node's clock is wrong.
     let since = |task: &Task| task.status.since.min(task.meta.updated_at);
     let since = if exact { running.map(since).min() } else { running.next().map(since) };
     since.ok_or_else(|| "none of its tasks is running".to_owned())

@@ -1,5 +1,5 @@
-//! The reasons shown in task lists: why tasks that should be replaced are still running, and why desired tasks are
-//! not.
+//! The reasons shown in task lists: why a task that should be replaced is still running, and why a desired task is
+//! not running.
 //!
 //! It uses the rules of `reconcile`, but decides nothing.
 
@@ -42,7 +42,7 @@ struct Known {
     /// Whether a task of its newest version is running.
     runs_anew: OnceCell<bool>,
     budget: OnceCell<Option<Budget>>,
-    /// Whether at least one suitable node has not rejected its newest version.
+    /// Whether at least one suitable node has not rejected the service's newest version.
     untried: OnceCell<bool>,
 }
 
@@ -52,16 +52,16 @@ impl<'v> HeldBack<'v> {
         Self { view, now, services: BTreeMap::new() }
     }
 
-    /// Why `task` is still running although it should be replaced: its replacement waits for other services or has
-    /// just failed, or the service's minimum does not allow stopping it. If the update order is automatic, the
-    /// minimum is not reported, because it is unknown whether the task must stop first. In that case, the waiting
-    /// new task names the missing resources.
+    /// Why `task` is still running although it should be replaced. Either its replacement waits for other services
+    /// or has just failed, or the service's minimum does not allow stopping `task`. If the update order is
+    /// automatic, the minimum is not reported, because it is unknown whether `task` must stop first. The waiting
+    /// new task then names the missing resources instead.
     pub(crate) fn why(&mut self, task: &Task) -> Option<String> {
         let known = self.services.entry(task.service).or_default();
         why_held_back(self.view, task, self.now, known)
     }
 
-    /// The last rejection of `task`, which is desired, if every suitable node has rejected it.
+    /// The last rejection of the desired `task`, if every suitable node has rejected it.
     pub(crate) fn rejected(&mut self, task: &Task) -> Option<String> {
         let service = self.view.services.get(&task.service)?;
         let nothing = Default::default();
@@ -137,7 +137,7 @@ fn has_failed_beside(view: &View, service: &Service, task: &Task, now: Timestamp
     })
 }
 
-/// Whether `task` of a global service runs on a node that a completed update has excluded.
+/// Whether `task` belongs to a global service and runs on a node that a completed update has excluded.
 fn is_to_leave(view: &View, service: &Service, task: &Task) -> bool {
     let Slot::Node(id) = task.slot else { return false };
     let excluded = view.nodes.get(&id).is_some_and(|node| !meets_constraints(service, node));

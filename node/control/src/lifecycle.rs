@@ -13,8 +13,8 @@ use crate::draft::Draft;
 use crate::facts::{Facts, Host};
 use crate::reaper;
 
-/// How long a stopped task of an unreachable node is kept, so that the node can still be told to stop it. After
-/// this time, the task counts as ended. (Swarmkit waits the same time.)
+/// How long a stopped task of an unreachable node is kept, so that the node can still be told to stop the task.
+/// After this time, the task counts as ended. (Swarmkit waits the same time.)
 pub const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 3600);
 
 /// Takes the removal of a service one step further.
@@ -39,7 +39,8 @@ pub(crate) fn remove_task(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
     give_up_lost(facts, task, draft);
 }
 
-/// Marks a task as orphaned if its node was removed, or was unreachable for too long after the task was stopped.
+/// Marks a task as orphaned if its node was removed, or if the task was stopped and its node has been unreachable
+/// for too long.
 pub(crate) fn give_up_lost(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
     if task.status.state.is_terminal() {
         return;
@@ -55,7 +56,8 @@ pub(crate) fn give_up_lost(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
     }
 }
 
-/// When the stopped tasks of a node that has been unreachable since `since` are marked as orphaned.
+/// The time at which a node's stopped tasks are marked as orphaned, if the node has been unreachable since
+/// `since`.
 pub(crate) fn gives_up_at(since: Timestamp) -> Timestamp {
     since.after(ORPHAN_AFTER)
 }

@@ -1,4 +1,4 @@
-//! The outlook of a task: whether it starts later or is not retried, and why.
+//! The outlook of a task: whether it will start later or will not be retried, and why.
 //!
 //! It uses the rules of the orchestrator, but decides nothing and ignores placement.
 
@@ -50,7 +50,7 @@ pub fn outlook(view: &View, task: &Task, now: Timestamp) -> Outlook {
     let service = view.services.get(&task.service).filter(|service| !service.removing);
     let Some(service) = service else { return Outlook::Open };
     // While an update waits for a user's decision, slots that have not been updated keep the previous version. At
-    // any other time, they are about to be updated.
+    // any other time, such slots are about to get the new version.
     let stands = service.update.as_ref().is_some_and(UpdateState::awaits_user);
     let former = view.former(service).filter(|_| stands);
     let mut made_from = [Some(&**service), former.as_ref()].into_iter().flatten();

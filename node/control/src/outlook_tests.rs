@@ -7,7 +7,8 @@ use swarm_model::share::Share;
 use super::*;
 use crate::testing::{Cluster, spec, template};
 
-/// The outlooks for all tasks of a service with one slot, oldest first, when nothing is left to do now.
+/// Runs a service with one slot until nothing is left to do at the current time. Returns the outlooks of all its
+/// tasks, oldest first.
 fn outlooks(program: &str, policy: RestartPolicy, in_time: bool) -> Vec<Outlook> {
     let mut cluster = Cluster::new(1);
     let mut bad = template(program);

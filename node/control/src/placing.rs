@@ -21,10 +21,10 @@ use crate::restart::delayed_until;
 use crate::scheduler::{Fate, PreemptionResult, Scheduler};
 use crate::volume_affinity;
 
-/// Delay before lower-ranked tasks search for room again, if this round has already examined many nodes.
+/// If this round has already examined many nodes, lower-ranked tasks search for room again after this delay.
 const LATER: Duration = Duration::from_secs(1);
 
-/// Adds to `draft` the node for each of `needs`, or the reason why there is none.
+/// Places each of `needs`, and records in `draft` its node or the reason why there is none.
 pub(crate) fn place<'a>(
     scheduler: Scheduler<'a>,
     mut needs: Needs<'a>,
@@ -44,7 +44,7 @@ struct Placing<'a> {
     draft: Draft,
     /// Services with a task that was placed in this round.
     started: BTreeSet<ServiceId>,
-    /// For services in an update: how many more tasks may be retried beside the old ones.
+    /// For services in an update: how many more tasks may be retried while the old tasks still run.
     permits: BTreeMap<ServiceId, usize>,
     /// For services with ports: tasks that are being stopped and whose replacements run on other nodes.
     leaving: BTreeMap<ServiceId, Vec<&'a Task>>,
@@ -67,8 +67,8 @@ fn importance(service: &Service) -> impl Ord + use<> {
 impl<'a> Placing<'a> {
     /// Places tasks by priority. Tasks of equal priority are placed in this order: (1) tasks whose slot has just
     /// lost its place, so that no waiting task takes that place; (2) waiting tasks, oldest first; (3) successors
-    /// of tasks for which room is being made; (4) preempted tasks, which would take the room made for others if
-    /// they came earlier; (5) all other new tasks. The reasons for waiting are recorded last.
+    /// of tasks for which room is being made; (4) preempted tasks, which come late so that they cannot take the
+    /// room made for others; (5) all other new tasks. The reasons for waiting are recorded last.
     fn place(&mut self, needs: Needs<'a>, ids: &mut dyn IdSource) {
         let Needs { mut waiting, new, .. } = needs;
         waiting.sort_by_cached_key(|(task, need)| {
@@ -125,8 +125,8 @@ impl<'a> Placing<'a> {
     }
 
     /// Why a task is not placed, regardless of free resources. It may wait for other services or for an update
-    /// permit. A task with dependencies also waits for the end of its `delay`, because they may be down again by
-    /// then.
+    /// permit. A task with dependencies also waits until its `delay` is over, because the dependencies may be down
+    /// again by then.
     fn held_up(&self, need: &Need<'_>, delay: Option<Timestamp>) -> Option<Rc<str>> {
         let Need { service, trial, .. } = need;
         if let Some(why) = self.scheduler.facts().shut(service) {
@@ -158,7 +158,7 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// Places `task`, which waits. Returns whether there was a node.
+    /// Places the waiting `task`. Returns whether it got a node.
     fn place_waiting(&mut self, task: &'a Task, need: &Need<'a>) -> bool {
         if self.held_up(need, delayed_until(task, self.scheduler.now())).is_some() {
             self.yield_place(need, Wait::HeldUp);
@@ -179,7 +179,7 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// The previous task in the slot of `need`, if room is being made for it and the plan removes it.
+    /// The previous task in the slot of `need`, if room is being made for that task and the plan removes it.
     fn replaced_task(&self, need: &Need<'a>) -> Option<&'a Task> {
         let view = self.scheduler.facts().view;
         if view.making_room.is_empty() {
@@ -191,7 +191,8 @@ impl<'a> Placing<'a> {
         })
     }
 
-    /// Creates the task of `need`, placed if there is room; `before` is its [`Self::replaced_task`].
+    /// Creates the task for `need`, and places it if there is room. `before` is the result of
+    /// [`Self::replaced_task`].
     fn place_new(
         &mut self,
         before: Option<&Task>,
@@ -246,8 +247,8 @@ impl<'a> Placing<'a> {
     }
 
     /// Stops the old task before its replacement has a node, if this makes room for the replacement or if the old
-    /// task must not stay on its node. Returns true if the task is stopped, or if another task that is already
-    /// being stopped makes room.
+    /// task must not stay on its node. Returns true if the old task is stopped, or if room will be freed by
+    /// another task that is already being stopped.
     fn yield_place(&mut self, need: &Need<'a>, wait: Wait) -> bool {
         let helps = |old: &Old<'_>| match wait {
             Wait::NoRoom if need.trial == Trial::Retry => false,
@@ -297,9 +298,9 @@ impl<'a> Placing<'a> {
         leaving.iter().any(|task| self.scheduler.fits_in_place(service, task))
     }
 
-    /// Handles a `task` that waits to replace a running task on a drained node. If its ports are in use on all
-    /// other nodes, the running task is stopped, provided that the budget allows it. Without this, the running
-    /// task would never leave its node.
+    /// Handles a `task` that waits to replace a running task on a drained node. If the ports of `task` are in use
+    /// on all other nodes, this stops the running task, provided that the budget allows it. Without this, the
+    /// running task would never leave its node.
     fn vacate(&mut self, task: &Task, need: &Need<'a>) {
         let Some(Old { task: old, stance: Stance::Drained { .. } }) = need.old else { return };
         let (facts, service) = (self.scheduler.facts(), need.service);

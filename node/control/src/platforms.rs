@@ -36,8 +36,8 @@ impl Platforms {
         self.0.retain(|image, _| used.contains(image.as_str()));
     }
 
-    /// The machines that cannot run tasks of `service`. Empty if no node of the cluster can run them. In that case
-    /// some node makes an attempt, because its error is the best explanation.
+    /// The machines that cannot run tasks of `service`. If no node of the cluster can run the tasks, the result is
+    /// empty. One node then tries anyway, because its error message is the best explanation for the user.
     pub(crate) fn lacks<'a>(&'a self, view: &View, service: &Service) -> Lacks<&'a str> {
         let images = service.template.runtime.images().filter_map(|image| self.0.get(image));
         let lacks: Lacks<&str> =

@@ -18,7 +18,8 @@ pub(crate) fn forget(facts: Facts<'_>, task: &Task, draft: &mut Draft) {
 }
 
 /// Trims the history of one slot to `limit` ended tasks, plus those that are `needed`. The newest task is kept
-/// while the slot has no `successor`, because it carries the restart record and shows that the slot is finished.
+/// while the slot has no `successor`, because that task carries the restart record and shows that the slot is
+/// finished.
 pub(crate) fn trim_history(
     tasks: &[&Task],
     successor: bool,

@@ -1,8 +1,8 @@
 //! The reasons why tasks wait, as shown in their status, and how often they are updated.
 //!
-//! The texts contain figures that change constantly, and each update is a replicated write. Therefore only the
-//! first waiting tasks of each service are updated within seconds. The remaining tasks are updated at intervals
-//! that grow with their number. `explain` always shows the current reason.
+//! The texts contain figures that change constantly, and each update is a replicated write. For that reason, only
+//! the first few waiting tasks of each service are updated within seconds. The more tasks are waiting, the less
+//! often the rest are updated. `explain` always shows the current reason.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,8 +35,8 @@ pub(crate) fn in_turn<'a, T>(mut unplaced: Vec<(&'a Task, T)>) -> Vec<(&'a Task,
     turns.into_iter().map(|(_, waits)| waits).collect()
 }
 
-/// How long the text of the task at position `turn` of `count` waiting tasks stays unchanged. In total, about
-/// twenty texts per second are written, regardless of the number of waiting tasks.
+/// How long a task's reason stays unchanged if the task is at position `turn` among `count` waiting tasks. In
+/// total, about twenty reasons per second are written, regardless of the number of waiting tasks.
 fn interval(turn: usize, count: usize) -> Duration {
     let times = 1 + (turn / STEP).min(count / ALL);
     EVERY.saturating_mul(u32::try_from(times).unwrap_or(u32::MAX))

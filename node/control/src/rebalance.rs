@@ -1,8 +1,8 @@
 //! Rebalancing: finds tasks that would be better placed on another node, after nodes were added, came back, or
 //! were filled unevenly.
 //!
-//! It only proposes moves, at a user's request. Each move improves one criterion and makes no higher-ranked one
-//! worse, so repeated calls terminate.
+//! It only proposes moves, at a user's request. Each move improves one criterion without making a more important
+//! one worse, so repeated calls eventually find no more moves.
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
@@ -20,8 +20,8 @@ use crate::gate;
 use crate::places::Places;
 use crate::scheduler::{Balance, Gain, Pair};
 
-/// The best moves, at most `most`. Global services, jobs, and services that are in an update or use `binpack` are
-/// skipped.
+/// Returns up to `most` moves, the best first. Global services, jobs, and services that are in an update or use
+/// `binpack` are skipped.
 pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
     // Services in an update are skipped.
     let nothing = Default::default();
@@ -39,7 +39,7 @@ pub fn rebalance(view: &View, most: usize, now: Timestamp) -> Vec<Move> {
     round.moves
 }
 
-/// Whether all tasks of `service` run on permitted nodes, none is being replaced, and another one could start.
+/// Whether all tasks of `service` run on permitted nodes, none is being replaced, and one more task could start.
 fn is_at_rest(facts: Facts<'_>, service: &Service) -> bool {
     let moves = match service.spec.mode {
         ServiceMode::Replicated { .. } => true,
@@ -82,7 +82,7 @@ impl<'a> Round<'a> {
             && let Some((known, id)) = heap.pop()
         {
             let service = services[&id];
-            // Moves of other services may have changed the best move of this one.
+            // Moving tasks of other services may have changed the best move for this service.
             let Some(pair) = self.balance.best(service) else { continue };
             if pair.gain < known && heap.peek().is_some_and(|(next, _)| *next > pair.gain) {
                 heap.push((pair.gain, id));
@@ -97,7 +97,7 @@ impl<'a> Round<'a> {
         moved && self.moves.len() < most
     }
 
-    /// Moves one task between the nodes of `pair`; returns whether there is one.
+    /// Moves one task between the nodes of `pair`. Returns whether there was a task to move.
     fn make(&mut self, service: &'a Service, pair: &Pair) -> bool {
         let (from, to) = (self.balance.node(pair.from), self.balance.node(pair.to));
         let moved: BTreeSet<TaskId> = self.moves.iter().map(|it| it.task).collect();

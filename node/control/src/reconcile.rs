@@ -21,9 +21,9 @@ use crate::scheduler::{self, Scheduler};
 use crate::scope::Scope;
 use crate::survey::{self, Survey};
 
-/// Decides which changes are needed. An empty plan means that everything is as desired, or that the cluster waits
-/// for nodes, for resources, or for the times in `later`. At each of those times, the caller must call this
-/// function again for the corresponding service.
+/// Decides which changes are needed. An empty plan means that everything is as desired, or that the cluster is
+/// waiting for nodes, for resources, or for the times in `later`. At each of those times, the caller must call
+/// this function again for the corresponding service.
 ///
 /// A change may be refused if its object has changed in the meantime; the next round decides again.
 pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSource) -> Plan {
@@ -57,8 +57,8 @@ pub fn reconcile(view: &View, scope: &Scope, now: Timestamp, ids: &mut dyn IdSou
     for need in waiting.chain(needs.new.iter().map(|(_, need)| need)) {
         *demand.entry(need.service.id).or_default() += 1;
     }
-    // Some tasks for which room is being made are removed by this plan, or wait for other services. Their room is
-    // available to others.
+    // If this plan removes a task for which room is being made, or that task waits for other services, its room is
+    // available to other tasks.
     let waits = |by: TaskId| {
         let service = view.tasks.get(&by).and_then(|task| view.services.get(&task.service));
         service.is_some_and(|service| facts.shut(service).is_some())

@@ -1,6 +1,6 @@
 //! Decides whether and when a task that ended by itself is restarted.
 //!
-//! Lost, drained and outdated tasks are replaced under every policy, see `orchestrator`.
+//! Lost, drained and outdated tasks are replaced regardless of the restart policy; see `orchestrator`.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ use swarm_model::units::Timestamp;
 /// Jitter in thousandths: a delay is between 80 % and 120 % of its nominal length.
 const JITTER_PERMILLE: u64 = 200;
 
-/// The consequence of the end of a task.
+/// What happens after a task has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// The task is replaced.
     Restart {
         /// The restart record of its slot.
         record: RestartRecord,
-        /// The earliest start; `None` is at once.
+        /// The earliest start; `None` means immediately.
         not_before: Option<Timestamp>,
     },
     /// The task is not replaced.
@@ -68,7 +68,8 @@ fn current_record(task: &Task, policy: &RestartPolicy, ended_at: Timestamp) -> R
         Some(_) => task.ran_at,
         None => Some(made_at),
     };
-    // The earlier of the node's and the leader's times: a wrong clock must not look like a long healthy phase.
+    // Use the earlier of the node's and the leader's times, so that a wrong clock cannot make the task appear
+    // healthy for a long time.
     let end = ended_at.min(task.status.since);
     if healthy_since.is_some_and(|since| end.since(since) >= HEALTHY_AFTER) {
         record.streak = 0;
@@ -102,7 +103,7 @@ fn longest_delay(policy: &RestartPolicy) -> Duration {
 }
 
 /// When the delay of `task` ends; `None` if it is over. If the end is further away than the longest possible
-/// delay, it was set by a wrong clock, and the delay counts as over.
+/// delay, a wrong clock must have set it, so the delay counts as over.
 pub(crate) fn delayed_until(task: &Task, now: Timestamp) -> Option<Timestamp> {
     let until = task.not_before.filter(|until| *until > now)?;
     let believable = until.since(now) <= longest_delay(&task.template.restart_policy);

@@ -1,4 +1,4 @@
-//! Delays of restarts, and ends without a restart.
+//! Tests of restart delays, and of tasks that end without a restart.
 
 use std::sync::Arc;
 

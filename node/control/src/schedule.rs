@@ -1,9 +1,9 @@
 //! Due times of jobs: evaluates cron expressions in a time zone.
 //!
 //! The time zone database is compiled in, so that every leader uses the same one. Each period between two changes
-//! of the UTC offset is evaluated separately, because within it local times differ from UTC by a constant.
-//! Daylight saving is handled as in Vixie's cron: a local time that is skipped is due when the clock jumps, and
-//! one that occurs twice is due once. An expression with all hours (`*`, `0-23`) follows elapsed time instead.
+//! of the UTC offset is evaluated separately, because the offset is constant within it. Daylight saving is handled
+//! as in Vixie's cron: a skipped local time is due when the clock jumps, and a local time that occurs twice is due
+//! only once. An expression that matches all hours (`*`, `0-23`) follows elapsed time instead.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ pub(crate) struct Due {
     pub(crate) fire: Vec<Timestamp>,
     /// The new cursor of the schedule; `None` if there is nothing to decide.
     pub(crate) cursor: Option<Timestamp>,
-    /// When to look again even if nothing happens.
+    /// When to check the schedule again even if no event occurs.
     pub(crate) next: Option<Timestamp>,
 }
 
@@ -106,15 +106,15 @@ impl<'a> Schedule<'a> {
                 // The clock skips the due time.
                 return Some(from);
             }
-            // Local times that occur again were handled before.
+            // Local times that repeat after the clock was set back have already been handled.
             start = start.max(self.shown_until(from));
         }
         let found = next_civil(cron, start, end)?;
         offset.to_timestamp(found).ok()
     }
 
-    /// The local time of the last clock change before `at`, as the clock showed it just before the change. If the
-    /// clock was set back, the local times leading up to it occur a second time.
+    /// The local time that the clock showed just before its last change before `at`. If the clock was set back,
+    /// the local times leading up to the result occur a second time.
     fn shown_until(&self, at: Moment) -> DateTime {
         let next = at + SignedDuration::from_secs(1);
         let Some(change) = self.zone.preceding(next).next() else { return DateTime::MIN };
@@ -122,7 +122,7 @@ impl<'a> Schedule<'a> {
         self.zone.to_offset(change - SignedDuration::from_secs(1)).to_datetime(change)
     }
 
-    /// The decision that is needed at `now`. `busy` is the start of the newest run, if it is active.
+    /// The decision that is needed at `now`. `busy` is the start time of the newest run, if that run is active.
     pub(crate) fn due(&self, state: ScheduleState, now: Timestamp, busy: Option<Timestamp>) -> Due {
         let cursor = state.cursor;
         if cursor.since(now) > AHEAD_MAX {
@@ -145,17 +145,18 @@ impl<'a> Schedule<'a> {
             // Only one of the due times can start a run now: the newest one.
             drop(fire.drain(..fire.len().saturating_sub(1)));
         }
-        // The cursor is not advanced to `now`: if this clock is ahead, due times before the correct time would be
-        // lost.
+        // Do not advance the cursor to `now`. If this clock is ahead, that would skip due times that really lie in
+        // the future.
         let cursor = fire.last().copied();
         Due { fire, cursor, next }
     }
 
-    /// Reduces `fire` to the runs that start now, under the policy that gives every missed time a run. The first
-    /// `missed` entries are the missed times. Their runs start one after the other, unless runs may overlap.
+    /// Reduces `fire` to the runs that start now, under the catch-up policy that starts a run for every missed
+    /// time. The first `missed` entries are the missed times. Their runs start one after the other, unless runs
+    /// may overlap.
     fn in_turn(&self, fire: &mut Vec<Timestamp>, missed: usize, busy: Option<Timestamp>) {
-        // An active run suppresses the runs that become due while it is active. Runs that were due before it
-        // started wait for it to end.
+        // Runs that become due during an active run are skipped. Runs that were due before the active run started
+        // wait for it to end.
         let before = busy.map_or(0, |began| fire.partition_point(|due| *due <= began));
         let waiting = missed.max(before);
         match self.spec.overlap {
@@ -169,11 +170,12 @@ impl<'a> Schedule<'a> {
         }
     }
 
-    /// The newest due times after `cursor` up to `now`, limited to as many as can matter.
+    /// The newest due times after `cursor` and up to `now`. Returns only as many as can affect the decision.
     fn missed(&self, cursor: Timestamp, now: Timestamp) -> Vec<Timestamp> {
         let mut span = LATE.saturating_add(Duration::from_secs(1));
         loop {
-            // Searches backwards in growing steps, because a schedule with seconds may have missed years.
+            // Searches backwards in growing steps, because a schedule that fires every few seconds may have years
+            // of missed times.
             let from = Timestamp::from_millis(now.as_millis().saturating_sub(span_millis(span)));
             let begin = from.max(cursor);
             let mut times: Vec<Timestamp> = Vec::new();
@@ -200,7 +202,7 @@ fn span_millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The first local time that `cron` matches, from `from` on and before `until`.
+/// The first local time that `cron` matches, at or after `from` and before `until`.
 fn next_civil(cron: &Cron, from: DateTime, until: Option<DateTime>) -> Option<DateTime> {
     let last = from.date().year().saturating_add(YEARS_MAX);
     let mut date = from.date();

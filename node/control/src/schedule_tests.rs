@@ -101,7 +101,7 @@ fn unknown_time_zone_is_refused_with_the_nearest_names() {
     assert!(Schedule::new(&spec("@daily", "europe/berlin")).is_ok());
 }
 
-/// The due times that start a run. With `busy`, a run is active that began at `cursor`.
+/// The due times that start a run. If `busy` is set, a run began at `cursor` and is still active.
 fn due(spec: &ScheduleSpec, cursor: &str, now: &str, busy: bool) -> Vec<String> {
     let state = ScheduleState { cursor: at(cursor) };
     let busy = busy.then_some(state.cursor);

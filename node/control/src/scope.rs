@@ -1,9 +1,9 @@
 //! The part of the view that a round considers.
 //!
 //! A scope is an optimization. Every round considers tasks that wait for a node or were rejected, even with an
-//! empty scope. Tasks that wait for other services are considered when those services change. A round that
-//! considers a service finds the delays and deadlines of its tasks, and requests another round for that service
-//! when they end.
+//! empty scope. Tasks that wait for other services are considered only when those services change. A round that
+//! considers a service finds the delays and deadlines of its tasks, and requests another round for the time at
+//! which each of them expires.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ pub struct Scope {
     pub nodes: BTreeSet<NodeId>,
     /// Everything: for a new leader, and after missed events.
     pub all: bool,
-    /// When this leader was elected. It does not know yet which reports agents sent shortly before.
+    /// When this leader was elected. A new leader does not yet know the reports that agents sent shortly before
+    /// its election.
     pub led_since: Timestamp,
     /// Whether schedules and deadlines of jobs are ignored. Forecasts set this, because they would never finish
     /// otherwise.

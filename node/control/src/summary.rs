@@ -75,7 +75,8 @@ impl<'v> Summaries<'v> {
         };
         let mut task = task.clone();
         if given_up || outlook == Outlook::Done {
-            // The observed state stays Running, so that a leader knows that the task was not stopped.
+            // In the stored task, the desired state stays Running, so that a leader knows that nobody stopped the
+            // task. Users see Shutdown instead.
             task.desired = DesiredState::Shutdown;
         }
         TaskSummary {
@@ -90,7 +91,7 @@ impl<'v> Summaries<'v> {
         }
     }
 
-    /// The task that preempted this one, or the node to which it moves.
+    /// The task that preempted `task`, or the node to which `task` is moving.
     fn made_room(&self, task: &Task) -> Option<String> {
         let by = match task.eviction? {
             Eviction::Preempted { by } => by,

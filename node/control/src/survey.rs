@@ -26,8 +26,8 @@ pub(crate) struct Survey<'a> {
     pub(crate) services: Vec<&'a Service>,
     /// Tasks without an existing service.
     pub(crate) strays: Vec<&'a Task>,
-    /// For these services, and for all others with waiting tasks: whether the services on which they depend are
-    /// up.
+    /// Whether the dependencies of each service are up. Covers `services` and all other services with waiting
+    /// tasks.
     pub(crate) gates: Gates,
 }
 
@@ -47,7 +47,7 @@ impl<'a> Survey<'a> {
             let global = view.services.values().filter(|service| is_global(service));
             ids.extend(global.map(|service| service.id));
         }
-        // Any change can free or add a node for a version that all other nodes rejected.
+        // Always reconsider rejected tasks: any change may free or add a node that has not rejected their version.
         let rejected = view.rejected.iter().filter_map(|task| view.tasks.get(task));
         ids.extend(rejected.map(|task| task.service));
         let waiting = view.waiting.iter().filter_map(|task| view.tasks.get(task));

@@ -1,7 +1,8 @@
 //! Taints of nodes, and the tolerations of tasks. Both are labels.
 //!
-//! A node's label `swarm.taint/KEY` has a list of `VALUE:EFFECT`. A container's label `swarm.tolerations` has a
-//! list of `KEY[=VALUE][:EFFECT]`, in which the key `*` matches all keys. Commas separate the items of both lists.
+//! The node label `swarm.taint/KEY` holds a list of `VALUE:EFFECT`. The container label `swarm.tolerations` holds
+//! a list of `KEY[=VALUE][:EFFECT]`, in which the key `*` matches all keys. Commas separate the items of both
+//! lists.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,9 +12,9 @@ use swarm_model::node::Node;
 use swarm_model::service::{Service, ServiceMode};
 use swarm_model::task_template::TaskTemplate;
 
-/// The beginning of a node's label that has taints. The rest is their key.
+/// The prefix of the node labels that hold taints. The rest of the label's name is the key of the taints.
 pub const LABEL_PREFIX: &str = "swarm.taint/";
-/// The label of a container that has its tolerations.
+/// The container label that holds the tolerations.
 const TOLERATIONS_LABEL: &str = "swarm.tolerations";
 
 /// The effect of a taint on tasks that do not tolerate it, from weak to strong.
@@ -56,8 +57,8 @@ pub struct Taint<'a> {
 }
 
 impl<'a> Taint<'a> {
-    /// Reads one item of a label. An item without a known effect is a value with `NoSchedule`, so that a typing
-    /// error neither opens the node nor stops its tasks.
+    /// Reads one item of a label. An item without a known effect is read as a value with the effect `NoSchedule`.
+    /// This way, a typo neither opens the node to new tasks nor stops its running ones.
     fn read(key: &'a str, item: &'a str) -> Self {
         let (value, effect) = item.rsplit_once(':').unwrap_or(("", item));
         match Effect::named(effect) {
@@ -108,7 +109,7 @@ pub(crate) fn untolerated<'a>(template: &TaskTemplate, node: &'a Node) -> Option
     from_labels(&node.spec.labels).filter(|it| !is_tolerated(it)).max_by_key(|it| it.effect)
 }
 
-/// The effect of the taints of `node` on a task of `service` that has `template`.
+/// The effect of the taints of `node` on a task of `service` that is created from `template`.
 ///
 /// Standalone containers ignore taints, because they belong to their node. Global jobs ignore them, because the
 /// state machine chooses the nodes of a run, and the run would wait for a tainted node forever.

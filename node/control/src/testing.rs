@@ -119,8 +119,8 @@ pub(crate) struct Cluster {
     later: BTreeSet<(Timestamp, ServiceId)>,
 }
 
-/// `factor` times the usual number of cases of a property. (`PROPTEST_CASES` overrides the number. To cover more
-/// cases, use other seeds.)
+/// Settings that run a property test with `factor` times the usual number of cases. (`PROPTEST_CASES` overrides
+/// the number. To cover more cases, use other seeds.)
 pub(crate) fn times(factor: u32) -> ProptestConfig {
     let default = ProptestConfig::default();
     let seed = match default.rng_seed {
@@ -143,7 +143,7 @@ pub(crate) fn template(program: &str) -> TaskTemplate {
     TaskTemplate { runtime: RuntimeSpec::Process(process), ..TaskTemplate::default() }
 }
 
-/// A service of `replicas` tasks, or a global one. In its updates, new tasks have proven themselves at once.
+/// A service of `replicas` tasks, or a global one. During its updates, a new task counts as proven immediately.
 pub(crate) fn spec(name: &str, replicas: Option<u32>, template: TaskTemplate) -> ServiceSpec {
     let mode = match replicas {
         Some(replicas) => ServiceMode::Replicated { replicas },
@@ -320,7 +320,7 @@ impl Cluster {
         plan
     }
 
-    /// The plan of a round for everything.
+    /// The plan of a round that considers the whole view.
     pub(crate) fn plan(&mut self) -> Plan {
         reconcile(self.machine.view(), &Scope::everything(), self.now, &mut self.ids)
     }
@@ -332,7 +332,7 @@ impl Cluster {
         (self.now, self.led_since) = (now, now);
     }
 
-    /// Applies a plan that was decided at `base`; some of its changes may be outdated.
+    /// Applies a plan that was made at revision `base`. Some of its changes may be outdated.
     pub(crate) fn hand_in(&mut self, plan: &Plan, base: Revision) {
         if !plan.changes.is_empty() {
             let changes = plan.changes.clone();
@@ -372,7 +372,7 @@ impl Cluster {
         let base = self.revision;
         let done = self.apply(Op::ApplyPlan { term: TERM, base, changes });
         assert!(matches!(done, Ok(Done::Plan { refused: 0, .. })), "{done:?} of {plan:?}");
-        // Decisions for another template wait for the next round.
+        // If the plan rolls a service back, the decisions for the restored template follow only in the next round.
         let turned = plan.changes.iter().filter_map(|change| match change {
             Change::Update { service, step: UpdateStep::RollBack { .. }, .. } => Some(*service),
             _other => None,
@@ -394,7 +394,7 @@ impl Cluster {
         panic!("does not settle: {:#?}", self.view().tasks.values().collect::<Vec<_>>());
     }
 
-    /// The same at the current time, without waiting for delays.
+    /// Like `settle`, but at the current time, without waiting for delays.
     pub(crate) fn settle_now(&mut self) {
         for _ in 0..2000 {
             let planned = !self.round().changes.is_empty();

@@ -74,7 +74,7 @@ pub(crate) fn is_bound(view: &View, service: &Service, slot: Slot) -> bool {
     facts::is_bound(slot) || home(view, &service.template, slot) != Home::Anywhere
 }
 
-/// Whether `task` runs on the node that has the data for the task and for its replacement.
+/// Whether the node of `task` holds the data for both the task and its replacement.
 pub(crate) fn is_at_home(view: &View, service: &Service, task: &Task) -> bool {
     let templates = [&task.template, &service.template];
     task.node.is_some()
@@ -99,7 +99,7 @@ pub(crate) fn tell(view: &View, home: Home) -> String {
     }
 }
 
-/// Why a new task in `slot` must wait even though its node accepts it: another task is still writing to the same
+/// Why a new task in `slot` must wait even though its node is suitable: another task is still writing to the same
 /// volume. The writer is either being stopped or is the current task of `slot`.
 pub(crate) fn in_use(view: &View, service: &Service, slot: Slot) -> Option<Rc<str>> {
     let node = home(view, &service.template, slot).node()?;

@@ -2,8 +2,9 @@
 //!
 //! An image is needed if it has a tag, if a service may start it or roll back to it ([`Images::pin`]), if a task
 //! runs on it ([`Tasks`](crate::Tasks)), or if it is being started or pulled (leases). Needed images stay even if
-//! disk space is low. When space is low, unneeded images are removed earlier, and so are blobs that can be
-//! downloaded again from a registry. The cached steps of builds stay for a week, or until space is low.
+//! disk space is low. When space is low, unneeded images are removed earlier than usual. Blobs that can be
+//! downloaded again from a registry are then removed too. The cached steps of builds stay for a week, or until
+//! space is low.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -48,7 +49,7 @@ enum Reach<'a> {
 }
 
 impl Reach<'_> {
-    /// Whether it includes the blob or layer `digest` with the file `path`.
+    /// Whether this includes the blob or layer `digest`, which is stored at `path`.
     fn has(self, digest: Option<Digest>, path: &Path) -> bool {
         match self {
             Self::All => true,
@@ -93,7 +94,8 @@ impl Images {
         Ok(Freed { count: freed.count + more.count, bytes: freed.bytes + more.bytes })
     }
 
-    /// Makes new layers durable. Until then, they are unpacked again after a power cut. Blocks on the disk.
+    /// Makes new layers durable. A layer that is not durable yet has to be unpacked again after a power cut.
+    /// Blocks on the disk.
     ///
     /// # Errors
     /// Errors of the disk.
@@ -141,7 +143,7 @@ impl Images {
         if packed == 0 {
             return Ok(());
         }
-        // Nothing is removed for an image that is larger than the disk.
+        // Remove nothing if the image is larger than the whole disk.
         if least > disk.f_blocks.saturating_mul(disk.f_frsize) {
             return full(free(&disk));
         }
@@ -195,7 +197,7 @@ impl Images {
         tasks.in_use().map_err(Error::io("ask tasks for their images in", self.dir()))
     }
 
-    /// Removes the unneeded blobs and layers among `parts`.
+    /// Removes those blobs and layers in `parts` that are not needed.
     pub(crate) fn free_parts(&self, parts: &BTreeSet<Digest>) -> Result<Freed, Error> {
         self.sweep(Reach::Only(parts))
     }
@@ -213,7 +215,7 @@ impl Images {
         self.disk().map(|disk| free(&disk))
     }
 
-    /// All data that must stay. `leased` has the current leases.
+    /// All data that must stay. `leased` yields the digests that are currently leased.
     fn needed(&self, leased: impl Iterator<Item = Digest>) -> Result<Needed, Error> {
         let mut needed = Needed { images: self.names().pins(), ..Needed::default() };
         needed.images.extend(self.names().tags().into_values());
@@ -230,7 +232,7 @@ impl Images {
     }
 
     fn sweep(&self, reach: Reach<'_>) -> Result<Freed, Error> {
-        // No lease can be taken in the meantime.
+        // While this guard is held, no new lease can be taken.
         let leased = self.leases().held();
         let mut needed = self.needed(leased.keys().copied())?;
         self.confirmed().retain(&needed.images);
@@ -262,7 +264,7 @@ impl Images {
         Ok(freed)
     }
 
-    /// Removes compressed layers that are unpacked, and that a registry is known to have.
+    /// Removes the compressed form of layers that are already unpacked, if a registry is known to have them.
     fn drop_packed(&self) -> Result<Freed, Error> {
         self.layers().settle()?;
         let leased = self.leases().held();

@@ -15,7 +15,7 @@ pub struct ImageConfig {
     /// The program and its first arguments.
     #[serde(deserialize_with = "absent", skip_serializing_if = "Vec::is_empty")]
     pub entrypoint: Vec<String>,
-    /// The arguments after the entry point, or the program if there is none.
+    /// The arguments after the entry point, or the program itself if there is no entry point.
     #[serde(deserialize_with = "absent", skip_serializing_if = "Vec::is_empty")]
     pub cmd: Vec<String>,
     /// `NAME=value`.
@@ -94,7 +94,7 @@ pub(crate) struct RootFs {
     pub(crate) diff_ids: Vec<Digest>,
 }
 
-/// Sets that are stored as objects with empty values.
+/// Serde support for sets that are stored as JSON objects with empty values.
 mod keys {
     use super::*;
 

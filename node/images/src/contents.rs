@@ -1,4 +1,4 @@
-//! The parts of images: manifests and configurations in the store, and missing parts.
+//! The parts of images: reads manifests and configurations from the store, and finds missing parts.
 
 use std::collections::BTreeSet;
 
@@ -73,12 +73,12 @@ impl Images {
         read_config(digest, &self.blobs().document("configuration", digest)?)
     }
 
-    /// The platform in a configuration that is not stored.
+    /// Reads the platform from a configuration that is not in the store.
     pub(crate) fn platform_of(digest: Digest, config: &[u8]) -> Result<Platform, Error> {
         read_config(digest, config).map(|config| config.platform)
     }
 
-    /// The defaults for containers in a configuration that is not stored.
+    /// Reads the container defaults from a configuration that is not in the store.
     pub(crate) fn defaults_of(digest: Digest, config: &[u8]) -> Result<ImageConfig, Error> {
         read_config(digest, config).map(|config| config.config)
     }
@@ -150,7 +150,7 @@ impl Images {
         configs.flat_map(|config| config.rootfs.diff_ids).collect()
     }
 
-    /// A missing part of an image. `None` if the image is complete for at least one platform.
+    /// Finds a missing part of an image. `None` if the image is complete for at least one platform.
     pub(crate) fn missing(&self, digest: Digest) -> Option<(&'static str, Digest)> {
         match self.document(digest) {
             Ok(Document::Manifest(manifest)) => self.missing_of(&manifest),

@@ -8,11 +8,11 @@ use rustix::io::Errno;
 
 use crate::{Digest, Platform};
 
-/// Maximum number of characters shown of a text from an external source.
+/// Maximum number of characters that a message shows of text from an external source.
 const SHOWN_MAX: usize = 300;
 
-/// Why an operation on an image failed. Incomplete data never gets a name; downloaded parts are kept for the next
-/// attempt.
+/// Why an operation on an image failed. An incomplete image never gets a name. Downloaded parts are kept for the
+/// next attempt.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The text is not a valid image name.
@@ -132,7 +132,7 @@ pub enum Error {
         /// The reason, and what to do.
         why: String,
     },
-    /// The reader of the output is gone.
+    /// The program that was reading the output has disconnected.
     #[error("the archive cannot be written: {why}")]
     Unread {
         /// The system's error.
@@ -180,7 +180,7 @@ pub enum Error {
         /// Whether a login was sent.
         has_login: bool,
     },
-    /// The login has no permission.
+    /// The login lacks permission for the request.
     #[error(
         "registry {registry} does not allow this for {image}{why}: check the image's name, ask its \
          owner for permission, or use another login"
@@ -223,7 +223,7 @@ pub enum Error {
         /// The digest of the content.
         found: Digest,
     },
-    /// A download ended early, and the attempts to continue it failed. The next pull continues it.
+    /// A download ended early, and all attempts to resume it failed. The next pull resumes it.
     #[error(
         "only {done} of {size} bytes of layer {digest} came from {registry}: {why}; the next pull continues \
          from there"
@@ -258,14 +258,14 @@ pub enum Error {
 pub enum Lack {
     /// It is not known.
     Unknown,
-    /// Space. Both numbers include the reserve that images leave free.
+    /// The disk lacks space. Both numbers include the reserve that images leave free.
     Bytes {
         /// Approximate number of bytes that must be free.
         needs: u64,
         /// The number of bytes that are free.
         free: u64,
     },
-    /// The file system has its maximum number of files.
+    /// The file system has reached its maximum number of files.
     Files,
 }
 
@@ -274,7 +274,7 @@ impl fmt::Display for Lack {
         let mib = |bytes: u64| bytes >> 20;
         match *self {
             Self::Unknown => Ok(()),
-            // Some images are larger than their compressed size suggests.
+            // The estimate was too low: some images unpack to more than their compressed size suggests.
             Self::Bytes { needs, free } if needs <= free => {
                 write!(f, " (more than {} MiB must be free)", mib(free))
             }
@@ -294,7 +294,7 @@ fn list(platforms: &[Platform]) -> String {
     platforms.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// A path for a terminal: on one line, without control characters.
+/// Formats a path for a terminal: on one line, without control characters.
 pub(crate) fn plain(path: &Path) -> String {
     let text = path.to_string_lossy();
     let mut all = text.chars();

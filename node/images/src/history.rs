@@ -31,7 +31,8 @@ impl Images {
     }
 }
 
-/// Pairs the history in `config` with the sizes of the layers. A layer without an entry gets an empty one.
+/// Pairs the history entries in `config` with the sizes of the layers. A layer without an entry gets an empty
+/// entry.
 fn steps(config: &Value, mut sizes: impl Iterator<Item = u64>) -> Vec<HistoryStep> {
     let mut steps = Vec::new();
     for entry in config["history"].as_array().into_iter().flatten() {

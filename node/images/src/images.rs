@@ -18,7 +18,7 @@ use crate::{Digest, Error, ImageConfig, Platform, Reference, Tasks};
 pub struct Settings {
     /// The platform for which images are used here.
     pub platform: Platform,
-    /// Number of bytes on the disk that images leave free.
+    /// Number of bytes that must stay free on the disk when images are stored.
     pub reserve_bytes: u64,
     /// The tasks of this node. Their images are kept.
     pub tasks: Option<Arc<dyn Tasks>>,
@@ -34,7 +34,7 @@ impl Default for Settings {
     }
 }
 
-/// All images of a node. Clones are handles to the same ones.
+/// All images of a node. All clones refer to the same store.
 #[derive(Debug, Clone)]
 pub struct Images(Arc<Inner>);
 
@@ -94,7 +94,7 @@ impl Images {
     }
 
     /// Opens the existing folder `dir` without writing to it. Containers can start from its images. Operations
-    /// that need to write are refused with the reason `why`, until the folder is opened again.
+    /// that need to write are refused with the reason `why`, until the folder is reopened for writing.
     ///
     /// # Errors
     /// The same as for [`Images::open`].
@@ -143,10 +143,12 @@ impl Images {
         &self.0.confirmed
     }
 
-    /// Whether `registry`, written as in image names, accepts a login. Registries that need no login accept any.
+    /// Whether `registry`, written as in image names, accepts a login. A registry that needs no login accepts
+    /// every login.
     ///
     /// # Errors
-    /// [`Error::Login`] or [`Error::Forbidden`] if it does not, or why it did not answer.
+    /// [`Error::Login`] or [`Error::Forbidden`] if the registry refuses the login. Other errors say why it did not
+    /// answer.
     pub async fn check_login(&self, registry: &str, login: Credentials) -> Result<(), Error> {
         self.registries().check(registry, login).await
     }
@@ -167,7 +169,7 @@ impl Images {
         &self.0.layers
     }
 
-    /// Whether the folder was opened without writes.
+    /// Whether the folder was opened read-only.
     pub fn is_read_only(&self) -> bool {
         self.0.read_only.is_some()
     }
@@ -209,7 +211,7 @@ impl Images {
         found.ok_or_else(|| Error::Unknown { image: name.familiar() })
     }
 
-    /// Whether the image came from a registry or another node, which may have a newer one with that name.
+    /// Whether the image came from a registry or another node, which may have a newer image under the same name.
     pub fn is_pulled(&self, digest: Digest) -> bool {
         self.names().images().get(&digest).is_some_and(|known| known.is_pulled)
     }
@@ -217,7 +219,7 @@ impl Images {
     /// Unpacks the image `digest`; layers that are already unpacked are reused. May be called concurrently.
     ///
     /// # Errors
-    /// Why no container can start from it. Its complete parts are kept for the next attempt.
+    /// The reason why no container can start from the image. Completed parts are kept for the next attempt.
     pub fn image(&self, digest: Digest) -> Result<Unpacked, Error> {
         let unpacked = self.unpacked(digest, |blob| self.blobs().reader("layer", blob.digest));
         unpacked.map_err(|error| self.measured(digest, error))
@@ -234,7 +236,7 @@ impl Images {
         }
     }
 
-    /// Like [`Images::image`], with layers that `open` returns.
+    /// Like [`Images::image`], but reads the layers through `open`.
     pub(crate) fn unpacked<R: Read + Send>(
         &self,
         digest: Digest,
@@ -276,7 +278,7 @@ impl Images {
                 root = Root { mode, uid, gid };
             }
             // overlayfs refuses a directory that occurs twice. A second occurrence further down has no effect, so
-            // it is removed.
+            // it is dropped from the list.
             stack.retain(|other| other.number != layer.number);
             stack.push(layer);
         }

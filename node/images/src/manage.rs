@@ -74,7 +74,7 @@ impl Images {
         self.names().images().into_iter().map(summary).collect()
     }
 
-    /// Parts that cannot be read are ignored.
+    /// Builds the list entry for an image. Parts that cannot be read are ignored.
     fn summary(&self, digest: Digest, tags: Vec<Reference>, source: Option<Reference>) -> Summary {
         let parts = self.parts(digest);
         let size = parts.iter().filter_map(|part| self.blobs().size(*part)).sum();
@@ -132,8 +132,8 @@ impl Images {
         self.names().tag(name, self.find(source)?)
     }
 
-    /// Removes a tag, and the image if that was its last one. A name with a digest removes the image with all its
-    /// tags.
+    /// Removes a tag. If it was the image's last tag, the image is removed too. A name with a digest removes the
+    /// image with all its tags.
     ///
     /// # Errors
     /// [`Error::Unknown`]; [`Error::InUse`] for the last tag of an image that a service or a task uses.
@@ -158,7 +158,7 @@ impl Images {
         Ok(Removed { untagged, deleted: vec![digest], freed })
     }
 
-    /// Removes unneeded images without a tag; with `all` also those with a tag.
+    /// Removes unneeded images that have no tag. With `all`, also removes unneeded images that have a tag.
     ///
     /// # Errors
     /// Errors of the disk.
@@ -178,8 +178,8 @@ impl Images {
         Ok(removed)
     }
 
-    /// Names all images after the loss of the name table. Each name is `recovered/` plus the first digits of the
-    /// image's digest.
+    /// Gives all images new names after the name table was lost. Each name is `recovered/` plus the first digits
+    /// of the image's digest.
     pub(crate) fn rename_all(&self) -> Result<(), Error> {
         let mut found = BTreeMap::new();
         for digest in self.blobs().all()? {

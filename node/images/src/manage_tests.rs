@@ -307,7 +307,7 @@ fn layers_that_a_power_cut_may_have_damaged_are_not_used() {
     images.settle().unwrap();
     drop(images.image(two).unwrap());
     drop(images);
-    // Mark the layer that is not durable yet as written before a reboot.
+    // Make the layer that is not durable yet look as if it had been written before a reboot.
     let mut torn = 0;
     for layer in fs::read_dir(dir.path().join("layers")).unwrap() {
         let id = layer.unwrap().path().join("id");

@@ -81,7 +81,8 @@ impl Document {
         let fields: BTreeMap<String, serde_json::Value> = serde_json::from_slice(bytes)
             .map_err(|error| format!("it is not a JSON object: {error}"))?;
         let has = |name: &str| fields.contains_key(name);
-        // If a document were both, two programs could read different images from it.
+        // Refuse a document that is both an index and a manifest: two programs could read different images from
+        // it.
         match (has("manifests"), has("layers") || has("config")) {
             (true, true) => Err("it is both an index and a manifest".to_owned()),
             (true, false) => {

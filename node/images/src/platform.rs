@@ -36,12 +36,12 @@ const MACHINES: [(&str, &[&str]); 9] = [
     ("s390x", &["linux/s390x"]),
 ];
 
-/// The kernel architectures that cannot run an image built for the platforms `offered`. Each architecture is
-/// mapped to the platform that it needs.
+/// The kernel architectures that cannot run an image built for the platforms `offered`. The result maps each of
+/// these architectures to the platform that it would need.
 pub fn machines_without(offered: &[Platform]) -> BTreeMap<String, String> {
     let can_run = |platform: &&str| {
         let platform: Result<Platform, _> = platform.parse();
-        // The platform of an image may be missing.
+        // An image that declares no platform fits every machine.
         let fits =
             |here: Platform| offered.iter().any(|it| it.os.is_empty() || here.suits(it).is_some());
         platform.is_ok_and(fits)

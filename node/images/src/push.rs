@@ -49,7 +49,8 @@ impl Images {
         Ok(digest)
     }
 
-    /// The index if all of it is stored here, otherwise the manifest for this node's platform.
+    /// Chooses what to push: the index if all its images are stored here, or else the manifest for this node's
+    /// platform.
     fn to_push(&self, digest: Digest) -> Result<(Digest, Document), Error> {
         let document = self.document(digest)?;
         let entries = match &document {

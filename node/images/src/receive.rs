@@ -12,7 +12,8 @@ impl Images {
         self.blobs().size(digest)
     }
 
-    /// Stores a blob, and returns its digest and size. It is removed after an hour unless an image references it.
+    /// Stores a blob, and returns its digest and size. The blob is removed after an hour unless an image
+    /// references it.
     ///
     /// # Errors
     /// When `content` or the disk fails. Nothing is stored in that case.
@@ -23,8 +24,8 @@ impl Images {
         writer.finish("blob", None)
     }
 
-    /// Gives the names `tags` to the image whose manifest or index is the stored blob `digest`. It then counts as
-    /// loaded.
+    /// Gives the names `tags` to the image whose manifest or index is the stored blob `digest`. The image then
+    /// counts as loaded rather than pulled.
     ///
     /// # Errors
     /// [`Error::Incomplete`] if a part of it is not stored here.
@@ -32,7 +33,7 @@ impl Images {
         self.need_writes("receive an image")?;
         let mut lease = self.lease();
         lease.add(digest);
-        // Unlike `missing`, this tells why a document is invalid.
+        // Unlike `missing`, this call reports why a document is invalid.
         let _valid: Document = self.document(digest)?;
         if let Some((what, digest)) = self.missing(digest) {
             return Err(Error::Incomplete { what, digest });

@@ -1,8 +1,8 @@
 //! Scrubbing: compares the files of unpacked layers with the checksums that were stored with them, a part at a
 //! time.
 //!
-//! Its reads bypass the page cache, so they notice damage on the disk and leave the cache to the containers. It
-//! only finds damage; [`Images::renew`] replaces the layer.
+//! The reads bypass the page cache, so they detect damage on the disk and do not evict the containers' data. This
+//! module only finds damage; [`Images::renew`] replaces the layer.
 //!
 //! Files without a checksum get one, and their content is assumed to be correct.
 
@@ -24,7 +24,7 @@ use crate::{Error, Images, Reference};
 const READ: usize = 256 << 10;
 /// Alignment of the buffer for these reads.
 const ALIGNED: usize = 4096;
-/// The cost of opening a file, as the number of bytes that a disk reads in the same time.
+/// The cost of opening a file, expressed as the number of bytes that a disk could read in that time.
 const OPENING: u64 = 16 << 10;
 
 /// A scrub in progress.

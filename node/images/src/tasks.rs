@@ -20,9 +20,9 @@ pub trait Tasks: Debug + Send + Sync {
 /// The image of one task.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct InUse {
-    /// Its digest. Records of older versions do not have it.
+    /// Its digest. It is missing from records that older versions wrote.
     pub image: Option<Digest>,
-    /// Its layers, as [`Unpacked::layers`](crate::Unpacked::layers) has them.
+    /// Its layers, as listed in [`Unpacked::layers`](crate::Unpacked::layers).
     pub layers: Vec<PathBuf>,
 }
 

@@ -25,7 +25,8 @@ fn has(program: &str) -> bool {
     Command::new(program).arg("--version").output().is_ok()
 }
 
-/// Reports that a test cannot run on this machine, also in the file in `SWARM_SKIPPED`.
+/// Reports that a test cannot run on this machine. The report is also written to the file that `SWARM_SKIPPED`
+/// names.
 #[expect(clippy::print_stderr, reason = "a skipped test says so where it is run")]
 fn skip(why: &str) {
     eprintln!("skipped: {why}");

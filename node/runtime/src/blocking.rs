@@ -5,7 +5,7 @@
 pub enum Blocking {
     /// On tokio's blocking thread pool.
     Threads,
-    /// Immediately, in the calling task. For simulations, because simulated time does not advance while other
+    /// Immediately, in the calling task. Simulations use this, because simulated time does not advance while other
     /// threads work.
     Inline,
 }

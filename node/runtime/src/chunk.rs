@@ -1,7 +1,7 @@
 //! Chunks: the messages between a user and a program in a task, which carry the program's input and output.
 //!
 //! On byte streams (an upgraded API connection, the pipes of a keeper), a chunk consists of kind (u8), length
-//! (u32, big endian) and body. The mesh frames its messages itself, so a chunk there consists of kind and body.
+//! (u32, big endian) and body. The mesh frames its messages itself, so a chunk on the mesh has no length field.
 //! Other modules handle the chunks.
 
 use std::io;
@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 
 /// Senders put at most this many bytes of data into one chunk.
 pub const DATA_MAX: usize = 32 << 10;
-/// The longest body that is accepted: it must hold the record of a program to start.
+/// The longest body that is accepted. It must be large enough for the record that describes a program to start.
 const BODY_MAX: usize = 1 << 20;
 /// Length of the kind and the length field.
 const HEAD: usize = 5;
@@ -37,7 +37,7 @@ pub enum Chunk {
     OutputEnd,
     /// The program has ended; nothing follows.
     Ended(Ended),
-    /// The program to start: only between a daemon and its keeper.
+    /// The program to start. Only a daemon sends this chunk, to its keeper.
     Start(Bytes),
 }
 
@@ -61,8 +61,8 @@ impl Default for Size {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct Ended {
-    /// The exit code; or 128 plus the number of the signal that ended it; or 127 if the program was not found, 126
-    /// if it could not be executed.
+    /// The exit code, as in a shell: 128 plus the signal number if a signal ended the program, 127 if the program
+    /// was not found, and 126 if it could not be executed.
     pub code: u8,
     /// A message for the user; may be empty.
     #[serde(default)]
@@ -289,7 +289,8 @@ pub(crate) mod fuzz {
         ]
     }
 
-    /// Chunks of a byte stream: encoding and decoding a chunk again must give the same chunk.
+    /// The fuzz target for chunks in a byte stream. Encoding a chunk and decoding the result must give the same
+    /// chunk.
     pub(crate) const STREAM: Target = Target::new("node.chunks", stream, || {
         let mut all = BytesMut::new();
         for chunk in samples() {

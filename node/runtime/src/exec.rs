@@ -60,8 +60,8 @@ pub type ExecInput = ChunkWriter<Box<dyn AsyncWrite + Send + Unpin>>;
 pub type ExecOutput = ChunkReader<Box<dyn AsyncRead + Send + Unpin>>;
 
 /// A session with a started action. The last chunk is `Ended`. If the keeper (the supervisor of the action) is
-/// killed, the stream ends without that chunk. Dropping the input immediately kills everything that the action
-/// started.
+/// killed, the stream ends without that chunk. If the input is dropped, everything that the action started is
+/// killed immediately.
 pub struct ExecSession {
     /// Accepts `Input`, `InputEnd` and `Resize`.
     pub input: ExecInput,

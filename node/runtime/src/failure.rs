@@ -20,7 +20,7 @@ pub enum Failure {
     NotFound {
         /// The name as given.
         program: String,
-        /// The directories that were searched, as text; may be empty.
+        /// The directories that were searched, as text. May be empty.
         hint: String,
     },
     /// The file exists, but the kernel cannot execute it.
@@ -168,8 +168,8 @@ pub enum Failure {
     },
 }
 
-/// What to do if an image has no such program. All words after the image's name form the command, even those that
-/// were meant as options of the service.
+/// Advice for the user if an image has no such program. All words after the image's name form the command, so the
+/// "program" may have been meant as an option of the service.
 fn remedy(program: &str) -> &'static str {
     match program.starts_with('-') {
         true => "write options of the service before the image, or correct the command",

@@ -1,5 +1,5 @@
-//! Runs process tasks with their run directories on the disk, or in memory if the disk is not writable when they
-//! start. A task keeps its directory until it ends.
+//! Runs process tasks with their run directories on the disk. If the disk is not writable when a task starts, its
+//! run directory is in memory instead. A task keeps its directory until it ends.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -61,8 +61,8 @@ impl Fallback {
         *self.in_memory() = tasks.clone();
         for mut adopted in self.0.disk.adopt().await? {
             if !self.0.writable && matches!(adopted.state, AdoptedState::Lost { .. }) {
-                // Do not report the loss to the leader, so that it does not replace the task. The task runs here
-                // again, as after a reboot.
+                // Do not report the loss to the leader, because the leader would replace the task. The task runs
+                // here again, as after a reboot.
                 adopted.state = AdoptedState::Lost { rebooted: true };
             }
             if !tasks.contains(&adopted.task) {
@@ -189,7 +189,7 @@ impl TaskRuntime for Fallback {
     fn remove(&self, task: TaskId) -> BoxFuture<'static, Result<(), Failure>> {
         let is_in_memory = self.in_memory().contains(&task);
         if !is_in_memory && !self.0.writable {
-            // The directory stays until a daemon can write to the disk.
+            // The directory stays until a later daemon finds the disk writable.
             return async { Ok(()) }.boxed();
         }
         let (removed, this) = (self.of(task).remove(task), self.clone());

@@ -27,8 +27,9 @@ pub(crate) fn range() -> RangeInclusive<u16> {
 }
 
 /// Chooses the ports for tasks; `first..=last` is the range of outgoing connections. If the usual range overlaps
-/// with it, returns a range of the same size directly above or below the outgoing range. If neither fits, returns
-/// the usual range anyway: a task that loses its port to a connection gets another one.
+/// with the outgoing range, returns a range of the same size directly above or below the outgoing range. If
+/// neither fits, returns the usual range anyway. If a connection then takes a task's port, the task gets another
+/// port.
 fn beside(first: u16, last: u16) -> RangeInclusive<u16> {
     let (start, end) = USUAL.into_inner();
     let more = end - start;

@@ -14,7 +14,7 @@ use crate::path_text;
 pub struct Interface {
     /// Its addresses, by network.
     pub addresses: BTreeMap<ObjectId, Ipv4Addr>,
-    /// The directory of the data plane that creates it. The runtime sets it.
+    /// The directory of the data plane that creates the interface. The runtime sets this field.
     #[serde(with = "path_text")]
     pub data_plane: PathBuf,
 }

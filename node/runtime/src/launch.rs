@@ -39,7 +39,7 @@ pub struct Launch {
     pub user: Option<String>,
     /// Supplementary groups by name or number, in addition to those of the user.
     pub groups: Vec<String>,
-    /// Working directory; an empty directory of the task's own when `None`.
+    /// Working directory. With `None`, the task gets its own empty directory.
     pub workdir: Option<String>,
     /// Host name for the task (needs root; `HOSTNAME` is set in any case).
     pub hostname: Option<String>,
@@ -49,13 +49,14 @@ pub struct Launch {
     pub limits: Limits,
     /// Its interface in the networks of the cluster. A task with an interface has its own network namespace.
     pub interface: Option<Interface>,
-    /// The published ports. A program that listens on the target port gets the published port instead.
+    /// The published ports. A program that listens on the target port is bound to the published port instead.
     pub ports: Vec<Port>,
     /// Files in the directory that `SWARM_CONFIGS_DIR` names.
     pub configs: Vec<ConfigFile>,
     /// Files in the directory that `SWARM_SECRETS_DIR` names. They are only stored in memory.
     pub secrets: Vec<ConfigFile>,
-    /// Identifies the versions of the configs and secrets. The runtime only compares it.
+    /// Identifies the versions of the configs and secrets. The runtime treats the value as opaque, and only
+    /// compares it.
     pub files_version: String,
     /// Init containers. They run one after the other, before the pre hook. Each has to succeed.
     pub inits: Vec<Sidecar>,
@@ -72,14 +73,14 @@ pub struct Launch {
     /// How much of its output is kept.
     pub log: LogLimits,
     /// The container's settings; `None` for a program of the host. In a container, all other fields apply inside
-    /// it: users, programs and directories are those of the image, configs are below `/` and secrets below
-    /// `/run/secrets`, unless their path is absolute.
+    /// it: users, programs and directories are looked up in the image. Configs with a relative path are placed
+    /// below `/`, and such secrets below `/run/secrets`.
     pub container: Option<Container>,
     /// The containers of hooks and sidecars that have their own images.
     pub companions: BTreeMap<Beside, Companion>,
 }
 
-/// A program that runs beside the task's own.
+/// A program that runs in addition to the task's main program.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Beside {
     /// The pre hook.
@@ -117,8 +118,8 @@ pub struct Companion {
     pub user: Option<String>,
     /// Working directory.
     pub workdir: Option<String>,
-    /// Its own isolation, without layers and mounts. If set, the companion shares no files with the task's
-    /// container. It gets the task's mounts below [`swarm_model::companion::directory`] instead.
+    /// The companion's own isolation settings, without layers and mounts. If set, the companion shares no files
+    /// with the task's container. It gets the task's mounts below [`swarm_model::companion::directory`] instead.
     pub own: Option<Box<Container>>,
 }
 
@@ -185,7 +186,7 @@ pub struct ConfigFile {
     pub content: Bytes,
     /// Permission bits, usually 0o444.
     pub mode: u32,
-    /// Owner. With `None`, the task's user, or root in a container.
+    /// Owner. With `None`, the owner is the task's user, or root if the task runs in a container.
     pub uid: Option<u32>,
     /// Group; the task's group when `None`.
     pub gid: Option<u32>,

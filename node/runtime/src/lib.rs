@@ -56,9 +56,9 @@ pub use process::{ProcessConfig, ProcessRuntime};
 pub use registry::Registry;
 pub use sample::{CpuTimes, ProcessSample, Samples};
 
-/// Runs tasks in one way (a process, a container, …). Calls for one task do not overlap, with three exceptions.
-/// `wait` may overlap with `signal`, `probe` and `stop`. Probes may overlap with each other. `stop` may overlap
-/// with the start of a task that has a pre hook.
+/// One way of running tasks: as processes, as containers, and so on. Calls for one task do not overlap, with three
+/// exceptions. `wait` may overlap with `signal`, `probe` and `stop`. Probes may overlap with each other. `stop`
+/// may overlap with the start of a task that has a pre hook.
 ///
 /// Order: `prepare`, `start`, `wait` (with `signal` and `stop` during it), `remove`. After a restart of the
 /// daemon: `adopt` first, then continue from the state that it reports.
@@ -75,11 +75,11 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// The reason why the task cannot run here. Nothing is left behind in that case.
     fn prepare(&self, launch: Arc<Launch>) -> BoxFuture<'static, Result<(), Failure>>;
 
-    /// Starts the prepared task. Returns when the program itself runs (which does not mean that it is healthy); a
-    /// pre hook may delay that.
+    /// Starts the prepared task. Returns once the program itself is running, although it may not be healthy yet. A
+    /// pre hook may delay the return.
     ///
     /// # Errors
-    /// Nothing is running in that case. A second start of a task is [`Failure::AlreadyStarted`].
+    /// After an error, nothing is running. A second start of a task is [`Failure::AlreadyStarted`].
     ///
     /// # Cancel safety
     /// A dropped start may still happen: `wait` or `stop` the task afterwards.
@@ -105,8 +105,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     }
 
     /// Replaces the running task's configs and secrets with those of `launch`, and then sends `signal` to its
-    /// program. A program that reads a file finds the old or the new content. Does nothing if the task has ended,
-    /// or has this [`Launch::files_version`] already.
+    /// program. A program that reads a file sees either the old or the new content. Does nothing if the task has
+    /// ended, or has this [`Launch::files_version`] already.
     ///
     /// # Errors
     /// When a file cannot be replaced. Other files may already have been replaced. The call can be repeated.
@@ -177,10 +177,10 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
         Box::pin(async move { Err(Failure::Unsupported { what: "new limits", runtime }) })
     }
 
-    /// Probes the running task. Returns an answer `within` that time, or soon after it.
+    /// Probes the running task. Returns an answer before the time limit `within` has passed, or soon afterwards.
     ///
     /// # Cancel safety
-    /// Safe: a dropped probe kills everything that it started. A probe ends with the task at the latest.
+    /// Safe: a dropped probe kills everything that it started. A probe never outlives its task.
     fn probe(
         &self,
         task: TaskId,
@@ -189,8 +189,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     ) -> BoxFuture<'static, Answer>;
 
     /// Sends `signal`, waits up to `grace`, then kills everything that the task has started. The post hook has a
-    /// time limit of its own. A program that waits for its pre hook never starts. Returns when the whole task has
-    /// ended; it is not an error if the task had already ended.
+    /// time limit of its own. If the program is still waiting for its pre hook, it is never started. Returns when
+    /// the whole task has ended; it is not an error if the task had already ended.
     ///
     /// # Errors
     /// When the task is unknown or cannot be killed.
@@ -228,8 +228,8 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     /// When the runtime's directory cannot be read.
     fn adopt(&self) -> BoxFuture<'static, Result<Vec<Adopted>, Failure>>;
 
-    /// The current resource usage of the processes of running tasks, collected in one pass. Unknown tasks are left
-    /// out; [`Failure::Unsupported`] if the runtime's tasks have no processes.
+    /// The current resource usage of each process in the running `tasks`, collected in one pass. Unknown tasks are
+    /// left out. The result is [`Failure::Unsupported`] if the runtime's tasks have no processes.
     fn processes(&self, tasks: Vec<TaskId>) -> BoxFuture<'static, Samples> {
         let runtime = self.name();
         let refused = move |task| (task, Err(Failure::Unsupported { what: "top", runtime }));
@@ -252,12 +252,12 @@ pub trait TaskRuntime: Send + Sync + Debug + 'static {
     }
 
     /// The reason why this node cannot translate published ports to the target ports on which programs listen;
-    /// `None` if it can.
+    /// `None` if translation works.
     fn port_obstacle(&self) -> BoxFuture<'static, Option<String>> {
         Box::pin(async { None })
     }
 
-    /// The ports of this node for tasks that publish one without a number.
+    /// The range of this node's ports for tasks that publish a port without choosing its number.
     fn free_ports(&self) -> RangeInclusive<u16> {
         free_ports::USUAL
     }

@@ -123,7 +123,7 @@ fn ended_by(signal: i32) -> String {
     let name = usize::try_from(signal - 1).ok().and_then(|index| SIGNALS.get(index));
     match name {
         Some(name) => format!("ended by SIG{name}"),
-        // The C library leaves the realtime signals numbered 34 and above to programs.
+        // The C library reserves the lowest realtime signals, so those for programs start at 34.
         None if signal > 34 => format!("ended by SIGRTMIN+{}", signal - 34),
         None => format!("ended by signal {signal}"),
     }
@@ -138,12 +138,12 @@ pub struct Adopted {
     pub state: AdoptedState,
 }
 
-/// The current state of an earlier run. A run that was prepared but never started is not reported: prepare it
-/// again.
+/// The current state of an earlier run. A run that was prepared but never started is not reported, and must be
+/// prepared again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AdoptedState {
     /// Its program does not run yet: its pre hook is running, or has failed in the meantime.
-    /// [`started`](super::TaskRuntime::started) has the result.
+    /// [`started`](super::TaskRuntime::started) returns the result.
     Starting,
     /// It is running; `wait`, `signal` and `stop` work as if this daemon had started it.
     Running {
@@ -154,10 +154,10 @@ pub enum AdoptedState {
     },
     /// Its program has ended with this result, and its post hook is running; `wait` reports the end.
     Outlives(Exit),
-    /// It ended while no daemon was running; `remove` it after recording that.
+    /// It ended while no daemon was running; record its end, then `remove` it.
     Exited(Exit),
-    /// It had started, but either its supervisor ended without leaving a record, or the machine's shutdown ended
-    /// the run. Remaining processes were killed. After `remove` the task may be prepared and started again.
+    /// The run had started, but has no result: its supervisor ended without leaving a record, or the machine shut
+    /// down. Remaining processes were killed. After `remove` the task may be prepared and started again.
     Lost {
         /// Whether the machine has been restarted since, or its shutdown ended the task.
         rebooted: bool,

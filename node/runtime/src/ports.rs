@@ -1,8 +1,8 @@
-//! Published ports of tasks that share the network of their node: a program that listens on its target port gets
-//! the published one.
+//! Published ports of tasks that share the network of their node: a program that listens on its target port is
+//! bound to the published port instead.
 //!
-//! BPF programs of the task's cgroup change the port of each `bind`, so no packet is copied or changed. The
-//! kernel removes them with the group. A task with its own network does not need them. See
+//! BPF programs of the task's cgroup change the port of each `bind`, so no packet is copied or changed. The kernel
+//! removes these programs together with the group. A task with its own network does not need them. See
 //! docs/design/runtime.md.
 
 use std::fmt;
@@ -18,8 +18,9 @@ use crate::Launch;
 use crate::bpf::{self, Assembler, Hook, Instruction, Label, Memory, Refused, Register};
 use crate::cgroup::Group;
 
-/// The hooks for all protocols. `bind` comes last, because the other programs have no effect before the first
-/// `bind` to a target. This order ensures that the translation for a task is either complete or has no effect.
+/// The hooks for all protocols. The `bind` hooks are attached last, because the other programs do nothing until a
+/// `bind` to a target port has been translated. With this order, a task's translation is either complete or has no
+/// effect.
 const ALL: [(Hook, Change, Address); 6] = [
     (Hook::Name4, Change::Show, Address::Any),
     (Hook::Name6, Change::Show, Address::Any),
@@ -39,11 +40,11 @@ const DATAGRAMS: [(Hook, Change, Address); 4] = [
 /// How a BPF program changes the port of a socket address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Change {
-    /// Replaces the target by the published port, and records that the task listens on that port.
+    /// Replaces the target port with the published port, and records that the task listens there.
     Publish,
-    /// Replaces the target by the published port if the task listens there.
+    /// Replaces the target port with the published port, if the task listens there.
     Lead,
-    /// Replaces the published port by the target if the task listens there.
+    /// Replaces the published port with the target port, if the task listens there.
     Show,
 }
 
@@ -51,7 +52,7 @@ enum Change {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Address {
     Any,
-    /// Those of this host's loopback device, of either family.
+    /// The addresses of this host's loopback device. There is one variant for each address family.
     Loopback4,
     Loopback6,
 }
@@ -112,8 +113,8 @@ pub(crate) fn translated(launch: &Launch, group: &Group) -> Vec<Port> {
     }
 }
 
-/// Makes every socket of the cgroup that binds to the target of one of `ports` use the published port instead. No
-/// two ports have the same target.
+/// Sets up the translation of `ports` for a cgroup. If a socket binds to a target port, it gets the published port
+/// instead. No two ports have the same target.
 fn translate(ports: &[Port], group: Option<&Path>) -> Result<(), Obstacle> {
     let group = File::open(group.ok_or(Obstacle::NoGroup)?)?;
     let marks = Memory::new(ports.len())?;
@@ -179,7 +180,7 @@ fn program(
     program.finish()
 }
 
-/// Sockets are compared by type and not by protocol: MPTCP, which Go programs use for listening, has its own
+/// Sockets are compared by type and not by protocol, because Go programs listen with MPTCP, which has its own
 /// protocol number.
 fn socket_type(protocol: Protocol) -> u32 {
     match protocol {
@@ -199,7 +200,8 @@ fn only_loopback_4(program: &mut Assembler, place: i16, otherwise: Label) {
     program.here(is_loopback);
 }
 
-/// Jumps to `otherwise` unless the address is `::1`, `::`, or such an IPv4 address in its IPv6 form.
+/// Jumps to `otherwise` unless the address is `::1`, `::`, or the IPv6 form of an IPv4 address that
+/// `only_loopback_4` accepts.
 fn only_loopback_6(program: &mut Assembler, otherwise: Label) {
     let word = |of: Ipv6Addr, at: usize| {
         let octets = of.octets();

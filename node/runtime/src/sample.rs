@@ -7,7 +7,7 @@ use swarm_model::id::TaskId;
 
 use super::Failure;
 
-/// For each task its processes by process id, or why they are unknown.
+/// For each task, its processes sorted by process id, or the reason why they are unknown.
 pub type Samples = BTreeMap<TaskId, Result<Vec<ProcessSample>, Failure>>;
 
 /// CPU time of tasks since their start, in microseconds, including ended processes.
@@ -28,6 +28,6 @@ pub struct ProcessSample {
     pub memory: u64,
     /// Time since its start, in milliseconds.
     pub age_ms: u64,
-    /// Its command line, words separated by spaces; its name in brackets if it has none.
+    /// Its command line, with words separated by spaces. If it has no command line, its name in brackets.
     pub command: String,
 }

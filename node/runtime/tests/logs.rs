@@ -1,4 +1,4 @@
-//! The log ring from outside: readers get exactly what a writer wrote, in order and within the limits.
+//! Black-box tests of the log ring: readers get exactly what a writer wrote, in order and within the limits.
 #![expect(clippy::unwrap_used, reason = "tests end at the first surprise")]
 
 use std::fs;
@@ -17,7 +17,7 @@ use swarm_runtime::logs::{LogLimits, LogLine, LogQuery, LogStore, LogStream, Log
 const TASK: TaskId = TaskId::from_raw(7);
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Each call is one millisecond later.
+/// A clock that advances by one millisecond with each call.
 #[derive(Debug, Default)]
 struct Ticking(AtomicU64);
 

@@ -1,4 +1,5 @@
-//! Real processes under real supervisors: the rules of all runtimes, and features of processes.
+//! Tests with real processes under real supervisors: the rules for all runtimes, and the features that only
+//! processes have.
 #![expect(clippy::unwrap_used, reason = "tests end at the first surprise")]
 
 mod conformance;
@@ -308,7 +309,7 @@ async fn a_task_runs_as_its_user_with_its_groups() {
         return;
     }
     let bench = ProcessBench::new();
-    // The whole path works, too.
+    // The user can also reach the working directory by its absolute path.
     let mut launch =
         shell("id -u; id -g; id -G; cd / && cd $OLDPWD && touch mine && echo ok; ls .. || true");
     launch.user = Some("65534:12345".into());
@@ -397,7 +398,7 @@ async fn programs_that_cannot_be_executed_say_why() {
 #[tokio::test]
 async fn a_realtime_signal_stops_a_task() {
     let bench = ProcessBench::new();
-    // Number 37: shells have no common name for it.
+    // Signal 37 is given by number, because shells do not agree on its name.
     let launch = shell("trap 'echo asked; exit 3' 37; echo up; while :; do sleep 0.01; done");
     let task = launch.task;
     begin(&*bench.runtime, launch).await;
@@ -409,7 +410,7 @@ async fn a_realtime_signal_stops_a_task() {
 #[tokio::test]
 async fn a_program_whose_name_is_cut_within_a_letter_starts_and_stops_as_others() {
     let bench = ProcessBench::new();
-    // The kernel keeps 15 bytes of it.
+    // The kernel keeps only the first 15 bytes of the name.
     let program = bench.home.path().join("aaaaaaaaaaaaaaé-dienst");
     std::os::unix::fs::symlink("/bin/sleep", &program).unwrap();
     let launch = Launch::new(draw(), [program.to_str().unwrap(), "1000"]);
@@ -538,7 +539,7 @@ async fn limits_are_enforced_and_out_of_memory_is_reported() {
     assert!(exit.oom_killed, "{exit:?}");
     assert_eq!(exit.describe(&limits).as_deref(), Some("out of memory: limit 32MiB"));
     within(bench.runtime.remove(task)).await.unwrap();
-    // This determines which process the kernel kills.
+    // The score makes the kernel kill the child rather than the shell.
     let mut launch = shell("(echo 1000 >/proc/self/oom_score_adj; exec tail /dev/zero); exit 4");
     launch.limits = limits;
     let exit = bench.run(launch).await;
@@ -559,7 +560,7 @@ async fn a_task_is_in_a_group_that_has_its_share_of_the_processor() {
         return;
     }
     let bench = ProcessBench::new();
-    // Quota and period: in a separate hierarchy, or in the only one.
+    // Reads quota and period, from the `cpu` hierarchy of v1 or from the unified hierarchy of v2.
     let mut launch = shell(
         "own=$(grep -E ':([^:]*,)?cpu(,[^:]*)?:' /proc/self/cgroup | cut -d: -f3); \
          if [ -n \"$own\" ]; then cd /sys/fs/cgroup/cpu$own; cat cpu.cfs_quota_us cpu.cfs_period_us; \

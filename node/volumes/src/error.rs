@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 
-/// Why a volume was not read or changed. Its earlier files are unchanged.
+/// Why a volume could not be read or changed. Its existing files are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A system call failed.
@@ -32,7 +32,7 @@ pub enum Error {
         /// The volume.
         name: String,
     },
-    /// An import never replaces files.
+    /// The volume already has data, and an import never replaces files.
     #[error(
         "volume {name} already has data on this node: import into a new volume, or remove this one first"
     )]
@@ -40,7 +40,7 @@ pub enum Error {
         /// The volume.
         name: String,
     },
-    /// A task was given the volume while files were imported into it.
+    /// A task started using the volume during an import.
     #[error(
         "a task on this node began to use volume {name} before the import was done: stop it, and import again"
     )]

@@ -1,4 +1,5 @@
-//! The named volumes of one node: a directory each, made at first use, and their files as tar archives.
+//! The named volumes of one node: each is a directory that is created on first use. Their files can be exported
+//! and imported as tar archives.
 //!
 //! Other crates decide which tasks use a volume, and when it is removed. Calls block on the disk.
 

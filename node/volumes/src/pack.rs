@@ -26,7 +26,7 @@ const FIND: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC)
 /// The longest name that fits into a header.
 const NAME_MAX: usize = 100;
 
-/// Sockets, which are not packed: nobody could connect to a copy. This is not an error.
+/// The sockets that were skipped, because nobody could connect to a copy. Skipping them is not an error.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LeftOut {
     /// How many.
@@ -76,7 +76,7 @@ struct Entry<'a> {
 }
 
 impl<W: Write> Packer<W> {
-    /// Packs a directory with everything in it. Not recursive: the stack of a thread is small.
+    /// Packs a directory with everything in it. This function avoids recursion, because a thread's stack is small.
     fn all(&mut self, root: OwnedFd) -> Result<(), Error> {
         let mut open = vec![self.directory(root, PathBuf::from("."))?];
         while let Some(level) = open.last_mut() {
@@ -116,8 +116,8 @@ impl<W: Write> Packer<W> {
         Ok(Level { dir, name, names: names.into_iter() })
     }
 
-    /// Packs the entry `inner` of a directory. If it is a directory itself, it is not packed, but opened and
-    /// returned.
+    /// Packs the entry `inner` of a directory. If the entry is itself a directory, it is opened and returned
+    /// instead of being packed.
     fn entry(
         &mut self,
         dir: &OwnedFd,
@@ -198,7 +198,7 @@ impl<W: Write> Packer<W> {
             self.content(&mut file, (0, size), name)?;
             return self.pad(size);
         };
-        // Version 1.0 of GNU tar's records: the content begins with the list of its parts.
+        // Use version 1.0 of GNU tar's sparse format, in which the content begins with the list of its parts.
         let mut list = format!("{}\n", extents.parts.len());
         for (offset, length) in &extents.parts {
             list.push_str(&format!("{offset}\n{length}\n"));
@@ -291,7 +291,7 @@ fn header(about: &Stat, kind: EntryType, size: u64) -> Header {
     header.set_mtime(u64::try_from(about.st_mtime).unwrap_or_default());
     header.set_size(size);
     if matches!(kind, EntryType::Char | EntryType::Block) {
-        // A header of this form has room for both numbers.
+        // These calls cannot fail, because this header format has fields for both numbers.
         header.set_device_major(major(about.st_rdev)).ok();
         header.set_device_minor(minor(about.st_rdev)).ok();
     }
@@ -308,7 +308,7 @@ fn record((key, value): &(Vec<u8>, Vec<u8>)) -> Vec<u8> {
     [length.to_string().as_bytes(), b" ", key, b"=", value, b"\n"].concat()
 }
 
-/// The error for a file that a program changed at the same time.
+/// The error for a file that a program changed while it was being packed.
 fn changed(name: &Path, what: &str) -> Error {
     let why = format!("{what} while it was read: stop the tasks that use the volume");
     Error::refused(name, why)

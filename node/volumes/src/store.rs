@@ -40,11 +40,11 @@ const GONE: &str = "gone-";
 #[derive(Debug)]
 pub struct Volumes {
     dir: PathBuf,
-    /// Bytes of the disk that imports leave free.
+    /// Number of bytes that must stay free on the disk during an import.
     pub(crate) reserve: u64,
     /// The number in the next temporary name.
     next: AtomicU64,
-    /// How often each volume was given to a task. Locked while a directory is renamed.
+    /// How often each volume was given to a task. This lock is also held while a directory is renamed.
     given: Mutex<BTreeMap<ObjectId, u64>>,
 }
 
@@ -205,7 +205,7 @@ impl Volumes {
         self.sweep(id)
     }
 
-    /// Renames a volume's directory, so that it can be deleted later. Call this while names are locked.
+    /// Renames a volume's directory, so that it can be deleted later. Call this while holding the lock on `given`.
     fn discard(&self, id: ObjectId) -> Result<(), Error> {
         let own = self.own(id);
         match fs::rename(&own, self.nameless(GONE, id)) {
@@ -238,8 +238,8 @@ impl Volumes {
         pack(&path, out)
     }
 
-    /// The first step of an import. After this call, check that no task uses the volume: [`Volumes::import`] then
-    /// notices if a task begins to use it later.
+    /// The first step of an import. After this call, the caller must check that no task uses the volume. If a task
+    /// starts using it after that check, [`Volumes::import`] notices.
     pub fn unused(&self, id: ObjectId) -> Unused {
         Unused { id, given: self.naming().get(&id).copied().unwrap_or_default() }
     }
@@ -277,7 +277,7 @@ impl Volumes {
             self.name(&new, id)
         });
         if imported.is_err() {
-            // What cannot be removed now is removed at the next start.
+            // Anything that cannot be removed now is removed when the node next starts.
             swarm_runtime::remove_tree(&new).ok();
         }
         imported

@@ -83,7 +83,7 @@ fn an_imported_copy_equals_the_exported_volume() {
     fs::hard_link(from.join("base/suid"), from.join("again")).unwrap();
     symlink("/etc/passwd", from.join("link")).unwrap();
     mknodat(CWD, from.join("pipe"), FileType::Fifo, Mode::from_raw_mode(0o622), 0).unwrap();
-    // A record ends after its length, not at a line feed in the value.
+    // The length of a record determines its end, even if the value contains a line feed.
     setxattr(from.join(&long), "user.note", b"a\nb", XattrFlags::empty()).unwrap();
     let sparse = File::create(from.join("sparse")).unwrap();
     sparse.write_all_at(b"one", 1 << 20).unwrap();
@@ -153,7 +153,7 @@ fn a_refused_archive_leaves_no_files() {
         assert_eq!(fs::read_dir(home.path().join("volumes")).unwrap().count(), 0, "{why}");
     }
     assert!(!home.path().join("out").exists());
-    // An empty volume is replaced: a task that was never started leaves one.
+    // An import replaces an empty volume, such as one left by a task that never started.
     volumes.provide(A, "a").unwrap();
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     gzip.write_all(&whole).unwrap();

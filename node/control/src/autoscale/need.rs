@@ -1,7 +1,7 @@
 //! How many tasks the current CPU use of a service requires.
 //!
-//! An unmeasured task may use no CPU, or all the CPU that it is given. This gives a minimum and a maximum for the
-//! required number of tasks. Scaling up is based on the minimum, scaling down on the maximum.
+//! An unmeasured task may use no CPU, or all the CPU that it is given. These two extremes give a minimum and a
+//! maximum for the required number of tasks. Scaling up is based on the minimum, scaling down on the maximum.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ use crate::budget;
 use crate::facts::{Facts, ended_by_itself};
 use crate::restart::{Verdict, after_end};
 
-/// A difference of up to this many percent between use and target has no effect.
+/// CPU use that is within this many percent of the target causes no scaling.
 const TOLERANCE: u64 = 10;
-/// One step increases the number of tasks at most by this factor, or by [`MORE_MAX`] tasks, whichever is more.
+/// One step can multiply the number of tasks by this factor or add [`MORE_MAX`] tasks, whichever gives more.
 const FACTOR_MAX: u32 = 2;
 /// The number of tasks that one step may always add.
 const MORE_MAX: u32 = 4;
 /// After this many consecutive restarts, a slot no longer prevents scaling down.
 const STREAK: u32 = 3;
-/// All the CPU that a task is given. CPU use is measured in thousandths of it.
+/// The value that stands for all the CPU that a task is given. CPU use is measured in thousandths.
 const WHOLE: u64 = 1000;
 
 /// The number of tasks that the CPU use requires.
@@ -35,7 +35,7 @@ const WHOLE: u64 = 1000;
 pub(super) enum Need {
     /// More tasks are needed.
     More {
-        /// The number, within the limits.
+        /// The required number of tasks, clamped to the service's limits.
         replicas: u32,
         /// The reason.
         reason: String,
@@ -44,14 +44,14 @@ pub(super) enum Need {
     All,
     /// Fewer tasks would be enough.
     Fewer {
-        /// The sufficient number, within the limits.
+        /// The number of tasks that would be enough, clamped to the service's limits.
         enough: u32,
     },
-    /// Unknown, because too little was measured.
+    /// Unknown, because there are too few measurements.
     Unknown,
 }
 
-/// The need of `service`, whose desired number of tasks is `replicas`.
+/// Computes how many tasks `service` needs. `replicas` is its current desired number.
 pub(super) fn of(
     view: &View,
     service: &Service,
@@ -89,8 +89,8 @@ pub(super) fn of(
     }
 }
 
-/// Whether working tasks may be stopped now, which requires that no task of the service is missing or being
-/// replaced. While one is, the current CPU use is a poor predictor of later use.
+/// Whether working tasks may be stopped now. They may not while a task of the service is missing or being
+/// replaced, because the current CPU use is then a poor predictor of later use.
 fn may_shrink(view: &View, service: &Service, replicas: u32, now: Timestamp) -> bool {
     let nothing = Default::default();
     let facts = Facts::for_reading(view, now, &nothing);
@@ -112,7 +112,7 @@ fn is_hopeless(service: &Service, task: &Task, now: Timestamp) -> bool {
         && (task.node.is_none() || !task.status.runs() && task.restart.streak >= STREAK)
 }
 
-/// The minimum number of slots after one step, because of `--min-available`. The service has `replicas` slots now.
+/// The lowest number of slots that `--min-available` allows after one step. The service has `replicas` slots now.
 fn budget(service: &Service, replicas: u32) -> u32 {
     let all = usize::try_from(replicas).unwrap_or(usize::MAX);
     let least = service.spec.min_available.map_or(0, |share| share.of(all));

@@ -1,7 +1,7 @@
 //! Scales down only after a time window, to the largest number of tasks that was needed during it.
 //!
-//! The progress of the window is kept in the replicated state. The first part of the window is not, because
-//! recording short dips would fill the log. After a leader change, that part starts over.
+//! The progress of the window is kept in the replicated state. The exception is the first part of the window,
+//! because recording short dips in CPU use would fill the log. That part starts over after a leader change.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub struct Lull(Option<Seen>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Seen {
-    /// The version of the service: another version may have another number of tasks.
+    /// The version of the service that was observed. Another version may have a different number of tasks.
     version: Version,
     /// The time since which fewer tasks have been sufficient.
     since: Timestamp,
@@ -36,8 +36,9 @@ struct Seen {
     most: u32,
 }
 
-/// The step for `service`, which has more tasks than necessary: `enough` are sufficient now. `recorded` is the
-/// start of this phase in the replicated state, and the largest number of tasks that was needed since then.
+/// The step for `service`, which has more tasks than necessary: `enough` are sufficient now. `recorded` comes from
+/// the replicated state. It holds the time at which the surplus began, and the largest number of tasks needed
+/// since then.
 pub(super) fn fewer(
     service: &Service,
     scale: &Autoscale,

@@ -3,8 +3,8 @@
 //!
 //! It has no rules of its own: it runs `reconcile`, advances the time to the next wake-up, and records what
 //! happens. Programs are assumed to start at once and to keep running; failures are not predicted. Jobs are the
-//! exception: the tasks of a run that the change starts succeed immediately, active tasks of other runs keep
-//! running, and no schedule is due.
+//! exception. If the change starts a run, the tasks of that run succeed immediately. Active tasks of other runs
+//! keep running, and schedules never fire.
 
 mod steps;
 mod trace;
@@ -141,7 +141,7 @@ impl<W: World> Run<'_, W> {
             return false;
         }
         self.scope.services.extend(left);
-        // A plan is accepted only in its own term.
+        // A plan is accepted only in the term in which it was made.
         let _done = self.apply(Op::ApplyPlan { term: Term::default(), base, changes });
         true
     }

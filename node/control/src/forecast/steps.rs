@@ -60,7 +60,7 @@ pub(super) fn tell(trace: &Trace, after: &View, now: Timestamp, finished: bool) 
     }
 }
 
-/// All tasks that one round of an update creates for a service are one batch.
+/// Numbers the batches. A batch consists of all tasks that an update creates for a service in one round.
 fn number_batches(told: &mut [(Moment, Step)]) {
     let mut batches: BTreeMap<ServiceId, (Option<Moment>, u32)> = BTreeMap::new();
     for (moment, step) in told.iter_mut().filter(|(_, step)| step.kind == StepKind::Replace) {
@@ -72,8 +72,8 @@ fn number_batches(told: &mut [(Moment, Step)]) {
     }
 }
 
-/// Tasks that should leave a node affected by the change but cannot, each with the reason. If a replacement is
-/// waiting for such a task, the reason is reported for the replacement.
+/// Tasks that should leave a node affected by the change but cannot, each with the reason. If such a task has a
+/// waiting replacement, the reason is reported for the replacement instead.
 fn held_back<'a>(trace: &Trace, after: &'a View, now: Timestamp) -> Vec<(&'a Task, String)> {
     let mut held = HeldBack::new(after, now);
     let drained = trace.nodes.iter().filter(|id| is_closed(after, **id));
@@ -129,7 +129,7 @@ impl<'a> Teller<'a> {
         told
     }
 
-    /// The running task in the slot of `task` before the change.
+    /// The task that was running in the slot of `task` before the change.
     fn served(&self, task: &Task) -> Option<&'a Task> {
         let tasks = self.trace.before.tasks_in(task.service, task.slot).map(AsRef::as_ref);
         let active = tasks.filter(|task| task.is_active() && task.node.is_some());
@@ -160,8 +160,8 @@ impl<'a> Teller<'a> {
         }
     }
 
-    /// The services that have a task which waits, or cannot leave its node, because of a node affected by the
-    /// change. These services might have no other steps.
+    /// The services with a task that is stuck because of a node affected by the change: the task waits, or cannot
+    /// leave its node. These services might have no other steps.
     fn stuck(&self) -> impl Iterator<Item = ServiceId> {
         let waits = self.after.waiting.iter().filter_map(|id| self.after.tasks.get(id));
         let waits = waits.map(AsRef::as_ref).filter(|task| self.lacks_changed_node(task));
@@ -274,7 +274,7 @@ impl<'a> Teller<'a> {
         })
     }
 
-    /// The next due time of job `id`, to which the change refers.
+    /// The next due time of job `id`, if the change refers to that job.
     fn next_run_at(&self, id: ServiceId) -> Option<Timestamp> {
         let service = self.after.services.get(&id).filter(|_| self.trace.subjects.contains(&id))?;
         let (spec, state) = (service.spec.schedule.as_ref()?, service.schedule?);

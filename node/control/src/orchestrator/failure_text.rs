@@ -8,7 +8,7 @@ use super::permits::PlannedSlot;
 use super::slot::SlotPlan;
 use crate::facts::recency;
 
-/// The failures under `update` as text, with the message of one of the tasks.
+/// Describes the failures during `update`, and quotes the message of one failed task.
 pub(super) fn reason(
     update: &UpdateState,
     slots: &[PlannedSlot<'_, '_>],
@@ -34,8 +34,8 @@ pub(super) fn reason(
     format!("{count} of {all} tasks failed{said}")
 }
 
-/// `reason` for pausing `update`. If a rollback fails, the text also says why the rollback began, because the user
-/// has to fix the version that failed originally.
+/// Completes the `reason` for pausing `update`. If a rollback fails, the text also says why the rollback began,
+/// because the user has to fix the version that failed originally.
 pub(super) fn with_cause(update: &UpdateState, reason: String) -> String {
     match update.kind {
         UpdateKind::Rollback if !update.reason.is_empty() => {

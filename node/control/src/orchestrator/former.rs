@@ -1,8 +1,8 @@
 //! Chooses the template for the tasks of a slot during an update: the new version, or the previous one, which is
 //! known to run.
 //!
-//! Before a slot's turn, its tasks have the previous version. The previous version is also used when a task must
-//! be replaced after the new version failed in the slot, or while the update is paused.
+//! Before a slot's turn, its tasks have the previous version. A replacement task also gets the previous version if
+//! the new version has failed in the slot, or if the update is paused.
 
 use swarm_model::restart::RestartRecord;
 use swarm_model::service::Service;
@@ -45,8 +45,8 @@ pub(super) fn assess<'a>(
     let mut plan = assess_as(facts, service, slot, &left);
     plan.stop.extend(gone);
     if let (Next::Create { seed, .. }, Some(keep)) = (&mut plan.next, before.keep) {
-        // The update's tasks are placed like new ones, except for tasks that were preempted since the update
-        // began: those are placed last.
+        // The update's tasks are placed like any new task. The exception is a slot whose task was preempted after
+        // the update began: its new task is placed last.
         let since = service.update.as_ref().map(|update| update.started_at);
         let lately = since.is_some_and(|since| keep.meta.created_at >= since);
         seed.record.displaced |= lately && keep.restart.displaced && keep.node.is_none();
@@ -75,8 +75,8 @@ pub(super) fn assess_as_before<'a>(
     plan
 }
 
-/// Marks a task of the previous version: the new version has failed in this slot. The mark is needed because the
-/// failed tasks are soon deleted. Earlier restarts do not lengthen the task's restart delay.
+/// Records in a task of the previous version that the new version has failed in this slot. The mark is needed
+/// because the failed tasks are soon deleted. Earlier restarts do not lengthen the task's restart delay.
 fn mark(record: &mut RestartRecord, service: &Service) {
     let update = service.update.as_ref().map(|update| update.id);
     if record.failed_update != update {

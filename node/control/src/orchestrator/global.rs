@@ -69,8 +69,8 @@ fn has_taken_over<'a>(
 }
 
 /// Stops the `tasks` of a slot whose node was removed or is excluded by the constraints. Tasks that run under the
-/// previous constraints keep running until the update is `over`, or until their node is drained. At that point
-/// they are returned, and the caller stops them within the budget.
+/// previous constraints keep running until the update is `over`, or until their node is drained. This function
+/// then returns those tasks, and the caller stops them within the budget.
 fn leave<'a>(
     round: &mut Round<'a, '_>,
     former: Option<&'a Service>,
@@ -116,7 +116,7 @@ fn assess<'a>(round: &Round<'a, '_>, node: &Node, slot: Slot, tasks: &[&'a Task]
     plan
 }
 
-/// Applies the availability and the taints of a slot's node to its plan.
+/// Adjusts a slot's plan for the availability and the taints of the slot's node.
 fn heed(node: &Node, plan: &mut SlotPlan<'_>) {
     if node.spec.availability == Availability::Drain {
         let old = plan.old.take().map(|old| old.task);

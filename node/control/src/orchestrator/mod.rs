@@ -61,8 +61,8 @@ pub(crate) fn plan_service<'a>(
     }
 }
 
-/// For each node that rejected a version, the newest task that records it. The set is capped at the number of
-/// rejections after which no further node counts as untried.
+/// The newest rejected task for each combination of node and version. The set holds at most `REJECTIONS_MAX`
+/// tasks, because after that many rejections no further node counts as untried.
 fn rejections(tasks: &[&Task]) -> BTreeSet<TaskId> {
     let mut newest: BTreeMap<(Version, Option<NodeId>), &Task> = BTreeMap::new();
     for task in tasks.iter().filter(|task| task.status.state == ObservedState::Rejected) {

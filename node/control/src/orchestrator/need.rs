@@ -42,7 +42,7 @@ pub(crate) struct Need<'a> {
     pub(crate) old: Option<Old<'a>>,
     /// Ended tasks that the new one replaces.
     pub(crate) replaced: Vec<&'a Task>,
-    /// Whether it can be postponed while another task of the service starts.
+    /// Whether the task can be postponed while another task of the service starts.
     pub(crate) voluntary: bool,
     /// Its role in an update. The update limits how many tasks start at a time.
     pub(crate) trial: Trial,
@@ -54,7 +54,7 @@ pub(crate) enum Trial {
     /// It is not part of an update.
     #[default]
     None,
-    /// The first attempt in the slot's turn.
+    /// The first attempt after the slot got its turn.
     First,
     /// The new version failed in this slot, and the old task is still running. The new task is placed only if a
     /// permit is free, and no task is stopped for it.
@@ -65,7 +65,7 @@ pub(crate) enum Trial {
 }
 
 impl Trial {
-    /// Whether the slot had its turn and counts as failed.
+    /// Whether the slot has already had its turn and counts as failed.
     pub(crate) fn is_late(self) -> bool {
         match self {
             Self::Retry | Self::Late => true,
@@ -84,10 +84,10 @@ pub(crate) struct Old<'a> {
 }
 
 impl Old<'_> {
-    /// Whether the old task is stopped, now that its replacement has found no node. An outdated task is stopped if
-    /// the new one would fit in its place (stop-first). A task on a forbidden node must be stopped. A task on a
-    /// drained node keeps running until the deadline, because stopping it would free nothing that the new one
-    /// could use.
+    /// Whether to stop the old task when its replacement has found no node. An outdated task is stopped if the new
+    /// one would fit in its place (stop-first). A task on a forbidden node must be stopped. A task on a drained
+    /// node keeps running until the deadline, because the replacement could not use the resources on that node
+    /// anyway.
     pub(crate) fn yields(&self, service: &Service, scheduler: &Scheduler<'_>) -> bool {
         match self.stance {
             Stance::Forbidden => true,
@@ -127,7 +127,7 @@ pub(crate) struct Seed {
 }
 
 impl Seed {
-    /// Converts it into a task with a node, or into one that waits.
+    /// Creates the task, which either has a node or waits for one.
     pub(crate) fn into_task(
         self,
         need: &Need<'_>,

@@ -1,6 +1,6 @@
 //! New tasks that run alongside the old task on the same node. If the two share a network, the old task may answer
-//! the new task's health command, such as `curl localhost:80`. The command therefore proves nothing until the old
-//! task has ended.
+//! the new task's health command, such as `curl localhost:80`. A successful command therefore proves nothing until
+//! the old task has ended.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::facts::{Facts, Host};
 /// Whether a task shares its node with the task that it replaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Overlap {
-    /// It does not, or the other task ended before it started.
+    /// The task does not share its node, or the other task ended before this one started.
     None,
     /// The other task is still there.
     Ongoing,
@@ -24,7 +24,7 @@ pub(super) enum Overlap {
     },
 }
 
-/// Whether `task`, one of the `tasks` in its slot, shares or shared its node with the previous one.
+/// Whether `task` shares or shared its node with its predecessor. `tasks` are all tasks in its slot.
 pub(super) fn overlap(facts: Facts<'_>, tasks: &[&Task], task: &Task) -> Overlap {
     let began = task.ran_at.unwrap_or(task.meta.created_at);
     let older = tasks
@@ -38,7 +38,7 @@ pub(super) fn overlap(facts: Facts<'_>, tasks: &[&Task], task: &Task) -> Overlap
             }
             continue;
         }
-        // The earlier time, in case a node's clock is wrong.
+        // Use the earlier time, in case a node's clock is wrong.
         let at = other.meta.updated_at.min(other.status.since);
         overlap = match overlap {
             Overlap::Ended { at: last } => Overlap::Ended { at: last.max(at) },
@@ -50,8 +50,9 @@ pub(super) fn overlap(facts: Facts<'_>, tasks: &[&Task], task: &Task) -> Overlap
 }
 
 /// How long `task` has to stay healthy after the old task has ended: long enough for its health command to fail
-/// the required number of times. `None` if no other task can answer the probe. HTTP and TCP probes check the
-/// task's own sockets, and a task with a network of its own has its own `localhost`.
+/// the required number of times. `None` if no other task can answer the probe. That is true of HTTP and TCP
+/// probes, which check the task's own sockets. It is also true of a task with its own network, which has its own
+/// `localhost`.
 pub(super) fn time_alone(task: &Task) -> Option<Duration> {
     let probe = task.template.health.as_ref()?;
     let runtime = &task.template.runtime;

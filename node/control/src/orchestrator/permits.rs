@@ -18,14 +18,14 @@ pub(super) struct PlannedSlot<'p, 'a> {
 pub(super) struct Missing {
     /// Their number.
     pub(super) all: usize,
-    /// Number of slots that can have a task now. In the others, the last task is still ending.
+    /// Number of these slots that can get a task now. In the others, the last task is still ending.
     pub(super) open: usize,
 }
 
 /// The slots that got a permit in this round.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Turns {
-    /// Number of slots without a task.
+    /// Number of empty slots that got a permit.
     pub(super) fresh: usize,
     /// Number of other slots that wait for a permit.
     pub(super) refused: usize,

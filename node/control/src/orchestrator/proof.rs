@@ -1,4 +1,4 @@
-//! The result of one task of a new version in its update: whether it has proven itself or failed.
+//! Decides whether a task of the new version has proven itself or failed during an update.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::clock::over_at;
 use super::overlap::{Overlap, time_alone};
 use crate::facts::Facts;
 
-/// The maximum delay until a leader records the end of an unhealthy task.
+/// The longest time that a leader may take to record the end of an unhealthy task.
 const END_NOTED_WITHIN: Duration = Duration::from_secs(5);
 
 /// Circumstances of a new task's end.
@@ -31,10 +31,10 @@ pub(super) struct End {
     pub(super) overlap: Overlap,
 }
 
-/// The update under which the slot of `task` counts as failed. `task` has the current template and ended by
-/// itself. The slot counts as failed if it failed earlier in this update, or if `task` ended within its monitor
-/// time. While the update is active, the slot also counts as failed if its tasks end repeatedly or are not
-/// restarted. After the update, a failure only counts if an outdated task is still running in the slot.
+/// The update in which the slot of `task` counts as failed, if any. `task` has the current template and ended by
+/// itself. The slot counts as failed if it already failed earlier in this update, or if `task` ended within its
+/// monitor time. While the update is active, the slot also counts as failed if its tasks end repeatedly or are not
+/// restarted. After the update, a failure counts only if an outdated task is still running in the slot.
 pub(super) fn failed_under(service: &Service, task: &Task, end: End) -> Option<Revision> {
     let update = service.update.as_ref()?;
     let id = update.id;
@@ -45,7 +45,7 @@ pub(super) fn failed_under(service: &Service, task: &Task, end: End) -> Option<R
         && task.template.restart_policy.condition != RestartCondition::Any
         && !end.served;
     let monitor = Duration::from_millis(service.update_policy().monitor_ms);
-    // The earlier time counts, because a leader may have recorded the end late, and a node's clock may be wrong.
+    // Use the earlier time, because a leader may have recorded the end late, and a node's clock may be wrong.
     let ended_at = task.meta.updated_at.min(task.status.since);
     let early = task.ran_at.is_none_or(|ran_at| ended_at.since(ran_at) < monitor)
         || ended_once_alone(task, ended_at, end.overlap);
@@ -54,15 +54,16 @@ pub(super) fn failed_under(service: &Service, task: &Task, end: End) -> Option<R
     (counts && task.update == Some(id) && !ended_well).then_some(id)
 }
 
-/// Whether `task` ended at `ended_at` because the old task no longer answered its health command.
+/// Whether `task` ended at `ended_at` because its health command succeeded only as long as the old task answered
+/// it.
 fn ended_once_alone(task: &Task, ended_at: Timestamp, overlap: Overlap) -> bool {
     let (Overlap::Ended { at }, Some(alone)) = (overlap, time_alone(task)) else { return false };
     let stop = Duration::from_millis(task.template.stop_grace_ms).saturating_add(END_NOTED_WITHIN);
     ended_at.since(at) < alone.saturating_add(stop)
 }
 
-/// The end of the monitor time for a running task of the service's update; `None` if it has passed, or if the task
-/// is older than the update.
+/// The end of the monitor time for a running task that the service's update created; `None` if that time has
+/// passed, or if the task is older than the update.
 pub(super) fn unproven_until(
     facts: Facts<'_>,
     service: &Service,

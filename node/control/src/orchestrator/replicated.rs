@@ -60,7 +60,7 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task], replicas: 
     let planned = live.iter_mut().map(|(tasks, plan)| PlannedSlot { tasks, plan }).collect();
     let steering = update::steer(round, planned, missing);
     let Steering::GoOn { former, fresh } = steering else { return };
-    // If the update is cancelled, these slots may be needed again.
+    // Remove these tasks only now: if the update had been cancelled above, their slots might be needed again.
     freed.iter().for_each(|(tasks, _)| round.remove_tasks(tasks));
     create_missing(round, open, former, fresh);
     for (tasks, plan) in live {
@@ -69,7 +69,7 @@ pub(super) fn plan<'a>(round: &mut Round<'a, '_>, tasks: &[&'a Task], replicas: 
     }
 }
 
-/// Requests tasks in the slots `open`. In an update, the first `turns` of them get the new version at once; the
+/// Requests tasks in the `open` slots. In an update, the first `turns` of them get the new version at once; the
 /// others start with the version that is known to run.
 fn create_missing<'a>(
     round: &mut Round<'a, '_>,

@@ -1,6 +1,6 @@
-//! Retries of an update. If the new version failed in a slot where the old task still runs, new tasks are tried
-//! again with the permits that the update leaves free. This keeps the number of new tasks that run alongside old
-//! ones within the update's parallelism.
+//! Retries of an update. If the new version failed in a slot where the old task still runs, the slot is retried
+//! with a permit that the update does not need. This keeps the number of new tasks that run alongside old ones
+//! within the update's parallelism.
 //!
 //! In slots without a running task, only the restart policy decides; such slots do not wait for the update.
 
@@ -19,7 +19,7 @@ use super::rule::{Standing, Step, step};
 use super::slot::{self, Next, SlotPlan};
 use super::stage::{Stage, holds_permit, is_served_as_before, stage, waits};
 
-/// The state of the slots once it has been decided which of them are updated now.
+/// The state of the slots after this round has chosen which of them to update.
 #[derive(Default)]
 struct Found<'p, 'a> {
     /// Number of slots that are being updated.
@@ -34,8 +34,8 @@ struct Found<'p, 'a> {
     later: Vec<Timestamp>,
 }
 
-/// Gives free permits to slots where the new version failed, longest waiting first. A task that is stuck before
-/// Running gives up its permit to such a slot, or to a slot that has not been updated yet.
+/// Gives free permits to slots where the new version failed, longest waiting first. If a task is stuck and does
+/// not reach Running, its permit passes to such a slot, or to a slot that has not been updated yet.
 pub(super) fn assign<'a>(
     round: &mut Round<'a, '_>,
     update: &UpdateState,
@@ -120,7 +120,7 @@ fn look<'p, 'a>(
         Stage::Failed => {
             let Some(keep) = plan.keep.filter(|_| follows_at_last(update, plan)) else { return };
             let patience = Duration::from_millis(service.update_policy().start_timeout_ms);
-            // Other slots do not wait for a task that needs longer than this.
+            // If the task takes longer than this to start, the other slots stop waiting for it.
             if let Some(at) = over_at(facts, keep.meta.updated_at, patience) {
                 found.taken += 1;
                 found.later.push(at);
@@ -129,7 +129,7 @@ fn look<'p, 'a>(
     }
 }
 
-/// Whether the old task was stopped for a new one that had found no node in time.
+/// Whether the old task was stopped to make room for a new task that had not found a node in time.
 fn follows_at_last(update: &UpdateState, plan: &SlotPlan<'_>) -> bool {
     let late = |keep: &Task| keep.restart.failed_update != Some(update.id) && !slot::runs(keep);
     plan.old.is_none()

@@ -1,4 +1,4 @@
-//! The round for one service: the input of its decisions, and how they are carried out.
+//! One service's part of a round: the input for its decisions, and the code that carries them out.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use crate::reaper;
 use crate::restart;
 use crate::scheduler::Wish;
 
-/// The state of the round for one service: its input, and the output for its decisions.
+/// The state of the round for one service: the input for its decisions, and the place where they are recorded.
 pub(super) struct Round<'a, 'b> {
     pub(super) facts: Facts<'a>,
     pub(super) service: &'a Service,

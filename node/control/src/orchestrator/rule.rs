@@ -10,24 +10,24 @@
 //! | the new version failed, and the old task runs | a retry | a retry | a retry |
 //! | the new version failed, and no task runs | previous version | previous version | new version |
 //!
-//! `update` and `retry` decide how many slots have a turn or a retry at the same time.
+//! `update` and `retry` decide how many slots may be in a turn or a retry at the same time.
 
 use swarm_model::update::UpdatePhase;
 
 /// The state of a slot in the update of its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// It has not had its turn yet. Its tasks have the previous version.
+    /// The slot has not had its turn yet. Its tasks have the previous version.
     Waiting,
     /// Its new task is starting, or has to prove itself.
     Trying,
-    /// The new version runs in it.
+    /// The new version is running in the slot.
     Done,
-    /// Its task of the new version must be replaced, although the version did not fail in it.
+    /// The slot's task of the new version must be replaced, although that version has not failed in the slot.
     Lost,
-    /// The new version failed in it, and the old task is still running.
+    /// The new version failed in the slot, and the old task is still running.
     Failed,
-    /// The new version failed in it, and it has no running task.
+    /// The new version failed in the slot, and no task is running there.
     Down,
 }
 
@@ -42,7 +42,7 @@ pub(crate) enum Step {
     New,
     /// A task of the previous version is created.
     Former,
-    /// The new version is tried again beside the old task, with a permit that no first attempt needs.
+    /// The new version is tried again beside the old task, as soon as a permit is not needed for a first attempt.
     Retry,
 }
 

@@ -1,6 +1,6 @@
 //! One slot: which of its tasks keeps running, which are stopped, and whether it needs a new one.
 //!
-//! It is independent of other slots; `update` limits how many slots may change at the same time.
+//! Each slot is decided independently; `update` limits how many slots may change at the same time.
 
 use swarm_model::meta::Revision;
 use swarm_model::restart::RestartRecord;
@@ -26,7 +26,7 @@ pub(super) enum Next {
     Nothing,
     /// Nothing until a task that is being stopped has ended.
     Wait,
-    /// Nothing any more: its last task ended, and the restart policy does not replace it.
+    /// Nothing, permanently: the slot's last task ended, and the restart policy does not replace it.
     Finished {
         /// Whether that task failed.
         failed: bool,
@@ -37,7 +37,8 @@ pub(super) enum Next {
     Create {
         /// Its restart data.
         seed: Seed,
-        /// Whether the current task works and only the template changed, so that the new task can be postponed.
+        /// Whether the new task can be postponed, because the current task works and only the template has
+        /// changed.
         voluntary: bool,
     },
 }
@@ -49,16 +50,16 @@ pub(super) struct SlotPlan<'a> {
     pub(super) slot: Slot,
     /// The service with the template for its tasks.
     pub(super) service: &'a Service,
-    /// The plan that the slot would have with the new version, as long as the slot still uses the previous
+    /// The plan that the slot would have with the new version. Set only while the slot still uses the previous
     /// version.
     pub(super) turn: Option<Box<SlotPlan<'a>>>,
-    /// Whether it uses the previous version because the new one failed in it.
+    /// Whether the slot uses the previous version because the new version failed there.
     pub(super) fell_back: bool,
     /// The task to keep, running or starting.
     pub(super) keep: Option<&'a Task>,
-    /// A running task that stays until `keep`, or the next new task, runs.
+    /// A running task that stays until its replacement runs. The replacement is `keep`, or the next new task.
     pub(super) old: Option<Old<'a>>,
-    /// Running tasks that must be replaced: they are stopped to the extent that the budget allows.
+    /// Running tasks that must be replaced: as many of them are stopped as the budget allows.
     pub(super) overdue: Vec<&'a Task>,
     /// Tasks to stop now.
     pub(super) stop: Vec<&'a Task>,
@@ -115,8 +116,8 @@ pub(super) fn assess_as<'a>(
             }
         }
     }
-    // Of several tasks on an unreachable node, the newest one that was running keeps the slot. A new task that had
-    // not been reported as running is also kept, because it may have started since.
+    // If the slot has several tasks on an unreachable node, keep the newest one that was running. A new task that
+    // had not been reported as running is also kept, because it may have started since.
     let best = held.iter().copied().filter(|task| runs(task));
     let best = best.max_by_key(|task| (is_current(task, service), recency(task)));
     held.retain(|task| {
@@ -174,8 +175,8 @@ impl<'a> SlotPlan<'a> {
         }
     }
 
-    /// Keeps `old` if it runs, no better task runs, and its deadline has not passed. A task of a new version
-    /// counts as better only after it has proven itself.
+    /// Keeps `old` if it is running, its deadline has not passed, and no better task is running. A task of a new
+    /// version counts as better only after it has proven itself.
     fn offer_old(&mut self, old: Old<'a>, facts: Facts<'_>, service: &Service) {
         let expired = match old.stance {
             Stance::Drained { deadline } => deadline.is_some_and(|at| at <= facts.now),
@@ -200,8 +201,8 @@ impl<'a> SlotPlan<'a> {
         self.old.is_some() || self.keep.is_some_and(runs)
     }
 
-    /// Whether an update has to wait for this slot before it changes the next one. A slot whose only task waits
-    /// for a node does not count, because continuing leaves no slot worse off.
+    /// Whether an update has to wait for this slot before changing the next slot. A slot whose only task waits for
+    /// a node does not count, because no slot is worse off if the update continues.
     pub(super) fn in_progress(&self) -> bool {
         if let Some(keep) = self.keep {
             let moves = keep.node.is_some() || keep.desired == DesiredState::Ready;
@@ -246,14 +247,14 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_
             RestartRecord { displaced, failed_update: failed_beside, ..Default::default() };
         return Next::Create { seed: Seed { record, ..Seed::default() }, voluntary: outdated };
     };
-    // Before the slot's turn in an update, a task that ended under an earlier update is replaced by the version
-    // that ran before.
+    // If the slot has not had its turn in this update yet, a task that ended during an earlier update is replaced
+    // with the previous version.
     let former = facts.former.get(&service.id).map(|former| former.template_version);
     let is_over = former.is_some_and(|former| former != service.template_version)
         && !had_its_turn(service, tasks);
     if outdated && (is_over || last.desired >= DesiredState::Shutdown) {
-        // The service returned to an earlier template, whose tasks had been replaced. The restarts of those tasks
-        // do not count against the new task.
+        // The service has returned to an earlier template, and the tasks of that template were replaced in the
+        // meantime. The restarts of those tasks do not count against the new task.
         let failed_update =
             given_up_under(service, last).or(last.restart.failed_update).or(failed_beside);
         let record = RestartRecord { failed_update, ..RestartRecord::default() };
@@ -289,23 +290,24 @@ fn next(facts: Facts<'_>, service: &Service, tasks: &[&Task], old: Option<Old<'_
     }
 }
 
-/// Whether the slot had a running task of an older template until the new one replaced it.
+/// Whether a task of an older template was running in the slot until the new task replaced it.
 fn took_over(service: &Service, tasks: &[&Task]) -> bool {
     let older = tasks.iter().filter(|task| !is_current(task, service));
     let before = older.max_by_key(|task| recency(task));
     before.is_some_and(|before| before.status.state == ObservedState::Shutdown)
 }
 
-/// Whether the last task of a slot with only outdated tasks was preempted. A task that was merely waiting for a
-/// node when its template changed is recreated without being marked as displaced.
+/// Whether the slot's last task was preempted. All tasks in the slot are outdated. A task that was merely waiting
+/// for a node when its template changed is recreated without being marked as displaced.
 fn lost_its_place(tasks: &[&Task], old: Option<Old<'_>>) -> bool {
     let kept = tasks.iter().filter(|task| task.desired != DesiredState::Remove);
     let last = kept.max_by_key(|task| recency(task));
     old.is_none() && last.is_some_and(|task| task.is_preempted())
 }
 
-/// The data for a task that replaces `last` on another node: its restart record and the rest of its delay. This
-/// does not count as a restart. A preempted task that found a new node is treated like any other.
+/// The data for a task that replaces `last` on another node: the restart record of `last` and the rest of its
+/// delay. The replacement does not count as a restart. Once a preempted task has found a new node, it is treated
+/// like any other task.
 pub(super) fn successor_seed(last: &Task) -> Seed {
     let waits = last.desired == DesiredState::Ready;
     let displaced = last.is_preempted() || last.restart.displaced && last.node.is_none();
@@ -313,8 +315,8 @@ pub(super) fn successor_seed(last: &Task) -> Seed {
     Seed { record, not_before: last.not_before.filter(|_| waits) }
 }
 
-/// The successor of `last`, if its node rejected it and another node is left to try. This counts neither as a
-/// restart nor as a failure of the version.
+/// The successor of `last`, if `last` was rejected by its node and another node is left to try. This counts
+/// neither as a restart nor as a failure of the version.
 pub(super) fn elsewhere(facts: Facts<'_>, service: &Service, last: &Task) -> Option<Seed> {
     let moves = is_rejection(last, service) && !is_bound(facts.view, service, last.slot);
     let untried = (service.id, service.template_version);

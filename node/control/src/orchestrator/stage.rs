@@ -17,8 +17,8 @@ use crate::facts::{Facts, Gate, is_current};
 
 /// How long a rollback waits for a task to get a node, if the task's slot has no running task.
 const PLACE_WITHIN: Duration = Duration::from_secs(5);
-/// How long a new task waits if all suitable nodes are drained or paused. In the meantime, the scheduler records
-/// the reason.
+/// How long a new task waits if all suitable nodes are drained or paused. The delay gives the scheduler time to
+/// record the reason.
 const ALL_CLOSED: Duration = Duration::from_secs(1);
 
 /// The progress of one slot.
@@ -28,14 +28,15 @@ pub(super) enum Stage {
     Old,
     /// Its new task is starting, or has to prove itself.
     Moving {
-        /// When to look again even if nothing happens.
+        /// When to check the slot again even if no event occurs.
         until: Option<Timestamp>,
-        /// Whether the task has proven itself, and only the delay before the next slot's turn is left.
+        /// Whether the task has proven itself, so that only the delay before the next slot's turn remains.
         proven: bool,
     },
-    /// It is complete, or nothing can be done.
+    /// The slot is updated, or nothing can be done for it.
     Done,
-    /// In a rollback: there is no node for its new task. That is not a failure of the version.
+    /// During a rollback, there is no node for the slot's new task. That does not count as a failure of the
+    /// version.
     Unplaced,
     /// Its new task ended too early, or does not reach Running.
     Failed,
@@ -51,7 +52,7 @@ pub(super) fn is_served_as_before(plan: &SlotPlan<'_>) -> bool {
     plan.old.is_some_and(|old| old.stance == Stance::Outdated)
 }
 
-/// Whether the new version failed in the slot under the current update, and waits for a retry.
+/// Whether the slot waits for a retry, because the new version failed there during the current update.
 pub(super) fn waits(service: &Service, plan: &SlotPlan<'_>) -> bool {
     let Next::Create { seed, voluntary: true } = plan.next else { return false };
     let update = service.update.as_ref().map(|update| update.id);
@@ -59,7 +60,7 @@ pub(super) fn waits(service: &Service, plan: &SlotPlan<'_>) -> bool {
     failed && plan.turn.is_none() && is_served_as_before(plan)
 }
 
-/// Whether a failed slot holds a permit: its new task has a node beside the old one.
+/// Whether a failed slot holds a permit: its new task has a node while the old task is still running.
 pub(super) fn holds_permit(plan: &SlotPlan<'_>) -> bool {
     let placed = match (plan.keep, plan.next) {
         (Some(keep), _) => keep.node.is_some(),
@@ -117,7 +118,7 @@ pub(super) fn stage(
         return Stage::Failed;
     }
     if keep.status.outlives_program() {
-        // The result is decided when the whole task has ended.
+        // The result is not decided until the whole task has ended.
         return moving;
     }
     match moves.or_else(|| Some(keep).filter(|keep| slot::runs(keep))) {
@@ -134,7 +135,7 @@ fn proof(
     plan: &SlotPlan<'_>,
     task: &Task,
 ) -> Stage {
-    // A task from before this update has proven itself.
+    // A task from before this update already counts as proven.
     let ran_at = task.ran_at.filter(|_| task.update == Some(update.id));
     let Some(ran_at) = ran_at else { return Stage::Done };
     let policy = service.update_policy();
@@ -192,8 +193,8 @@ fn start(
     Stage::Moving { until: Some(due.min(facts.now.after(timeout))), proven: false }
 }
 
-/// Whether users have drained, paused or tainted every node that meets the constraints of `service`. In that case
-/// waiting does not help, whereas it may if a node is down or full.
+/// Whether users have drained, paused or tainted every node that meets the constraints of `service`. Waiting does
+/// not help in that case. It may help if a node is merely down or full.
 fn are_all_closed(facts: Facts<'_>, service: &Service) -> bool {
     let nodes = facts.view.nodes.values();
     let mut suitable = nodes.filter(|node| meets_constraints(service, node)).peekable();
@@ -203,8 +204,8 @@ fn are_all_closed(facts: Facts<'_>, service: &Service) -> bool {
         })
 }
 
-/// The progress of a slot to which the previous version returns. If that version fails as well, or its task finds
-/// no node in time, the update does not wait for the slot.
+/// The progress of a slot that falls back to the previous version. If that version fails as well, or its task
+/// finds no node in time, the update does not wait for the slot.
 fn falling_back(facts: Facts<'_>, service: &Service, plan: &SlotPlan<'_>) -> Stage {
     let fails = |record: RestartRecord| record.streak > 1;
     match (plan.keep, plan.next) {

@@ -1,7 +1,7 @@
 //! Chooses the slots that a scale-down frees.
 //!
-//! It is the reverse of placement, so that the remaining tasks are spread as evenly as possible without moves. Of
-//! the preferences, it considers only `spread=`.
+//! It is the reverse of placement, so that the remaining tasks are spread as evenly as possible without moves. The
+//! only placement preference that it considers is `spread=`.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,9 +41,9 @@ pub(super) fn surplus(
     chosen
 }
 
-/// The slots in the order in which an even distribution would have filled them: the tenth task of a node comes
-/// after the ninth tasks of the other nodes in its group, such as a rack. The groups are filled evenly in the same
-/// way.
+/// Sorts the slots into the order in which an even distribution would have filled them. For example, a node's
+/// tenth task comes after the ninth task of every other node in its group, such as a rack. The groups are filled
+/// evenly in the same way.
 fn by_crowd(view: &View, service: &Service, mut slots: Vec<(Slot, NodeId)>) -> Vec<(Slot, NodeId)> {
     let attributes = spread_attributes(service);
     let paths: BTreeMap<NodeId, Path<'_>> = slots

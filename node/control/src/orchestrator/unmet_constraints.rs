@@ -17,14 +17,14 @@ use crate::enforcer::{meets_constraints, takes};
 pub(super) struct UnmetConstraints {
     /// The reason, as text.
     pub(super) reason: String,
-    /// When the update fails because of it; `None` if it has failed.
+    /// The time at which this makes the update fail; `None` if the update has already failed.
     pub(super) until: Option<Timestamp>,
 }
 
 /// Checks whether the new version's constraints leave no node for its `wanted` tasks. If no node meets them, the
-/// update fails at once, whether the service is replicated or global. If some nodes meet them but none of those
-/// accepts tasks at the moment, a global service waits until the start time-out and then fails; a replicated
-/// service is not reported here.
+/// update fails at once, whether the service is replicated or global. It is also possible that some nodes meet the
+/// constraints but none of them accepts tasks at the moment. In that case, a global service waits until the start
+/// time-out and then fails. A replicated service is not reported here.
 pub(super) fn unmet_constraints(
     round: &Round<'_, '_>,
     update: &UpdateState,
@@ -60,8 +60,8 @@ pub(super) fn unmet_constraints(
     Some(UnmetConstraints { reason: format!("no node {lack} {}", rules.join(", ")), until })
 }
 
-/// Whether the previous version had the same constraints. If so, a rollback would not help, because it is the
-/// nodes that have changed.
+/// Whether the previous version had the same constraints. If so, a rollback would not help, because the nodes have
+/// changed, not the constraints.
 fn had_them_before(round: &Round<'_, '_>, update: &UpdateState) -> bool {
     let history = round.facts.view.histories.get(&round.service.id);
     let mut records = history.into_iter().flat_map(|history| history.records());

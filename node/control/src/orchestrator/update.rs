@@ -1,9 +1,9 @@
 //! Rolling updates: which slots with an outdated running task are replaced now, and what happens when new tasks
 //! fail.
 //!
-//! It keeps no state: the progress of each slot is derived from its tasks, and that of the whole update from the
-//! service, so any leader can continue it. When a step is due (pause, rollback or completion), it becomes a change
-//! that is guarded by the service's version, so the step happens only once.
+//! This module keeps no state, so any leader can continue an update. The progress of a slot is derived from its
+//! tasks, and the progress of the whole update from the service. When a step is due (pause, rollback or
+//! completion), it becomes a change that is guarded by the service's version, so the step happens only once.
 
 use swarm_model::service::Service;
 use swarm_model::update::{
@@ -20,8 +20,9 @@ use super::unmet_constraints::unmet_constraints;
 use super::{Round, retry};
 use crate::enforcer::Stance;
 
-/// Number of slots that are replaced at the same time if no policy applies: for outdated tasks that remain after
-/// an update, and for updates that began under a version of `swarm` without update policies.
+/// Number of slots that are replaced at the same time if no update policy applies. That is the case for outdated
+/// tasks that remain after an update, and for updates that began under a version of `swarm` without update
+/// policies.
 const PARALLELISM: usize = 1;
 
 /// Whether the round continues with a service.
@@ -29,13 +30,13 @@ const PARALLELISM: usize = 1;
 pub(super) enum Steering<'a> {
     /// It continues.
     GoOn {
-        /// The service with its previous template, for slots that the update has not reached, if the update is
-        /// still active after this plan.
+        /// The service with its previous template, for slots that the update has not reached. `None` unless the
+        /// update is still active after this plan.
         former: Option<&'a Service>,
-        /// Number of slots without a task that are updated at once.
+        /// Number of empty slots that get the new version immediately.
         fresh: usize,
     },
-    /// This plan changes the template of the service: the next round decides.
+    /// This plan changes the template of the service, so all further decisions are left to the next round.
     Halt,
 }
 
@@ -75,7 +76,8 @@ pub(super) fn steer<'a>(
     Steering::GoOn { former, fresh: turns.fresh }
 }
 
-/// The turns of a round in an active update; `None` if the service returns to another template.
+/// Chooses the slots that get their turn in this round of an active update; `None` if the service returns to
+/// another template.
 fn roll<'a>(
     round: &mut Round<'a, '_>,
     update: &UpdateState,
@@ -127,7 +129,7 @@ fn roll<'a>(
     Some(assign_permits(round, slots, missing.open, free))
 }
 
-/// Completes the update. From here on no task gets the previous version.
+/// Completes the update. After that, no new task gets the previous version.
 fn complete(round: &mut Round<'_, '_>, slots: &mut [PlannedSlot<'_, '_>], reason: String) {
     round.draft.step_update(round.service, UpdateStep::Complete { reason });
     for PlannedSlot { plan, .. } in slots.iter_mut() {
@@ -162,7 +164,7 @@ struct Tally {
 }
 
 impl Tally {
-    /// Whether all slots had their turn, and no new task still has to prove itself.
+    /// Whether all slots have had their turn, and no new task still has to prove itself.
     fn had_their_turn(&self) -> bool {
         self.old == 0 && self.unproven == 0 && self.missing == 0 && self.falling_back == 0
     }
@@ -219,7 +221,7 @@ fn free_permits(
     let permits = most_permits(service).saturating_sub(taken);
     let unbounded = Free { permits, turns: usize::MAX };
     let Some(canary) = canary_of(service, update, all) else { return unbounded };
-    // Some slots of the canary may be impossible to update.
+    // The canary also counts as tried if some of its slots cannot be updated at all.
     let tried = count.turned >= canary && count.unproven == 0 || count.had_their_turn();
     if update.canary == Some(Canary::Trying) && tried {
         let promoted = service.update_policy().auto_promote && count.failed.is_empty();
@@ -242,7 +244,7 @@ fn awaits_promotion(service: &Service, update: &UpdateState, count: &Tally) -> b
     }
 }
 
-/// How many of `all` slots have their turn before the update is promoted; `None` if there is no such limit.
+/// How many of `all` slots may be updated before the update is promoted; `None` if there is no such limit.
 fn canary_of(service: &Service, update: &UpdateState, all: usize) -> Option<usize> {
     match update.canary? {
         Canary::Trying | Canary::Waiting => {
@@ -252,9 +254,9 @@ fn canary_of(service: &Service, update: &UpdateState, all: usize) -> Option<usiz
     }
 }
 
-/// Gives the `free` permits to the slots that want one: first those without a running task, then by number. The
-/// other slots keep the previous version. Some of the `missing` slots, which have no task, may get a permit as
-/// well.
+/// Gives the `free` permits to the slots that want one: slots without a running task first, then in the order of
+/// slot numbers. The other slots keep the previous version. Some of the `missing` slots, which have no task, may
+/// get a permit as well.
 fn assign_permits<'a>(
     round: &mut Round<'a, '_>,
     slots: &mut [PlannedSlot<'_, 'a>],
@@ -273,7 +275,7 @@ fn assign_permits<'a>(
             fresh = Some(missing.min(free));
             free -= missing.min(free);
         }
-        // A task that could stay is not stopped for a new one that would have to wait for other services.
+        // Do not stop a task that could keep running if its replacement would have to wait for other services.
         let stays = shut && could_stay(plan);
         if free == 0 || stays {
             refused += usize::from(!stays);
@@ -335,8 +337,8 @@ fn action(service: &Service, update: &UpdateState) -> FailureAction {
     }
 }
 
-/// Postpones voluntary replacements so that at most `most` are under way, including those already in progress.
-/// Retries of failed slots do not count.
+/// Postpones voluntary replacements so that no more than `most` replacements are in progress, including earlier
+/// ones. Retries of failed slots do not count.
 fn allow(service: &Service, slots: &mut [PlannedSlot<'_, '_>], most: usize) {
     let mut in_progress = 0;
     let mut candidates = Vec::new();

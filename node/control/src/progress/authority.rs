@@ -1,12 +1,13 @@
-//! Whether the cluster's certificate authority (CA) was replaced, and if not, which nodes are still outstanding.
+//! Whether the cluster's certificate authority (CA) was replaced, and if not, which nodes the replacement is still
+//! waiting for.
 
 use swarm_model::node::{Node, Reachability};
 use swarm_model::view::View;
 
 use super::report::{Ending, Phase, Progress};
 
-/// Reports the progress of replacement `number` of the CA. It also counts as complete if a later replacement has
-/// completed.
+/// Reports the progress of the CA replacement with this `number`. A replacement also counts as complete if a later
+/// one has completed.
 pub fn replacement(view: &View, number: u64) -> Progress {
     let Some(authority) = view.cluster.as_deref().map(|cluster| &cluster.authority) else {
         return Progress::new(Phase::Starting, "this node has no replica yet".to_owned());

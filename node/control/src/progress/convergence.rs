@@ -15,7 +15,7 @@ use crate::counts::Counts;
 use crate::outlook::Outlook;
 use crate::summary::TaskSummary;
 
-/// Time without any task after which a global service is assumed to need none.
+/// If a global service has had no task for this long, it is assumed to need none.
 const EMPTY_GRACE: Duration = Duration::from_millis(500);
 
 /// The state of a service's tasks.
@@ -26,7 +26,7 @@ pub(super) enum Verdict {
         /// Number of tasks that run or are complete.
         tasks: u32,
     },
-    /// Some wanted tasks do not run yet, or not for long enough.
+    /// Some wanted tasks are not running yet, or have not run for long enough.
     Waiting {
         /// Number of tasks that run or are complete.
         running: u32,
@@ -114,7 +114,8 @@ pub(super) fn judge(
     Verdict::Waiting { running: there, desired, reasons, next }
 }
 
-/// Time until a task has run for long enough, or the grace period of a global service without tasks ends.
+/// Time until a task has run for long enough. For a global service without tasks, the time until its grace period
+/// ends.
 pub(super) fn settles_in(service: &Service, expect: Expect, seen: &Seen) -> Option<Duration> {
     let grace =
         (service.spec.mode == (ServiceMode::Global {})).then(|| expect.monitor.max(EMPTY_GRACE));

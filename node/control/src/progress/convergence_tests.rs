@@ -85,12 +85,12 @@ fn judged(
     judge(service, *counts, tasks, Expect { since: None, back: false, monitor }, seen)
 }
 
-/// The verdict of a caller that asks once.
+/// The verdict that a caller gets if it asks only once.
 fn at_once(service: &(Service, Counts), tasks: &[TaskSummary], monitor: Duration) -> Verdict {
     judged(service, tasks, monitor, &mut Seen::default(), Duration::ZERO)
 }
 
-/// The running and the wanted tasks, and the reasons, of a service that has not converged yet.
+/// The numbers of running and wanted tasks, and the reasons, for a service that has not converged yet.
 fn waits(verdict: Verdict) -> (u32, u32, Vec<String>) {
     let Verdict::Waiting { running, desired, reasons, .. } = verdict else { panic!("{verdict:?}") };
     (running, desired, texts(reasons))
@@ -155,7 +155,7 @@ fn tasks_of_the_old_template_do_not_count() {
     assert_eq!(judge(&[old, running(1, 2)]), Verdict::Converged { tasks: 1 });
 }
 
-/// A service whose update is paused or waits as a canary, so that tasks of two versions run.
+/// A service whose update is paused or waits for the promotion of its canary, so that tasks of two versions run.
 fn standing(replicas: u32, phase: UpdatePhase, canary: Option<Canary>) -> (Service, Counts) {
     let (mut service, counts) = replicated(replicas);
     service.update = Some(UpdateState {

@@ -8,7 +8,7 @@ use swarm_model::view::View;
 use super::report::{Cause, Ending, Phase, Progress, Reason};
 use crate::summary::Summaries;
 
-/// Reports the progress of the drain of `node`. Its progress counts the tasks that the node still has.
+/// Reports the progress of draining `node`. The report counts the tasks that the node still has.
 pub fn drain(view: &View, node: &Node, now: Timestamp) -> Progress {
     let name = match node.description.hostname.as_str() {
         "" => node.id.to_string(),

@@ -97,7 +97,7 @@ fn of_service(
     progress
 }
 
-/// The progress of a service without a relevant update.
+/// The progress of a service if no update affects the result.
 fn of_tasks(service: &Service, verdict: Verdict) -> Progress {
     let name = &service.spec.name;
     match verdict {
@@ -141,7 +141,7 @@ fn of_update(cause: Cause, text: String) -> Reason {
     Reason { cause, task: None, text, last_line: None }
 }
 
-/// The failed tasks that `progress` names and whose last lines are not known.
+/// The failed tasks in `progress` whose last line on stderr is not known yet.
 fn unread(progress: &Progress, tasks: &[TaskSummary], seen: &Seen) -> Vec<Unread> {
     let named = progress.reasons.iter().filter_map(|reason| reason.task);
     let found = named.filter_map(|id| tasks.iter().find(|summary| summary.task.id == id));

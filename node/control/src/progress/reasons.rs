@@ -10,7 +10,8 @@ use swarm_model::task_state::{DesiredState, ObservedState};
 use super::report::{Cause, Ended, Reason, Seen};
 use crate::summary::TaskSummary;
 
-/// Why tasks do not run. Returns the newest known reason for each task name whose newest task is not running.
+/// Why tasks do not run. Tasks are grouped by name. If the newest task of a group is not running, the group's
+/// newest known reason is returned.
 pub(super) fn reasons<'a>(
     tasks: impl IntoIterator<Item = &'a TaskSummary>,
     condition: RestartCondition,
@@ -36,8 +37,8 @@ pub(super) fn reasons<'a>(
     by_name.into_values().filter_map(reason).collect()
 }
 
-/// Whether the first of `tasks` is waiting for its predecessor to end, because the predecessor still holds the
-/// port or the resources that it needs. In that case, the scheduler's reason is not reported.
+/// Whether the first of `tasks` is waiting for its predecessor to end, because the predecessor still holds a port
+/// or resources that the task needs. In that case, the scheduler's reason is not reported.
 fn predecessor(tasks: &[&TaskSummary]) -> Option<Reason> {
     let (newest, others) = tasks.split_first()?;
     let status = &newest.task.status;
@@ -51,7 +52,7 @@ fn predecessor(tasks: &[&TaskSummary]) -> Option<Reason> {
     Some(of_task(newest, Cause::Pending, text))
 }
 
-/// Why tasks of an older version have not been replaced, each reason once.
+/// Why tasks of an older version have not been replaced. Each reason is listed once.
 pub(super) fn held_back(tasks: &[TaskSummary]) -> Vec<Reason> {
     let old = tasks.iter().filter(|summary| !summary.current && summary.task.is_active());
     let said: BTreeSet<_> = old.map(|summary| (&summary.service_name, &summary.note)).collect();
@@ -114,7 +115,7 @@ pub(super) fn end(summary: &TaskSummary, seen: &Seen) -> Reason {
     Reason { last_line, ..of_task(summary, cause, text) }
 }
 
-/// The key for the last line of a task whose program failed.
+/// The key under which the last output line of a task is stored, if its program failed.
 pub(super) fn ended(summary: &TaskSummary) -> Option<Ended> {
     let status = &summary.task.status;
     status
@@ -165,7 +166,7 @@ fn of_task(summary: &TaskSummary, cause: Cause, text: String) -> Reason {
     Reason { cause, task: Some(summary.task.id), text, last_line: None }
 }
 
-/// The node of a task, as the end of a phrase.
+/// Names the node of a task, in a form that can be appended to a message.
 fn on(summary: &TaskSummary) -> String {
     summary.place.as_ref().map_or_else(String::new, |place| format!(" on {place}"))
 }

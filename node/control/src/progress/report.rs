@@ -10,7 +10,7 @@ use swarm_model::units::Timestamp;
 /// What a caller waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expect {
-    /// Updates that began at this version or later determine success; `None` if no update does.
+    /// Only updates that began at this version or later count towards success. With `None`, no update counts.
     pub since: Option<Version>,
     /// Whether a rollback was requested. A rollback that was not requested is a failure.
     pub back: bool,
@@ -33,8 +33,8 @@ pub struct Seen {
     pub(super) run: Option<u64>,
 }
 
-/// How a task ended. Later tasks with the same name and error usually write the same lines, so only the first
-/// task's output is read.
+/// How a task ended. Later tasks with the same name and error usually write the same lines, so the output is read
+/// only for the first of them.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ended {
     /// The name of the task.
@@ -126,14 +126,14 @@ pub enum Ending {
     RunForgotten,
     /// The node has no task any more.
     Drained,
-    /// The node is active or paused, so it keeps its tasks.
+    /// The node keeps its tasks, because it is active, paused or down.
     NotDrained,
-    /// No earlier certificate authority is valid any more.
+    /// All earlier certificate authorities are now invalid.
     CaReplaced,
 }
 
 impl Ending {
-    /// Whether it is what the caller waited for.
+    /// Whether this is the outcome that the caller waited for.
     pub fn is_success(self) -> bool {
         match self {
             Self::Converged
@@ -238,7 +238,7 @@ impl Cause {
 }
 
 impl Progress {
-    /// A report that has only a state.
+    /// A report that has only a phase and a message.
     pub(super) fn new(phase: Phase, message: String) -> Self {
         Self {
             phase,

@@ -15,7 +15,8 @@ use crate::orchestrator::job::waits_for;
 use crate::schedule::next_run;
 use crate::summary::TaskSummary;
 
-/// The numbers of succeeded, running and failed tasks in a run; `running` is `None` after its end.
+/// Formats the numbers of succeeded, running and failed tasks in a run. `running` is `None` once the run has
+/// ended.
 pub fn tally(succeeded: u32, completions: u32, running: Option<u32>, failures: u32) -> String {
     let mut text = format!("{succeeded} of {completions} succeeded");
     if let Some(running) = running {
@@ -37,7 +38,7 @@ pub(super) fn progress(
     now: Timestamp,
 ) -> Progress {
     let name = &service.spec.name;
-    // Runs that the schedule started are not waited for.
+    // The caller does not wait for runs that the schedule started.
     let wanted = |run: &&Arc<Run>| match expect.since {
         Some(version) => run.began.0 == version.0,
         None => run.due.is_none(),
@@ -96,7 +97,7 @@ pub(super) fn progress(
     progress
 }
 
-/// The change started no run, or the run is no longer stored.
+/// The progress if the change started no run, or if the run is no longer stored.
 fn without_run(service: &Service, seen: &Seen, now: Timestamp) -> Progress {
     let name = &service.spec.name;
     if let Some(number) = seen.run {

@@ -78,7 +78,7 @@ pub(super) fn update_progress(service: &Service, counts: Counts, expect: Expect)
     }
 }
 
-/// The progress of an update that began before the change: relevant only if it waits for a decision.
+/// The progress of an update that began before the change. Such an update matters only if it waits for a decision.
 fn older(name: &Name, update: &UpdateState) -> UpdateProgress {
     if !update.awaits_user() {
         return UpdateProgress::Free;

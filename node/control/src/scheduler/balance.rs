@@ -1,5 +1,5 @@
-//! Rebalancing of one service: the benefit of moving one of its tasks to another node, judged by the placement
-//! criteria and taking earlier moves into account.
+//! Rebalancing of one service: computes the benefit of moving one of its tasks to another node. The benefit is
+//! judged by the placement criteria, and takes earlier moves into account.
 //!
 //! It chooses nodes, not tasks. A difference of one does not justify a move, because the move would only reverse
 //! the difference.
@@ -19,10 +19,10 @@ use crate::facts::Facts;
 /// The smallest difference that justifies a move.
 const WORTH: u64 = 2;
 
-/// The benefit of a move for a service; the best is the greatest.
+/// The benefit of a move for a service. A greater value is better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Gain {
-    /// The criterion that improves; the outermost preference is the greatest.
+    /// The criterion that improves. The outermost preference has the greatest value.
     what: What,
     /// The difference before the move.
     pub(crate) gap: u64,
@@ -88,7 +88,7 @@ impl<'a> Balance<'a> {
         let (facts, nodes) = (self.facts, &mut self.nodes);
         let class = self.classes.entry(service.id);
         let class = class.or_insert_with(|| Class::new(facts, nodes, service, 1));
-        // The old task holds its node until the new one is running, but does not count as staying.
+        // The old task occupies its node until the new task is running, but does not count as staying.
         class.shares[pair.from].staying = class.shares[pair.from].staying.saturating_sub(1);
         class.take(&mut self.nodes, pair.to);
         *self.leaving.entry(pair.from).or_default() += 1;
@@ -173,7 +173,8 @@ impl<'n, 'a> Weighing<'n, 'a> {
                     let sum = |path: &[i64]| self.sums.get(path).copied().unwrap_or_default();
                     sum(&here[..=at]).saturating_sub(sum(&there[..=at]))
                 }
-                // An affinity to another service is no reason for a move: that service's tasks may move, too.
+                // An affinity to another service does not justify a move, because that service's tasks may move
+                // too.
                 Level::Best(_) if self.follows_others() => 0,
                 Level::Best(_) if there[at] > here[at] => there[at].abs_diff(here[at]).max(WORTH),
                 Level::Best(_) => 0,

@@ -1,6 +1,7 @@
-//! The class of all tasks of one service: each node is filtered and scored once, then picked.
+//! A class stands for all tasks of one service. Each node is filtered and scored once for the class, and nodes are
+//! then picked for the tasks.
 //!
-//! It exists for one round.
+//! A class exists for one round.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -42,7 +43,7 @@ const FEW: usize = 16;
 /// The tasks of one service on one node.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Share {
-    /// Tasks that hold the node, including those that are ending; limited by `max_replicas_per_node`.
+    /// Tasks that occupy the node, including those that are ending. `max_replicas_per_node` limits this number.
     pub(super) held: u32,
     /// Tasks that will stay. Spreading counts only these, because counting tasks that are about to be replaced
     /// would leave the service uneven after an update.
@@ -125,7 +126,7 @@ pub(super) struct Class<'a> {
     lacks: Lacks<&'a str>,
     pub(super) shares: Vec<Share>,
     pub(super) preferences: Preferences,
-    /// The numbers of its constraints.
+    /// Its constraints, as numbers from [`NodeSet::rule`].
     rules: Vec<usize>,
     /// Maximum number of tasks to place in this round.
     demand: usize,
@@ -133,7 +134,7 @@ pub(super) struct Class<'a> {
     tree: Option<Tree>,
     /// Whether the tree has only a sample of the suitable nodes.
     sampled: bool,
-    /// The round's total number of picks when this class last picked a node.
+    /// The total number of picks in the round at the time when this class last picked a node.
     seen: usize,
     /// Why no node is suitable. Cached once known, and valid until resources are released.
     refusal: Option<Rc<str>>,
@@ -182,7 +183,8 @@ impl<'a> Class<'a> {
     }
 
     /// Whether all suitable nodes have rejected the version. If so, nodes whose platform has no image are tried as
-    /// well, because code that reads the view without knowing the platforms would count those nodes as untried.
+    /// well. The reason is that code which reads the view does not know the platforms, and would keep counting
+    /// those nodes as untried.
     fn is_rejected_by_all(&self, nodes: &NodeSet<'_>) -> bool {
         let mut suitable = (0..nodes.len()).filter(|at| self.may_use(nodes, *at)).peekable();
         !self.lacks.is_empty()
@@ -237,7 +239,7 @@ impl<'a> Class<'a> {
         }
     }
 
-    /// Why no node fits after all placements of the round, or why the node `only` does not fit.
+    /// Why no node fits after all placements of the round. If `only` is set, why that node does not fit.
     pub(super) fn refusal(
         &mut self,
         nodes: &NodeSet<'_>,
@@ -268,8 +270,8 @@ impl<'a> Class<'a> {
         filter::check(&place).is_ok()
     }
 
-    /// Whether other tasks use the ports that the class needs on every suitable node, and none of those ports will
-    /// become free soon. Call it after all placements of the round.
+    /// Whether a port that the class needs is in use on every suitable node, and will not become free soon. Call
+    /// this after all placements of the round.
     pub(super) fn lacks_ports(
         &mut self,
         nodes: &NodeSet<'_>,
@@ -296,8 +298,8 @@ impl<'a> Class<'a> {
         candidate(nodes, (self.service, &self.needs, &self.lacks), &self.shares, at)
     }
 
-    /// The same for the only node on which a task can run. Platforms are ignored, so that a node without a
-    /// matching image rejects the task. The task would wait forever if the node were filtered out.
+    /// Like `candidate`, for a task that can run on this node only. Platforms are ignored, so that a node without
+    /// a matching image rejects the task. The task would wait forever if the node were filtered out.
     fn own_place<'n>(&'n self, nodes: &NodeSet<'n>, at: usize) -> Candidate<'n> {
         const NOTHING: &Lacks<&str> = &Lacks::new();
         Candidate { lacks: NOTHING, ..self.candidate(nodes, at) }
@@ -312,8 +314,7 @@ impl<'a> Class<'a> {
             && !self.lacks.contains_key(place.node.description.arch.as_str())
     }
 
-    /// Among the suitable nodes that rejected the version, the one whose rejection is oldest. That node may accept
-    /// the version by now.
+    /// The suitable node that rejected the version longest ago. That node may accept the version by now.
     fn longest_rejected(&self, nodes: &NodeSet<'_>) -> Option<usize> {
         let shares = self.shares.iter().enumerate();
         let rejected = shares.filter_map(|(at, share)| Some((share.rejected?, at)));
@@ -345,7 +346,8 @@ impl<'a> Class<'a> {
         self.shares[at].staying == 0 && !self.shares[at].is_last_choice()
     }
 
-    /// Examines nodes and adds them to the tree. Stops after `enough` suitable ones if a sample is sufficient.
+    /// Examines nodes and adds them to the tree. If a sample is sufficient, stops after finding `enough` suitable
+    /// nodes.
     fn grow(&mut self, nodes: &NodeSet<'_>, enough: usize) {
         let count = nodes.len();
         let few = count > SAMPLE_FROM && self.demand <= FEW && self.preferences.is_plain();
@@ -391,16 +393,16 @@ impl<'a> Class<'a> {
         nodes.at(at).node.id
     }
 
-    /// Adds earlier placements of another template of the service.
+    /// Counts the placements that this round has already made for another template of the service.
     pub(super) fn catch_up(&mut self, other: &Self) {
         for (own, other) in self.shares.iter_mut().zip(&other.shares) {
-            // Tasks hold their node regardless of their template.
+            // Tasks occupy their node regardless of their template.
             own.staying += other.held - own.held;
             own.held = other.held;
         }
     }
 
-    /// Counts a placement of another template of the service at `at`.
+    /// Counts a task with another template of the service that was placed on the node at `at`.
     pub(super) fn note_taken(&mut self, at: usize) {
         self.shares[at].held += 1;
         self.shares[at].staying += 1;

@@ -97,8 +97,8 @@ fn rejections<'v>(view: &'v View, service: &Service) -> BTreeMap<NodeId, &'v str
     tasks.iter().filter_map(|task| Some((task.node?, task.status.error.as_str()))).collect()
 }
 
-/// The rank of each node in each level of the class's preferences. `counted` are the nodes whose tasks count for
-/// their group.
+/// The rank of each node in each level of the class's preferences. Only the tasks on the `counted` nodes count
+/// towards the total of their group.
 fn standings(nodes: &NodeSet<'_>, class: &Class<'_>, counted: &[bool]) -> Vec<Vec<Standing>> {
     let count = nodes.len();
     let mut standings = vec![Vec::<Standing>::new(); count];
@@ -137,7 +137,7 @@ fn standings(nodes: &NodeSet<'_>, class: &Class<'_>, counted: &[bool]) -> Vec<Ve
     standings
 }
 
-/// The same as text, one entry per preference.
+/// A node's ranks as text, one entry per preference.
 fn preference_scores(
     facts: Facts<'_>,
     nodes: &NodeSet<'_>,

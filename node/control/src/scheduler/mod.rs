@@ -1,7 +1,7 @@
 //! The scheduler: filter, score, pick, for classes of identical tasks.
 //!
 //! All tasks of a service are alike, so each node is filtered and scored once per service, and a pick then costs
-//! one heap operation. Each pick counts at once for all later picks of the round. Nodes are examined only when the
+//! one heap operation. All later picks of the round take each pick into account. Nodes are examined only when the
 //! first task needs one.
 
 mod balance;
@@ -40,7 +40,7 @@ use preempt::Preemption;
 pub(crate) use preempt::PreemptionResult;
 pub(crate) use releases::Fate;
 
-/// A requirement for the node of a task, besides those of its service.
+/// A task's own requirement for its node, in addition to the requirements of its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Wish {
     /// Only this node is acceptable.
@@ -84,7 +84,7 @@ fn templates_of(service: &Service) -> (ClassKey, ClassKey) {
     ((service.id, Version(0)), (service.id, Version(u64::MAX)))
 }
 
-/// Whether a suitable node for one more task of `service` has not rejected its version.
+/// Whether some node is suitable for one more task of `service` and has not rejected the service's version.
 pub(crate) fn is_untried(facts: Facts<'_>, service: &Service) -> bool {
     let mut nodes = NodeSet::new(facts.view, &BTreeSet::new());
     Class::new(facts, &mut nodes, service, 1).has_untried(&nodes)
@@ -146,7 +146,7 @@ impl<'a> Scheduler<'a> {
         Ok(placed)
     }
 
-    /// Counts a placement for the other template of the same service.
+    /// Records a placement in the class for the other template of the same service.
     fn tell_of(&mut self, service: &Service, taken: NodeId) {
         let Some(at) = self.nodes.as_ref().and_then(|nodes| nodes.position(taken)) else { return };
         let (first, last) = templates_of(service);
@@ -223,8 +223,8 @@ impl<'a> Scheduler<'a> {
         class.lacks_ports(nodes, fate)
     }
 
-    /// Transfers the room that is being made for `before` to its successor, a task of `service` that found no
-    /// node. The plan removes `before`. Has no effect if another task has taken the room.
+    /// The plan removes `before`, so this transfers the room that is being made for it to its successor. The
+    /// successor is a task of `service` that found no node. Has no effect if another task has taken the room.
     pub(crate) fn pass_on(
         &mut self,
         before: &Task,

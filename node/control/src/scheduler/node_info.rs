@@ -1,7 +1,7 @@
 //! The total and used resources of each node, and the node's attribute values.
 //!
-//! It only counts. A task uses its reservation from its assignment to the node until it has ended. Room that is
-//! reserved for one task is not available to others. The counts live for one round.
+//! This module only keeps counts. A task uses its reservation from the time it is assigned to the node until it
+//! has ended. Room that is reserved for one task is not available to others. The counts live for one round.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,7 +54,8 @@ struct Hold {
     by: TaskId,
     service: ServiceId,
     needs: Resources,
-    /// Number of tasks that are stopped for it; zero if the tasks that are ending anyway free enough room.
+    /// Number of tasks that are stopped to make this room; zero if the tasks that are ending anyway free enough
+    /// room.
     ending: usize,
 }
 
@@ -73,7 +74,7 @@ struct Kept {
 struct Verdicts<'a> {
     rule: &'a Constraint,
     answers: Arc<Answers>,
-    /// By the number of the attribute's value.
+    /// Whether each value of the attribute is allowed, indexed by the value's number.
     allowed: Vec<bool>,
 }
 
@@ -131,7 +132,7 @@ impl<'a> NodeSet<'a> {
         nodes
     }
 
-    /// Reserves the room that is being made for tasks that still wait, on nodes that accept tasks. If a node has
+    /// Reserves the room that is being made for waiting tasks, but only on nodes that accept tasks. If a node has
     /// since become unreachable or closed, the tasks that end there free no usable room.
     fn find_holds(&mut self, view: &View, gone: &BTreeSet<TaskId>) {
         let mut pairs = view.making_room.iter().peekable();
@@ -149,8 +150,8 @@ impl<'a> NodeSet<'a> {
             }
             let waits = view.waiting.contains(by) && !gone.contains(by);
             let Some(waiting) = view.tasks.get(by).filter(|_| waits) else { continue };
-            // Room can be in the making on several nodes: the first node may have come back after a second one was
-            // chosen.
+            // There may be room for the task on several nodes, because the first node may have come back after a
+            // second one was chosen. Use the node with the fewest tasks to stop.
             if let Some((at, ending)) = on.into_iter().min_by_key(|(_, ending)| *ending) {
                 let comes = match self.kept.get(&at) {
                     Some(kept) => kept.comes.clone(),
@@ -161,8 +162,8 @@ impl<'a> NodeSet<'a> {
         }
     }
 
-    /// Reserves `needs` for `task` on the node at `at`, where `ending` tasks are being stopped for it. `comes` is
-    /// the total that will become free on the node.
+    /// Reserves `needs` for `task` on the node at `at`, where `ending` tasks are being stopped to make room.
+    /// `comes` is the total that will become free on the node.
     pub(crate) fn hold(
         &mut self,
         at: usize,
@@ -193,7 +194,8 @@ impl<'a> NodeSet<'a> {
         u32::try_from(count).unwrap_or(u32::MAX)
     }
 
-    /// Releases the room that is reserved for `task`, because it takes the room or was placed on another node.
+    /// Releases the room that is reserved for `task`, because the task now uses that room or was placed on another
+    /// node.
     pub(crate) fn release(&mut self, task: TaskId) {
         let Some(at) = self.held.remove(&task) else { return };
         let Some(kept) = self.kept.get_mut(&at) else { return };
@@ -205,8 +207,8 @@ impl<'a> NodeSet<'a> {
         }
     }
 
-    /// The resources that are missing at `at` for one more task that needs `needs`, after `comes` has become free
-    /// and all reservations are met; empty if the task will fit.
+    /// The resources that the node at `at` would lack for one more task with `needs`, even after `comes` has
+    /// become free. Room that is reserved for other tasks counts as used. Empty if the task will fit.
     pub(crate) fn lacks(&self, at: usize, needs: &Resources, comes: &Resources) -> Resources {
         let mut short = self.used(at, needs).plus(needs);
         if let Some(kept) = self.kept.get(&at) {
@@ -227,7 +229,8 @@ impl<'a> NodeSet<'a> {
         short
     }
 
-    /// The resources that can still be reserved at `at`; for generic resources only the kinds in `needs`.
+    /// The resources that can still be reserved at `at`. Generic resources are included only if `needs` has their
+    /// kind.
     #[inline]
     pub(crate) fn free(&self, at: usize, needs: &Resources) -> Resources {
         if needs.generic.is_empty() && !self.kept.contains_key(&at) {
@@ -241,7 +244,7 @@ impl<'a> NodeSet<'a> {
         self.left(at, needs, None, None)
     }
 
-    /// The same, including the room that is reserved for `task`.
+    /// Like `free`, but the room that is reserved for `task` counts as free.
     pub(crate) fn free_for(&self, at: usize, needs: &Resources, task: TaskId) -> Resources {
         self.left(at, needs, None, Some(task))
     }
@@ -287,7 +290,7 @@ impl<'a> NodeSet<'a> {
         free
     }
 
-    /// The resources that are used at `at`; for generic resources only the kinds in `needs`.
+    /// The resources that are used at `at`. Generic resources are included only if `needs` has their kind.
     fn used(&self, at: usize, needs: &Resources) -> Resources {
         let info = &self.infos[at];
         let mut used = Resources::new(info.cpu, info.memory);
@@ -324,7 +327,7 @@ impl<'a> NodeSet<'a> {
         })
     }
 
-    /// The number of `rule` for [`NodeSet::allows`].
+    /// The index by which [`NodeSet::allows`] identifies `rule`.
     pub(crate) fn rule(&mut self, rule: &'a Constraint) -> usize {
         if let Some(at) = self.verdicts.iter().position(|known| known.rule == rule) {
             return at;
@@ -341,7 +344,7 @@ impl<'a> NodeSet<'a> {
         allowed[answers.number(at) as usize]
     }
 
-    /// The number of `attribute` for [`NodeSet::value`].
+    /// The index by which [`NodeSet::value`] identifies `attribute`.
     pub(crate) fn attribute(&mut self, attribute: &'a NodeAttribute) -> usize {
         if let Some(at) = self.attributes.iter().position(|(known, _)| *known == attribute) {
             return at;

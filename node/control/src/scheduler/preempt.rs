@@ -1,8 +1,8 @@
 //! Preemption: chooses the tasks of lower priority that are stopped to make room for one of higher priority.
 //!
-//! It is used only if no node is suitable, and never for a task that replaces a preempted one (no cascades). It
-//! never stops more tasks than needed: if room will become free anyway, the task waits for it. The room is
-//! reserved for the task that needs it.
+//! Preemption is used only if no node is suitable. To prevent cascades, it is never used for a task that replaces
+//! a preempted one. It never stops more tasks than needed: if room will become free anyway, the task waits for it.
+//! The room is reserved for the task that needs it.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -22,8 +22,8 @@ use crate::facts::Facts;
 /// Maximum number of nodes that are examined in one round: many waiting tasks in a full cluster must not delay
 /// everything else. (In tests it is small, so that a few nodes are enough to reach it.)
 const EXAMINED_MAX: usize = if cfg!(test) { 50 } else { 50_000 };
-/// The part of the limit that is spent in priority order. The rest is handed out randomly, so that a few tasks for
-/// which no room can be made do not block all others permanently.
+/// The part of the limit that is spent in priority order. The rest is handed out randomly, so that a few tasks
+/// that can never get room do not block all others permanently.
 const EXAMINED_IN_ORDER: usize = EXAMINED_MAX / 2;
 
 /// The result of a search for room.
@@ -47,20 +47,20 @@ pub(super) struct Preemption {
     examined: usize,
 }
 
-/// The cost of stopping some tasks on one node: the lowest is chosen.
+/// The cost of stopping a set of tasks on one node. The set with the lowest cost is chosen.
 type Harm = (Priority, u32, usize, usize);
 
 /// The task that needs room.
 #[derive(Clone, Copy)]
 pub(super) struct Asker<'t> {
-    /// The waiting task; `None` for one more task of a service.
+    /// The waiting task; `None` if the search is for a hypothetical further task of a service.
     pub(super) task: Option<&'t Task>,
     /// The effect of the plan on other tasks.
     pub(super) fate: &'t dyn Fn(&Task) -> Fate,
 }
 
 impl Preemption {
-    /// For a round that places tasks of this number of services.
+    /// The state for a round that places tasks of this many services.
     pub(super) fn new(services: usize) -> Self {
         Self { lowest: None, services, examined: 0 }
     }
@@ -90,9 +90,9 @@ impl Preemption {
                 nodes.hold(at, task, &class.needs, ending, comes);
                 return PreemptionResult::None;
             }
-            // Some of the tasks that were to be stopped for it will not end, so the room will not be sufficient.
-            // Search again immediately, because by the next round other tasks could have taken the room that
-            // becomes free.
+            // Some of the tasks that were to be stopped for this task will not end, so the room will not be
+            // sufficient. Search again immediately, because by the next round other tasks could have taken the
+            // room that becomes free.
         } else if class.yields_nowhere {
             return PreemptionResult::None;
         } else if only.is_none() && !self.has_turn(facts, class, nodes.len()) {
@@ -195,7 +195,7 @@ fn is_nothing(resources: &Resources) -> bool {
 }
 
 /// The resources at `at` that become free without further changes. This includes the resources of an ending task
-/// in the asker's own slot, however long that task takes to end.
+/// in the slot of the task that needs room, however long that task takes to end.
 fn coming(
     facts: Facts<'_>,
     nodes: &NodeSet<'_>,
@@ -244,7 +244,8 @@ fn may_make_room<'a>(
     filter::check_held(&place).is_ok()
 }
 
-/// Whether `task` fits at `at`, where room is reserved for it, without the tasks that are still ending there.
+/// Whether `task` already fits in the room that is reserved for it at `at`, without waiting for the tasks that are
+/// still ending there.
 pub(super) fn fits_by_itself(
     nodes: &NodeSet<'_>,
     class: &Class<'_>,
@@ -306,7 +307,7 @@ fn victims<'a>(
     if !freed.covers(&short) {
         return None;
     }
-    // Tasks that turn out not to be needed are kept, starting with the highest priority.
+    // Spare the chosen tasks that need not be stopped after all, starting with the highest priority.
     for at in (0..chosen.len()).rev() {
         let without = freed.clone().minus(&chosen[at].needs());
         if without.covers(&short) {

@@ -13,7 +13,7 @@ use crate::facts::Facts;
 /// One level.
 #[derive(Debug)]
 pub(super) enum Level {
-    /// Spread evenly over the values of this attribute (a number from [`NodeSet::attribute`]).
+    /// Spread evenly over the values of this attribute (an index from [`NodeSet::attribute`]).
     Even(usize),
     /// Highest score first; one score per node.
     Best(Vec<i64>),
@@ -29,7 +29,7 @@ pub(super) struct Preferences {
 }
 
 impl Preferences {
-    /// The preferences of `service`. `holds` returns, for each node, whether it matches an affinity's target.
+    /// The preferences of `service`. `holds` takes an affinity's target and returns whether each node matches it.
     pub(super) fn of<'a>(
         nodes: &mut NodeSet<'a>,
         service: &'a Service,

@@ -23,7 +23,7 @@ pub(super) fn node_does_not_fit(refusal: &Refusal<'_>) -> String {
     format!("its node does not fit ({refusal})")
 }
 
-/// Why none of `nodes` nodes is suitable, in one line: equal reasons are counted together.
+/// Why none of the `nodes` nodes is suitable, in one line. Nodes with the same reason are counted together.
 pub(super) fn no_suitable_node<'a>(
     refused: impl Iterator<Item = Refusal<'a>>,
     nodes: usize,

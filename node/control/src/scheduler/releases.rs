@@ -9,7 +9,7 @@ use swarm_model::resources::Resources;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
-/// If a stopping task has a longer grace period than this, other tasks do not wait for it to end, unless it was
+/// Other tasks do not wait for a stopping task whose grace period is longer than this, unless that task was
 /// stopped to make room.
 const GRACE_MAX: Duration = Duration::from_secs(60);
 
@@ -20,7 +20,7 @@ pub(crate) enum Fate {
     Open,
     /// The plan changes the task, and cannot change it a second time.
     Settled,
-    /// It stops the task.
+    /// The plan stops the task.
     Ending,
 }
 

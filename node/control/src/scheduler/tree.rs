@@ -13,7 +13,8 @@ use super::preferences::Level;
 /// The rank of a node within its group; the lowest comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// Whether tasks of the service failed there repeatedly, or a taint asks to avoid it: last choice.
+    /// Whether the node is the last choice, because tasks of the service failed there repeatedly or a taint
+    /// discourages it.
     pub(super) shunned: bool,
     /// Number of tasks of the service there; with `binpack`, how empty the node is.
     pub(super) first: u64,
@@ -32,7 +33,7 @@ pub(super) struct Entry {
     pub(super) service_tasks: u32,
     /// Number of all tasks there.
     pub(super) tasks: u32,
-    /// Whether it may be picked; if not, its tasks still count for its group.
+    /// Whether the node may be picked. Even if it may not, its tasks count towards its group.
     pub(super) fits: bool,
 }
 
@@ -54,7 +55,7 @@ pub(super) struct Group {
     /// Lower is better. For a `spread` level, this is the result of `load`. For an affinity level, it is the
     /// negated score.
     rank: (i64, u64),
-    /// Its position among the groups of its branch, in the order of values: breaks ties.
+    /// The group's position in its branch, in the order of attribute values. Used to break ties.
     at: usize,
     /// Whether each task of the service worsens the group's rank.
     even: bool,
@@ -121,8 +122,8 @@ fn grouped<K: Ord + Copy>(entries: Vec<Entry>, key: impl Fn(&Entry) -> K) -> Vec
         .collect()
 }
 
-/// The load of a group: its number of tasks of the service, and its number of all tasks per node, times a
-/// thousand.
+/// The load of a group, as a pair: its number of tasks of the service, and the average number of all tasks per
+/// node, multiplied by 1000.
 fn load(entries: &[Entry]) -> (i64, u64) {
     let service_tasks = entries.iter().map(|entry| i64::from(entry.service_tasks)).sum();
     let tasks: u64 = entries.iter().map(|entry| u64::from(entry.tasks)).sum();
@@ -130,8 +131,9 @@ fn load(entries: &[Entry]) -> (i64, u64) {
     (service_tasks, tasks * 1000 / nodes)
 }
 
-/// The best of `nodes`. An outdated rank is corrected when its node is at the top, and a full node is removed
-/// permanently. Ranks may only increase, except for the rank of a node that this function has just picked.
+/// Picks the best of `nodes`. An outdated rank is corrected when its node reaches the top of the heap, and a full
+/// node is removed permanently. Ranks may only increase, except for the rank of a node that this function has just
+/// picked.
 fn pick_node(nodes: &mut BinaryHeap<Reverse<Rank>>, look: &Look<'_>) -> Option<usize> {
     let mut picked = None;
     while picked.is_none()
@@ -151,7 +153,7 @@ fn pick_node(nodes: &mut BinaryHeap<Reverse<Rank>>, look: &Look<'_>) -> Option<u
 }
 
 impl Ord for Group {
-    /// The best one is the greatest, so that it is at the top of the heap.
+    /// The best group compares as the greatest, so that it is at the top of the heap.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.rank, other.at).cmp(&(self.rank, self.at))
     }

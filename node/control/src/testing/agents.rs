@@ -28,7 +28,7 @@ impl Cluster {
         self.say(task, TaskStatus { error: error.to_owned(), ..status });
     }
 
-    /// Reports that its program has failed, and that its post hook is running.
+    /// Reports that the task's program has failed, and that its post hook is running.
     pub(crate) fn report_hook(&mut self, task: TaskId) {
         let exit = Some(ExitStatus { code: Some(1), ..ExitStatus::default() });
         let status = TaskStatus::new(ObservedState::Running, self.now, "its hook runs");

@@ -1,4 +1,4 @@
-//! Invariants of a cluster after every plan: places, slots and sums.
+//! Invariants of a cluster after every plan: the placement of tasks, the tasks in each slot, and resource totals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,7 +49,7 @@ impl Cluster {
         }
     }
 
-    /// Whether a service on which `service` depends is not up. It is computed here independently of the production
+    /// Whether a service on which `service` depends is not up. This is computed independently of the production
     /// code.
     pub(crate) fn waits_for_others(&self, service: ServiceId) -> bool {
         let view = self.view();
@@ -71,7 +71,7 @@ impl Cluster {
         !view.services[&service].spec.depends_on.iter().all(is_up)
     }
 
-    /// Checks that new tasks have the version that the rule of updates gives for their slot.
+    /// Checks that new tasks have the version that the update rule prescribes for their slot.
     pub(super) fn check_versions(&self, plan: &Plan) {
         for change in &plan.changes {
             let Change::CreateTask(new) = change else { continue };
@@ -122,7 +122,7 @@ impl Cluster {
         self.check_but(&BTreeSet::new());
     }
 
-    /// The same, except that the services in `turned` may have slots with too many tasks.
+    /// Like `check`, except that the services in `turned` may have slots with too many tasks.
     pub(super) fn check_but(&self, turned: &BTreeSet<ServiceId>) {
         let mut slots: BTreeMap<_, Vec<&Task>> = BTreeMap::new();
         for task in self.view().tasks.values() {

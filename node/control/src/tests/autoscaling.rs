@@ -1,4 +1,4 @@
-//! Autoscaling by example; `autoscaling_property` chooses the loads randomly.
+//! Example-based tests of autoscaling. `autoscaling_property` uses random loads.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -64,7 +64,7 @@ impl World {
         step(&view, &view.services[&self.web], used, &mut self.lull, now)
     }
 
-    /// Applies the step, and the tasks follow.
+    /// Applies the step, and lets the tasks adjust to it.
     pub(super) fn carry_out(&mut self, step: ScaleStep) {
         let (service, version) = (self.web, self.service().meta.version);
         let changes = vec![Change::Scale { service, version, step }];
@@ -73,7 +73,7 @@ impl World {
         self.cluster.settle_now();
     }
 
-    /// One measurement of a load that all tasks share, then the time until the next one.
+    /// Measures once with a load that all tasks share, then advances the time to the next measurement.
     fn look(&mut self, load: u64) -> Option<ScaleStep> {
         let step = self.decide(&self.shared(load));
         step.clone().into_iter().for_each(|step| self.carry_out(step));
@@ -83,8 +83,8 @@ impl World {
     }
 }
 
-/// The number of tasks to which a service is scaled after one measurement, if its limits are two and ten. `uses`
-/// has the CPU use of each task in percent, or `None` if it was not measured.
+/// The number of tasks to which a service is scaled after one measurement, with a minimum of two tasks and a
+/// maximum of ten. `uses` has the CPU use of each task in percent, or `None` if it was not measured.
 fn follows(uses: &[Option<u64>], change: fn(&mut ServiceSpec)) -> Option<(u32, String)> {
     let replicas = u32::try_from(uses.len()).expect("few");
     let mut world = World::new(scale(2, 10, 0), replicas, change);

@@ -1,5 +1,5 @@
-//! Autoscaling under any load, with changes by leaders, agents and users: it respects its limits and its window,
-//! settles, and does not depend on leaders.
+//! Tests autoscaling under any load, while leaders, agents and users make changes. Autoscaling must respect its
+//! limits and its window, settle, and behave the same under any leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,17 +23,17 @@ use crate::testing::times;
 enum Act {
     /// Nothing.
     Rest,
-    /// Another node is elected, which has measured nothing yet.
+    /// A new leader is elected, which has no measurements yet.
     Lead,
-    /// This number of its tasks is not measured.
+    /// This many of the service's tasks are not measured.
     Deaf(usize),
-    /// One of them ends while the leader decides.
+    /// One of the tasks ends while the leader is deciding.
     Crash,
     /// The leader fails before its plan is applied.
     Lose,
-    /// The leader gives up too early, and proposes the plan again.
+    /// The leader times out too early, and proposes the plan again.
     Repeat,
-    /// A user changes the program, to one that runs or to one that does not.
+    /// A user changes the program. The new program may or may not run.
     Update(&'static str),
     /// A user sets the number of tasks.
     Say(u32),
@@ -126,7 +126,7 @@ impl Watched {
         }
     }
 
-    /// The invariants if there were `was` tasks until now, and `serving` of them are running.
+    /// Checks the invariants. The service had `was` tasks until now, and `serving` of them are running.
     fn check(&self, was: u32, serving: usize) {
         let (service, now) = (self.world.service(), self.world.cluster.now);
         let replicas = self.world.replicas();

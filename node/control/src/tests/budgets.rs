@@ -21,7 +21,7 @@ use super::rebalancing::{evict, moves};
 use crate::held_back;
 use crate::testing::{Cluster, OFFERED_MEMORY, program, spec, template, times};
 
-/// A settled service that keeps `share` of its tasks.
+/// A settled service whose minimum of available tasks is `share`.
 fn service(cluster: &mut Cluster, replicas: Option<u32>, share: &str) -> ServiceId {
     let web = cluster.create(bounded(replicas, share));
     cluster.settle();
@@ -364,7 +364,7 @@ proptest! {
                 prop_assert!(after >= before.0 || after >= least, "{plan:#?}");
             }
             cluster.hand_in(&plan, base);
-            // The leader gave up too early, and decided again on the same view.
+            // The leader timed out too early, and decided again on the same view.
             if *twice {
                 let before = served(cluster.view(), web).0;
                 cluster.hand_in(&late, base);

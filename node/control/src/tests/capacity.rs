@@ -12,7 +12,7 @@ use swarm_model::task_state::ObservedState;
 use crate::explain;
 use crate::testing::{Cluster, OFFERED_MEMORY, spec, template};
 
-/// A service of `replicas` tasks that reserve `quarters` of a node's memory.
+/// A service of `replicas` tasks, each of which reserves `quarters` quarters of a node's memory.
 fn service(name: &str, priority: u8, replicas: u32, quarters: u64) -> ServiceSpec {
     let mut template = template("ok");
     template.resources.reservations.memory.0 = OFFERED_MEMORY.0 / 4 * quarters;
@@ -56,8 +56,8 @@ fn task_that_takes_the_room_of_another_one_of_its_service_gives_up_its_own() {
     cluster.round();
     let victims = ended(&cluster.round());
     assert_eq!(victims.len(), 2);
-    // The first of the two waiting tasks (by waiting time, then by id) gets the room of the victim that ends
-    // later.
+    // Waiting tasks are ordered by waiting time, then by id. The first of the two gets the room of the victim that
+    // ends later.
     let first = cluster.view().waiting.iter().next().copied().expect("two wait");
     let is_hers = |victim: &&TaskId| {
         cluster.view().tasks[*victim].makes_room_for().is_some_and(|by| by != first)
@@ -164,8 +164,8 @@ fn room_of_a_replaced_task_is_not_given_to_a_lower_priority() {
     assert_eq!((cluster.running(web).len(), cluster.running(small).len()), (1, 0));
 }
 
-/// Room is being made for a task, and half of it is free. Then the task's template changes, so that it needs
-/// another amount. Returns whether a quarter-sized task that is created at the same time is placed.
+/// Room is being made for a task, and half of that room is already free. The task's template then changes to need
+/// a different amount. Returns whether a quarter-sized task that is created at the same time is placed.
 fn placed_beside_one_that_changes(ends: [u64; 2], from: u64, to: u64) -> bool {
     let mut cluster = Cluster::new(1);
     for (number, quarters) in ends.into_iter().enumerate() {
@@ -279,7 +279,7 @@ fn task_that_was_preempted_during_its_update_preempts_no_others() {
     cluster.settle();
     let mid = cluster.create(service("mid", 50, 4, 1));
     cluster.settle();
-    // The update waits at its first task, whose place is still taken; the others are outdated.
+    // The update waits for its first task, whose place is still taken. The other tasks are outdated.
     cluster.update(mid, |spec| spec.task_template.force_update += 1);
     cluster.round();
     cluster.create(only(service("top", 90, 1, 3), "z0"));

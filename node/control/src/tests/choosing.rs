@@ -137,7 +137,7 @@ fn task(service: &Service, number: u32, node: NodeId) -> Task {
     }
 }
 
-/// Some nodes and services. A part of each service's tasks runs on permitted nodes; the others are missing.
+/// Some nodes and services. Some of each service's tasks run on permitted nodes, and the others are missing.
 fn cluster(chance: &mut Chance) -> View {
     let mut view = View { revision: Revision(2), ..View::default() };
     for number in 0..=chance.below(8) {
@@ -205,13 +205,13 @@ impl<'a> Model<'a> {
             && whole(node.description.resources.clone()).minus(&self.used(node.id)).covers(needs)
     }
 
-    /// The best nodes for one more task of `service`, directly by the documented rules.
+    /// The best nodes for one more task of `service`, found by applying the documented rules directly.
     fn best(&self, service: &Service) -> Vec<NodeId> {
         let nodes: Vec<&Node> = self.view.nodes.values().map(AsRef::as_ref).collect();
         let mut left: Vec<&Node> =
             nodes.iter().copied().filter(|node| self.fits(node, service)).collect();
         let preferences = &service.template.placement.preferences;
-        // All nodes that are equal so far, including unsuitable ones: their tasks count.
+        // All nodes that are tied so far. Unsuitable nodes are included, because their tasks count.
         let mut alike = nodes;
         let mut at = 0;
         while at < preferences.len() {
@@ -225,7 +225,8 @@ impl<'a> Model<'a> {
                     };
                     let least = left.iter().map(tasks).min();
                     left.retain(|node| Some(tasks(node)) == least);
-                    // Any of the equal groups may be chosen, so each is followed separately; see `is_best`.
+                    // Any of the tied groups may be chosen, so each one is examined separately; see
+                    // `best_of_groups`.
                     at += 1;
                     if let [first, rest @ ..] = left.as_slice()
                         && rest.iter().all(|node| attribute.of(node) == attribute.of(first))

@@ -1,4 +1,4 @@
-//! `--depends-on`: tasks that wait for other services, by example.
+//! Example-based tests of `--depends-on`: tasks that wait for other services.
 
 use std::time::Duration;
 
@@ -239,7 +239,7 @@ fn old_task_is_not_stopped_for_a_new_one_that_waits_for_its_delay() {
     let web = cluster.create(web);
     cluster.settle();
     set_program(&mut cluster, web, "new");
-    // The new task runs, so the version is good. It fails before the old task is stopped.
+    // The new task runs, so the version is good. The new task then fails before the old task is stopped.
     let run_and_fail = |cluster: &mut Cluster, slot| {
         let is_new = |task: &&Task| task.slot == Slot::Replica(slot) && program(task) == "new";
         let new = cluster.active(web).into_iter().find(is_new).expect("there is a new task").id;

@@ -13,7 +13,7 @@ use swarm_model::update::{FailureAction, Order, UpdatePhase, UpdatePolicy};
 use super::update_policies::{running_of, service, set_program, state, until_over};
 use crate::testing::{Cluster, OFFERED_MEMORY, program, spec, template};
 
-/// Pauses when tasks fail, and updates all slots at the same time.
+/// Sets a policy that pauses when tasks fail, and updates all slots at the same time.
 fn pauses(policy: &mut UpdatePolicy) {
     (policy.parallelism, policy.failure_action) = (0, Some(FailureAction::Pause));
 }

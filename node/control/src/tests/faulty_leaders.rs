@@ -1,8 +1,8 @@
 //! Drains and services of high priority with changing and faulty leaders: the result is the same as with a single
 //! leader.
 //!
-//! It is not defined which of several equal tasks is stopped. So only the number of running tasks per service is
-//! compared.
+//! The tests compare only the number of running tasks per service, because it is not defined which of several
+//! equal tasks is stopped.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Forecasts by example, compared with what happens afterwards.
+//! Example-based tests that compare forecasts with what really happens afterwards.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -493,7 +493,7 @@ impl Act {
                 }
             }),
             Self::Rollback(at) => {
-                // A rollback would give a job an earlier program, which does not end.
+                // Skip jobs, because a rollback would restore an earlier program that never ends.
                 let id = service(at).filter(|id| !view.services[id].spec.mode.is_job())?;
                 Op::RollbackService { id, version: None, to: None }
             }
@@ -546,7 +546,7 @@ struct Rest {
     runs: BTreeMap<(ServiceId, u64), (&'static str, u32)>,
 }
 
-/// Checks that every task that got a node has a step with that node and time.
+/// Checks that the forecast has a step with the right node and time for every task that got a node.
 fn check_steps(told: &Forecast, cluster: &Cluster, before: &View, began: Timestamp) {
     let mut steps: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for step in &told.steps {

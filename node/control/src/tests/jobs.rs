@@ -1,4 +1,4 @@
-//! Jobs by example: concurrent tasks, retries, ends of runs, lost nodes.
+//! Example-based tests of jobs: concurrent tasks, retries, ends of runs, lost nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -182,7 +182,7 @@ fn new_version_starts_a_run_that_waits_for_the_end_of_the_previous_one() {
     assert_eq!(phases.collect::<Vec<_>>(), [RunPhase::Replaced, RunPhase::Complete]);
     let service = &cluster.view().services[&id];
     assert_eq!(service.update, None, "no update begins");
-    // The numbers apply from the next run on.
+    // Changed numbers of completions and concurrent tasks take effect with the next run.
     cluster.update(id, |spec| {
         spec.mode = ServiceMode::ReplicatedJob { completions: 7, max_concurrent: 0 };
     });

@@ -1,5 +1,6 @@
-//! Jobs with changing and faulty leaders, while versions, nodes and the time change: exactly the requested number
-//! of successes, each slot once, never more concurrent tasks than allowed, never two concurrent runs.
+//! Tests jobs with changing and faulty leaders, while versions, nodes and the time change. A run must have exactly
+//! the requested number of successes, one per slot. It must never have more concurrent tasks than allowed, and two
+//! runs must never be active at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,11 +26,11 @@ enum Fault {
     None,
     /// The leader fails before its plan is applied.
     Lost,
-    /// The leader gives up too early, and proposes the plan again.
+    /// The leader times out too early, and proposes the plan again.
     Twice,
     /// The leader decides on a view that is this number of rounds old.
     Behind(usize),
-    /// Only tasks whose ids have this last bit are reported.
+    /// Agents report only the tasks whose id has this value in its lowest bit.
     Half(u128),
     /// No task is reported.
     Deaf,
@@ -86,7 +87,8 @@ struct World {
     cluster: Cluster,
     job: ServiceId,
     shape: Shape,
-    /// Whether a worker becomes unreachable, so that its tasks also run on other nodes.
+    /// Whether a worker becomes unreachable in this case. Its tasks may then run at the same time as their
+    /// replacements on other nodes.
     silence: bool,
     /// The slots that succeeded while their runs were active.
     succeeded: BTreeSet<Slot>,
@@ -220,7 +222,7 @@ impl World {
         assert!(self.silence || there.len() <= 1, "side by side: {there:?}");
     }
 
-    /// Checks that each slot that succeeded while its run was active counts for it, and no other.
+    /// Checks that a run counts exactly those slots that succeeded while the run was active.
     fn note_successes(&mut self) {
         let view = self.cluster.view();
         for task in view.tasks_of(self.job) {

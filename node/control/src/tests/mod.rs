@@ -1,4 +1,4 @@
-//! `reconcile` by example; `property` chooses the examples randomly.
+//! Example-based tests of `reconcile`. `property` generates random cases.
 
 mod arbitrary;
 mod autoscaling;

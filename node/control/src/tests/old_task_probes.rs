@@ -1,4 +1,4 @@
-//! Health commands that the old task answers: a new version must be healthy without the old task.
+//! Tests of health commands that the old task can answer. A new version must prove healthy without the old task.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,7 +16,7 @@ fn probed(check: Check) -> (Cluster, swarm_model::id::ServiceId) {
     probed_in(BTreeSet::new(), check)
 }
 
-/// The same, with namespaces of its own.
+/// Like `probed`, but the task has these private namespaces.
 fn probed_in(
     namespaces: BTreeSet<Namespace>,
     check: Check,
@@ -46,7 +46,7 @@ fn version_that_is_unhealthy_without_the_old_task_is_rolled_back() {
         UpdatePhase::Rolling,
         "the new task must stay healthy after the end of the old one"
     );
-    // The third consecutive failure, and ten seconds until the program has ended.
+    // Advance to the third consecutive failure of the probe, just before the new task would count as proven.
     cluster.now = cluster.now.after(Duration::from_millis(3400));
     let new = cluster.running(web)[0].id;
     cluster.settle_now();

@@ -20,7 +20,7 @@ use crate::testing::{
     Chance, Cluster, OFFERED_MEMORY, PORTS, offer, port, spec, template, times, whole,
 };
 
-/// A service of `replicas` tasks that reserve `quarters` of a node's memory.
+/// A service of `replicas` tasks, each of which reserves `quarters` quarters of a node's memory.
 fn service(name: &str, priority: u8, replicas: u32, quarters: u64) -> ServiceSpec {
     let mut template = template("ok");
     template.resources.reservations.memory.0 = OFFERED_MEMORY.0 / 4 * quarters;
@@ -206,7 +206,7 @@ fn update_of_a_service_lets_its_preempted_tasks_preempt_again() {
 struct Crowd {
     cluster: Cluster,
     created: usize,
-    /// Slots whose task was preempted and which had no node since then.
+    /// Slots whose task was preempted and that have not had a node since.
     displaced: BTreeSet<(ServiceId, Slot)>,
 }
 
@@ -293,7 +293,7 @@ impl Crowd {
         self.cluster.update(id, |spec| spec.task_template.force_update += 1);
     }
 
-    /// A preempted task must not preempt others before it had a node again.
+    /// Checks that a preempted task does not preempt others until it has had a node again.
     fn check_cascades(&mut self, before: &View, plan: &Plan) {
         let slot = |task: &TaskId| (before.tasks[task].service, before.tasks[task].slot);
         for change in &plan.changes {
@@ -387,8 +387,8 @@ fn check_victims(view: &View, plan: &Plan) {
     }
 }
 
-/// Checks that a task does not preempt others if it would fit once the tasks that are ending anyway are gone and
-/// all other reservations are met.
+/// Checks that a task preempts nothing if it would fit anyway, once the ending tasks are gone and all other
+/// reservations are met.
 fn check_needed(before: &View, after: &View, plan: &Plan) {
     let by = plan.changes.iter().filter_map(|change| match change {
         Change::Preempt { by, .. } => Some(*by),
@@ -449,7 +449,7 @@ fn left_of(before: &View, after: &View, node: NodeId, task: &Task) -> Resources 
     }
 }
 
-/// Checks that a waiting task gets the room that it waited for once that room is free, unless a higher-ranked task
+/// Checks that a waiting task gets its reserved room as soon as that room is free, unless a higher-ranked task
 /// took it.
 fn check_held(before: &View, after: &View) {
     for id in &before.waiting {
@@ -496,7 +496,7 @@ proptest! {
         for id in &view.waiting {
             let task = &view.tasks[id];
             prop_assert!(!task.status.error.is_empty() && task.desired <= DesiredState::Running);
-            // A task waits only if no task that could be stopped for it has a lower priority.
+            // A task waits only if no lower-priority task could be stopped to make room for it.
             if !task.restart.displaced {
                 let told = explain(view, task.service, crowd.cluster.now).expect("the service exists");
                 prop_assert_eq!(told.preemption, "", "{:#?}", task);

@@ -1,4 +1,4 @@
-//! Preferences, generic resources and large clusters, by example.
+//! Example-based tests of preferences, generic resources and large clusters.
 
 use swarm_model::id::NodeId;
 use swarm_model::node::Node;

@@ -359,9 +359,9 @@ impl World {
     }
 
     /// Runs a round, and another one for the whole view right after it. The second round must have nothing left to
-    /// decide, with two exceptions. A task may start if it got its node in the first round, because a plan changes
-    /// an object only once. In an update, one more slot may have its turn if the first round found no node for the
-    /// previous slot.
+    /// decide, with two exceptions. First, a task that got its node in the first round may now start, because a
+    /// plan changes an object only once. Second, during an update, one more slot may have its turn if the first
+    /// round found no node for the previous slot.
     fn round(&mut self) {
         let before = self.cluster.view().clone();
         let plan = self.cluster.round();
@@ -395,9 +395,9 @@ impl World {
         let follows = |change: &Change| match change {
             Change::Explain { .. } if of(change).is_some_and(depends) => true,
             change if run_ended && of(change).is_some_and(depends) => true,
-            // This plan changed its template.
+            // The first plan changed the service's template.
             change if of(change).is_some_and(|service| turned.contains(&service)) => true,
-            // The task belongs to the history only after this plan.
+            // The task became part of the history only through the first plan.
             Change::RemoveTask { task, .. } => {
                 let orphaned =
                     |c: &Change| matches!(c, Change::Orphan { task: t, .. } if t == task);
@@ -407,7 +407,7 @@ impl World {
             change if leaves_at_last(&view, &plan, change) => true,
             change if has_anothers_permit(&view, &plan, change) => true,
             change if of(change).is_some_and(|it| forgets_a_rejection(&before, &plan, it)) => true,
-            // The resources of its tasks change the reasons of other waiting tasks.
+            // If a template changed, the new resource needs affect the reasons of other waiting tasks.
             Change::Explain { .. } if !turned.is_empty() => true,
             Change::SetDesired { task, desired: DesiredState::Running, .. } => plan
                 .changes
@@ -503,8 +503,8 @@ impl World {
     }
 }
 
-/// Whether a task is stopped on its drained node because its port is taken on all other nodes. That happens after
-/// its replacement, which `plan` created, could not get room by other means.
+/// Whether a task is stopped on its drained node because its port is taken on all other nodes. That happens if
+/// `plan` created the task's replacement, and the replacement could not get room in any other way.
 fn leaves_for_a_port(view: &View, plan: &Plan, change: &Change) -> bool {
     let task = match change {
         Change::SetDesired { task, desired: DesiredState::Shutdown, .. }
@@ -522,8 +522,8 @@ fn leaves_for_a_port(view: &View, plan: &Plan, change: &Change) -> bool {
     follows && node.is_some_and(|node| node.spec.availability == Availability::Drain)
 }
 
-/// Whether `task` still waited for a node when the plan paused its update. A paused update starts nothing, so the
-/// next round gives up on the task.
+/// Whether `task` was still waiting for a node when the plan paused its update. A paused update starts nothing, so
+/// the next round gives up on the task.
 fn waited_for_the_update(view: &View, plan: &Plan, task: TaskId) -> bool {
     let task = &view.tasks[&task];
     let is_of_it = task.template_version == view.services[&task.service].template_version;
@@ -553,8 +553,7 @@ fn service_of(view: &View, change: &Change) -> Option<ServiceId> {
     }
 }
 
-/// Whether `plan`, by removing an unwanted slot, also removes the record that a node rejected the version of
-/// `service`.
+/// Whether `plan` removes an unwanted slot, and with it the record that a node rejected the version of `service`.
 fn forgets_a_rejection(before: &View, plan: &Plan, service: ServiceId) -> bool {
     plan.changes.iter().any(|change| match change {
         Change::RemoveTask { task, .. } => before.tasks.get(task).is_some_and(|task| {
@@ -564,8 +563,8 @@ fn forgets_a_rejection(before: &View, plan: &Plan, service: ServiceId) -> bool {
     })
 }
 
-/// Whether `change` uses a permit that became free because the task that had the permit in `plan` found no node. The
-/// change then retries a failed version in one more slot, or replaces an ended task there.
+/// Whether `change` uses a permit that became free because the task to which `plan` gave the permit found no node.
+/// The change then retries a failed version in one more slot, or replaces an ended task there.
 fn has_anothers_permit(view: &View, plan: &Plan, change: &Change) -> bool {
     let service = match change {
         Change::CreateTask(new) if new.restart.failed_update.is_some() => new.service,
@@ -585,7 +584,7 @@ fn has_anothers_permit(view: &View, plan: &Plan, change: &Change) -> bool {
     })
 }
 
-/// Whether a global task leaves a node that was excluded by an update which `plan` completed.
+/// Whether a global task leaves its node because `plan` completed an update that excludes the node.
 fn leaves_at_last(view: &View, plan: &Plan, change: &Change) -> bool {
     let (Change::SetDesired { task, .. } | Change::Yield { task, .. }) = change else {
         return false;

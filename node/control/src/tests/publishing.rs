@@ -1,4 +1,4 @@
-//! Ports of nodes: each port has one task at a time, regardless of changes to services and nodes.
+//! Ports of nodes: only one task at a time uses each port, however services and nodes change.
 
 use std::time::Duration;
 

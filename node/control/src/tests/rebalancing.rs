@@ -1,4 +1,4 @@
-//! Rebalancing: which moves are proposed, how they are carried out, and that they terminate.
+//! Rebalancing: which moves are proposed, how they are carried out, and that rebalancing eventually stops.
 
 use std::collections::BTreeMap;
 
@@ -275,7 +275,7 @@ proptest! {
             if next.is_empty() {
                 return Ok(());
             }
-            // In all other cases, the room that became free may justify more moves.
+            // Expect no further moves only in this case. In any other, the freed room may justify more moves.
             if last && roomy {
                 let again = moves(&cluster, most);
                 prop_assert!(again.is_empty(), "after {round}: {next:#?}, then {again:#?}");

@@ -1,4 +1,4 @@
-//! Ends and restarts within the cluster; `restart` tests the delays.
+//! Tests of task ends and restarts in a whole cluster. The delays are tested in `restart`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Scheduled jobs by example: due times, overlapping and missed runs, changes.
+//! Example-based tests of scheduled jobs: due times, overlapping and missed runs, changes.
 
 use std::time::Duration;
 
@@ -126,7 +126,7 @@ fn wake_up_for_a_due_time_considers_only_that_job() {
     let mut other = scheduled("once", "*/7 * * * *", Overlap::Skip, CatchUp::Last);
     other.name = "other".parse().expect("is a name");
     let other = cluster.create(other);
-    // Behaves like a new leader, which knows nothing yet, and like the periodic full round.
+    // Run a round over everything, as a new leader and the periodic full round do.
     cluster.scope = Scope::everything();
     cluster.settle_now();
     // It is 00:16:40.

@@ -1,5 +1,5 @@
-//! Scheduled jobs with changing and faulty leaders whose clocks differ: each due time counts once, under the rules
-//! for overlaps and missed runs.
+//! Tests scheduled jobs with changing and faulty leaders whose clocks differ. Each due time must count once, and
+//! the rules for overlaps and missed runs must hold.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +35,7 @@ enum Fault {
     Ahead,
     /// Its clock is slow.
     Slow,
-    /// The expression is written in another form, through a node whose clock is slow.
+    /// The cron expression is rewritten in a different form, through a node whose clock is slow.
     Reword,
 }
 
@@ -54,7 +54,7 @@ fn fault() -> impl Strategy<Value = Fault> {
 struct World {
     cluster: Cluster,
     job: ServiceId,
-    /// The error of wrong clocks in minutes.
+    /// How far off the wrong clocks are, in minutes.
     wrong: u64,
     past: Vec<View>,
 }
@@ -173,7 +173,7 @@ proptest! {
             prop_assert_eq!(&found, &expect, "without faults, no due time is missed");
         }
         match catch_up {
-            // Due times that were undecided when the schedule changed were not missed.
+            // Due times that were still undecided when the schedule changed do not count as missed.
             _any if reworded => {}
             CatchUp::None => {}
             CatchUp::Last => prop_assert_eq!(found.last(), expect.last(), "the newest in any case"),

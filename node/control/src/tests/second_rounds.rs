@@ -1,4 +1,4 @@
-//! A plan leaves nothing for a second round: examples that `property` found.
+//! A plan must leave nothing for a second round. These cases were found by `property`.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn decide(cluster: &mut Cluster) -> Vec<Change> {
     plan.changes
 }
 
-/// Updates to `template` with `parallelism`; running tasks have proven themselves at once.
+/// Updates to `template` with `parallelism`; a running task counts as proven immediately.
 fn update(cluster: &mut Cluster, id: ServiceId, parallelism: u32, template: TaskTemplate) {
     cluster.update(id, |spec| {
         spec.task_template = template;

@@ -1,4 +1,4 @@
-//! Updates to versions that first run and then end: after their monitor time, or without an error.
+//! Updates to versions that run at first and then end, either after their monitor time or without an error.
 
 use std::time::Duration;
 

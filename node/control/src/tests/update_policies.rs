@@ -377,8 +377,8 @@ fn old_tasks_are_stopped_one_at_a_time_if_only_their_own_room_is_left() {
 }
 
 /// Replaces three tasks that reserve `memory` by larger ones. At first, another service leaves only two thirds of
-/// the memory that they need. After the removal of that service, the number of tasks with a node is always in
-/// `place`.
+/// the memory that they need. Once that service is removed, the number of tasks with a node must stay within the
+/// range `place`.
 fn takes_over_slot_by_slot(memory: u64, place: RangeInclusive<usize>) {
     let needs = |spec: &mut ServiceSpec, memory| {
         spec.task_template.resources.reservations.memory.0 = memory;

@@ -1,5 +1,5 @@
-//! Updates with any policy and any kind of program, with changing and faulty leaders: limits hold in every view, a
-//! failing update ends by its rules, and the result does not depend on leaders.
+//! Tests updates with any policy and any kind of program, under changing and faulty leaders. The limits must hold
+//! in every view, and a failing update must end as its policy says. The result must not depend on the leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(super) enum Fault {
     None,
     /// It fails before its plan is applied.
     Lost,
-    /// It gives up too early, and proposes the plan again.
+    /// It times out too early, and proposes the plan again.
     Twice,
     /// It decides on a view that is this number of rounds old.
     Behind(usize),
@@ -181,7 +181,7 @@ impl World {
         panic!("does not end: {:#?} {:#?}", self.state(), self.cluster.active(self.web));
     }
 
-    /// Continues for a while after the end: failed slots are retried within the same limits.
+    /// Continues for a while after the update has ended. Failed slots must be retried within the same limits.
     fn linger(&mut self) {
         for _ in 0..50 {
             let (now, view) = (self.cluster.now, self.cluster.view().clone());
@@ -212,8 +212,8 @@ impl World {
         (!plan.changes.is_empty(), plan.wake_at())
     }
 
-    /// Checks the limits on the number of slots that are being updated, and on the number of slots that have no
-    /// running task although nothing failed in them.
+    /// Checks two limits: the number of slots that are being updated, and the number of slots that have no running
+    /// task although nothing failed in them.
     fn check(&self, view: &View) {
         let mut slots: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
         for task in view.tasks_of(self.web) {

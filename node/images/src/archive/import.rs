@@ -55,7 +55,7 @@ impl Images {
         let mut writer = self.blobs().writer()?;
         let mut kept = Kept { input: archive, writer: &mut writer, is_gzip: None };
         let read = digest_of(&mut kept);
-        // Data after the end of the archive belongs to the blob.
+        // Any data after the end of the archive is also part of the blob, so read it too.
         let read = read.and_then(|found| io::copy(&mut kept, &mut io::sink()).map(|_rest| found));
         let is_gzip = kept.is_gzip == Some(true);
         let diff_id = read.map_err(|why| match why.kind() {

@@ -51,8 +51,7 @@ struct Stored {
 #[derive(Debug, Default)]
 struct Received {
     files: BTreeMap<PathBuf, Stored>,
-    /// Old versions of Docker store a layer that several images share only once, and use links for the other
-    /// copies.
+    /// If several images share a layer, old versions of Docker store it once and write links for the other copies.
     links: BTreeMap<PathBuf, PathBuf>,
     lists: BTreeMap<&'static str, Vec<u8>>,
 }
@@ -80,7 +79,7 @@ impl Images {
     /// Loads all images of an archive, which may be compressed.
     ///
     /// # Errors
-    /// When the archive is damaged, or when an image in it is incomplete for every platform. No image gets a
+    /// When the archive is damaged, or when one of its images is not complete for any platform. No image gets a
     /// name in that case.
     pub fn load(&self, archive: impl Read + Send) -> Result<Vec<Loaded>, Error> {
         self.need_writes("load images")?;
@@ -196,7 +195,7 @@ impl Images {
         Ok(Stored { digest, size, is_gzip: is_gzip == Some(true) })
     }
 
-    /// Creates manifests, which archives of older Docker versions lack.
+    /// Creates the manifests that archives from older Docker versions lack.
     fn images_of_docker(
         &self,
         list: &[u8],

@@ -27,7 +27,8 @@ impl Images {
             }
             blobs.extend(self.parts(digest));
             entries.push(self.entry(name, digest)?);
-            // The old list supports one platform per image, and may omit an image.
+            // The list for older Docker versions supports only one platform per image, so an image may have no
+            // entry there.
             docker.extend(self.old_entry(name, digest));
         }
         let blobs: Vec<_> = blobs

@@ -1,5 +1,5 @@
-//! The build cache. The file `steps/KEY` names the layer of a step, and its modification time is the time of the
-//! last use.
+//! The build cache. The file `steps/KEY` names the layer of a step, and the file's modification time records when
+//! the step was last used.
 //!
 //! The files are not synced. If a file is damaged or missing, its step simply runs again.
 
@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use super::draft::StepResult;
 use crate::{Digest, Error, Freed, Images};
 
-/// The cache keeps what builds have used within this time, unless the disk is nearly full.
+/// A step stays in the cache if a build has used it within this time, unless the disk is nearly full.
 pub const CACHE_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 fn read(path: &Path) -> Option<StepResult> {
@@ -39,7 +39,8 @@ impl Images {
         fs::write(self.steps().join(key.hex()), swarm_file::with_checksum(&text))
     }
 
-    /// Removes the steps that were last used before `before`, or all steps, with the layers that only they need.
+    /// Removes the steps that were last used before `before`, or all steps if it is `None`. Also removes the
+    /// layers that only those steps need.
     ///
     /// # Errors
     /// Errors of the disk.

@@ -46,7 +46,8 @@ pub struct Draft {
     pub author: Option<String>,
     /// Its layers, the lowest one first.
     pub layers: Vec<Layer>,
-    /// The time of its newest step, so that a fully cached build produces the same image again.
+    /// The time of its newest step, which is used as the creation time so that a fully cached build produces the
+    /// same image again.
     created: Option<String>,
     pub(super) history: Vec<Value>,
 }
@@ -100,7 +101,8 @@ impl Draft {
         platform.suits(&self.platform).is_some()
     }
 
-    /// Replaces all layers above the lowest `kept` ones by `layer`. The history keeps their steps.
+    /// Replaces all layers except the lowest `kept` with `layer`. The steps of the replaced layers stay in the
+    /// history.
     pub fn squash(&mut self, kept: usize, layer: Layer) {
         let with_layer = self.history.iter_mut().filter(|step| step["empty_layer"] != true);
         for step in with_layer.skip(kept).filter_map(Value::as_object_mut) {

@@ -6,20 +6,21 @@ use std::collections::BTreeMap;
 use super::draft::{Draft, StepResult};
 use crate::Digest;
 
-/// The first word of the comment that has the key and the layer of a step.
+/// The first word of the history comment that holds a step's key and layer.
 pub(crate) const MARK: &str = "swarm-step ";
-/// The numbers of digits of a key and of a layer's digest in that comment.
+/// How many digits of the key, and of the layer's digest, that comment contains.
 const KEY_DIGITS: usize = 32;
 const LAYER_DIGITS: usize = 12;
 /// Stands for the layer of a step that has changed no file.
 const NO_LAYER: &str = "-";
 
-/// The steps of some images. They serve one build, and never enter the cache of the node.
+/// The cached steps from a set of images. They are used for one build only, and are never added to the node's
+/// cache.
 #[derive(Debug, Default)]
 pub struct InlineCache(BTreeMap<String, StepResult>);
 
 impl InlineCache {
-    /// Adds the steps of `image` whose layers it still has. Returns whether there are any.
+    /// Adds those steps of `image` whose layers are still part of the image. Returns whether there were any.
     pub fn add(&mut self, image: &Draft) -> bool {
         let step = |entry: &serde_json::Value| {
             let (key, digits) = entry["comment"].as_str()?.strip_prefix(MARK)?.split_once(' ')?;

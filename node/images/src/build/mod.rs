@@ -96,7 +96,7 @@ impl Workspace {
         self.usable(self.images.cached_step(key, now)?)
     }
 
-    /// Returns `made` if its layer is still stored, and keeps that layer.
+    /// Returns `made` if its layer is still stored, and takes a lease on that layer.
     pub fn usable(&self, made: StepResult) -> Option<StepResult> {
         let Some(layer) = &made.layer else { return Some(made) };
         layer.keep(&mut self.lease());
@@ -110,7 +110,8 @@ impl Workspace {
         }
     }
 
-    /// Stores the image durably, and gives it the names `tags`. It then counts as loaded.
+    /// Stores the image durably, and gives it the names `tags`. The image then counts as loaded rather than
+    /// pulled.
     ///
     /// # Errors
     /// When it has too many layers, a layer is missing, or the disk fails. No image is created in that case.

@@ -1,5 +1,5 @@
 //! Owner, mode, time and extended attributes of a file. They are set in a fixed order. The owner comes first,
-//! because changing it clears set-user-ID bits and capabilities.
+//! because changing the owner clears set-user-ID bits and capabilities.
 
 use std::os::fd::{AsFd, OwnedFd};
 
@@ -47,15 +47,16 @@ pub struct Attributes {
     xattrs: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-/// Whether an attribute belongs to the file, and not to the machine or file system from which it came. Attributes
-/// of overlayfs would change the meaning of other layers.
+/// Whether an extended attribute belongs to the file itself, rather than to the machine or file system that the
+/// file came from. The attributes of overlayfs are excluded, because they would change the meaning of other
+/// layers.
 fn is_taken(name: &[u8]) -> bool {
     name == b"security.capability"
         || name.starts_with(b"user.") && !name.starts_with(b"user.overlay.")
 }
 
 fn id(id: u64) -> Result<u32, &'static str> {
-    // For the kernel, the highest number means "unchanged".
+    // The kernel treats the highest id as "leave unchanged".
     let id = u32::try_from(id).ok().filter(|id| *id != u32::MAX);
     id.ok_or("its owner is not a valid user id")
 }
@@ -94,7 +95,7 @@ impl Attributes {
     /// # Errors
     /// When they cannot be read.
     pub fn with_xattrs(mut self, file: impl AsFd) -> Result<Self, Errno> {
-        // Most files have none, and need no buffers.
+        // Most files have no extended attributes, so they need no buffers.
         match flistxattr_query(&file) {
             Ok(0) | Err(Errno::OPNOTSUPP) => return Ok(self),
             size => size?,
@@ -117,8 +118,8 @@ impl Attributes {
         (Some(Uid::from_raw(self.uid)), Some(Gid::from_raw(self.gid)))
     }
 
-    /// Sets all attributes of an open file or directory. Creating an entry in the directory later changes its
-    /// modification time again.
+    /// Sets all attributes of an open file or directory. A directory's modification time changes again if an entry
+    /// is created in it later.
     ///
     /// # Errors
     /// When the system refuses one of them.

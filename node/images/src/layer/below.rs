@@ -1,4 +1,4 @@
-//! The content below a layer: the lower layers merged, as overlayfs shows them.
+//! The merged content of the layers below a given layer, as overlayfs shows it.
 
 use std::ffi::OsStr;
 use std::os::fd::OwnedFd;
@@ -67,7 +67,7 @@ pub(super) fn open(root: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd
 pub(crate) struct Below(pub(crate) Vec<PathBuf>);
 
 impl Below {
-    /// Finds `path` in them. Like [`Found::open`], it follows no link.
+    /// Finds `path` in these layers. Like [`Found::open`], it follows no link.
     pub(super) fn find(&self, path: &Path) -> Result<Option<Found>, Errno> {
         let mut layers = Vec::new();
         for layer in &self.0 {

@@ -1,7 +1,7 @@
 //! Sparse files: an archive omits their zeros, and lists where the remaining parts belong.
 //!
-//! GNU tar has four formats for this list. This module reads two of them: the default format, which is in the
-//! header, and PAX version 1.0, which other programs also write.
+//! GNU tar has four formats for this list. This module reads two of them. One is the default format, which stores
+//! the list in the header. The other is PAX version 1.0, which other programs also write.
 
 use std::io::{self, Read};
 

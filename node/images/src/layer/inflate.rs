@@ -10,7 +10,7 @@ use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 const HEAD: usize = 6;
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
-/// A frame with data for other programs, which may be at the start of a stream.
+/// The magic bytes of a skippable zstd frame. Such a frame holds data for other programs, and may start a stream.
 const ZSTD_SKIPPABLE: &[u8] = &[0x2a, 0x4d, 0x18];
 const XZ: &[u8] = &[0xfd, b'7', b'z', b'X', b'Z', 0];
 const BZIP2: &[u8] = b"BZh";
@@ -20,7 +20,7 @@ const BUFFER: usize = 64 << 10;
 /// Returns a reader that decompresses `input`, which may be gzip, zstd or uncompressed.
 ///
 /// # Errors
-/// When it cannot be read, or is compressed in another way.
+/// When it cannot be read, or uses any other compression.
 pub fn inflate<'a>(mut input: impl Read + Send + 'a) -> io::Result<Box<dyn Read + Send + 'a>> {
     let mut head = Vec::with_capacity(HEAD);
     input.by_ref().take(HEAD as u64).read_to_end(&mut head)?;

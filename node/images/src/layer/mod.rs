@@ -33,7 +33,7 @@ use swarm_file::DiskReserve;
 use crate::digest::Hasher;
 use crate::{Digest, Error};
 
-/// Size of the parts that threads pass on.
+/// Size of the chunks that the threads pass to each other.
 const PART: usize = 256 << 10;
 /// Maximum number of queued parts.
 const PARTS: usize = 8;
@@ -71,7 +71,7 @@ pub(crate) fn unpack(
         let read = reader.join().expect("reading does not panic");
         (written, found, read.and(drained))
     });
-    // A read error also truncates the last file, so it is the better explanation.
+    // A read error also truncates the last file, so report the read error rather than its consequence.
     match read {
         Err(why) if why.kind() != io::ErrorKind::BrokenPipe => {
             return Err(Error::Damaged { what: format!("layer {layer}"), why });
@@ -120,7 +120,7 @@ fn spread(
         }
         let part = Arc::new(part);
         if one.send(part.clone()).is_err() || two.send(part).is_err() {
-            // The writer has stopped, and reports the reason.
+            // The writer thread has stopped, and will report the reason itself.
             return Err(io::ErrorKind::BrokenPipe.into());
         }
     }

@@ -1,7 +1,8 @@
 //! Finds the directories for the members of an archive: resolves links, and creates missing directories.
 //!
 //! A layer may omit directories that exist in the layers below it, or refer to files through links there. The
-//! unpacked content of such a layer depends on the layers below, so it cannot be shared with other images.
+//! unpacked content of such a layer depends on the layers below, so that content cannot be shared with other
+//! images.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ffi::OsString;
@@ -24,7 +25,8 @@ pub const DEPTH_MAX: usize = 250;
 /// Maximum number of links in the path of a directory, as in the kernel.
 const LINKS_MAX: usize = 40;
 
-/// Maximum size of the paths of emptied directories, which are kept in memory until the layer is complete.
+/// Maximum total size of the paths of opaque directories. These paths are kept in memory until the layer is
+/// complete.
 const PATHS_MAX: usize = 64 << 20;
 
 /// An open directory of the layer. New entries change its modification time, so dropping this value restores the
@@ -63,7 +65,7 @@ pub(super) struct Places {
     pub(super) base: PathBuf,
     root: OwnedFd,
     below: Below,
-    /// Whether whiteouts delete files of the lower layers. If not, they are treated as ordinary devices.
+    /// Whether whiteouts delete files of the lower layers. If not, whiteouts are treated as ordinary devices.
     has_whiteouts: bool,
     /// The last lookup. Archives usually list their members directory by directory, so the result is often reused.
     last: Option<(PathBuf, Rc<Place>)>,
@@ -119,7 +121,7 @@ impl Places {
         {
             return Ok(place.clone());
         }
-        // This path may lead to the same directory as the last one, which must be closed first.
+        // This path may lead to the same directory as the cached lookup, so close the cached directory first.
         self.forget();
         let place = match Place::open(&self.root, path) {
             Ok(place) => place,
@@ -189,7 +191,7 @@ impl Places {
         Ok(real)
     }
 
-    /// Makes sure that a directory exists, or returns the target if it is a link.
+    /// Makes sure that the directory `path` exists. If `path` is a link, returns its target instead.
     fn step(&mut self, path: &Path, make: bool) -> Result<Option<PathBuf>, Nowhere> {
         let here = Found::open(&self.root, path)?;
         let was_deleted = self.has_whiteouts && here.as_ref().is_some_and(Found::is_whiteout);

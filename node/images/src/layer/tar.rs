@@ -1,8 +1,8 @@
 //! Reads the members of a tar stream in any format: ustar, GNU and PAX.
 //!
 //! The `tar` crate parses the fields of a header. This module reads the extensions between headers itself, for two
-//! reasons. The crate splits PAX records at line feeds, which a file capability may contain. It also accepts names
-//! of any length.
+//! reasons. First, the crate splits PAX records at line feeds, although a file capability may contain one. Second,
+//! it accepts names of any length.
 
 use std::io::{self, Read};
 
@@ -103,7 +103,7 @@ impl<R: Read> Members<R> {
         self.input
     }
 
-    /// The next member; `None` at the end of the archive, which may lack its closing zeros.
+    /// The next member; `None` at the end of the archive. The archive's closing zero blocks may be missing.
     ///
     /// # Errors
     /// When the archive is damaged, or cannot be read.
@@ -146,7 +146,7 @@ impl<R: Read> Members<R> {
         if block.iter().all(|byte| *byte == 0) {
             return Ok(None);
         }
-        // The checksum is computed with blanks in its own field.
+        // The checksum is computed as if its own field contained spaces.
         let sum = |bytes: &[u8]| bytes.iter().map(|byte| u32::from(*byte)).sum::<u32>();
         let sum = sum(&block[..148]) + 8 * u32::from(b' ') + sum(&block[156..]);
         if header.cksum().ok() != Some(sum) {
@@ -263,7 +263,8 @@ fn field(bytes: &[u8], name: &str) -> io::Result<u64> {
     number.ok_or_else(|| wrong(&format!("the {name} of a file in it is not a number")))
 }
 
-/// Octal digits, or a binary number after a first byte that is not a digit. An empty field is 0, as in Docker.
+/// Parses a numeric field: octal digits, or a binary number if the first byte is not a digit. An empty field is 0,
+/// as in Docker.
 fn numeric(bytes: &[u8]) -> Option<i64> {
     let (first, rest) = bytes.split_first()?;
     if first & 0x80 != 0 {

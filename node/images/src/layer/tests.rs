@@ -1,4 +1,4 @@
-//! Unpacking archives: the form that overlayfs needs, and archives that must not cause any damage.
+//! Tests of unpacking: the result has the form that overlayfs needs, and malicious archives cause no damage.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
@@ -152,7 +152,7 @@ fn links_in_a_layer_never_lead_out_of_it() {
         .symlink("up", "../../../../tmp/../x")
         .file("up/y", "y")
         .file("/absolute", "z")
-        // Below, a file becomes a directory, and a directory becomes a file.
+        // In the following entries, a directory replaces a file, and a file replaces a directory.
         .file("f", "")
         .dir("f")
         .file("f/inner", "i")
@@ -200,7 +200,8 @@ fn an_archive_inside_an_archive_stays_a_file() {
     if !is_root() {
         return;
     }
-    // If there are two sizes, the one in the PAX header counts. It also determines where the next entry begins.
+    // If there are two sizes, the one in the PAX header wins. That size also determines where the next entry
+    // begins.
     let inner = Tar::new().file("smuggled", "x").bytes();
     let size = inner.len().to_string();
     let archive =
@@ -212,8 +213,8 @@ fn an_archive_inside_an_archive_stays_a_file() {
     }
 }
 
-/// The entry of `tar --sparse --format=gnu` for the file `holes`, whose data are the blocks of 512 bytes at
-/// `offsets`. The header lists four parts, and each additional header 21.
+/// The entry that `tar --sparse --format=gnu` writes for the file `holes`, which has data only in the 512-byte
+/// blocks at `offsets`. The main header lists four parts, and each additional header lists 21.
 fn gnu_sparse(file: &[u8], offsets: &[usize]) -> Vec<u8> {
     let list = |parts: &mut [GnuSparseHeader], offsets: &[usize]| {
         for (part, offset) in parts.iter_mut().zip(offsets) {
@@ -409,7 +410,7 @@ fn zstd_is_read_frame_by_frame() {
 
 /// Paths with up to four parts. One of the parts, `@`, leads to a directory that no layer may change.
 fn paths() -> impl Strategy<Value = String> {
-    // A refused entry ends the layer, so such parts are rare.
+    // A refused entry ends the whole layer, so parts that cause a refusal are generated rarely.
     let parts = "a a a a a b b b b b c c c d d d @ @ . .. .wh.a .wh.b .wh..wh..opq";
     let parts: Vec<_> = parts.split(' ').collect();
     prop::collection::vec(prop::sample::select(parts), 1..5).prop_map(|parts| parts.join("/"))

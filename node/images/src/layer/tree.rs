@@ -1,7 +1,7 @@
-//! Writes the members of an archive into a directory: a layer in the form for overlayfs, or files as they are.
+//! Writes the members of an archive into a directory, either as a layer in overlayfs form or as plain files.
 //!
 //! In a layer, a deleted file becomes a character device 0/0, and an emptied directory gets an attribute. The
-//! kernel resolves every path below the directory, so neither links nor names lead outside.
+//! kernel confines every path lookup to the directory, so neither links nor names can lead outside.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -67,7 +67,7 @@ pub(crate) struct Contents {
     pub(crate) depends: bool,
 }
 
-/// An archive that is being written.
+/// An archive that is being unpacked into a directory.
 #[derive(Debug)]
 pub(super) struct Tree {
     form: Form,
@@ -277,8 +277,8 @@ impl Tree {
         let deleted = OsStr::from_bytes(deleted);
         let dir = &spot.place.dir;
         match mknodat(dir, deleted, FileType::CharacterDevice, Mode::empty(), 0) {
-            // The layer has another entry with that name. If it is a directory, overlayfs would merge it with the
-            // deleted one, so hide the lower layers.
+            // The layer already has an entry with that name. If that entry is a directory, overlayfs would merge
+            // it with the deleted directory, so hide the lower layers.
             Err(Errno::EXIST) => match self.places.hide(&spot.place.path.join(deleted)) {
                 Err(Errno::NOTDIR | Errno::LOOP) => Ok(()),
                 hidden => hidden.map_err(|error| self.failed(spot.shown, error)),
@@ -380,7 +380,8 @@ impl Tree {
         attributes.set_node(dir, name).map_err(|error| self.failed(spot.shown, error))
     }
 
-    /// Creates a hard link to a file of this layer, or to a copy of a file that only a lower layer has.
+    /// Creates a hard link to a file of this layer. If only a lower layer has the file, the link leads to a copy
+    /// of it.
     fn hard_link(&mut self, spot: &Spot<'_>, target: &Path) -> Result<(), Error> {
         let target = self.inside(target)?;
         let old = target
@@ -453,7 +454,7 @@ impl Tree {
     }
 }
 
-/// Reads the data after the last member, which a digest or checksum includes. Returns its length.
+/// Reads the data after the last member, because digests and checksums cover it too. Returns its length.
 pub(super) fn drain(mut rest: impl Read) -> io::Result<u64> {
     io::copy(&mut rest, &mut io::sink())
 }

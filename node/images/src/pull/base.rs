@@ -8,7 +8,8 @@ use crate::store::Way;
 use crate::{Digest, Error, Images, Platform, Reference};
 
 impl Images {
-    /// The digest of the manifest for `platform` in the stored index `digest`, or `digest` if that is a manifest.
+    /// The digest of the manifest for `platform` in the stored index `digest`. If `digest` is already a manifest,
+    /// it is returned unchanged.
     fn entry_for(&self, digest: Digest, platform: &Platform) -> Result<Digest, Error> {
         let Document::Index(index) = self.document(digest)? else { return Ok(digest) };
         let suiting = index.suiting(platform);

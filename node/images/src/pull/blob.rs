@@ -1,4 +1,4 @@
-//! Downloads one blob from any source, and continues an earlier attempt.
+//! Downloads one blob from any source, resuming an earlier attempt if there was one.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Downloads the small parts of an image, which describe the large ones: manifests and the configuration.
+//! Downloads the manifests and the configuration of an image: the small documents that describe its layers.
 
 use futures::stream::StreamExt as _;
 use tokio::time::timeout;

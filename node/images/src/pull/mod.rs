@@ -164,19 +164,19 @@ impl Images {
                 })
             }
         });
-        // Boxed because the compiler otherwise cannot prove that a pull may move between threads.
+        // Boxed, because without the box the compiler cannot prove that the pull's future is `Send`.
         let fetches: Vec<BoxFuture<'_, _>> =
             missing.iter().map(|layer| job.blob("layer", layer).boxed()).collect();
         let fetched = stream::iter(fetches).buffer_unordered(AT_ONCE);
         let fetched: Result<Vec<()>, Error> = fetched.try_collect().await;
-        // If a part is missing, this also ends the unpacking.
+        // If a download failed, dropping these also stops the unpacking.
         drop(arrivals);
         let unpacked = joined(unpacking).await;
         let (images, name) = (self.clone(), name.clone());
         blocking(move || {
             fetched.map_err(|error| images.measured(digest, error))?;
-            // Unpacking may have failed because the reader did not notice that another pull continued the
-            // download. In that case, unpack the image now.
+            // Unpacking may have failed only because another pull resumed the download and the reader did not
+            // notice. Unpack the image again to cover that case.
             if unpacked.is_err() {
                 images.image(digest)?;
             }

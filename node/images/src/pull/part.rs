@@ -1,5 +1,5 @@
-//! The partial file of a blob: `partial/HEX`. It stays after an interrupted download, and the next one continues
-//! it.
+//! The partial file of a blob: `partial/HEX`. The file stays after an interrupted download, so that the next
+//! download can resume it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
@@ -26,7 +26,7 @@ pub(super) enum End {
 }
 
 /// Writes the parts of a blob of `size` bytes as they arrive, until their channel closes. First reports how many
-/// bytes are there from earlier attempts. Blocks on the disk and on the channel.
+/// bytes earlier attempts have already stored. Blocks on the disk and on the channel.
 pub(super) fn write(
     blobs: &Blobs,
     (digest, size): (Digest, u64),

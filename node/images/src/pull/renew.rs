@@ -5,8 +5,8 @@ use crate::scrub::Damage;
 use crate::{Error, Images};
 
 impl Images {
-    /// Unpacks a damaged layer again, from its blob here or from any source of `how`. Tasks that run on the
-    /// damaged layer keep using it until they end.
+    /// Unpacks a damaged layer again, from the local blob or from any of the sources in `how`. Tasks that run on
+    /// the damaged layer keep using it until they end.
     ///
     /// # Errors
     /// When the layer cannot be replaced. The damaged layer stays in use.
@@ -22,7 +22,8 @@ impl Images {
         };
         let mut job = self.job(name, how).await?;
         job.lease.add(blob.digest);
-        // The blob may be damaged as well. In that case, the first attempt removes it.
+        // The blob may be damaged as well. In that case, the first attempt removes the blob, and the second one
+        // downloads it.
         for may_repeat in [true, false] {
             if self.blobs().size(blob.digest).is_none() {
                 let (images, wanted) = (self.clone(), blob.clone());

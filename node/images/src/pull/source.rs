@@ -1,7 +1,8 @@
 //! Other sources of blobs: nodes of the cluster, which are asked before a registry.
 //!
-//! For each blob, all nodes rank each other in the same order. The first node downloads the blob, and the others
-//! read from that node at the same time. As a result, one download serves many nodes, without any coordination.
+//! For each blob, all nodes compute the same ranking of nodes. The first node in the ranking downloads the blob,
+//! and the others read it from that node while it arrives. As a result, one download serves many nodes, without
+//! any coordination.
 
 use std::cmp::Reverse;
 use std::fmt::Debug;
@@ -18,7 +19,7 @@ use crate::Digest;
 
 /// Time limit for a source to report what it has.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
-/// Time between two requests to sources that may start soon.
+/// Interval for polling sources that may soon start downloading a blob.
 const TURN: Duration = Duration::from_millis(250);
 
 /// The parts of a blob in order.
@@ -40,7 +41,7 @@ pub trait Source: Debug + Send + Sync {
     /// Its name: the id of its node. It must be the same on all nodes, and unique.
     fn name(&self) -> &str;
 
-    /// Whether it is about to pull the same image, as when one service starts on many nodes.
+    /// Whether the source is about to pull the same image, as happens when a service starts on many nodes.
     fn is_pulling(&self) -> bool;
 
     /// How much of a blob the source has. `None` if the source does not answer; no pull waits for such a source.
@@ -76,7 +77,8 @@ pub(super) async fn choose(
             let is_before = *rank < own;
             match held.ok().flatten() {
                 Some(Held::Whole) => whole.push(Arc::clone(source)),
-                // Two nodes that read from each other would wait for ever.
+                // Read a partial blob only from a higher-ranked node. Two nodes that read from each other would
+                // wait forever.
                 Some(Held::Part) if is_before => parts.push(Arc::clone(source)),
                 Some(Held::Nothing) if is_before && source.is_pulling() => is_next = false,
                 Some(Held::Part | Held::Nothing) | None => {}

@@ -410,7 +410,8 @@ async fn an_image_that_is_larger_than_the_disk_is_not_begun() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pull_uses_the_proxy_with_its_login() {
     let (layout, digest, _blob) = layout();
-    // Clients send whole URLs to a proxy for plain HTTP. This server is both the proxy and the registry behind it.
+    // For plain HTTP, clients send the whole URL to the proxy. This server is both the proxy and the registry
+    // behind it.
     let proxy = Registry::new(&layout, |request| {
         // me:secret
         let login = request.headers.get("proxy-authorization").map(String::as_str);

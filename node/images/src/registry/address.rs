@@ -49,7 +49,7 @@ impl Address {
     }
 
     /// Whether this server may redirect a client to `next`. Redirects to the same host are allowed, except from
-    /// TLS to plain HTTP. Other hosts must have TLS, and must not be this machine.
+    /// TLS to plain HTTP. A redirect to another host must use TLS, and must not lead to this machine.
     pub(super) fn may_lead_to(&self, next: &Self) -> bool {
         let same_host = self.host == next.host;
         same_host && (next.has_tls || !self.has_tls) || next.has_tls && !is_loopback(&next.host)
@@ -75,7 +75,7 @@ impl Address {
         format!("{}:{}", self.in_brackets(), self.port)
     }
 
-    /// Host and port for a request, without a default port.
+    /// Host and port for a request, omitting the port if it is the default.
     pub(super) fn authority(&self) -> String {
         match (self.has_tls, self.port) {
             (true, 443) | (false, 80) => self.in_brackets(),

@@ -1,8 +1,8 @@
 //! The images that a registry is known to have, because it has sent their manifests to this process.
 //!
 //! The name table cannot provide this information: a pulled image may have come from another node and not exist in
-//! any registry. The set is kept only in memory, so a restarted daemon may keep more layers than necessary, but
-//! never too few.
+//! any registry. The set is kept only in memory, so a restarted daemon may keep more compressed layers than
+//! necessary, but never removes one that it cannot download again.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -28,7 +28,7 @@ impl Confirmed {
         self.all().contains(&image)
     }
 
-    /// Forgets all but these images.
+    /// Forgets all images except these.
     pub(crate) fn retain(&self, images: &BTreeSet<Digest>) {
         self.all().retain(|image| images.contains(image));
     }

@@ -100,7 +100,7 @@ pub(super) enum Kept {
     },
 }
 
-/// The registry of an entry: old entries are URLs.
+/// The registry that an entry is for. Old entries are written as URLs.
 fn registry_of(entry: &str) -> &str {
     let rest = entry.trim_start_matches("https://").trim_start_matches("http://");
     match rest.split('/').next().unwrap_or(rest) {
@@ -116,8 +116,8 @@ impl Kept {
     /// # Errors
     /// A message for the user that says why the content cannot be used.
     pub(super) fn find(text: &str, registry: &str) -> Result<Option<Self>, String> {
-        // Files from Windows begin with a byte order mark. The parser's own message is not used, because it could
-        // contain a login.
+        // Strip the byte order mark with which files from Windows begin. The parser's error message is discarded,
+        // because it could contain a login.
         let config: DockerConfig = serde_json::from_str(text.trim_start_matches('\u{feff}'))
             .map_err(|error| {
                 let (line, column) = (error.line(), error.column());
@@ -148,7 +148,8 @@ impl Kept {
 }
 
 impl Credentials {
-    /// The login for `registry` in the content of a `~/.docker/config.json`, unless a credential helper has it.
+    /// The login for `registry` in the content of a `~/.docker/config.json`, unless the login is stored in a
+    /// credential helper.
     ///
     /// # Errors
     /// A message for the user that says why the content cannot be used.

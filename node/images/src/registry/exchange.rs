@@ -1,6 +1,7 @@
 //! One HTTP request and its answer on a separate connection.
 //!
-//! The future that waits for the answer also drives the connection: dropping it ends both.
+//! The future that waits for the answer also drives the connection: dropping it cancels the request and closes the
+//! connection.
 
 use std::fmt;
 use std::future::Future;
@@ -53,7 +54,7 @@ async fn drive<T>(driver: &mut Driver, work: impl Future<Output = T>) -> T {
 
 async fn open(stream: Box<dyn Stream>) -> io::Result<(SendRequest<Sending>, Driver)> {
     let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    // An error of the connection is also returned for the request.
+    // The connection's own result can be dropped, because the request fails with the same error.
     Ok((sender, Some(connection.map(drop).boxed())))
 }
 
@@ -66,8 +67,8 @@ pub(super) fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
     error.to_string()
 }
 
-/// Sends `request` along `route`. The time limits are `within` for the head of the response, and `patience` for
-/// each part of its body.
+/// Sends `request` along `route`. The head of the response must arrive within `within`, and each part of its body
+/// within `patience`.
 pub(super) async fn exchange(
     route: Route<'_>,
     mut request: Request<Sending>,

@@ -29,7 +29,7 @@ struct Answer {
 /// Asks the helper `program` for the login for `server`. Returns `None` if it has none.
 ///
 /// # Errors
-/// The reason for the user, which never contains a login.
+/// A message for the user. It never contains a login.
 pub(super) async fn ask(
     program: &Path,
     server: &str,
@@ -98,8 +98,8 @@ mod tests {
         "#;
         let text = dir.path().join("text");
         fs::write(&text, script).unwrap();
-        // Let another process write the program: it could not be executed while a fork of this process still had
-        // it open for writing.
+        // Let another process write the program file. If this process wrote it, a fork could still hold the file
+        // open for writing, and executing it would fail.
         let mut copy = std::process::Command::new("install");
         assert!(copy.args(["-m", "755"]).args([&text, &program]).status().unwrap().success());
         let ask = async |server: &str, seconds| {

@@ -15,7 +15,7 @@ type Find = dyn Fn(&str) -> Vec<String> + Send + Sync;
 pub struct Mirrors(Arc<Find>);
 
 impl Mirrors {
-    /// `find` gets a registry as written in image names, and is called for each pull.
+    /// `find` is called for each pull, with the registry as written in image names.
     pub fn new(find: impl Fn(&str) -> Vec<String> + Send + Sync + 'static) -> Self {
         Self(Arc::new(find))
     }

@@ -40,7 +40,7 @@ use crate::{Error, Reference};
 /// Settings for connections to registries.
 #[derive(Debug, Clone)]
 pub struct RegistrySettings {
-    /// Mirrors, and registries without TLS. Those on loopback addresses need not be declared.
+    /// Mirrors, and registries without TLS. Registries on loopback addresses need not be declared.
     pub mirrors: Mirrors,
     /// Files with certificate authorities (PEM) that are trusted in addition to the machine's own.
     pub authorities: Vec<PathBuf>,
@@ -148,7 +148,7 @@ impl Registries {
         })
     }
 
-    /// Whether `registry` accepts a login. Registries that need no login accept any.
+    /// Whether `registry` accepts a login. A registry that needs no login accepts every login.
     pub(crate) async fn check(&self, registry: &str, login: Credentials) -> Result<(), Error> {
         let place = self.place(registry)?;
         self.session(None, place, Some(login), "pull").await?.check().await

@@ -149,7 +149,8 @@ impl Proxies {
 }
 
 /// Whether an entry of `NO_PROXY` matches the server. An entry is `*`, an address, a network such as `10.0.0.0/8`,
-/// or a domain, which includes its subdomains (`.example`: only the subdomains). A port may follow.
+/// or a domain, optionally followed by a port. A domain also matches its subdomains. With a leading dot
+/// (`.example`), it matches only the subdomains.
 fn fits(entry: &str, server: &Address) -> bool {
     let host = server.host.to_lowercase();
     let address = host.parse::<IpAddr>().ok();

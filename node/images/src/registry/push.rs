@@ -29,7 +29,7 @@ impl Session {
         }
     }
 
-    /// Uploads a blob of `size` bytes; `read` opens it again for each attempt.
+    /// Uploads a blob of `size` bytes; `read` reopens the blob for each attempt.
     pub(crate) async fn upload(
         &self,
         digest: Digest,
@@ -46,7 +46,7 @@ impl Session {
         let separator = if location.contains('?') { '&' } else { '?' };
         let digest = form(&[("digest", &digest.to_string())]);
         let url = self.follow(&self.place, &format!("{location}{separator}{digest}"))?;
-        // The rest of the URL may contain a secret for that server.
+        // Log only the server, because the rest of the URL may contain a secret.
         if let Some(server) = Address::of(&url).filter(|server| *server != self.place) {
             tracing::debug!(%server, "layer goes to another server");
         }

@@ -65,7 +65,7 @@ impl Route<'_> {
         Ok(Box::new(self.tls.connect(name, stream).await.map_err(explained)?))
     }
 
-    /// Adapts a request to its first recipient: a proxy for plain HTTP needs the whole URL and the proxy login.
+    /// Adapts a request to its first recipient. For plain HTTP, a proxy needs the whole URL and the proxy login.
     pub(super) fn address<T>(&self, request: &mut Request<T>) -> io::Result<()> {
         let Some(proxy) = self.proxy.filter(|_proxy| !self.to.has_tls) else { return Ok(()) };
         let path = request.uri().path_and_query().map_or("/", |path| path.as_str());

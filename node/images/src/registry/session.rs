@@ -42,10 +42,10 @@ pub(super) struct Asked<'a> {
 /// A session with one server about one repository.
 pub(crate) struct Session {
     pub(super) place: Address,
-    /// The registry and the image for error messages.
+    /// The names of the registry and the image, for error messages.
     pub(crate) registry: String,
     pub(super) image: String,
-    /// `None` if it is about the registry as a whole.
+    /// `None` if the session is about the registry as a whole.
     pub(super) repository: Option<String>,
     pub(super) actions: &'static str,
     pub(super) credentials: Option<Credentials>,
@@ -102,7 +102,7 @@ impl Session {
         Error::Registry { registry: self.registry.clone(), why: why.into() }
     }
 
-    /// Sends a request until it gets an answer for the caller: success, or an error.
+    /// Sends a request, and repeats it until the answer is final: a success or an error.
     pub(super) async fn send(&self, asked: &Asked<'_>) -> Result<Response<Body>, Error> {
         let mut url = asked.url.clone();
         let (mut has_login, mut redirects, mut waits) = (false, 0, 0);

@@ -19,7 +19,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::Digest;
 
-/// The verifier's name for the error in which a server presents a CA certificate as its own.
+/// The verifier's name for the error that it reports if a server presents a CA certificate as its own.
 const AUTHORITY: &str = "CaUsedAsEndEntity";
 
 /// Reads the authorities. Blocks on the disk.
@@ -93,7 +93,7 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         match self.verifier.verify_server_cert(leaf, chain, name, ocsp, now) {
-            // The verifier checks the certificate's validity period before it reports this error.
+            // The validity period need not be checked here: the verifier checks it before reporting this error.
             Err(Error::InvalidCertificate(CertificateError::Other(why)))
                 if format!("{why:?}").contains(AUTHORITY) =>
             {

@@ -35,8 +35,8 @@ fn certified(name: &str, is_authority: bool) -> (Arc<ServerConfig>, String) {
     (Arc::new(config), made.pem())
 }
 
-/// Asks a registry whose certificate is for `name` twice: first without trusting the certificate, then trusting
-/// it. Returns whether the registry answered.
+/// Sends two requests to a registry whose certificate is for `name`. Only the second request trusts the
+/// certificate. Returns whether the registry answered.
 async fn asked(name: &str, is_authority: bool) -> [Result<(), String>; 2] {
     let (config, pem) = certified(name, is_authority);
     let mut layout = Layout::default();

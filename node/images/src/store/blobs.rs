@@ -1,6 +1,6 @@
-//! Blobs: manifests, configurations and compressed layers, each in a file with its digest as the name.
+//! Blobs: manifests, configurations and compressed layers, each in a file that is named after its digest.
 //!
-//! A file gets its name only when it is complete, durable and has that digest.
+//! A file gets that name only once it is complete and durable, and its content matches the digest.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Write};
@@ -17,7 +17,7 @@ use crate::{Digest, Error};
 /// The prefix of partial files that cannot be resumed after a restart.
 const TEMPORARY: &str = "tmp-";
 
-/// Maximum size of a document in which a flipped bit is corrected. The correction computes one digest per bit.
+/// Maximum size of a document in which a flipped bit can be corrected. The correction computes one digest per bit.
 const CORRECTED_MAX: usize = 8 << 10;
 
 /// The folders of blobs.
@@ -26,7 +26,7 @@ pub(crate) struct Blobs {
     whole: PathBuf,
     partial: PathBuf,
     next: AtomicU64,
-    /// Number of bytes on the disk that blobs leave free.
+    /// Number of bytes that must stay free on the disk when blobs are stored.
     reserve: u64,
 }
 
@@ -119,7 +119,8 @@ impl Blobs {
             tracing::error!(path = %path.display(), removed, "a part of an image is damaged");
             return Err(Error::Incomplete { what, digest });
         };
-        // Writing the corrected bit needs no space. On a read-only disk, the bit is corrected at each read.
+        // Writing the correction back needs no additional disk space. On a read-only disk, the correction is
+        // repeated on every read.
         let file = OpenOptions::new().write(true).open(&path);
         let kept = file.and_then(|file| file.write_all_at(&corrected, 0)).is_ok();
         tracing::warn!(path = %path.display(), kept, "a flipped bit was corrected");
@@ -241,7 +242,7 @@ impl Write for BlobWriter<'_> {
 }
 
 impl BlobWriter<'_> {
-    /// Gives the file its name if it has the expected digest; returns its digest and size.
+    /// Gives the file its final name if the content has the expected digest. Returns the digest and the size.
     pub(crate) fn finish(
         mut self,
         what: &'static str,

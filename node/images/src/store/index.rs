@@ -1,6 +1,7 @@
 //! Index of unpacked layers: a table in sled that only duplicates data from the folders.
 //!
-//! sled does not detect all damage, so each value has a checksum. If one is wrong, the store rebuilds the table.
+//! sled does not detect all damage, so each value has a checksum. If a checksum is wrong, the store rebuilds the
+//! table.
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};

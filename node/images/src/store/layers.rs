@@ -1,8 +1,8 @@
 //! Unpacked layers: `layers/N/fs` has the files, `layers/N/id` identifies the layer.
 //!
-//! A layer gets its number when it is complete, without waiting for the disk. Until [`Layers::settle`], its record
-//! has the id of the current boot. A layer whose record has the id of another boot is not trusted, and is unpacked
-//! again.
+//! A layer gets its number as soon as it is complete, before it is synced to disk. Until [`Layers::settle`] syncs
+//! it, its record holds the id of the current boot. If a record holds the id of another boot, the layer is not
+//! trusted and is unpacked again.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -55,7 +55,7 @@ pub(crate) struct Layer {
     pub(crate) record: Record,
 }
 
-/// The digest that a damaged layer gets instead of its own, so that no image finds it.
+/// The digest that replaces a damaged layer's real digest, so that no image finds the layer.
 fn retired(number: u64) -> Digest {
     Digest::of(format!("retired {number}").as_bytes())
 }
@@ -71,8 +71,8 @@ impl Layer {
         self.record.diff_id == self.when_retired()
     }
 
-    /// The digest that the layer gets if it is damaged and replaced. A lease on this digest keeps the layer
-    /// whether or not that happens.
+    /// The digest that the layer gets if it is damaged and replaced. A lease on this digest protects the layer
+    /// both before and after such a replacement.
     pub(crate) fn when_retired(&self) -> Digest {
         retired(self.number)
     }
@@ -91,7 +91,7 @@ pub(crate) struct Layers {
     unpacking: Locks,
     /// Locked while the record of a complete layer changes.
     records: Mutex<()>,
-    /// Number of bytes on the disk that unpacking leaves free.
+    /// Number of bytes that must stay free on the disk when layers are unpacked.
     reserve: u64,
     /// The reason why the disk is not writable. `None` if it is.
     read_only: Option<String>,
@@ -138,7 +138,7 @@ impl Layers {
         };
         let known = layers.with_index(|index| Ok((index.count()?, index.get(BOOT.as_bytes())?)));
         let boot = layers.boot.clone().unwrap_or_default().into_bytes();
-        // One of the values is the boot id.
+        // The index has one entry per layer, plus one for the boot id.
         let expected = (layers.numbers()?.len() + 1, Some(boot));
         if known.ok() != Some(expected) {
             layers.rebuild()?;
@@ -175,8 +175,8 @@ impl Layers {
             match self.read(number) {
                 Some(layer) if self.is_trusted(&layer) => found.push(layer),
                 Some(_of_another_boot) => remove_tree(&self.discard(number)?.0),
-                // Keep the layer, because a container may be using it. If no container is, the next collection
-                // removes the layer.
+                // Keep the layer, because a container may be using it. If it is unused, the next collection
+                // removes it.
                 None => tracing::warn!(
                     number,
                     "a layer's record is damaged: the layer will not be reused"
@@ -235,7 +235,8 @@ impl Layers {
         Ok(all.filter(|layer| self.is_trusted(layer) && is_wanted(layer)).collect())
     }
 
-    /// The layer `diff_id` on top of `below` (the top one last); unpacks it from `blob` if necessary.
+    /// Returns the layer `diff_id` on top of `below`, which lists the top layer last. Unpacks the layer from
+    /// `blob` if necessary.
     pub(crate) fn unpack<R: std::io::Read + Send>(
         &self,
         diff_id: Digest,
@@ -349,7 +350,7 @@ impl Layers {
         let id = self.record(number);
         let text = serde_json::to_vec(&record).expect("a record has no maps");
         swarm_file::write(&id, &text).map_err(Error::io("write", &id))?;
-        // An outdated entry is noticed when it is used.
+        // An outdated index entry does no harm, because it is detected when it is used.
         let key = key(record.diff_id, record.on);
         drop(self.with_index(|index| index.put(&key, &number.to_le_bytes())));
         Ok(())

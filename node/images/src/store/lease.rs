@@ -22,7 +22,7 @@ impl Leases {
     }
 }
 
-/// Keeps an image and all its parts from being removed until it is dropped.
+/// Keeps an image and all its parts from being removed until the lease is dropped.
 #[derive(Debug)]
 pub struct Lease {
     leases: Arc<Leases>,

@@ -1,4 +1,5 @@
-//! One lock per digest: concurrent requests for the same data do the work once, and do not delay others.
+//! One lock per digest. Concurrent requests for the same data do the work only once, and do not delay requests for
+//! other data.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

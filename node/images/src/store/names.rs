@@ -156,7 +156,7 @@ impl Names {
         self.0.get(PINS).and_then(|pins| serde_json::from_slice(&pins).ok()).unwrap_or_default()
     }
 
-    /// Sets these images, durably. Nothing is written if they are unchanged.
+    /// Durably records the images that services need. Nothing is written if they are unchanged.
     pub(crate) fn pin(&self, images: &BTreeSet<Digest>) -> Result<(), Error> {
         if self.pins() != *images {
             self.0.apply_durably(&[put(PINS.to_vec(), images)])?;

@@ -29,7 +29,7 @@ pub enum ArchiveError {
     /// The bytes are not a valid archive, or its end is missing.
     #[error("the archive cannot be read: {0}")]
     Damaged(#[source] io::Error),
-    /// The reader of the archive is gone.
+    /// The program that was reading the archive has disconnected.
     #[error("the archive cannot be written: {0}")]
     Unread(#[source] io::Error),
     /// An error of the system.

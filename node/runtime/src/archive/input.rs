@@ -5,7 +5,7 @@
 use std::cell::Cell;
 use std::io::{self, Read};
 
-/// Limit for the bytes between the contents of two entries: headers, long names, attributes, and unread
+/// Maximum number of bytes between the contents of two entries: headers, long names, attributes, and unread
 /// contents.
 const HEADS_MAX: u64 = 1 << 20;
 

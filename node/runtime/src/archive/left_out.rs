@@ -32,7 +32,7 @@ impl LeftOut {
         self.named.is_empty()
     }
 
-    /// Sentences for people.
+    /// Describes the skipped files in sentences for the user.
     pub fn sentences(&self) -> impl Iterator<Item = String> {
         let more = (self.more > 0).then(|| format!("{} more files were left out", self.more));
         self.named.iter().cloned().chain(more)

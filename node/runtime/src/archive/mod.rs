@@ -1,8 +1,8 @@
 //! Copies files from and to one directory as a tar stream, for `swarm cp`. Files outside of the directory are
 //! never accessed.
 //!
-//! The kernel resolves every path below the directory (`openat2`), so no link leads out of it, even if links
-//! change at the same time. The error names the first refused entry, and nothing after it is read or written.
+//! The kernel confines every path lookup to the directory (`openat2`), so no link can lead outside, even if links
+//! change during the copy. The error names the first refused entry, and nothing after it is read or written.
 
 mod error;
 mod input;

@@ -22,7 +22,7 @@ const DEPTH_MAX: usize = 200;
 const SYSFS_MAGIC: rustix::fs::FsWord = 0x6265_6572;
 
 /// Writes `path`, which is relative to `root`, as a tar stream to `out`. The names in the archive begin with the
-/// last part of the path, or with `.` if the path ends with `/.` or is `root` itself.
+/// last component of the path. If the path ends with `/.` or is `root` itself, they begin with `.` instead.
 ///
 /// # Errors
 /// At the first file that cannot be read or packed.
@@ -87,7 +87,7 @@ enum Style {
     /// Pipes and devices are refused.
     Plain,
     /// Pipes and devices get an entry, and `/proc` and `/sys` are empty. Names keep a leading `./` or `/`, because
-    /// Docker's client replaces it with the name of the copy.
+    /// Docker's client replaces that prefix with the name of the copy.
     Docker,
 }
 
@@ -140,8 +140,8 @@ impl<'a> Packer<'a> {
         }
     }
 
-    /// Writes `path` unchanged into `field` of the next header. If it does not fit, an entry of the kind `long`
-    /// precedes the header.
+    /// Writes `path` unchanged into `field` of the next header. If the path does not fit, an entry of the kind
+    /// `long` is written before the header.
     fn put_path(&mut self, path: &Path, field: &mut [u8], long: EntryType) -> io::Result<()> {
         let path = path.as_os_str().as_bytes();
         field.iter_mut().zip(path).for_each(|(place, byte)| *place = *byte);
@@ -155,7 +155,7 @@ impl<'a> Packer<'a> {
         self.builder.append_data(&mut header, "LongLink", path.chain(&[0][..]))
     }
 
-    /// Packs everything in a directory. Not recursive: the stack may be small.
+    /// Packs everything in a directory. This function avoids recursion, because the stack may be small.
     fn below(&mut self, first: Option<Level>) -> Result<(), ArchiveError> {
         let mut open = Vec::from_iter(first);
         while let Some(level) = open.last_mut() {

@@ -1,5 +1,5 @@
-//! Keeps a new file under a temporary name until it is complete. An existing file with the final name is replaced
-//! only then, so it survives a failed copy.
+//! Keeps a new file under a temporary name until it is complete. Only then does it replace an existing file with
+//! the final name, so the existing file survives a failed copy.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -20,7 +20,7 @@ impl<'a> Part<'a> {
     pub(super) fn new(dir: &'a OwnedFd) -> Result<Self, Errno> {
         let name = OsString::from(format!(".swarm-cp-{}", std::process::id()));
         let part = Self { dir, name };
-        // A file with this name is left from a copy that was killed.
+        // Remove any file with this name that a killed copy has left behind.
         match unlinkat(dir, &part.name, AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => Ok(part),
             Err(error) => Err(error),

@@ -56,7 +56,7 @@ pub(super) fn make_dirs(root: BorrowedFd<'_>, path: &Path) -> Result<OwnedFd, Er
     }
 }
 
-/// Parses a path from a user. A leading `/` has no meaning, since `/` is the directory itself.
+/// Parses a path from a user. A leading `/` is ignored, since `/` is the directory itself.
 pub(super) fn of_person(path: &str) -> Result<PathBuf, ArchiveError> {
     let mut inside = PathBuf::new();
     for part in Path::new(path).components() {

@@ -33,8 +33,8 @@ pub enum Naming {
 /// Owners are not restored. Only the permission bits of the mode are restored, reduced by the umask.
 ///
 /// Symbolic links that could lead out of the directory are never created: later programs would follow them
-/// (CVE-2019-11251). With [`Naming::Copied`] those in a directory are skipped and returned. With
-/// [`Naming::Kept`] all are refused, because the Docker API cannot warn.
+/// (CVE-2019-11251). With [`Naming::Copied`], such links inside a copied directory are skipped and returned. With
+/// [`Naming::Kept`], they are always refused, because the Docker API has no way to return a warning.
 ///
 /// # Errors
 /// At the first entry that is refused or cannot be written, and if the archive's end is missing.
@@ -95,7 +95,8 @@ impl Unpacker {
                 .map_err(|error| ArchiveError::at("make", &shown, error)),
             EntryType::Regular | EntryType::Continuous => self.file(&path, &mut entry),
             EntryType::Symlink => {
-                // If the copied file itself were skipped, the copy would succeed without any result.
+                // Skip a link only if it is inside a copied directory. If the link is the copied file itself,
+                // skipping it would report success although nothing was copied.
                 let is_inside = shown.components().count() > 1;
                 let target = link::target(&entry, &shown);
                 match target.and_then(|target| self.symlink(&path, &target, &shown)) {
@@ -128,7 +129,7 @@ impl Unpacker {
         let (here, names) = place::of_archive(shown)?;
         let Some(top) = &self.top else { return Ok(names) };
         let mut parts = names.components();
-        // If an archive begins with `.`, its later names may begin with `.`, too, but need not.
+        // If the first name in an archive is `.`, the later names may or may not begin with `.`.
         let own = if here || self.first.as_ref().is_some_and(|first| first == ".") {
             OsString::from(".")
         } else {
@@ -154,7 +155,7 @@ impl Unpacker {
             return Ok(());
         }
         let (dir, name) = self.parent(path)?;
-        // The owner must be able to write the following entries.
+        // The owner must be able to write to the directory, so that the following entries can be created in it.
         let mode = entry.header().mode().unwrap_or(0o755) & 0o777 | 0o700;
         match mkdirat(&dir, &name, Mode::from_raw_mode(mode)) {
             Err(Errno::EXIST) => place::open_dir(&self.base, path).map(drop),

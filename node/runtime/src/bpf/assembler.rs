@@ -14,7 +14,7 @@ pub(crate) struct Instruction {
     pub(super) value: i32,
 }
 
-/// The opcodes in use. The comments have their names in the kernel's documentation (`instruction-set.rst`).
+/// The opcodes in use. The comments give the names that the kernel's documentation uses (`instruction-set.rst`).
 pub(super) mod code {
     /// `LD | IMM | DW`, which is as long as two instructions.
     pub(crate) const POINT: u8 = 0x18;
@@ -42,8 +42,8 @@ pub(super) mod code {
     pub(crate) const EXIT: u8 = 0x95;
 }
 
-/// `BPF_PSEUDO_MAP_VALUE`: the value is the descriptor of a map, and the register gets the address of its first
-/// entry.
+/// `BPF_PSEUDO_MAP_VALUE`: the value is the descriptor of a map, and the register gets the address of the map's
+/// first entry.
 pub(super) const OF_MEMORY: u8 = 2;
 
 /// A register.
@@ -154,7 +154,8 @@ impl Assembler {
     pub(crate) fn finish(mut self) -> Vec<Instruction> {
         for (at, label) in self.jumps {
             let skipped = self.places[label.0].checked_sub(at + 1);
-            // A jump that is too long or backwards gets an offset beyond the program, which the kernel refuses.
+            // A jump that is too long or goes backwards gets an offset past the end of the program, so the kernel
+            // refuses the program.
             let offset = skipped.and_then(|skipped| i16::try_from(skipped).ok());
             self.program[at].offset = offset.unwrap_or(i16::MAX);
         }

@@ -88,7 +88,7 @@ impl fmt::Display for Refused {
     }
 }
 
-/// Memory that programs share, in words. It exists until the last of these programs is removed.
+/// An array of 32-bit words that programs share. It exists until the last of these programs is removed.
 #[derive(Debug)]
 pub(crate) struct Memory(OwnedFd);
 
@@ -205,7 +205,7 @@ pub(crate) fn attach(group: impl AsFd, hook: Hook, program: &OwnedFd) -> io::Res
 }
 
 /// Runs `work`. If the kernel refuses, lifts the locked-memory limit and tries again. Before Linux 5.11, BPF
-/// programs count towards this limit, and its usual value is enough for only a few tasks.
+/// programs count towards this limit, and the usual limit is enough for only a few tasks.
 fn with_room<T>(work: impl Fn() -> io::Result<T>) -> io::Result<T> {
     static LIMIT: Mutex<()> = Mutex::new(());
     let refused = match work() {

@@ -1,5 +1,5 @@
-//! Finds this machine's cgroup hierarchies from the contents of `/proc/mounts` and `/proc/self/cgroup`. They are
-//! read as bytes, since a mount may have any name.
+//! Finds this machine's cgroup hierarchies from the contents of `/proc/mounts` and `/proc/self/cgroup`. The files
+//! are read as bytes, since a mount may have any name.
 //!
 //! The functions are pure; [`super::Cgroups::probe`] checks whether the hierarchies are writable.
 

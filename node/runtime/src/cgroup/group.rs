@@ -39,8 +39,8 @@ impl Group {
     /// Kills every process of the task; `false` if there is no group for that.
     pub(crate) fn kill(&self) -> bool {
         if let Some(unified) = &self.unified {
-            // This file does not exist before Linux 5.14. Older kernels need the process lists of the group and
-            // its subgroups instead.
+            // `cgroup.kill` does not exist before Linux 5.14. On older kernels, kill the processes that the group
+            // and its subgroups list.
             return v2::kill(unified).is_ok() || kill_listed(unified);
         }
         match (&self.freezer, self.joined.first()) {
@@ -58,7 +58,8 @@ impl Group {
     }
 
     /// Kills every process that is now in the task, in a way that leaves the group usable. Killing a v2 group as a
-    /// whole does not: some kernels (seen on 6.18) also kill every process that is created in the group later.
+    /// whole can make it unusable: some kernels (seen on 6.18) also kill every process that is created in the
+    /// group later.
     pub(crate) fn clear(&self) -> bool {
         let Some(unified) = &self.unified else { return self.kill() };
         if listed(unified).is_ok_and(|listed| listed.is_empty()) {
@@ -71,7 +72,7 @@ impl Group {
         killed
     }
 
-    /// Whether the groups are to be frozen, and whether all processes are frozen.
+    /// Whether a freeze of the groups has been requested, and whether all processes are frozen.
     fn frozen(&self) -> (bool, bool) {
         let unified = self.unified.as_deref().map(v2::frozen);
         unified.or_else(|| self.freezer.as_deref().map(v1::frozen)).unwrap_or_default()
@@ -82,8 +83,8 @@ impl Group {
         self.frozen().0
     }
 
-    /// Freezes all processes of the task and waits for that, or thaws them. If a process does not freeze in time,
-    /// all are thawed again.
+    /// Freezes or thaws all processes of the task. Freezing waits until they are frozen. If a process does not
+    /// freeze in time, all are thawed again.
     pub(crate) fn set_frozen(&self, is_frozen: bool) -> io::Result<()> {
         let set = |is_frozen| match (&self.unified, &self.freezer) {
             (Some(unified), _) => v2::freeze(unified, is_frozen),
@@ -166,7 +167,7 @@ impl Group {
         Ok(part)
     }
 
-    /// Removes the groups, which must be empty. Missing ones are no error.
+    /// Removes the groups, which must be empty. A missing group is not an error.
     pub(crate) fn remove(&self) -> io::Result<()> {
         // A keeper or prober that was killed leaves its subgroup behind.
         for part in self.unified.iter().chain(&self.freezer).flat_map(|group| parts(group)) {
@@ -185,8 +186,8 @@ impl Group {
 /// A subgroup of a task's groups for one additional program. It contains only that program and its descendants.
 #[derive(Debug)]
 pub(crate) struct Part {
-    /// The groups in which the program is created and which it joins. Do not use them for killing: the v1 groups
-    /// with limits belong to the whole task.
+    /// The groups that the program is created in or joins. Do not use them to kill the program, because the v1
+    /// groups with limits belong to the whole task.
     pub(crate) group: Group,
     /// The groups that only this program uses; empty if none can be created.
     own: Group,
@@ -244,7 +245,7 @@ fn listed(group: &Path) -> io::Result<BTreeSet<i32>> {
 fn kill_once(group: &Path, killed: &mut BTreeSet<i32>) -> io::Result<()> {
     for pid in listed(group)? {
         if killed.insert(pid) {
-            // A process that has ended need not be killed.
+            // Ignore the error for a process that has already ended.
             Pid::from_raw(pid).map(|pid| kill_process(pid, Signal::KILL));
         }
     }

@@ -1,8 +1,8 @@
 //! Control groups: finds, limits and kills all processes of a task together.
 //!
-//! Tasks use v2 if it is available, even without controllers, as on hybrid machines. They use v1 for limits that
-//! the machine's v2 cannot enforce. If no hierarchy is writable, they use no groups. Other modules start programs
-//! in the groups.
+//! Tasks use v2 if it is available, even without controllers, as on hybrid machines. They use v1 for any limit
+//! that v2 cannot enforce on this machine. If no hierarchy is writable, they use no groups. Other modules start
+//! programs in the groups.
 
 mod detect;
 mod files;
@@ -52,7 +52,7 @@ pub struct Limitable {
     pub memory: bool,
     /// Whether the number of processes can be limited.
     pub pids: bool,
-    /// Why published ports are not translated to the ports on which programs listen; `None` if they are.
+    /// Why published ports are not translated to the ports on which programs listen; `None` if translation works.
     pub port_obstacle: Option<String>,
 }
 
@@ -69,8 +69,8 @@ impl Cgroups {
                 text.split_whitespace().map(str::to_owned).collect()
             });
         let usable = |at: &Option<Hierarchy>| at.as_ref().and_then(|at| parent(at, name));
-        // Supervisors need a group of their own only in the hierarchies that a service manager uses to kill
-        // processes, and only if this process is below the root group there.
+        // Supervisors need their own group only in the hierarchies that a service manager uses to kill processes.
+        // Even there, they need none if this process is in the root group.
         let refuge = [&found.unified, &found.systemd].into_iter().flatten();
         let refuge = refuge
             .filter(|at| at.own != Path::new(""))
@@ -98,7 +98,7 @@ impl Cgroups {
         kind(usable(&found.unified), v1.into_iter().any(usable))
     }
 
-    /// Finds out which limits this machine supports, and removes everything that it created.
+    /// Finds out which limits this machine supports, and removes all groups that were created for the test.
     pub fn trial(name: &str) -> Limitable {
         let all = Self::probe(name);
         let v2 = |name: &str| all.controllers.iter().any(|controller| controller == name);
@@ -147,7 +147,7 @@ impl Cgroups {
         self.create_with(task, limits, &Cpu::default())
     }
 
-    /// The same as `create`, with a share of the CPUs.
+    /// Like `create`, but also sets the task's CPU weight and CPU set.
     pub(crate) fn create_with(
         &self,
         task: TaskId,
@@ -162,8 +162,9 @@ impl Cgroups {
         Ok(group)
     }
 
-    /// Sets the limits of an existing `group`. New v1 groups are added to it, even after an error; they have no
-    /// processes yet. Only the limit of processes can be removed.
+    /// Sets the limits of an existing `group`. Any new v1 groups are added to `group`, even if an error is
+    /// returned. These new groups have no processes yet. Only the limit on the number of processes can be removed
+    /// again.
     pub(crate) fn change(
         &self,
         group: &mut Group,
@@ -178,7 +179,8 @@ impl Cgroups {
             }
         }
         let name = task.to_string();
-        // The kernel often refuses a set of CPUs. It comes first, because a new memory limit cannot be undone.
+        // Set the CPUs first: the kernel often refuses a CPU set, and a new memory limit could not be undone
+        // afterwards.
         self.share(group, &name, cpu).and_then(|()| self.fill(group, &name, limits))
     }
 
@@ -294,9 +296,9 @@ fn parent(at: &Hierarchy, name: &str) -> Option<PathBuf> {
     places(at).map(|dir| dir.join(name)).find(|dir| make(dir).is_ok() && is_writable(dir))
 }
 
-/// The possible places for the parent group: the hierarchy's root, then this process's own group. If a daemon
-/// moved itself into a subgroup to allow tasks with limits, the parent of that subgroup is tried before the
-/// subgroup.
+/// The possible places for the parent group: the hierarchy's root, then this process's own group. The daemon may
+/// have moved itself into a subgroup so that tasks can have limits. In that case, the parent of that subgroup is
+/// tried before the subgroup.
 fn places(at: &Hierarchy) -> impl Iterator<Item = PathBuf> {
     let own = at.mount.join(&at.own);
     let whole = own.parent().filter(|_| at.own.ends_with(v2::DAEMON)).map(Path::to_owned);

@@ -19,12 +19,14 @@ pub(super) fn limit_cpu(group: &Path, MilliCpu(milli): MilliCpu) -> Result<(), R
         .map_err(|source| Refused { limit: "cpu", source })
 }
 
-/// Sets the memory limit of a group of the `memory` hierarchy; it includes swap if swap is accounted.
+/// Sets the memory limit of a group of the `memory` hierarchy. The limit includes swap if swap accounting is
+/// enabled.
 pub(super) fn limit_memory(group: &Path, Bytes(bytes): Bytes) -> Result<(), Refused> {
     let text = bytes.to_string();
     let memory = || write(&group.join("memory.limit_in_bytes"), &text);
     let with_swap = || write(&group.join("memory.memsw.limit_in_bytes"), &text);
-    // The limit cannot exceed the one that includes swap, so that one has to be raised first.
+    // The memory limit cannot exceed the limit for memory plus swap, so the combined limit may have to be raised
+    // first.
     let set = memory().or_else(|error| with_swap().map_or(Err(error), |()| memory()));
     set.map_err(|source| Refused { limit: "memory", source })?;
     with_swap().ok();
@@ -36,8 +38,8 @@ pub(super) fn set_shares(group: &Path, shares: u64) -> io::Result<()> {
     write(&group.join("cpu.shares"), &shares.to_string())
 }
 
-/// Sets the CPUs of a group of the `cpuset` hierarchy. A new group has neither CPUs nor memory nodes, so the group
-/// and its parent first get those of the group above them.
+/// Sets the CPUs of a group of the `cpuset` hierarchy. A new group has neither CPUs nor memory nodes, so both the
+/// group and its parent first inherit them from the next group up.
 pub(super) fn set_cpus(group: &Path, cpus: &str) -> io::Result<()> {
     for dir in group.parent().into_iter().chain([group]) {
         for name in ["cpuset.cpus", "cpuset.mems"] {
@@ -49,7 +51,7 @@ pub(super) fn set_cpus(group: &Path, cpus: &str) -> io::Result<()> {
     write(&group.join("cpuset.cpus"), cpus)
 }
 
-/// Sets the number of processes of a group of the `pids` hierarchy.
+/// Limits the number of processes in a group of the `pids` hierarchy.
 pub(super) fn limit_pids(group: &Path, pids: u64) -> Result<(), Refused> {
     write(&group.join("pids.max"), &pids.to_string())
         .map_err(|source| Refused { limit: "pids", source })
@@ -60,7 +62,8 @@ pub(super) fn freeze(group: &Path, frozen: bool) -> io::Result<()> {
     write(&group.join("freezer.state"), if frozen { "FROZEN" } else { "THAWED" })
 }
 
-/// Whether a group of the `freezer` hierarchy is to be frozen, and whether all its processes are frozen.
+/// Whether a freeze has been requested for a group of the `freezer` hierarchy, and whether all its processes are
+/// frozen.
 pub(super) fn frozen(group: &Path) -> (bool, bool) {
     let state = fs::read_to_string(group.join("freezer.state")).unwrap_or_default();
     (matches!(state.trim(), "FREEZING" | "FROZEN"), state.trim() == "FROZEN")

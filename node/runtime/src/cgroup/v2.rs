@@ -9,16 +9,16 @@ use swarm_model::units::MilliCpu;
 
 use super::{CPU_PERIOD_US, Refused, make, write};
 
-/// The subgroup into which the daemon moves if the tasks beside it have limits.
+/// The subgroup into which the daemon moves itself, so that tasks in the same parent group can have limits.
 pub(super) const DAEMON: &str = "daemon";
 /// Number of passes for moving the processes of a group: programs may fork in the meantime.
 const MOVE_ROUNDS: usize = 100;
 
 /// Whether `group` may pass its controllers on to its subgroups. The group of a systemd service must not do so,
-/// because systemd could then not restart the daemon in that group while tasks exist below it.
+/// because systemd would then be unable to restart the daemon in that group while tasks exist below it.
 pub(super) fn can_share(group: &Path) -> bool {
-    // Only the innermost unit counts. This process may be in a subgroup of its service, and the user's service
-    // manager further up is a service, too.
+    // Only the innermost unit counts. This process may be in a subgroup of its service, and an outer unit may also
+    // be a service, such as the user's service manager.
     let units = group.ancestors().filter_map(|above| above.extension()?.to_str());
     let mut units = units.filter(|kind| matches!(*kind, "service" | "scope" | "slice"));
     units.next() != Some("service")
@@ -49,13 +49,13 @@ fn hand_down(parent: &Path, controller: &str) -> io::Result<()> {
 }
 
 /// Moves the processes of `group` itself into a subgroup: only a group without processes may enable controllers
-/// for its subgroups. This applies if the daemon and its parent process are in a group that was delegated to their
-/// user, or in a container.
+/// for its subgroups. This is necessary if the daemon and its parent process run in a container, or in a group
+/// that was delegated to their user.
 ///
-/// The processes are moved even if the kernel would enable the controllers without the move. It does that for
-/// `cpu` and `pids`, but then lets no process join the subgroups.
+/// The processes are moved even if the kernel would enable the controllers without the move. The kernel allows
+/// that for `cpu` and `pids`, but then lets no process join the subgroups.
 fn vacate(group: &Path) -> io::Result<()> {
-    // The root group has no such file. It may have both processes and controllers.
+    // Only the root group lacks this file. The root group may have both processes and controllers.
     if !group.join("cgroup.type").exists() {
         return Ok(());
     }
@@ -84,8 +84,8 @@ pub(super) fn limit(group: &Path, limits: &Limits) -> Result<(), Refused> {
     if let Some(bytes) = limits.memory {
         write(&group.join("memory.max"), &bytes.0.to_string())
             .map_err(|source| Refused { limit: "memory", source })?;
-        // Some kernels lack these files. Then swap is not limited, and the kernel may kill a single process
-        // instead of all.
+        // Some kernels lack these files. On those kernels, swap is not limited, and the kernel may kill a single
+        // process instead of all of them.
         write(&group.join("memory.swap.max"), "0").ok();
         write(&group.join("memory.oom.group"), "1").ok();
     }
@@ -96,7 +96,7 @@ pub(super) fn limit(group: &Path, limits: &Limits) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Sets the weight of a task's group. 1024 shares of v1 are the default weight of 100.
+/// Sets the weight of a task's group. 1024 shares in v1 correspond to the default v2 weight of 100.
 pub(super) fn set_shares(group: &Path, shares: u64) -> io::Result<()> {
     let weight = (shares.saturating_mul(100) / 1024).clamp(1, 10_000);
     provide(group, "cpu")?;
@@ -115,7 +115,7 @@ fn provide(group: &Path, controller: &str) -> io::Result<()> {
     above.try_for_each(|parent| hand_down(parent, controller))
 }
 
-/// Whether the group is to be frozen, and whether all its processes are frozen.
+/// Whether a freeze of the group has been requested, and whether all its processes are frozen.
 pub(super) fn frozen(group: &Path) -> (bool, bool) {
     let is_wanted =
         fs::read_to_string(group.join("cgroup.freeze")).is_ok_and(|it| it.trim() == "1");
@@ -169,7 +169,8 @@ mod tests {
     fn processes_leave_a_group_before_its_subgroups_get_limits() {
         let Some(tests) = Cgroups::probe("swarm-unit-test").unified else { return };
         let above = tests.parent().unwrap();
-        // In the root group the process that runs the tests would be moved.
+        // Run only directly below the root group. In any other group, the process that runs the tests would be
+        // moved.
         if above.join("cgroup.type").exists() {
             return;
         }
@@ -191,7 +192,7 @@ mod tests {
         assert_eq!(usable.trim(), controller);
         let moved = fs::read_to_string(own.join(DAEMON).join("cgroup.procs")).unwrap();
         assert_eq!(moved.trim(), id);
-        // Afterwards both may have processes.
+        // After the move, both subgroups can have processes.
         write(&part.join("cgroup.procs"), &id).unwrap();
 
         daemon.kill().unwrap();

@@ -18,8 +18,8 @@ pub(crate) struct Binary {
 }
 
 impl Binary {
-    /// A read-only mount of `file`, without a copy. If this process may not mount, it uses `file` directly. That
-    /// is safe because such a process cannot start containers.
+    /// Creates a read-only mount of `file` without copying it. If this process is not allowed to mount, `file` is
+    /// used directly. That is safe because such a process cannot start containers.
     pub(crate) fn seal(file: &Path) -> Self {
         match mount(file) {
             Ok(mount) => {

@@ -34,7 +34,7 @@ pub(super) fn by_name(name: &str) -> Option<CapabilitySet> {
     CapabilitySet::from_name(name.strip_prefix("CAP_").unwrap_or(&name))
 }
 
-/// The maximum capabilities of this container's programs.
+/// All capabilities that this container's programs may have.
 ///
 /// # Errors
 /// The first unknown name.

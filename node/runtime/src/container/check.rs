@@ -11,7 +11,7 @@ use super::{capabilities, companions, limits, seccomp};
 /// The limit of overlayfs.
 pub(super) const LAYERS_MAX: usize = 500;
 
-/// Whether this machine can run such a container.
+/// Checks that this machine can run such a container.
 ///
 /// # Errors
 /// The reason, and what to do.
@@ -31,7 +31,7 @@ pub(crate) fn check(spec: &Container) -> Result<(), String> {
     }
 }
 
-/// Whether this process may run containers.
+/// Checks that this process may run containers.
 ///
 /// # Errors
 /// The reason, and what to do.
@@ -46,7 +46,7 @@ pub fn check_user() -> Result<(), String> {
     ))
 }
 
-/// Whether the capabilities and kernel parameters exist. Their names are the same on all machines.
+/// Checks that the capabilities and kernel parameters exist. Their names are the same on all machines.
 ///
 /// # Errors
 /// The first name that does not exist, and the reason.

@@ -9,7 +9,7 @@ use super::contents;
 use super::setup_error::{self, Of as _, Part};
 use super::spec::{Mount, Source};
 
-/// The prefix of a relative bind source that names a directory shared by all containers of the task. The directory
+/// A relative bind source with this prefix names a directory that all containers of the task share. The directory
 /// starts empty, and is removed with the task.
 pub const SHARED: &str = "shared-";
 
@@ -24,7 +24,8 @@ pub(super) fn is_for_companion(mount: &Mount) -> bool {
     mount.target.starts_with(COMPANIONS)
 }
 
-/// The mounts of the companion whose targets have the prefix `start`, with that prefix removed.
+/// Selects a companion's mounts: those whose targets have the prefix `start`. The prefix is removed from the
+/// targets.
 pub(crate) fn mounts_below(mounts: &[Mount], start: &str) -> Vec<Mount> {
     let own = |mount: &Mount| {
         let target = mount.target.strip_prefix(start).filter(|rest| rest.starts_with('/'))?;

@@ -1,4 +1,4 @@
-//! Passes the contents of files that must never be written to disk to the process that starts a container.
+//! Passes file contents that must never be written to disk. The receiver is the process that starts a container.
 
 use std::fs::File;
 use std::io::{self, Read, Seek as _, Write as _};
@@ -11,7 +11,7 @@ use rustix::fs::{FileType, MemfdFlags, Mode, OFlags, ResolveFlags, fstat, memfd_
 use super::place;
 use super::spec::{Content, Mount, Source};
 
-/// Larger than any `/etc/passwd`.
+/// The size limit for small files. It is larger than any `/etc/passwd`.
 const SMALL: u64 = 4 << 20;
 
 fn of(mounts: &[Mount]) -> impl Iterator<Item = &Content> {
@@ -66,8 +66,8 @@ pub(crate) fn unpack(mounts: &mut [Mount], from: impl Read) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads a small file of an image. A pipe without a writer or an endless device does not block the reader.
-/// `links` says which links in the path are refused.
+/// Reads a small file of an image. A pipe without a writer or an endless device does not block the reader. `links`
+/// determines which kinds of links in the path are refused.
 pub(super) fn read(path: &str, links: ResolveFlags) -> io::Result<Vec<u8>> {
     let root = open("/", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
     let how = ResolveFlags::IN_ROOT | links;

@@ -61,7 +61,7 @@ pub(super) fn mount(
     let on = place::own(&dev, "shm").of(Part::Dev)?;
     let shm = match shared_memory {
         Some(shared) => return attach(shared, on).of(Part::Dev),
-        // The dot makes the kernel follow a link to `/run/shm`.
+        // The trailing dot makes the kernel follow `/dev/shm` if it is a link to `/run/shm`.
         None if spec.sharing().ipc == Some(Owner::Host) => again(CWD, "/dev/shm/."),
         None => fresh("tmpfs", &[("mode", "1777"), ("size", &size)], PLAIN),
     };
@@ -75,7 +75,8 @@ fn own(root: &OwnedFd) -> rustix::io::Result<OwnedFd> {
     for (name, major, minor) in NODES {
         let kind = FileType::CharacterDevice;
         match mknodat(&dev, name, kind, Mode::from_raw_mode(0o666), makedev(major, minor)) {
-            // Inside another container, devices cannot be created: mount the host's instead.
+            // Devices cannot be created when running inside another container, so mount the host's devices
+            // instead.
             Err(Errno::PERM) => borrow(&dev, name, &Path::new("/dev").join(name))?,
             made => made?,
         }

@@ -43,8 +43,8 @@ const fn character(major: u32, minor: Option<u32>) -> Rule {
     Rule { kind: CHARACTER, major: Some(major), minor, access: ALL }
 }
 
-/// The rules for all containers: device nodes may be created but not opened, except null, zero, full, random,
-/// urandom, tty, ptmx and terminals.
+/// The rules for all containers. Any device node may be created, but only these may be opened: null, zero, full,
+/// random, urandom, tty, ptmx and terminals.
 const COMMON: [Rule; 10] = [
     Rule { kind: CHARACTER, major: None, minor: None, access: MAKE },
     Rule { kind: BLOCK, major: None, minor: None, access: MAKE },
@@ -74,7 +74,7 @@ pub(crate) fn rule(spec: &Container, group: Option<&Path>) -> bool {
     bpf::load(Hook::Device, &program(&rules)).is_ok_and(|program| attach(&program))
 }
 
-/// The program for [`COMMON`]. It is loaded once, because the kernel needs longer to verify it than to create the
+/// The program for [`COMMON`]. It is loaded once, because verifying it takes the kernel longer than creating the
 /// cgroup.
 fn common_program() -> Option<&'static OwnedFd> {
     static LOADED: OnceLock<OwnedFd> = OnceLock::new();
@@ -116,7 +116,7 @@ impl Node {
     }
 }
 
-/// The device nodes for a requested device: itself, or all devices in a directory.
+/// The device nodes for a requested device. If the request names a directory, these are all devices in it.
 pub(super) fn nodes(device: &Device) -> io::Result<Vec<Node>> {
     let target = device.target.strip_prefix("/dev/").unwrap_or(&device.target);
     let access = [('r', READ), ('w', WRITE), ('m', MAKE)];
@@ -146,7 +146,7 @@ fn collect(path: &Path, target: &Path, access: u32, found: &mut Vec<Node>) -> io
     if kind.is_dir() {
         for entry in fs::read_dir(path)? {
             let entry = entry?;
-            // Links lead to other names of the same devices, or outside.
+            // Skip links: they lead either to devices that are listed under another name, or out of the directory.
             if !entry.file_type()?.is_symlink() {
                 collect(&entry.path(), &target.join(entry.file_name()), access, found)?;
             }

@@ -1,5 +1,5 @@
-//! Fills a new volume with the image's files at its mount point, as Docker does: databases then find their
-//! directory with the right owner.
+//! Fills a new volume with the image's files at its mount point, as Docker does. This gives a database's directory
+//! the right owner, for example.
 //!
 //! Other processes may have the volume open, so all names are looked up relative to a descriptor, and no link is
 //! followed.
@@ -20,20 +20,20 @@ use swarm_file::DiskReserve;
 
 use super::remove;
 
-/// The staging directory that holds the files until all are copied. If it exists in a volume, filling was
-/// interrupted.
+/// The staging directory that holds the files until all are copied. If a volume contains this directory, filling
+/// was interrupted.
 const UNFINISHED: &CStr = c".swarm-unfinished";
 /// A directory that even a newly created file system contains.
 const OWN: &CStr = c"lost+found";
-/// Maximum depth, more than images have. Each level uses two descriptors.
+/// Maximum depth of nested directories; real images are not that deep. Each level uses two descriptors.
 const DEPTH: usize = 400;
 /// Number of bytes that are copied at a time.
 const PART: u64 = 8 << 20;
 const DIRECTORY: OFlags =
     OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
-/// Copies all of `from` to `volume`, including its own mode and owner, if the volume is empty. If two processes
-/// try at the same time, one of them waits.
+/// If `volume` is empty, copies everything in `from` to it, and also the mode and owner of `from` itself. If two
+/// processes try at the same time, one of them waits.
 ///
 /// # Errors
 /// [`Errno::NOSPC`] if `room` is used up. In that case, the volume gets none of the files, and the next attempt
@@ -64,8 +64,8 @@ pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) ->
     }
     clear(&new)?;
     if let Err(error) = copy_all(&from, &new, &mut room) {
-        // On a full disk, free the space at once. The directory itself stays: some files may have been moved out
-        // of it before a power cut.
+        // On a full disk, free the space at once. Keep the staging directory itself, because some files may have
+        // been moved out of it before a power cut.
         clear(&new).ok();
         return Err(error);
     }
@@ -76,7 +76,7 @@ pub(super) fn fill(from: impl AsFd, volume: impl AsFd, mut room: DiskReserve) ->
     }
     for name in copied {
         match renameat_with(&new, &*name, &volume, &*name, RenameFlags::NOREPLACE) {
-            // The file was moved there before a power cut, or a program has created it since.
+            // The file exists already: it was moved there before a power cut, or a program has created it since.
             Err(Errno::EXIST) => {}
             moved => moved?,
         }
@@ -118,7 +118,7 @@ impl Level {
     }
 }
 
-/// Copies all entries of a directory. Not recursive: the stack may be small.
+/// Copies all entries of a directory. This function avoids recursion, because the stack may be small.
 fn copy_all(from: &OwnedFd, to: &OwnedFd, room: &mut DiskReserve) -> io::Result<()> {
     let mut open = vec![Level::new(from.try_clone()?, to.try_clone()?)?];
     while let Some(level) = open.last_mut() {
@@ -179,7 +179,8 @@ fn owner(about: &Stat) -> (Option<Uid>, Option<Gid>) {
     (Some(Uid::from_raw(about.st_uid)), Some(Gid::from_raw(about.st_gid)))
 }
 
-/// Copies owner, mode, times and extended attributes. Changing the owner clears mode bits, so it comes first.
+/// Copies owner, mode, times and extended attributes. Changing the owner clears mode bits, so the owner is set
+/// first.
 fn copy_attributes(to: impl AsFd, from: impl AsFd, about: &Stat) -> io::Result<()> {
     let (uid, gid) = owner(about);
     fchown(&to, uid, gid)?;
@@ -189,7 +190,7 @@ fn copy_attributes(to: impl AsFd, from: impl AsFd, about: &Stat) -> io::Result<(
     let length = flistxattr(&from, &mut list[..]).unwrap_or(0);
     for name in list[..length].split_inclusive(|byte| *byte == 0) {
         let Ok(name) = CStr::from_bytes_with_nul(name) else { continue };
-        // Attributes of the image's layers do not belong in a volume.
+        // Skip the attributes that describe the image's layers: they do not belong in a volume.
         if !name.to_bytes().starts_with(b"trusted.") {
             let mut value = vec![0; 64 << 10];
             let length = fgetxattr(&from, name, &mut value[..])?;

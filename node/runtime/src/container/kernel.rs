@@ -74,9 +74,10 @@ pub(super) fn leave_keyring() {
     unsafe { libc::syscall(libc::SYS_keyctl, JOIN_SESSION_KEYRING, anonymous) };
 }
 
-/// Forks a sibling instead of a child: both have the same parent. Returns `None` in the sibling.
+/// Forks a sibling instead of a child: the new process has the same parent as the caller. Returns `None` in the
+/// sibling.
 ///
-/// The C library of the sibling keeps the thread id of the caller, so the sibling must not call `abort`, `raise`
+/// In the sibling, the C library still has the caller's thread id, so the sibling must not call `abort`, `raise`
 /// or `pthread_kill`.
 pub(crate) fn fork_sibling() -> io::Result<Option<Pid>> {
     // SAFETY: without CLONE_VM and without a stack this is fork(2): the sibling continues here on a copy of the

@@ -9,7 +9,8 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 use super::setup_error::{Of as _, Part, Result, place};
 use super::spec::{Network, Ulimit};
 
-/// The parameters of an IPC namespace, in addition to all in `fs.mqueue.`.
+/// The kernel parameters that belong to an IPC namespace. All parameters that start with `fs.mqueue.` belong to it
+/// too.
 const OF_IPC: [&str; 8] = [
     "kernel.msgmax",
     "kernel.msgmnb",
@@ -40,7 +41,7 @@ const ULIMITS: [(&str, Resource); 16] = [
     ("stack", Resource::Stack),
 ];
 
-/// Whether a parameter belongs to the container's own namespaces.
+/// Checks that a parameter belongs to the container's own namespaces.
 ///
 /// # Errors
 /// The reason why it does not.
@@ -56,7 +57,8 @@ pub(super) fn check_sysctl(name: &str, network: Network) -> std::result::Result<
     Err(format!("sysctl {name} cannot be set for a container: {why}"))
 }
 
-/// Writes the parameters through the host's `/proc`: the kernel uses the namespaces of the writing process.
+/// Writes the parameters through the host's `/proc`. The kernel applies them to the namespaces of the writing
+/// process.
 pub(super) fn set_sysctls(sysctls: &BTreeMap<String, String>) -> Result {
     for (index, (name, value)) in sysctls.iter().enumerate() {
         let path = format!("/proc/sys/{}", name.replace('.', "/"));
@@ -69,10 +71,10 @@ fn resource(name: &str) -> Option<Resource> {
     ULIMITS.iter().find(|(known, _)| *known == name).map(|(_, resource)| *resource)
 }
 
-/// Whether the limit exists.
+/// Checks that the limit exists.
 ///
 /// # Errors
-/// The valid names.
+/// A message that lists the valid names.
 pub(super) fn check_ulimit(limit: &Ulimit) -> std::result::Result<(), String> {
     if resource(&limit.name).is_some() {
         return Ok(());

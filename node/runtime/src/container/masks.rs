@@ -27,7 +27,7 @@ const HIDDEN_IN_PROC: [&str; 10] = [
     "timer_stats",
 ];
 const HIDDEN_IN_SYS: [&str; 2] = ["firmware", "devices/virtual/powercap"];
-/// The directory of CPUs. Each has counters that reveal the load of other containers.
+/// The directory of CPUs. Each CPU has counters that reveal the load of other containers.
 const PROCESSORS: &str = "devices/system/cpu";
 const THROTTLE: &str = "thermal_throttle";
 /// The mount point of cgroups on the host.
@@ -113,7 +113,8 @@ fn mount_cgroups(on: &OwnedFd, groups: &Group, is_privileged: bool) -> rustix::i
         let Some(name) = below.and_then(|it| it.as_os_str().to_str()) else { continue };
         mkdirat(&all, name, Mode::from_raw_mode(0o755))?;
         show(group, &place::own(&all, name)?)?;
-        // If several controllers share a hierarchy (`cpu,cpuacct`), each name leads to it.
+        // If several controllers share a hierarchy (`cpu,cpuacct`), each controller's name leads to that
+        // hierarchy.
         for one in name.split(',').filter(|one| *one != name) {
             symlinkat(name, &all, one)?;
         }

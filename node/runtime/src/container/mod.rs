@@ -1,8 +1,8 @@
 //! Containers: the root file system of a task, and the isolation of its programs.
 //!
-//! [`crate::process`] starts containers: it forks, creates the namespaces, and handles everything after the
-//! start. This module creates the file system and the restrictions. It never looks up a name that an image could
-//! have replaced by a link. See docs/design/containers.md.
+//! [`crate::process`] starts containers: it forks, creates the namespaces, and handles everything after the start.
+//! This module creates the file system and the restrictions. It never looks up a path that an image could have
+//! replaced with a link. See docs/design/containers.md.
 
 mod binary;
 mod capabilities;
@@ -95,7 +95,7 @@ pub(crate) struct Site<'a> {
 /// Builds the file system of a container, without `/proc`, and makes it the root of this process. The process must
 /// be in new mount, IPC and UTS namespaces, with a umask of 0.
 ///
-/// `shared` has the mounts that this container shares with the task's container, at their positions in
+/// `shared` holds the mounts that this container shares with the task's main container, indexed like
 /// `spec.mounts`.
 pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedFd>>) -> Result {
     let mut opened = volumes::open(root::writable(site.dir, spec), &spec.mounts)?;
@@ -112,7 +112,7 @@ pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedF
         name: rustix::system::uname().nodename().to_string_lossy().into_owned(),
     };
     let mut attributes = MountAttrFlags::empty();
-    // An image may contain device nodes of any disk.
+    // An image may contain a device node for any disk, so forbid devices unless device rules restrict them.
     attributes.set(MountAttrFlags::MOUNT_ATTR_NODEV, !site.has_device_rules);
     let root = root::mount_root(site, spec, attributes).of(Part::Root)?;
     let under_proc = place::own(&root, "proc").of(Part::Proc)?;
@@ -125,7 +125,7 @@ pub(crate) fn build(spec: &Container, site: &Site<'_>, shared: Vec<Option<OwnedF
         }
     }
     volumes::attach_all(&root, &stage, spec, opened, site.has_device_rules)?;
-    // This fails inside a read-only volume; entering the directory reports the error.
+    // This fails inside a read-only volume. The error is reported later, when the directory is entered.
     place::made(&root, site.workdir, Kind::Directory).ok();
     if spec.read_only {
         read_only(&root).of(Part::Root)?;
@@ -157,8 +157,8 @@ pub(crate) fn mount_proc(spec: &Container) -> Result {
     masks::mount_proc(root, spec.privileged).of(Part::Proc)
 }
 
-/// Changes to a directory of the container that this process has entered. Links in `/proc` could lead to files of
-/// the host that this process has open, so they are not followed.
+/// Changes the working directory. This process must already be in the container. Links in `/proc` are not
+/// followed, because they could lead to host files that this process has open.
 pub(crate) fn enter(workdir: &Path) -> Result {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let how = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
@@ -170,7 +170,7 @@ pub(crate) fn enter(workdir: &Path) -> Result {
     if here.as_bytes().starts_with(b"/") { Ok(()) } else { Err(Errno::XDEV).of(Part::Workdir) }
 }
 
-/// Whether a program is a file of the container. `/proc/self/exe`, for example, is a file of the host.
+/// Checks that a program is a file of the container. `/proc/self/exe`, for example, is a file of the host.
 pub(crate) fn is_inside(program: &Path) -> Result {
     let root = open("/", OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).of(Part::Program)?;
     let here = std::env::current_dir().of(Part::Program)?;

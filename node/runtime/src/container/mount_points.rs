@@ -1,7 +1,6 @@
 //! The lowest layer of all containers: the mount points for each container's own directories and files.
 //!
-//! Without this layer, each container would have to create the mount points that its image lacks in its writable
-//! layer.
+//! Without this layer, each container would have to create any missing mount points in its own writable layer.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -9,7 +8,7 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 const DIRECTORIES: [&str; 4] = ["dev", "etc", "proc", "sys"];
-/// The existence of the last file shows that the layer is complete.
+/// The last of these files marks the layer as complete.
 const FILES: [&str; 3] = ["etc/hostname", "etc/hosts", "etc/resolv.conf"];
 
 /// Creates the layer in `dir`, unless it exists. If that fails, each container creates its missing mount points
@@ -23,7 +22,7 @@ fn fill(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     for path in DIRECTORIES.map(|name| dir.join(name)) {
         DirBuilder::new().recursive(true).create(&path)?;
-        // This does not depend on the umask of the daemon.
+        // Set the mode explicitly, so that it does not depend on the daemon's umask.
         fs::set_permissions(path, fs::Permissions::from_mode(0o755))?;
     }
     for path in FILES.map(|name| dir.join(name)) {

@@ -1,8 +1,8 @@
 //! Configs and secrets that are mounted in another mount namespace: finds them, shares them with another
 //! container of the task, and replaces them while programs read them.
 //!
-//! Programs of the container may rename directories and create links at any time. A mount is therefore looked up
-//! in the kernel's mount table, and a path is used only if it leads to that mount without following a link.
+//! Programs of the container may rename directories and create links at any time. Mounts are therefore looked up
+//! in the kernel's mount table. A mount's path is used only if it leads to that mount without following a link.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -89,8 +89,8 @@ fn unescaped(field: &str) -> PathBuf {
     PathBuf::from(std::ffi::OsString::from_vec(bytes))
 }
 
-/// The mount namespace of this process, and its own directory in the host's `/proc`: the `/proc` of a container
-/// does not show this process.
+/// The mount namespace of this process, and the process's directory in the host's `/proc`. The directory is kept
+/// because a container's `/proc` does not show this process.
 #[derive(Debug)]
 struct Home {
     proc: OwnedFd,
@@ -133,7 +133,8 @@ impl Home {
             let about = self.read(&format!("fdinfo/{}", found.as_raw_fd()))?;
             let id = about.lines().find_map(|line| line.strip_prefix("mnt_id:"));
             let id = id.and_then(|id| id.trim().parse().ok());
-            // Another mount may cover it, or the path may lead elsewhere by now.
+            // Check that the path leads to the mount. Another mount may cover it, or the path may lead elsewhere
+            // by now.
             if rows.iter().any(|row| Some(row.id) == id) {
                 return Ok(Some(found));
             }
@@ -141,7 +142,7 @@ impl Home {
         Ok(None)
     }
 
-    /// Replaces the mount `old` with `new`. At every moment, programs see one of the two.
+    /// Replaces the mount `old` with `new`. At every moment, programs see either the old mount or the new one.
     fn swap(&self, old: &OwnedFd, new: &OwnedFd) -> io::Result<()> {
         let both =
             MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
@@ -151,7 +152,7 @@ impl Home {
                 fchdir(&self.proc)?;
                 Ok(unmount(format!("fd/{}", old.as_raw_fd()), UnmountFlags::DETACH)?)
             }
-            // Before Linux 6.5, the old one stays under the new one.
+            // Before Linux 6.5, the old mount stays hidden under the new one.
             Err(Errno::INVAL) => Ok(attach(new, old)?),
             Err(error) => Err(error.into()),
         }
@@ -159,7 +160,8 @@ impl Home {
 }
 
 /// The mounted configs and secrets in the container of `program`, to be shared with another container. The result
-/// has an entry for each of `mounts`; it is `None` for other kinds. This process must have one thread.
+/// has an entry for each of `mounts`; the entry is `None` for mounts of any other kind. This process must have one
+/// thread.
 pub(crate) fn shared(program: &OwnedFd, mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>> {
     let home = Home::open().of(Part::Namespaces)?;
     let find = |index: usize| {
@@ -193,8 +195,8 @@ pub(crate) fn shared_memory(namespace: &OwnedFd) -> io::Result<OwnedFd> {
 pub(crate) struct Replacement {
     home: Home,
     stage: Stage,
-    /// The mount that each part replaces, the part's name on the stage, and the attributes of its mount. An empty
-    /// name stands for the whole stage.
+    /// For each part: the mount that it replaces, its name on the stage, and the attributes of its new mount. An
+    /// empty name stands for the whole stage.
     parts: Vec<(Spot, String, MountChange)>,
 }
 
@@ -224,7 +226,7 @@ impl Replacement {
         Ok(Self { home: Home::open()?, stage, parts })
     }
 
-    /// Replaces them in one mount namespace.
+    /// Replaces the configs and secrets in one mount namespace.
     pub(crate) fn apply(&self, namespace: &OwnedFd) -> io::Result<()> {
         let mut news = Vec::new();
         for (spot, name, change) in &self.parts {
@@ -236,7 +238,7 @@ impl Replacement {
             for (spot, new) in &news {
                 // A program may have unmounted it.
                 let Some(old) = self.home.find(spot)? else { continue };
-                // The namespace may be a copy of one that already has the new files.
+                // Skip mounts that are already new: the namespace may be a copy of one that has the new files.
                 if !self.stage.has(&old)? {
                     self.home.swap(&old, new)?;
                 }

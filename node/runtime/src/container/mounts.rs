@@ -1,4 +1,4 @@
-//! Creates and attaches mounts by descriptor, so that no path in an image determines where they are attached.
+//! Creates and attaches mounts by descriptor, so that the paths in an image cannot redirect them.
 
 use std::os::fd::{AsFd, OwnedFd};
 
@@ -9,7 +9,7 @@ use rustix::mount::{
     fsconfig_set_flag, fsconfig_set_string, fsmount, fsopen, move_mount, open_tree,
 };
 
-/// For mounts without programs and devices.
+/// Attributes for mounts that allow neither programs nor devices.
 pub(super) const PLAIN: MountAttrFlags = MountAttrFlags::MOUNT_ATTR_NOSUID
     .union(MountAttrFlags::MOUNT_ATTR_NODEV)
     .union(MountAttrFlags::MOUNT_ATTR_NOEXEC);
@@ -87,8 +87,8 @@ impl Stage {
         Self { mount: on }
     }
 
-    /// Whether `place` is on the stage. The stage is attached where `/proc` will be, so only a link in an image
-    /// can lead to it.
+    /// Whether `place` is on the stage. The stage is attached where `/proc` will be, so a path can reach it only
+    /// through a link in an image.
     pub(super) fn has(&self, place: impl AsFd) -> Result<bool> {
         Ok(fstat(place)?.st_dev == fstat(&self.mount)?.st_dev)
     }
@@ -107,7 +107,8 @@ impl Stage {
     /// Covers `on` with something empty and read-only.
     pub(super) fn cover(&self, on: impl AsFd) -> Result<()> {
         let name = if is_directory(&on)? { NOTHING } else { EMPTY };
-        // Only a process with the right to mount could have replaced the file by a link.
+        // Refuse a link here, although only a process with the right to mount could have put one in place of the
+        // file.
         let kind =
             FileType::from_raw_mode(statat(&self.mount, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode);
         if kind == FileType::Symlink {

@@ -1,4 +1,4 @@
-//! Finds places in a container's file system, starting from its root by descriptor.
+//! Resolves paths in a container's file system, starting from a descriptor for its root.
 //!
 //! An image may contain any links. The container's own directories (`/proc`, `/dev`, …) are never reached through
 //! a link. Paths from a user are resolved as a program in the container would resolve them. Neither kind of path
@@ -15,14 +15,14 @@ use rustix::io::{Errno, Result};
 /// Maximum number of directories and links in one path: a path has at most 4096 bytes.
 const STEPS: u32 = 4096;
 /// Maximum number of attempts to resolve one path; together they take about 0.1 s. While files are constantly
-/// being renamed, nine out of ten attempts fail for a long path.
+/// being renamed, nine out of ten attempts to resolve a long path fail.
 const TRIES: u32 = 10_000;
 const DIRECTORY: Mode = Mode::from_raw_mode(0o755);
 const FILE: Mode = Mode::from_raw_mode(0o644);
-/// Neither leaves the root nor follows links.
+/// Flags for a lookup that neither leaves the root nor follows links.
 const STRAIGHT: ResolveFlags =
     ResolveFlags::BENEATH.union(ResolveFlags::NO_SYMLINKS).union(ResolveFlags::NO_MAGICLINKS);
-/// Links are resolved as in the container; those in `/proc` are refused.
+/// Flags for a lookup that resolves links as the container would, but refuses the magic links in `/proc`.
 const INSIDE: ResolveFlags = ResolveFlags::IN_ROOT.union(ResolveFlags::NO_MAGICLINKS);
 
 /// The kind of file that is created if the path does not exist.
@@ -37,7 +37,7 @@ fn find(root: impl AsFd, path: &Path, how: ResolveFlags) -> Result<OwnedFd> {
 }
 
 /// Opens `path` below `root`. The kernel refuses a path with `..` if anything on the machine is renamed or mounted
-/// at that moment; the call is then repeated.
+/// at that moment. In that case, the call is retried.
 pub(super) fn open(
     root: impl AsFd,
     path: &Path,

@@ -20,8 +20,8 @@ pub(crate) struct Who<'a> {
     pub(crate) groups: &'a [u32],
 }
 
-/// Hides this process from the programs in the container until it executes a program itself: its descriptors
-/// belong to the host.
+/// Hides this process from the programs in the container until it executes a program itself. The process must be
+/// hidden because its descriptors belong to the host.
 pub(crate) fn hide() {
     // No kernel refuses this.
     set_dumpable_behavior(DumpableBehavior::NotDumpable).ok();
@@ -75,7 +75,7 @@ pub(crate) fn drop_privileges(
     clear_ambient_capability_set().of(Part::Walls)?;
     let mut last = PendingFilter(filter);
     if !spec.no_new_privileges {
-        // Loading the filter needs privileges that are dropped next.
+        // Load the filter now, because that needs privileges which are dropped next.
         last.load()?;
         last = PendingFilter(None);
     }

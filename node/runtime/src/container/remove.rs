@@ -1,6 +1,6 @@
-//! Removes the files that programs have written. Programs may have created any tree: too deep for a descriptor
-//! per level, or with links or files that are protected against removal. Other programs of the same user may
-//! move its directories elsewhere in the meantime.
+//! Removes the files that programs have written. The tree may be too deep to keep one descriptor open per level,
+//! and it may contain links or files that are protected against removal. Other programs of the same user may move
+//! its directories elsewhere in the meantime.
 
 use std::ffi::{CStr, CString};
 use std::io;
@@ -23,7 +23,7 @@ const OPEN: OFlags =
 /// instead of once for each subdirectory.
 const AT_ONCE: usize = 100;
 
-/// Removes a directory with everything in it; a missing one is no error.
+/// Removes a directory with everything in it; a missing directory is not an error.
 ///
 /// # Errors
 /// When the kernel refuses to remove a file, or a program has created or moved files meanwhile.
@@ -48,7 +48,7 @@ pub(super) fn remove_at(above: &OwnedFd, name: &CStr) -> io::Result<()> {
 }
 
 fn empty(mut here: OwnedFd) -> io::Result<()> {
-    // The directories above this one, each with what is left in it.
+    // The directories above this one, each with the entries that remain to be removed.
     let mut above = Vec::new();
     let mut left = clear(&here)?;
     loop {
@@ -66,7 +66,8 @@ fn empty(mut here: OwnedFd) -> io::Result<()> {
         let Some((expected, found)) = above.pop() else { return Ok(()) };
         left = found;
         here = openat(&here, "..", OPEN, Mode::empty())?;
-        // If the directory was moved, its parent could now be any directory on the machine.
+        // Check the parent's identity. If the directory was moved, its parent could now be any directory on the
+        // machine.
         if number(&here)? != expected {
             return Err(io::Error::other("a directory was moved while it was removed"));
         }

@@ -18,8 +18,8 @@ use super::mounts::{again, attach, change_mount, fresh};
 use super::remove::remove;
 use super::spec::{Access, Container};
 
-/// The writable layer, and the overlayfs work directory beside it. Both are in the task's run directory, to which
-/// only root has access: programs in the layer may be set-user-ID.
+/// The writable layer, and the overlayfs work directory beside it. Both are in the task's run directory. Only root
+/// has access to that directory, because the layer may contain set-user-ID programs.
 pub(crate) const UPPER: &str = "upper";
 const WORK: &str = "work";
 
@@ -35,7 +35,7 @@ pub(crate) fn prepare_kept(dir: &Path, container: &Container) -> io::Result<()> 
         // A `volatile` mount leaves a marker here, and the kernel refuses to mount a layer with that marker.
         return remove(&work.join("work/incompat"));
     }
-    // `work` is created last, so an interrupted attempt can have left only an empty layer.
+    // `work` is created last, so an interrupted attempt can have left nothing but an empty layer.
     remove(&dir.join(UPPER))?;
     make_writable(dir, container)
 }
@@ -69,16 +69,16 @@ fn own_root(upper: &Path, container: &Container) -> io::Result<()> {
     fs::set_permissions(upper, fs::Permissions::from_mode(mode & 0o7777))
 }
 
-/// The same as [`prepare`] for a container that may have run before. It gets a new writable layer, because each
-/// one is mounted only once.
+/// The same as [`prepare`] for a container that may have run before. The container gets a new writable layer,
+/// because each layer is mounted only once.
 pub(crate) fn prepare_anew(dir: &Path, container: &Container) -> io::Result<()> {
     remove(dir)?;
     DirBuilder::new().mode(0o700).create(dir)?;
     prepare(dir, container)
 }
 
-/// A detached, read-only mount of a writable layer in which no device can be opened. A running program may replace
-/// a file with a device node just before a reader of the layer opens it.
+/// A detached, read-only mount of a writable layer in which no device can be opened. Readers of the layer need
+/// this, because a running program may replace a file with a device node just before the file is opened.
 pub(crate) fn without_devices(layer: &Path) -> rustix::io::Result<OwnedFd> {
     let mount = again(open(layer, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?, "")?;
     let attributes = MountAttrFlags::MOUNT_ATTR_NODEV | MountAttrFlags::MOUNT_ATTR_RDONLY;
@@ -86,7 +86,8 @@ pub(crate) fn without_devices(layer: &Path) -> rustix::io::Result<OwnedFd> {
     Ok(mount)
 }
 
-/// Mounts the root on the task's run directory, where it stays until this process enters it.
+/// Mounts the container's root on top of the task's run directory. The mount stays there until this process enters
+/// it.
 pub(super) fn mount_root(
     site: &Site<'_>,
     spec: &Container,
@@ -108,8 +109,8 @@ pub(super) fn mount_root(
     }
     let above = writable(dir, spec);
     let (upper, work) = (open_dir(&above.join(UPPER))?, open_dir(&above.join(WORK))?);
-    // Layers are passed by descriptor. The resulting paths are short enough for the kernel, and the real paths may
-    // contain colons.
+    // Layers are passed by descriptor. This keeps the paths short enough for the kernel, and avoids any colons in
+    // the real paths.
     let name = |of: &OwnedFd| format!("/proc/self/fd/{}", of.as_raw_fd());
     let lower: Vec<String> = lower.iter().map(name).collect();
     let (upper, work) = (name(&upper), name(&work));
@@ -130,7 +131,7 @@ pub(super) fn mount_root(
     }
 }
 
-/// Options of the mount: layers of an image cannot refer to files of other layers.
+/// Mount options that keep the layers of an image from referring to files of other layers.
 const PLAIN_LAYERS: [(&str, &str); 2] = [("metacopy", "off"), ("redirect_dir", "nofollow")];
 
 fn mount_at_once(

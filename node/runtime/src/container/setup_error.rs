@@ -69,7 +69,7 @@ impl<T, E: Into<io::Error>> Of<T> for std::result::Result<T, E> {
     }
 }
 
-/// A position in a list, in the form that parts use.
+/// Converts a list index to the form that [`Part`] uses.
 pub(super) fn place(index: usize) -> u16 {
     u16::try_from(index).unwrap_or(u16::MAX)
 }

@@ -12,17 +12,17 @@ use swarm_model::units::Bytes;
 
 use crate::path_text;
 
-/// Root file system and isolation of a task. Command, environment, user, working directory, host name, limits,
-/// hooks and sidecars are those of its [`Launch`](crate::Launch), as seen from inside.
+/// Root file system and isolation of a task. The command, environment, user, working directory, host name, limits,
+/// hooks and sidecars come from the task's [`Launch`](crate::Launch). They are interpreted inside the container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Container {
-    /// The name of the image for users.
+    /// The name of the image, as shown to users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
     /// Directories with the unpacked layers of the image in overlayfs form, the top layer first.
     #[serde(with = "path_text")]
     pub layers: Vec<PathBuf>,
-    /// Owner and mode of `/`; those of the top layer's directory when `None`.
+    /// Owner and mode of `/`. With `None`, they are taken from the top layer's directory.
     pub root: Option<Access>,
     /// Size limit of the writable layer in memory. With `None`, the layer is on the disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -35,12 +35,12 @@ pub struct Container {
     pub init: bool,
     /// Whether the program has a terminal.
     pub tty: bool,
-    /// Whether only namespaces isolate the container. If so, it has all capabilities and devices, nothing in
-    /// `/proc` is masked, and there is no system call filter.
+    /// Whether the container is privileged, so that only namespaces isolate it. A privileged container has all
+    /// capabilities and devices, nothing in `/proc` is masked, and there is no system call filter.
     pub privileged: bool,
     /// Changes to the default capabilities.
     pub capabilities: Capabilities,
-    /// Whether programs cannot gain privileges, for example through set-user-ID files.
+    /// Whether programs are prevented from gaining privileges, for example through set-user-ID files.
     pub no_new_privileges: bool,
     /// The system call filter.
     pub seccomp: Seccomp,
@@ -64,7 +64,7 @@ pub struct Container {
 }
 
 /// The part of a standalone container that all its tasks share: the writable layer, the directories for the
-/// image's volumes, and the socket for attached clients. Only one task at a time uses it.
+/// image's volumes, and the socket for attached clients. Only one task at a time uses these.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Kept {
     /// The container.
@@ -74,9 +74,9 @@ pub struct Kept {
     pub dir: PathBuf,
     /// The standard input of the program.
     pub input: Input,
-    /// Whether the files need not survive a power cut, so that they are never synced.
+    /// Whether the files may be lost in a power cut. If so, they are never synced.
     pub is_volatile: bool,
-    /// Whether no program is executed: the task only sleeps, so that files can be copied.
+    /// Whether the task only sleeps instead of executing a program, so that files can be copied.
     pub is_idle: bool,
     /// The namespaces that it shares with the host or with other containers.
     #[serde(default)]
@@ -89,12 +89,12 @@ pub struct Kept {
     pub borrowed: Vec<Borrowed>,
 }
 
-/// The namespaces that a container shares. A container is named by the id of its task, or by the id of its service
-/// if it is a standalone one.
+/// The namespaces that a container shares. Other containers are identified by their task id, and standalone
+/// containers by their service id.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Sharing {
-    /// The container whose network, `/etc/hosts` and `/etc/resolv.conf` it uses.
+    /// The other container whose network, `/etc/hosts` and `/etc/resolv.conf` this container uses.
     pub network: Option<String>,
     /// The owner of its pid namespace.
     pub pid: Option<Owner>,
@@ -131,7 +131,7 @@ impl Sharing {
     }
 }
 
-/// The CPUs of a container, and its weight when they are busy.
+/// The CPUs that a container may use, and its weight when those CPUs are busy.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Cpu {
@@ -147,16 +147,16 @@ pub struct Cpu {
 pub struct Borrowed {
     /// The container that owns it.
     pub owner: ServiceId,
-    /// Its position among the mounts of the owner, which begin with the configs and secrets.
+    /// Its position among the owner's mounts. That list begins with the configs and secrets.
     pub position: usize,
-    /// The target of the mount whose source it replaces.
+    /// The target of the mount that gets this volume as its source.
     pub target: String,
     /// Whether it is read-only.
     pub read_only: bool,
 }
 
 impl Container {
-    /// A container with default isolation. `layers`: the top one first.
+    /// A container with default isolation. `layers` lists the top layer first.
     pub fn new(layers: impl IntoIterator<Item = impl Into<PathBuf>>) -> Self {
         let layers = layers.into_iter().map(Into::into).collect();
         Self { layers, no_new_privileges: true, ..Self::default() }
@@ -197,7 +197,7 @@ pub enum Source {
         /// Absolute, or a name that starts with [`SHARED`](crate::SHARED).
         #[serde(with = "path_text")]
         path: PathBuf,
-        /// The part of it that is mounted; it never leads outside of `path`.
+        /// The subpath that is mounted. It never leads outside of `path`.
         #[serde(with = "path_text")]
         subpath: Option<PathBuf>,
         /// Whether it is read-only.
@@ -205,20 +205,20 @@ pub enum Source {
         /// Whether later mounts below it propagate between the host and the container.
         propagation: Propagation,
     },
-    /// A directory of this node that belongs to a volume. If it is empty, it is first filled with the image's
-    /// files at the target, with owners and modes.
+    /// A directory of this node that belongs to a volume. If it is empty, it is first filled with the files that
+    /// the image has at the mount target, including their owners and modes.
     Volume {
         /// Absolute.
         #[serde(with = "path_text")]
         path: PathBuf,
-        /// The part of it that is mounted; it never leads outside of `path`.
+        /// The subpath that is mounted. It never leads outside of `path`.
         #[serde(with = "path_text")]
         subpath: Option<PathBuf>,
         /// Whether it is read-only.
         read_only: bool,
     },
-    /// A new directory on the disk for this task. It starts with the image's files at the target, and is removed
-    /// with the task.
+    /// A new directory on the disk for this task. It starts with the files that the image has at the mount target,
+    /// and is removed with the task.
     Own {},
     /// An empty directory in memory, which counts towards the task's memory.
     Tmpfs {
@@ -226,7 +226,7 @@ pub enum Source {
         size: Option<Bytes>,
         /// Permission bits of the directory, usually 0o1777.
         mode: u32,
-        /// Whether programs in it cannot be executed.
+        /// Whether executing programs from it is forbidden.
         noexec: bool,
         /// Numeric owner and group of the directory.
         #[serde(default)]

@@ -22,8 +22,8 @@ use super::place::{self, Kind};
 use super::setup_error::{Of as _, Part, Result, place as at};
 use super::spec::{Container, Content, Mount, Propagation, Source};
 
-/// Volumes with less data than this are filled even on a nearly full disk, so that services can still be
-/// restarted.
+/// If the image's files for a volume are smaller than this, they are copied even to a nearly full disk, so that
+/// services can still be restarted.
 const SMALL: u64 = 16 << 20;
 /// The mode of a directory to which all users may write.
 const OPEN: u32 = 0o777;
@@ -56,8 +56,8 @@ pub(crate) fn own_path(dir: &Path, position: usize) -> PathBuf {
     dir.join(format!("volume-{position}"))
 }
 
-/// Creates and opens a new directory for the task. On the host, only root can access its parent directory, since
-/// programs in it may be set-user-ID.
+/// Creates and opens a new directory for the task. On the host, only root can access its parent directory, because
+/// the new directory may contain set-user-ID programs.
 fn directory(path: &Path, mode: u32, subpath: Option<&Path>) -> rustix::io::Result<OwnedFd> {
     match mkdirat(CWD, path, Mode::from_raw_mode(mode)) {
         // Another container of the task has already created it.
@@ -98,8 +98,8 @@ fn bind(path: &Path, subpath: Option<&Path>) -> rustix::io::Result<OwnedFd> {
     open_tree(from, "", flags)
 }
 
-/// Attaches all mounts of `spec`, those nearer to the root first. `has_devices`: whether the container's device
-/// rules allow using devices in them.
+/// Attaches all mounts of `spec`, those nearer to the root first. `has_devices` says whether the container's
+/// device rules allow devices on these mounts to be used.
 pub(super) fn attach_all(
     root: &OwnedFd,
     stage: &Stage,
@@ -137,7 +137,7 @@ pub(super) fn attach_all(
         if stage.has(&place).of(part)? {
             return Err(Errno::LOOP).of(part);
         }
-        // The kernel would only report an invalid argument.
+        // Check the file types here to get a clear error. The kernel would only report an invalid argument.
         match (kind, is_directory(&place).of(part)?) {
             (Kind::File, true) => return Err(Errno::ISDIR).of(part),
             (Kind::Directory, false) => return Err(Errno::NOTDIR).of(part),
@@ -163,15 +163,15 @@ pub(super) fn attach_all(
     Ok(())
 }
 
-/// Makes the mount of a config or secret read-only, and executable if the file's `mode` is.
+/// Makes the mount of a config or secret read-only. The mount allows execution only if the file's `mode` does.
 pub(super) fn file_change(mode: u32) -> MountChange {
     let change = MountChange::set(MountAttrFlags::MOUNT_ATTR_RDONLY);
     let is_program = mode & 0o111 != 0;
     if is_program { change.without(MountAttrFlags::MOUNT_ATTR_NOEXEC) } else { change }
 }
 
-/// The space allowed for the image's files in a new volume. `in_memory`: whether the task's own directories are in
-/// memory, where they have a limit of their own.
+/// The space allowed for the image's files in a new volume. `in_memory` says whether the task's own directories
+/// are in memory, where a separate limit applies.
 fn room(source: &Source, in_memory: bool) -> DiskReserve {
     match source {
         Source::Own {} if in_memory => DiskReserve::new(0),

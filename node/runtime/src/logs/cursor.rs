@@ -1,6 +1,6 @@
 //! Reads one ring from a given position, across rotations, while it is being written.
 //!
-//! Synchronous; the query repeats the calls.
+//! Reads are synchronous. `query` calls the cursor repeatedly.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -79,7 +79,7 @@ enum Source {
 pub(super) struct Cursor {
     dir: PathBuf,
     filter: Filter,
-    /// The end position; `None` includes lines that are written in the meantime.
+    /// The end position. With `None`, the cursor also reads lines that are written in the meantime.
     end: Option<End>,
     /// Number of bytes read from the segment.
     offset: u64,
@@ -164,7 +164,7 @@ impl Cursor {
             return Ok(Ahead::More);
         }
         if self.sealed {
-            // An unfinished record at the end of a complete segment will not be finished.
+            // An unfinished record at the end of a complete segment will never be finished, so drop it.
             (self.source, self.sealed, self.damaged) = (None, false, false);
             self.rest.clear();
             return Ok(Ahead::More);
@@ -239,7 +239,7 @@ impl Cursor {
     }
 }
 
-/// `None` if it was compressed or removed in the meantime.
+/// Opens a segment. Returns `None` if the segment was compressed or removed in the meantime.
 fn open(dir: &Path, segment: Segment) -> io::Result<Option<Source>> {
     for packed in [segment.packed, true] {
         match File::open(Segment { packed, ..segment }.path(dir)) {
@@ -260,7 +260,7 @@ fn count_lines(
 ) -> io::Result<usize> {
     let Some(source) = open(dir, segment)? else { return Ok(0) };
     let mut cursor = Cursor::at_start(dir.to_owned(), filter, end);
-    // The segment is complete, so the count ends at its current end.
+    // Treat the segment as complete, so that counting stops at its current end.
     (cursor.sequence, cursor.source, cursor.sealed) = (segment.sequence, Some(source), true);
     let (mut lines, mut total) = (VecDeque::new(), 0);
     while cursor.source.is_some() {

@@ -1,7 +1,7 @@
 //! One line of output, and its stored form.
 //!
-//! The format is that of the Kubernetes CRI (`2026-01-31T12:00:00.000Z stdout F text`). `cat` and `zcat` can
-//! show it on a node whose daemon does not run.
+//! The format is that of the Kubernetes CRI (`2026-01-31T12:00:00.000Z stdout F text`). `cat` and `zcat` can show
+//! the stored lines even if the node's daemon is not running.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

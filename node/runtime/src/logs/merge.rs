@@ -1,7 +1,7 @@
 //! Merges several streams, each in chronological order, into one.
 //!
-//! The order is exact for streams that end. A silent live stream would hold back all others for ever, so the
-//! others wait for it only for a limited time.
+//! The order is exact for streams that end. A live stream that stays silent would hold back all others forever, so
+//! they wait for it only for a limited time.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -24,12 +24,12 @@ struct Merge<T, K> {
     lanes: Vec<Lane<T>>,
     key: K,
     window: Duration,
-    /// Runs while other streams wait for a silent one.
+    /// The timer that runs while other streams wait for a silent one.
     patience: Option<Pin<Box<Sleep>>>,
 }
 
 /// Merges `streams` by the time from `key`; among equal times, the first stream comes first. Items of one stream
-/// keep their order. A stream that becomes silent delays the others by `window`, once.
+/// keep their order. If a stream falls silent, it delays the others only once, by `window`.
 pub fn merge_by_time<T, K>(
     streams: Vec<BoxStream<'static, T>>,
     window: Duration,

@@ -1,6 +1,6 @@
 //! Output of tasks: kept per task in a bounded ring of compressed files.
 //!
-//! One writer per task (in its supervisor), any number of readers (in the daemon). Lines of other nodes are
+//! Each task has one writer, in its supervisor, and any number of readers, in the daemon. Lines of other nodes are
 //! fetched elsewhere; [`merge_by_time`] merges them.
 
 mod cursor;

@@ -24,7 +24,8 @@ impl Segment {
         dir.join(format!("{:08}.{suffix}", self.sequence))
     }
 
-    /// The position of a reader before this segment; a file that the writer did not create may have number 0.
+    /// The position of a reader that has not reached this segment yet. The subtraction saturates, because a file
+    /// that the writer did not create may have number 0.
     pub(super) fn before(self) -> u64 {
         self.sequence.saturating_sub(1)
     }

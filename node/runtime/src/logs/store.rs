@@ -75,7 +75,7 @@ impl LogStore {
         }
     }
 
-    /// The same store without threads for maintenance: for simulations.
+    /// The same store, but it does its maintenance without threads. Simulations use this.
     #[must_use]
     pub fn inline(self) -> Self {
         Self { work: Blocking::Inline, ..self }
@@ -99,8 +99,8 @@ impl LogStore {
         in_memory.filter(|ring| ring.exists()).unwrap_or_else(|| self.dir.join(name))
     }
 
-    /// The lines of a task in the order of writing. A task without logs has none (a follower waits for them).
-    /// Dropping the stream stops reading.
+    /// The lines of a task in the order of writing. If the task has no logs, the stream is empty, or waits for
+    /// lines if the query follows. Dropping the stream stops reading.
     pub fn query(
         &self,
         task: TaskId,

@@ -1,8 +1,8 @@
 //! Writes one task's output into its ring: splits it into lines, adds timestamps, rotates and compresses.
 //!
-//! Synchronous, for the supervisor. Lines are lost only if the disk refuses them, and are then counted. A task
-//! that writes too much is slowed down by back-pressure. Only compressed files are synced: a power cut may lose
-//! the last lines.
+//! The writer is synchronous and runs in the supervisor. Lines are lost only if the disk refuses them, and lost
+//! lines are counted. A task that writes too much is slowed down by back-pressure. Only compressed files are
+//! synced: a power cut may lose the last lines.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -20,7 +20,7 @@ use super::ring::{self, Segment};
 
 /// Buffered records are written when they reach this size.
 const BATCH: usize = 256 * 1024;
-/// Minimum size for a rotation.
+/// A file is never rotated before it reaches this size.
 const MIN_FILE: u64 = 128 * 1024;
 
 /// The writer of one task's ring.
@@ -42,7 +42,7 @@ pub struct LogWriter {
     stamp: (Timestamp, Vec<u8>),
     /// Number of lines that the disk refused since the last successful write.
     lost: u64,
-    /// Whether the file ends within a record.
+    /// Whether the file ends in the middle of a record.
     torn: bool,
 }
 
@@ -182,7 +182,7 @@ impl LogWriter {
     }
 
     /// Starts the next file and compresses the current one. If the new file cannot be created, writing continues
-    /// in the current one; if compressing fails, the uncompressed file stays.
+    /// in the current file. If compressing fails, the uncompressed file stays.
     fn rotate(&mut self) {
         let old = Segment { sequence: self.sequence, packed: false };
         if self.max_files > 1 {
@@ -239,7 +239,7 @@ fn create(dir: &Path, sequence: u64) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(0o600).open(path)
 }
 
-/// Like `write_all`, but an error also has the number of bytes written.
+/// Like `write_all`, but an error also reports how many bytes were written.
 fn write_counted(file: &mut File, bytes: &[u8]) -> Result<(), (usize, io::Error)> {
     let mut written = 0;
     while written < bytes.len() {

@@ -44,9 +44,9 @@ pub(super) struct Task {
     pub(super) files_version: String,
     /// When its program started.
     pub(super) started_at: Timestamp,
-    /// Why the program did not start after its pre hook had started.
+    /// Why the program did not start although its pre hook did.
     refusal: Option<Failure>,
-    /// Whether it was stopped: its program must not start any more.
+    /// Whether the task was stopped, so that its program must not start.
     unwanted: bool,
     pub(super) changed: watch::Sender<()>,
 }
@@ -94,7 +94,7 @@ impl Task {
         self.refusal.clone().unwrap_or(Failure::StoppedEarly { task })
     }
 
-    /// When its state next changes without outside action.
+    /// When the task's state will next change by itself.
     fn due(&self) -> Option<Instant> {
         match self.state {
             State::Starting { ends } => ends.map(|(instant, _)| instant),

@@ -1,7 +1,8 @@
-//! A runtime without processes, for simulations: programs are behaviours, and time is tokio's.
+//! A runtime without processes, for simulations. Each program is a scripted behaviour, and time comes from tokio's
+//! clock.
 //!
-//! The value represents the machine. Clones share it, so tasks survive the restart of a simulated daemon, and
-//! [`MockRuntime::lose_power`] ends them. Events are recorded for invariant checks.
+//! A [`MockRuntime`] represents one machine. Clones share that machine, so tasks survive the restart of a
+//! simulated daemon. [`MockRuntime::lose_power`] ends all tasks. Events are recorded for invariant checks.
 
 mod cpu_use;
 mod event;
@@ -351,7 +352,7 @@ impl MockRuntime {
     }
 }
 
-/// Waits until the task ends by itself, or something changes. The caller then checks the state again; a closed
+/// Waits until the task ends by itself, or something changes. The caller then checks the state again. A closed
 /// sender means that the task was removed.
 async fn until<T>(ends: Option<Instant>, changed: impl Future<Output = T>) {
     let end = async {

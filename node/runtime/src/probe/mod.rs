@@ -1,6 +1,7 @@
 //! Probes a running task: one check, one answer within a time limit.
 //!
-//! The agent decides how often to probe and what follows. Each runtime implements the commands inside its tasks.
+//! The agent decides how often to probe and how to react. Probes that run a command inside the task are
+//! implemented by each runtime.
 
 mod http;
 
@@ -25,7 +26,7 @@ pub enum Answer {
     Unknown(String),
 }
 
-/// The answer for a probe without a result in time.
+/// The answer for a probe that timed out.
 pub(crate) fn late(within: Duration) -> Answer {
     Answer::Failed(format!("no answer within {}", Span(within)))
 }
@@ -172,8 +173,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_task_that_does_not_listen_or_answer_is_unhealthy() {
-        // The refusals come first. A closed listener would still accept connections while a fork of another test
-        // holds its descriptor, and another test could take its port.
+        // Test refused connections first, before the socket listens. Closing a listener instead would be
+        // unreliable: it still accepts connections while a fork of another test holds its descriptor, and another
+        // test could take its port.
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).expect("a port");
         let address = socket.local_addr().expect("bound");

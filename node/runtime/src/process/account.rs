@@ -1,5 +1,5 @@
-//! Users and groups by name or number, from the contents of `/etc/passwd` and `/etc/group`. They are read as
-//! bytes, so that a name in an old encoding does not hide the others.
+//! Users and groups by name or number, from the contents of `/etc/passwd` and `/etc/group`. The files are read as
+//! bytes, so that one name in a legacy encoding does not make the other entries unreadable.
 //!
 //! The functions are pure. Directory services (LDAP, …) are not used: their users have to be given by number.
 
@@ -43,7 +43,7 @@ impl Identity {
 }
 
 /// Looks up `user` (`user`, `uid`, `user:group`, `uid:gid`) and the supplementary `groups`. A uid without an entry
-/// is allowed; its gid is then the same number. As in Docker, a user that is given with a group does not get its
+/// is allowed; its gid is then the same number. As in Docker, a user that is given together with a group loses its
 /// other group memberships.
 pub(super) fn look_up(
     user: &str,

@@ -48,7 +48,7 @@ pub(super) fn limit(
         let dir = inner.run_dir(task);
         let written = dir.write_launch(&launch);
         written.map_err(|error| Failure::at("write launch record in", dir.path(), error))?;
-        // Programs that `exec` starts from now on find the groups in the record.
+        // Move the running processes. Programs that `exec` starts from now on find the new groups in the record.
         let moved = launch.group.gather(&before);
         moved
             .map_err(|error| Failure::io("move the task into its new cgroups".to_owned(), error))?;

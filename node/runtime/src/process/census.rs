@@ -27,8 +27,8 @@ struct Resident {
 }
 
 impl Census {
-    /// The processes in the session that the program of `start` created, and those that have `task` in their
-    /// environment.
+    /// The processes that belong to a task: those in the session of the program in `start`, and those with the id
+    /// of `task` in their environment.
     pub(super) fn related_processes(&self, start: &StartRecord, task: TaskId) -> BTreeSet<i32> {
         let (own, task) = (getpid().as_raw_pid(), task.to_string());
         let resident = |stat| Resident { stat, marks: OnceCell::new() };

@@ -1,7 +1,7 @@
 //! The events for which a supervisor waits: the end of a child, and the signal to end.
 //!
-//! The program dies with its supervisor, so no signal except SIGKILL may end a supervisor: all others are blocked.
-//! Orphans of the task become its children, so it waits for all children. This module has unsafe code, because
+//! The program dies with its supervisor, so the supervisor blocks all signals, and only SIGKILL can end it. The
+//! supervisor adopts the task's orphans, so it waits for all its children. This module has unsafe code, because
 //! neither std nor rustix can wait for a signal with a time limit.
 
 use std::mem::zeroed;
@@ -12,7 +12,7 @@ use rustix::process::{Pid, WaitOptions, WaitStatus, wait};
 
 use super::processes::now;
 
-/// A process that gets SIGTERM in a shutdown gets SIGCONT within this time, in case it was stopped.
+/// During a shutdown, SIGCONT follows SIGTERM within this time. SIGCONT is sent in case the process was stopped.
 const CONTINUED_WITHIN: Duration = Duration::from_millis(100);
 /// Number of signals in Linux.
 const SIGNAL_MAX: libc::c_int = 64;
@@ -35,19 +35,19 @@ pub(super) enum Wake {
 pub(super) enum Reach {
     /// Only the supervisor.
     Supervisor,
-    /// The task's program, too: the machine, the container or the session is ending.
+    /// The task's program got it too, because the machine, the container or the session is ending.
     Everyone,
 }
 
-/// The children of this process. The process has one thread when this is created.
+/// The children of this process. The process must have only one thread when this value is created.
 #[derive(Debug)]
 pub(super) struct Children(());
 
 impl Children {
     /// Blocks all signals. From now on, they stay pending until this process waits for them.
     pub(super) fn watch() -> Self {
-        // Without this reset, the kernel would reap the children itself if the daemon was started with this signal
-        // ignored.
+        // If the daemon was started with SIGCHLD ignored, the kernel would reap the children itself. Reset the
+        // signal to prevent that.
         set_default(libc::SIGCHLD);
         set_mask(&all_signals());
         Self(())
@@ -58,7 +58,7 @@ impl Children {
         self.wait(until, &[libc::SIGCHLD, libc::SIGTERM, libc::SIGCONT])
     }
 
-    /// The end of this child, if it happens before `until`. Other children are reaped in the meantime.
+    /// Waits for this child to end, but not beyond `until`. Other children are reaped in the meantime.
     pub(super) fn end_of(&self, child: Pid, until: Option<Instant>) -> Option<WaitStatus> {
         loop {
             match self.wait(until, &[libc::SIGCHLD]) {
@@ -93,8 +93,8 @@ impl Children {
 }
 
 /// Determines which processes got a SIGTERM from `sender`. When a machine or a session ends, all its processes get
-/// SIGCONT after SIGTERM, since a stopped process would not end otherwise. busybox's init does not send SIGCONT,
-/// but is recognised as process 1.
+/// SIGCONT after SIGTERM, since a stopped process would not end otherwise. The init of busybox sends no SIGCONT,
+/// so it is recognised by its process id of 1 instead.
 fn reach(sender: libc::pid_t) -> Reach {
     // Sender 0 is a process outside of this pid namespace, for example when a container's host shuts down.
     let is_init = matches!(sender, 0 | 1);
@@ -106,7 +106,7 @@ fn reach(sender: libc::pid_t) -> Reach {
 }
 
 /// Makes the kernel keep ended children until they are reaped, even if the parent of this process ignored SIGCHLD.
-/// Without this, their process ids could be reused too early.
+/// Without this, the children's process ids could be reused too early.
 pub(super) fn keep_ended() {
     set_default(libc::SIGCHLD);
 }
@@ -114,7 +114,8 @@ pub(super) fn keep_ended() {
 /// Resets signals in a child before it executes a program. The program must not inherit the signals that the
 /// supervisor blocks or that the daemon's parent ignored.
 pub(super) fn reset_signals() {
-    // std resets SIGPIPE on execution, and a fork that copies files needs it ignored.
+    // Leave SIGPIPE alone. std resets it when it executes a program, and a fork that copies files needs it to stay
+    // ignored.
     (1..=SIGNAL_MAX).filter(|signal| *signal != libc::SIGPIPE).for_each(set_default);
     set_mask(&set_of(&[]));
 }
@@ -154,7 +155,8 @@ fn set_mask(set: &libc::sigset_t) {
     unsafe { libc::sigprocmask(libc::SIG_SETMASK, std::ptr::from_ref(set), null_mut()) };
 }
 
-/// The kernel refuses this for SIGKILL and SIGSTOP, and the C library for its own signals.
+/// Restores a signal's default action. The kernel refuses this for SIGKILL and SIGSTOP, and the C library refuses
+/// it for its internal signals.
 #[expect(unsafe_code, reason = "rustix has no signal dispositions")]
 fn set_default(signal: libc::c_int) {
     // SAFETY: no handler is installed, and this process has one thread.

@@ -1,4 +1,4 @@
-//! Settings of the process runtime: its directories, and the binary that it executes again.
+//! Settings of the process runtime: its directories, and the binary that it executes for supervisors.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub struct ProcessConfig {
     pub mount_points: PathBuf,
     /// The directory of the data plane for the networks of containers.
     pub data_plane: PathBuf,
-    /// The clock for lost runs; the supervisors record the time of other ends.
+    /// The clock that timestamps lost runs. For all other runs, the supervisor records the time of the end.
     pub clock: Arc<dyn Clock>,
 }
 
@@ -69,7 +69,8 @@ fn memory() -> PathBuf {
         _any if user.is_root() => PathBuf::from("/run/swarm"),
         true => own.join("swarm"),
         // Without a login session, the user has no such directory. All users can create files in `/dev/shm`, so
-        // the tasks' directories there have random names. Another user could create a predictable name first.
+        // another user could take a predictable name first. The tasks' directories there therefore have random
+        // names.
         false => PathBuf::from("/dev/shm"),
     }
 }

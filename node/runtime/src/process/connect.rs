@@ -33,7 +33,7 @@ pub(super) async fn connect(
     opened.map_err(|error| Failure::io(format!("connect to port {port} of task {task}"), error))
 }
 
-/// A possible connection to a task: a socket in its network, and the address on which it listens there.
+/// A possible connection to a task: a socket in its network, and the address on which the task listens there.
 #[derive(Debug)]
 pub(super) struct Way {
     socket: OwnedFd,
@@ -43,7 +43,7 @@ pub(super) struct Way {
 /// The possible connections to `port` of a running task. Blocking.
 ///
 /// # Errors
-/// [`Failure::NotListening`] if there is none; with other errors the result is unknown.
+/// [`Failure::NotListening`] if there is none. After any other error, it is unknown whether the task listens.
 pub(super) fn ways(
     inner: &Inner,
     task: TaskId,
@@ -97,7 +97,7 @@ fn open(ways: Vec<SocketAddr>) -> io::Result<Vec<Way>> {
         let socket = socket_with(family, SocketType::STREAM, flags, None)?;
         Ok(Way { socket, at })
     };
-    // If one address family is missing, the other may work.
+    // If one address family is unavailable, the other may still work.
     let opened: Vec<io::Result<Way>> = ways.into_iter().map(way).collect();
     if opened.iter().any(Result::is_ok) {
         return Ok(opened.into_iter().flatten().collect());

@@ -23,7 +23,8 @@ use crate::logs::LogStream;
 
 /// Maximum number of attached clients. Further ones are disconnected.
 const CLIENTS_MAX: usize = 64;
-/// The size of a socket's buffer for the last output. It exceeds what the two pipes of a program can hold.
+/// The size of the socket buffer that takes the program's final output. It is larger than what the program's two
+/// pipes can hold.
 const LAST_OUTPUT: usize = 4 << 20;
 
 /// The attached clients of one program.
@@ -80,7 +81,7 @@ impl Console {
             pending: Bytes::new(),
         };
         for waiting in fs::read_dir(dir.path(WAITING))?.flatten() {
-            // The daemon that was waiting on this socket may be gone.
+            // Ignore a failed connection: the daemon that was waiting on this socket may be gone.
             UnixStream::connect(waiting.path()).into_iter().for_each(|it| console.add(it));
             fs::remove_file(waiting.path()).ok();
         }
@@ -99,7 +100,7 @@ impl Console {
         self.clients.iter().any(|client| !client.outgoing.is_empty())
     }
 
-    /// The events after which [`Self::serve`] can do something.
+    /// The events to poll for before calling [`Self::serve`].
     pub(super) fn watched(&self) -> Vec<PollFd<'_>> {
         let mut watched = vec![PollFd::new(&self.listener, PollFlags::IN)];
         let input = self.input.as_ref().filter(|_input| !self.pending.is_empty());
@@ -139,7 +140,7 @@ impl Console {
                     self.terminal.as_ref().map(|master| terminal::resize(master, size));
                 }
                 Ok(Some(_other)) => {}
-                // One read at a time, so that endless input does not delay the output.
+                // Read only once per call, so that endless input does not delay the output.
                 Ok(None) if has_read => break,
                 Ok(None) => {
                     let mut part = [0; 4096];
@@ -157,7 +158,7 @@ impl Console {
         true
     }
 
-    /// Writes to the program's input. Input for a program that does not read any more is dropped.
+    /// Writes to the program's input. If the program no longer reads, the input is dropped.
     fn feed(&mut self) {
         match self.input.as_mut().filter(|_input| !self.pending.is_empty()) {
             Some(input) => write_some(input, &mut self.pending),

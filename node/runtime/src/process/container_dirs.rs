@@ -1,7 +1,7 @@
 //! The directories of standalone containers, and the daemon's side of attaching to their programs.
 //!
-//! `D/containers/<service>/` has the writable layer, the socket `console` of the running task, and in `waiting/` a
-//! socket for each client that waits for the next start. Only root has access.
+//! `D/containers/<service>/` contains the writable layer and the running task's socket, `console`. Its
+//! subdirectory `waiting/` has a socket for each client that waits for the next start. Only root has access.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -36,7 +36,7 @@ pub(super) fn place(tasks: &Path, spec: &mut Container) -> Result<(), Failure> {
     for borrowed in &kept.borrowed {
         let owner = kept.dir.with_file_name(borrowed.owner.to_string());
         let path = container::volume_path(&owner, borrowed.position);
-        // The owner may never have started.
+        // Create the volume if it is missing, because its owner may never have started.
         let made = KeptDir::open(&owner)
             .and_then(|_dir| DirBuilder::new().recursive(true).mode(0o755).create(&path));
         made.map_err(|source| Failure::at("make volume", &path, source))?;
@@ -95,8 +95,8 @@ impl KeptFiles {
         container::remove(&path)
     }
 
-    /// Opens the writable layer of a container for reading; `None` if the container has never started.
-    /// The files are not deleted while the layer is open, but they may have been deleted before.
+    /// Opens the writable layer of a container for reading; `None` if the container has never started. The files
+    /// are not deleted while the layer is open, but they may have been deleted before it was opened.
     ///
     /// # Errors
     /// When the disk fails, or this process is not root.
@@ -106,7 +106,8 @@ impl KeptFiles {
         Ok(Some(WritableLayer { mount: container::without_devices(&path)?, _lock: lock }))
     }
 
-    /// Takes a shared lock on the writable layer, if it exists. A running task locks its parent directory.
+    /// Takes a shared lock on the writable layer, if it exists. A running task locks the layer's parent directory
+    /// instead.
     fn lock_layer(&self, service: ServiceId) -> io::Result<Option<File>> {
         let layer = match File::open(self.0.join(service.to_string()).join(container::UPPER)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -127,8 +128,8 @@ impl KeptFiles {
         let name = format!("{WAITING}/{}", NEXT.fetch_add(1, Relaxed));
         // An earlier daemon may have left a socket with this name.
         fs::remove_file(dir.path(&name)).ok();
-        // A supervisor listens before it looks for waiting clients. This side also listens before it connects, so
-        // one of the two always notices the other.
+        // A supervisor starts listening before it looks for waiting clients. The daemon likewise starts listening
+        // before it connects to the supervisor, so one of the two always notices the other.
         let waiting = net::UnixListener::bind(dir.path(&name))?;
         Ok(Attachment { dir, name, waiting })
     }
@@ -166,7 +167,7 @@ impl Attachment {
     pub async fn session(self) -> io::Result<ExecSession> {
         self.waiting.set_nonblocking(true)?;
         let running = UnixStream::connect(self.dir.path(CONSOLE)).await;
-        // If the program has started in the meantime, only this connection has its first output.
+        // If the program has started in the meantime, only this connection has the program's first output.
         let stream = match (self.waiting.accept(), running) {
             (Ok((called, _unnamed)), _) => {
                 called.set_nonblocking(true)?;

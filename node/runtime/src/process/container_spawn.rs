@@ -1,10 +1,12 @@
 //! Starts a program in a container: like `spawn` for programs of the host, but with its own root and isolation.
 //!
-//! A process that joins a running container must not be visible to its programs before it is fully isolated. It
-//! therefore enters the container, drops its privileges, and only then forks into the pid namespace.
+//! A process that joins a running container must not be visible to the container's programs until the process is
+//! fully isolated. It therefore enters the container, drops its privileges, and only then forks into the pid
+//! namespace.
 //!
 //! The exception is a new container that shares the pid namespace of another one: it needs its privileges inside
-//! that namespace to mount `/proc`. The kernel keeps programs without `SYS_PTRACE` from accessing it.
+//! that namespace to mount `/proc`. In the meantime, the kernel keeps programs without `SYS_PTRACE` from accessing
+//! the new process.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -39,11 +41,11 @@ use super::{copy, descriptors, isolate, network, resolve};
 use crate::container::{self, Of as _, Part, Site, Who};
 use crate::{Failure, Network};
 
-/// How much shorter the supervisor's time limit is than the daemon's, so that the supervisor can report the
-/// reason.
+/// The supervisor's time limit is this much shorter than the daemon's, so that the supervisor can still report why
+/// a start failed.
 const AHEAD: Duration = Duration::from_secs(2);
-/// The marker byte that precedes a program's process id in the report. It is sent if the program is a sibling of
-/// the supervisor's first fork rather than its child.
+/// The marker byte that precedes a program's process id in the report. The supervisor's first fork sends it after
+/// forking the program as its own sibling.
 const SIBLING: u8 = u8::MAX;
 
 /// Starts the program; returns when it is executed. The calling process must have one thread.
@@ -59,7 +61,7 @@ pub(super) fn spawn(
     let (read, write) = pipe_with(PipeFlags::CLOEXEC).map_err(|error| failed(error.into()))?;
     let Forked { child, in_group } = fork(launch, inside, options.first)?;
     let Some(child) = child else {
-        // If the child kept a copy of this end, it would not notice that the supervisor is gone.
+        // Close this end in the child. If the child kept a copy, it would not notice that the supervisor is gone.
         drop(read);
         let late = launch.group.unified.as_deref().filter(|_group| !in_group);
         let mut report = Some(write);
@@ -142,8 +144,8 @@ fn hear(read: OwnedFd, child: Pid, until: Instant) -> Result<Pid, StartError> {
     }
 }
 
-/// Splits the report into the process id from the first fork and the program's own error. Both processes write to
-/// one pipe, so either may come first.
+/// Splits the report into two parts: the process id that the first fork wrote, and the error that the program
+/// wrote. Both processes write to one pipe, so either may come first.
 fn told(said: &[u8]) -> (Option<Pid>, &[u8]) {
     let program = |word: &[u8]| {
         let pid = word.strip_prefix(&[SIBLING])?.first_chunk::<4>()?;
@@ -160,8 +162,9 @@ fn told(said: &[u8]) -> (Option<Pid>, &[u8]) {
     }
 }
 
-/// Runs in the child: every step up to the program. `late` is the v2 group to join if the child was not created in
-/// it. `report` is the pipe to the supervisor; it closes when the program is executed.
+/// Runs in the child, and performs every step before the program is executed. `late` is the v2 group to join if
+/// the child was not created in it. `report` is the pipe to the supervisor; it closes when the program is
+/// executed.
 fn begin(
     launch: &LaunchRecord,
     inside: &Inside,
@@ -229,7 +232,7 @@ fn begin(
     if terminal {
         ioctl_tiocsctty(rustix::stdio::stdin()).map_err(at(Step::Terminal))?;
     }
-    // Changing the user and forking both clear this setting, so apply it again.
+    // Changing the user and forking both clear the parent-death signal, so set it again.
     tie(line)?;
     if copy.is_some() || launch.kept().is_some_and(|kept| kept.is_idle) {
         last.load()?;
@@ -263,7 +266,7 @@ fn tie(report: &OwnedFd) -> Result<(), StartError> {
     }
 }
 
-/// Runs in the process that keeps a container for several programs: creates the container, and drops all
+/// Runs in the process that keeps a container alive for several programs: creates the container, and drops all
 /// privileges.
 pub(super) fn set_up(
     launch: &LaunchRecord,
@@ -281,7 +284,8 @@ pub(super) fn set_up(
 }
 
 /// Creates the container and enters it, but does not mount `/proc` yet. Runs in the first process of the
-/// container. `beside` is a program of another container, whose network, IPC namespace and host name are shared.
+/// container. If `beside` is set, it is a program of another container, and the new container shares that
+/// container's network, IPC namespace and host name.
 fn settle(
     launch: &LaunchRecord,
     inside: &Inside,
@@ -306,7 +310,7 @@ fn settle(
             // mounted them.
             let lock = inside.run_dir().lock_files(FlockOperation::LockShared);
             let lock = lock.of(Part::Namespaces)?;
-            // The files may have been replaced since the task's start.
+            // Take the files from the running program, because they may have been replaced since the task started.
             let files = container::shared(program, &inside.spec.mounts)?;
             join_beside(program).of(Part::Namespaces)?;
             (files, Some(lock))
@@ -360,8 +364,8 @@ fn join_beside(program: &OwnedFd) -> Result<(), Errno> {
     isolate::unshare(UnshareFlags::NEWNS)
 }
 
-/// Joins the container of `program`. If this is the `first` process of another pid namespace, it needs its own
-/// `/proc`.
+/// Joins the container of `program`. If this process is the `first` one in a separate pid namespace, it needs its
+/// own `/proc`.
 fn enter(program: &OwnedFd, first: bool) -> Result<(), Errno> {
     let mut kinds = ThreadNameSpaceType::MOUNT
         | ThreadNameSpaceType::INTER_PROCESS_COMMUNICATION
@@ -381,7 +385,7 @@ fn whom(inside: &Inside) -> Result<Found, StartError> {
     let is_unknown = user.parse().is_ok_and(|uid| account::name_of(uid, &passwd) == user);
     let user = if is_unknown { format!("{user}:0") } else { user.to_owned() };
     let found = account::look_up(&user, &inside.groups, &passwd, &group);
-    // For the kernel, the highest number means "unchanged".
+    // The kernel treats the highest id as "leave unchanged".
     let is_id = |id: &u32| *id != u32::MAX;
     let found = found.and_then(|found| match &found.account {
         Account { uid, gid, groups } if is_id(uid) && is_id(gid) && groups.iter().all(is_id) => {

@@ -41,7 +41,8 @@ pub(super) fn signal(inner: &Inner, task: TaskId, signal: Signal) -> Result<(), 
                 }
             }
             if signal == Signal::KILL {
-                // With cgroup v1, a frozen process does not end. With v2, the post hook would start frozen.
+                // Thaw the task. With cgroup v1, a frozen process cannot end. With v2, the post hook would start
+                // frozen.
                 thaw(&dir);
             }
             Ok(())
@@ -72,7 +73,7 @@ pub(super) async fn stop(
     let sending = Arc::clone(&inner);
     blocking(move || {
         let dir = sending.run_dir(task);
-        // Set this mark before looking for the process. The supervisor records its process first and then checks
+        // Set this mark before looking for the process. The supervisor records the process first and then checks
         // the mark, so one side always notices the other.
         dir.unwant().map_err(|source| Failure::at("stop a task in", dir.path(), source))?;
         signal(&sending, task, polite)?;
@@ -96,7 +97,8 @@ fn kill(inner: &Inner, task: TaskId) -> Result<Duration, Failure> {
     let Ok(launch) = inner.run_dir(task).launch() else { return Ok(Duration::ZERO) };
     let cleanup_time = launch.cleanup_time();
     if cleanup_time.is_zero() {
-        // The supervisor kills the rest as soon as the program is gone; killing the group is faster.
+        // The supervisor would kill the other processes once the program is gone, but killing the group now is
+        // faster.
         launch.group.kill();
     }
     Ok(cleanup_time)
@@ -176,7 +178,8 @@ fn note_shutdown(inner: &Inner) -> Result<Vec<TaskId>, Failure> {
     Ok(found)
 }
 
-/// Completes the record of an adopted task if it was started by a daemon without [`StopRecord`]s. Blocking.
+/// Completes the record of an adopted task if the task was started by an older daemon that wrote no
+/// [`StopRecord`]. Blocking.
 pub(super) fn resume(inner: &Inner, launch: &Launch) -> Result<(), Failure> {
     let dir = inner.run_dir(launch.task);
     let failed =
@@ -264,7 +267,8 @@ fn adopt_one(inner: &Inner, task: TaskId) -> Result<Option<AdoptedState>, Failur
             let known = start.as_ref().and_then(StartRecord::known_end);
             Some(known.map_or(AdoptedState::Lost { rebooted }, AdoptedState::Exited))
         }
-        // The task never started: nothing is lost, and the files that it needs may be gone (`/run`, cgroups).
+        // The task never started, so nothing is lost by removing it. The files that it needs (`/run`, cgroups) may
+        // be gone.
         State::Prepared => {
             if let Err(error) = remove(inner, task) {
                 tracing::warn!(task_id = %task, %error, "cannot remove the files of a task that never \

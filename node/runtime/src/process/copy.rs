@@ -20,8 +20,8 @@ const PART: usize = 64 << 10;
 /// The exit code after a panic.
 const PANICKED: i32 = 101;
 
-/// Closes all other descriptors of the keeper: those to the daemon and to the task, and the writing end of this
-/// process's own input. With that end open, the input would never end.
+/// Closes all other descriptors that were inherited from the keeper: the connections to the daemon and to the
+/// task, and the writing end of this process's own input. With that end open, the input would never end.
 ///
 /// # Errors
 /// When the kernel has no free descriptors.
@@ -33,7 +33,8 @@ pub(super) fn let_go(options: SpawnOptions) -> Result<(), Errno> {
 
 /// Copies between standard input and output, and reports errors on standard error; returns the exit code.
 pub(super) fn run(transfer: &Transfer) -> i32 {
-    // A panic must not unwind into the keeper's own frames, whose values do not belong to this process.
+    // A panic must not unwind into the stack frames inherited from the keeper, because this process does not own
+    // their values.
     panic::catch_unwind(|| tell(carry(transfer))).unwrap_or(PANICKED)
 }
 

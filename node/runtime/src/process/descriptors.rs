@@ -15,13 +15,13 @@ const MANY: libc::c_uint = 1024;
 /// The first descriptor after standard input, output and error.
 const FIRST: RawFd = 3;
 
-/// Closes all inherited descriptors except standard input, output and error: otherwise a daemon would keep files,
-/// pipes and locks of its parent open. Call it first in `main`, before anything is opened.
+/// Closes all inherited descriptors except standard input, output and error. Without this, a daemon would keep
+/// files, pipes and locks of its parent open. Call it first in `main`, before anything is opened.
 pub fn close_inherited() {
     close_from(FIRST.unsigned_abs());
 }
 
-/// Marks the descriptors that this process has inherited, so that the programs that it starts do not get them.
+/// Marks all inherited descriptors as close-on-exec, so that programs started by this process do not get them.
 /// Call it first in `main`.
 pub(super) fn keep_from_children() {
     #[expect(unsafe_code, reason = "neither std nor rustix marks a range")]
@@ -39,7 +39,7 @@ fn keep_one(fd: RawFd) {
     #[expect(unsafe_code, reason = "descriptors are known by their numbers")]
     // SAFETY: it was open a moment ago, and no other code is running that could close it.
     let fd = unsafe { BorrowedFd::borrow_raw(fd) };
-    // The descriptor that was used to read the list is closed by now.
+    // Ignore errors: the list includes the descriptor that was used to read it, which is closed by now.
     fcntl_setfd(fd, FdFlags::CLOEXEC).ok();
 }
 
@@ -57,8 +57,8 @@ pub(super) fn keep_input(kept: OwnedFd) {
     close_from(1);
 }
 
-/// Closes everything except these three, which become standard input, output and error. Without an input, standard
-/// input is empty.
+/// Closes everything except these three, which become standard input, output and error. If no input is given,
+/// standard input is empty.
 ///
 /// # Errors
 /// When the kernel has no free descriptors; nothing is closed in that case.

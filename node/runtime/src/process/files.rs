@@ -1,7 +1,7 @@
 //! Directories with the files of a task: its configs, and the secrets of a host program.
 //!
 //! Other programs may already run as the task's user. A new directory is therefore accessible only to this process
-//! until everything in it is complete. All names are looked up relative to a descriptor, without following links.
+//! until all its files are written. All names are looked up relative to a descriptor, without following links.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -47,7 +47,7 @@ pub(super) fn write(
     give(&new, owner).map_err(failed)
 }
 
-/// Replaces the directory with all its files at once. A program that opens a file finds the old or the new
+/// Replaces the directory with all its files at once. A program that opens a file sees either the old or the new
 /// content.
 pub(super) fn replace(
     dir: &Path,
@@ -98,8 +98,8 @@ pub(super) fn open(dir: &Path) -> io::Result<OwnedFd> {
     Ok(openat(CWD, dir, DIRECTORY, Mode::empty())?)
 }
 
-/// Writes one file below a directory that other users cannot enter yet. New subdirectories belong to `owner`, and
-/// so does the file unless it has an owner of its own.
+/// Writes one file below a directory that other users cannot enter yet. New subdirectories belong to `owner`. The
+/// file also belongs to `owner`, unless it specifies its own owner.
 pub(super) fn put(
     dir: &OwnedFd,
     relative: &Path,
@@ -144,8 +144,8 @@ pub(super) fn relative(path: &str) -> Result<PathBuf, Failure> {
     Ok(PathBuf::from(trimmed))
 }
 
-/// Removes the directory; a missing one is not an error. The task's user may have created any tree in it, so this
-/// must not be recursive: the stack of a thread is small.
+/// Removes the directory; a missing one is not an error. This function must avoid recursion, because the task's
+/// user may have created a very deep tree and a thread's stack is small.
 pub(super) fn remove(dir: &Path) -> io::Result<()> {
     container::remove(dir)
 }
@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn a_tree_of_any_depth_is_removed() {
-        // Many disks need milliseconds for each directory that is removed.
+        // Use a directory in memory, because many disks take milliseconds to remove each directory.
         let memory = tempfile::tempdir_in("/dev/shm").or_else(|_none| tempfile::tempdir());
         let home = memory.unwrap();
         let dir = home.path().join("configs");

@@ -1,7 +1,8 @@
 //! Forks the supervisor: creates a process in the cgroup of its task.
 //!
-//! This module has unsafe code, because the fork creates the child in its cgroup. If a process joins a cgroup
-//! later, the kernel waits for an RCU grace period (measured: 8 ms), which is most of the time of a start.
+//! This module has unsafe code, because it creates the child directly in its cgroup. If a process joins a cgroup
+//! later, the kernel waits for an RCU grace period (measured: 8 ms). That wait would take most of the time of a
+//! start.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -28,19 +29,20 @@ pub(super) struct SpawnOptions {
     pub(super) stdout: OwnedFd,
     /// Its standard error.
     pub(super) stderr: OwnedFd,
-    /// Whether its input is a terminal that it controls.
+    /// Whether its input is a terminal, which becomes its controlling terminal.
     pub(super) terminal: bool,
-    /// Copies files instead of becoming a program.
+    /// If set, the process copies files instead of executing a program.
     pub(super) copy: Option<Transfer>,
     /// The program whose namespaces the process joins. With `None`, the requested namespaces are created instead.
     pub(super) beside: Option<OwnedFd>,
-    /// In a container: whether it is the first process of its own pid namespace, regardless of the other
-    /// namespaces that it joins.
+    /// For a container: whether the process is the first one in a new pid namespace, even if it joins other
+    /// namespaces.
     pub(super) first: bool,
 }
 
-/// Sets the usual soft limit of open files, regardless of the daemon's own limit: some programs close all possible
-/// descriptors one by one. A program that needs more can raise the limit itself, up to the hard limit.
+/// Sets the usual soft limit of open files, regardless of the daemon's own limit. A high limit would slow down
+/// programs that close all possible descriptors one by one. A program that needs more can raise the limit itself,
+/// up to the hard limit.
 pub(super) fn limit_open_files() {
     let limits = getrlimit(Resource::Nofile);
     let current = limits.current.map_or(OPEN_FILES, |current| current.min(OPEN_FILES));

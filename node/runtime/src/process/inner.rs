@@ -64,12 +64,13 @@ impl Inner {
 
     /// A handle for the task's supervisor if it is a child of this process.
     pub(super) fn supervisor_of(&self, task: TaskId) -> Option<OwnedFd> {
-        // While this is locked, the supervisor is not reaped, so its process id is valid.
+        // While this lock is held, the supervisor is not reaped, so its process id stays valid.
         let children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
         pidfd_open(*children.get(&task)?, PidfdFlags::empty()).ok()
     }
 
-    /// Reaps the supervisor if it is a child of this process. It ends within moments.
+    /// Reaps the supervisor if it is a child of this process. The supervisor is about to exit, so the wait is
+    /// short.
     pub(super) fn reap(&self, task: TaskId) {
         let child = self.children.lock().unwrap_or_else(PoisonError::into_inner).remove(&task);
         if let Some(child) = child {
@@ -82,7 +83,7 @@ impl Inner {
     }
 }
 
-/// Runs blocking work on the runtime's threads for it.
+/// Runs `work` on tokio's blocking thread pool.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {

@@ -134,7 +134,7 @@ fn write(root: &Path, dir: &RunDir, record: &LaunchRecord) -> io::Result<()> {
     search_permission::make(root)?;
     // Files of an earlier run with this id must not be used.
     container::remove(dir.path())?;
-    // Only root can access it, since programs in the writable layer may be set-user-ID.
+    // Only root may access the directory, because the writable layer may contain set-user-ID programs.
     DirBuilder::new().mode(0o700).create(dir.path())?;
     if let Some(inside) = &record.inside {
         container::prepare(dir.path(), &inside.spec)?;
@@ -145,7 +145,7 @@ fn write(root: &Path, dir: &RunDir, record: &LaunchRecord) -> io::Result<()> {
     dir.write_launch(record)
 }
 
-/// The program is looked up in the image after the container was created.
+/// The program is looked up in the image after the container has been created.
 fn program(
     command: &[String],
     env: &[(String, String)],
@@ -181,7 +181,8 @@ fn mounts(launch: &Launch, spec: &Container) -> Result<Vec<Mount>, Failure> {
     Ok(all)
 }
 
-/// The contents of files that must not be on a disk, for the task's supervisor; `None` if there are none.
+/// Packs the contents of files that must not be written to disk, to pass them to the task's supervisor. `None` if
+/// there are no such files.
 pub(super) fn files(launch: &Launch) -> Result<Option<OwnedFd>, Failure> {
     let files = match &launch.container {
         Some(spec) => mounts(launch, spec)?,
@@ -196,7 +197,7 @@ pub(super) fn files(launch: &Launch) -> Result<Option<OwnedFd>, Failure> {
     packed.map(Some).map_err(failed)
 }
 
-/// Adds the variables that every program of a task can rely on to `given`.
+/// Extends `given` with the variables that every program of a task can rely on.
 fn environment(
     given: Vec<(String, String)>,
     launch: &Launch,
@@ -298,8 +299,8 @@ impl Inside {
         Failure::Container { why }
     }
 
-    /// Drops contents that must not stay in memory. Those for companions are kept, because each start of a
-    /// companion needs them.
+    /// Drops contents that must not stay in memory. The contents for companions are kept, because they are needed
+    /// each time a companion starts.
     pub(super) fn forget(&mut self) {
         for mount in self.spec.mounts.iter_mut().filter(|it| !it.target.starts_with(COMPANIONS)) {
             if let Source::File { content, .. } = &mut mount.source {

@@ -1,6 +1,6 @@
 //! Private namespaces of a task.
 //!
-//! A private pid namespace ends with its first process, so no process in it can survive. The first process is a
+//! A private pid namespace ends with its first process, so no process can outlive the task. The first process is a
 //! fork of the supervisor that sleeps until the supervisor is gone. The user's program is unsuitable for that
 //! role: it would ignore signals for which it has no handler, and it would have to reap orphans.
 
@@ -30,7 +30,7 @@ const NAME: &std::ffi::CStr = c"task-init";
 #[derive(Debug)]
 pub(super) struct Init {
     pid: Pid,
-    /// The other end of its pipe. It closes when the supervisor ends for any reason.
+    /// The supervisor's end of the pipe to that process. The pipe closes when the supervisor ends for any reason.
     _tie: OwnedFd,
 }
 
@@ -44,7 +44,7 @@ impl Init {
         Self::fork(|| ())
     }
 
-    /// Starts the process, which first calls `first`. It can also be used without a new pid namespace.
+    /// Forks the process, which begins by calling `first`. This also works without a new pid namespace.
     pub(super) fn fork(first: impl FnOnce()) -> io::Result<Self> {
         let (theirs, tie) = pipe_with(PipeFlags::CLOEXEC)?;
         match fork()? {
@@ -62,8 +62,8 @@ impl Init {
         self.pid
     }
 
-    /// From now on, forks stay outside of the namespace. The process must call this before it can start threads
-    /// again.
+    /// Makes later forks start outside of the namespace. This process cannot start threads again until it has
+    /// called this function.
     pub(super) fn let_go() -> io::Result<()> {
         let own = File::open("/proc/self/ns/pid")?;
         Ok(thread::move_into_link_name_space(own.as_fd(), Some(LinkNameSpaceType::ProcessID))?)
@@ -72,7 +72,7 @@ impl Init {
 
 impl Drop for Init {
     fn drop(&mut self) {
-        // The kernel ends all processes in the namespace before this one counts as ended.
+        // The kernel ends all other processes in the namespace before it reports the end of the first one.
         kill_process(self.pid, Signal::KILL).ok();
     }
 }
@@ -152,8 +152,8 @@ pub(super) fn share(namespaces: &BTreeSet<Namespace>, program: &OwnedFd) -> Resu
     move_into_thread_name_spaces(program.as_fd(), kinds)
 }
 
-/// Used without root privileges: creates a user namespace in which this user keeps its id and owns the other new
-/// namespaces.
+/// Used without root privileges: creates a user namespace in which this user keeps its id. The user then owns the
+/// other new namespaces.
 fn become_owner() -> io::Result<()> {
     let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
     unshare(UnshareFlags::NEWUSER)?;

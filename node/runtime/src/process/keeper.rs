@@ -2,7 +2,7 @@
 //! output. It ends the program when the task or the daemon ends, or when the user disconnects.
 //!
 //! It is similar to a task's supervisor, but does not outlive the daemon: when the daemon is gone, the keeper's
-//! standard input closes. It first reads what to start; `relay` forwards the data.
+//! standard input closes. The keeper first reads which program to start. After that, `relay` forwards the data.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -72,7 +72,7 @@ fn asked() -> io::Result<(ExecRecord, BytesMut)> {
 fn start(record: &ExecRecord, incoming: BytesMut) -> Result<Relay, StartError> {
     let at = |step: Step| move |error: io::Error| step.failed(&error);
     supervised_task::shelter(&record.launch).map_err(at(Step::Refuge))?;
-    // This is checked before the fork: a program that starts after the task's end is killed at once.
+    // Check this before the fork, because a program that starts after the task has ended is killed at once.
     let task = record.task.open().ok_or_else(|| Step::Group.failed(&gone()))?;
     let (lines, options) = wire(record, &task).map_err(at(Step::Terminal))?;
     isolate::share_pids(&record.launch.namespaces, &task)
@@ -97,7 +97,7 @@ fn gone() -> io::Error {
     rustix::io::Errno::SRCH.into()
 }
 
-/// The keeper's ends of all pipes to the program, and the program's ends.
+/// Creates the pipes to the program. Returns the keeper's ends and the program's ends.
 fn wire(record: &ExecRecord, task: &OwnedFd) -> io::Result<(Lines, SpawnOptions)> {
     let beside = Some(task.try_clone()?);
     if let Some(size) = record.terminal {

@@ -40,14 +40,14 @@ pub(super) struct LaunchRecord {
     pub(super) account: Option<Account>,
     #[serde(with = "path_text")]
     pub(super) workdir: PathBuf,
-    /// Whether the working directory is the task's own one, which other users cannot access by its path.
+    /// Whether the working directory is the task's private one, which other users cannot reach by its path.
     pub(super) own_workdir: bool,
     pub(super) hostname: Option<String>,
     /// Its private namespaces; missing in records of older daemons.
     #[serde(default)]
     pub(super) namespaces: BTreeSet<Namespace>,
     pub(super) group: Group,
-    /// Groups for the supervisor itself.
+    /// The cgroups that the supervisor itself joins.
     #[serde(with = "path_text")]
     pub(super) refuge: Vec<PathBuf>,
     #[serde(with = "path_text")]
@@ -66,7 +66,7 @@ pub(super) struct LaunchRecord {
     /// How it is stopped if no daemon is running.
     #[serde(default)]
     pub(super) stop: Option<StopRecord>,
-    /// The container's settings. The program is then looked up in the image, by the first argument.
+    /// The container's settings. If set, the first argument names the program, which is looked up in the image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) inside: Option<Inside>,
     /// The secrets of a host program, without their contents.
@@ -100,7 +100,8 @@ impl LaunchRecord {
         self.inside.as_ref()?.spec.kept.as_ref()
     }
 
-    /// Whether a user has paused the task. Other tasks are only frozen while they are being killed.
+    /// Whether a user has paused the task. Only standalone containers can be paused. Other tasks are frozen only
+    /// while they are being killed.
     pub(super) fn is_paused(&self) -> bool {
         self.kept().is_some() && self.group.is_frozen()
     }
@@ -131,8 +132,8 @@ impl LaunchRecord {
         tcp.find(|it| it.published == port).map_or(port, |it| it.target)
     }
 
-    /// Time limit for the supervisor's first report: the program may be on a slow disk, and a new volume of a
-    /// container is filled first.
+    /// Time limit for the supervisor's first report. It allows for a program on a slow disk, and for filling a
+    /// container's new volumes.
     pub(super) fn patience(&self) -> Duration {
         let is_volume =
             |mount: &Mount| matches!(mount.source, Source::Volume { .. } | Source::Own {});
@@ -142,7 +143,7 @@ impl LaunchRecord {
         }
     }
 
-    /// Additional time that the supervisor may need between the program's end and its own.
+    /// Additional time that the supervisor may need after the program has ended.
     pub(super) fn cleanup_time(&self) -> Duration {
         let post = self.post.as_ref().map_or(0, |hook| hook.timeout_ms);
         let sidecars = if self.sidecars.is_empty() { Duration::ZERO } else { SIDECAR_GRACE };
@@ -241,7 +242,7 @@ pub(super) struct Secrets {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Inside {
     pub(super) spec: Container,
-    /// The user as given: names are those of the image.
+    /// The user as given. Names are looked up in the image.
     pub(super) user: Option<String>,
     pub(super) groups: Vec<String>,
     /// The task's run directory. For a container that runs beside the task's container, a subdirectory of it.
@@ -330,8 +331,8 @@ impl Apart {
                 tty: false,
                 ..base.clone()
             };
-            // The cgroup of a privileged task allows all devices, so its other containers must get no device
-            // nodes.
+            // The cgroup of a privileged task allows all devices. Its unprivileged containers are therefore
+            // treated as having no device rules, so that they get no device nodes.
             let has_device_rules =
                 inside.has_device_rules && (spec.privileged || !inside.spec.privileged);
             Inside {

@@ -62,8 +62,9 @@ pub(super) fn start(inner: &Inner, asked: &Launch) -> Result<Option<Started>, Fa
 
 /// Starts the supervisor. Returns its process id and the pipe for its report.
 ///
-/// The lock becomes its standard input: it is held until the supervisor ends, even if this daemon ends earlier.
-/// Contents that must not be on a disk are passed as its standard error.
+/// The lock file becomes the supervisor's standard input, so the lock is held until the supervisor ends, even if
+/// this daemon ends earlier. Contents that must not be on a disk are passed in place of the supervisor's standard
+/// error.
 fn spawn(
     inner: &Inner,
     dir: &RunDir,
@@ -105,7 +106,7 @@ fn report(line: File, patience: Duration) -> io::Result<Report> {
         return Err(io::ErrorKind::TimedOut.into());
     }
     let mut text = String::new();
-    // The text is written at once, so it arrives completely.
+    // The supervisor writes the report with a single call, so it arrives in one piece.
     if BufReader::new(line.take(MAX_REPORT)).read_line(&mut text)? == 0 {
         let why = "it ended without a report";
         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));

@@ -1,7 +1,7 @@
 //! Finds where a task listens: compares the sockets of its processes with the kernel's list of listening sockets.
 //!
-//! As a result, a port is reached through a task only if the task itself listens on it, regardless of other
-//! programs on the machine.
+//! As a result, a connection to a task's port is made only if the task itself listens on it, and never reaches
+//! another program on the machine.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -51,7 +51,8 @@ struct Listener {
 /// Blocking.
 ///
 /// # Errors
-/// [`Failure::NotListening`] if the task does not listen on it; with other errors the result is unknown.
+/// [`Failure::NotListening`] if the task does not listen on the port. After any other error, it is unknown whether
+/// the task listens.
 pub(super) fn find(
     inner: &Inner,
     task: TaskId,
@@ -61,7 +62,7 @@ pub(super) fn find(
     let (start, launch) = usage::running(inner, task)?;
     let real = launch.real_port(port);
     let processes = || processes(&start, &launch.group, task);
-    // The task's network is that of its program; other networks that its processes create are ignored.
+    // The task's network is the network of its main program. Other networks that its processes create are ignored.
     let pid = processes().next().unwrap_or_default();
     let tables = ["tcp", "tcp6"].map(|table| format!("/proc/{pid}/net/{table}"));
     let all: Vec<Listener> = tables.iter().flat_map(|table| listeners(table)).collect();
@@ -87,8 +88,8 @@ fn processes(start: &StartRecord, group: &Group, task: TaskId) -> impl Iterator<
     program.into_iter().chain(others)
 }
 
-/// The sockets in `among` that these processes have open. The search stops as early as possible: a server may
-/// have thousands of connections, but opened its listening sockets before them.
+/// Finds the sockets in `among` that these processes have open. The search stops as early as possible: a server
+/// may have thousands of connections, but its listening sockets come first because it opened them first.
 fn held(
     processes: impl Iterator<Item = i32>,
     among: &BTreeSet<u64>,
@@ -118,8 +119,8 @@ fn held(
     found
 }
 
-/// Whether access to a running process was denied. A process that is ending causes the same error after its memory
-/// has been freed.
+/// Whether access to a running process was denied. The error alone does not show this, because an ending process
+/// causes the same error once its memory has been freed.
 fn hides(pid: i32, error: &io::Error) -> bool {
     let lives = || Stat::read(pid).is_some_and(|stat| stat.resident_pages > 0);
     error.kind() == io::ErrorKind::PermissionDenied && lives()
@@ -134,8 +135,8 @@ fn sockets(pid: i32) -> io::Result<impl Iterator<Item = u64>> {
     }))
 }
 
-/// The listening sockets in the network of a process. The kernel lists them before the connected ones, of which
-/// there may be a hundred thousand.
+/// The listening sockets in the network of a process. The kernel lists them first, so the connected sockets need
+/// not be read. There may be a hundred thousand of those.
 fn listeners(table: &str) -> Vec<Listener> {
     let Ok(file) = File::open(table) else { return Vec::new() };
     let lines = BufReader::new(file).lines().map_while(Result::ok);
@@ -175,16 +176,16 @@ fn address(text: &str) -> Option<IpAddr> {
     }
 }
 
-/// The addresses at which a connection to `port` can reach one of the sockets `own`. This is not guaranteed if
-/// several sockets share an address (`SO_REUSEPORT`), because the kernel then chooses one of them.
+/// The addresses at which a connection to `port` can reach one of the `own` sockets. Reaching it is not guaranteed
+/// if several sockets share an address (`SO_REUSEPORT`), because the kernel then chooses one of them.
 fn ways(all: &[Listener], own: &BTreeSet<u64>, port: u16) -> Vec<SocketAddr> {
     let there = || all.iter().filter(|it| it.at.port() == port);
     let mine = there().filter(|it| own.contains(&it.inode));
     let mut ways: Vec<_> = mine.flat_map(|it| reachable(it.at)).collect();
     ways.sort_by_key(|way| (!way.ip().is_loopback(), *way));
     ways.dedup();
-    // Another socket may match better: a socket on all addresses of both families only gets connections that no
-    // other socket takes.
+    // Another socket may match better. A wildcard socket for both address families gets only the connections that
+    // no other socket takes.
     ways.retain(|way| {
         let closest = |mine: bool| {
             let those = there().filter(|it| own.contains(&it.inode) == mine);
@@ -195,8 +196,8 @@ fn ways(all: &[Listener], own: &BTreeSet<u64>, port: u16) -> Vec<SocketAddr> {
     ways
 }
 
-/// The addresses for connecting to `addr`. A socket on all addresses is reached at the loopback address, for both
-/// families if it listens on both.
+/// The addresses for connecting to `addr`. A wildcard socket is reached at the loopback address of each family on
+/// which it listens.
 fn reachable(addr: SocketAddr) -> Vec<SocketAddr> {
     let (four, six) = (IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST));
     let ways = match addr.ip() {

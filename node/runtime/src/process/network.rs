@@ -1,5 +1,5 @@
 //! The interface of a task in the networks of the cluster. A host program also gets its own network namespace, and
-//! files that point it to the DNS server in that namespace.
+//! configuration files that point the program to the DNS server in that namespace.
 
 use std::fs;
 use std::io;
@@ -20,7 +20,7 @@ use crate::{Interface, container};
 /// The host's files that programs use to look up names.
 const FILES: [&str; 4] =
     ["/etc/hosts", "/etc/resolv.conf", "/etc/nsswitch.conf", "/var/run/nscd/socket"];
-/// This many entries at the start of `FILES` must exist.
+/// The number of entries at the start of `FILES` that must exist.
 const NEEDED: usize = 2;
 
 /// The directory on which a file system with the replacement files is briefly mounted.
@@ -35,8 +35,9 @@ pub(super) fn connect(launch: &LaunchRecord) -> io::Result<()> {
     Ok(Client::new(data_plane).attach(launch.task, addresses.clone())?)
 }
 
-/// Removes the interface of an ended task. It usually disappears with the task's network namespace. If another
-/// container keeps that namespace, it would get the packets of the next task that has the address. Blocking.
+/// Removes the interface of an ended task. The interface usually disappears with the task's network namespace. But
+/// if another container keeps that namespace alive, that container would get the packets for the next task with
+/// the same address. Blocking.
 pub(super) fn disconnect(launch: &LaunchRecord) {
     let Some(Interface { data_plane, .. }) = &launch.interface else { return };
     if let Err(error) = Client::new(data_plane).detach(launch.task) {
@@ -52,7 +53,7 @@ pub(super) fn disconnect(launch: &LaunchRecord) {
 pub(super) fn enter(launch: &LaunchRecord) -> io::Result<()> {
     let Some(interface) = &launch.interface else { return Ok(()) };
     unshare(UnshareFlags::NEWNS | UnshareFlags::NEWNET)?;
-    // Later mounts on the host still appear.
+    // Mounts that the host adds later still appear in this namespace.
     mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)?;
     set_loopback_up()?;
     connect(launch)?;
@@ -68,7 +69,7 @@ pub(super) fn enter(launch: &LaunchRecord) -> io::Result<()> {
     replace(&files.collect::<Vec<_>>())
 }
 
-/// Joins the network of the task's program, and sees the same files.
+/// Joins the network of the task's program, and its mount namespace so as to see the same files.
 ///
 /// # Errors
 /// When the kernel refuses it.
@@ -82,7 +83,7 @@ pub(super) fn share(launch: &LaunchRecord, program: &OwnedFd) -> Result<(), Errn
     }
 }
 
-/// Mounts other files in place of those of the host, for this process and its children.
+/// Mounts replacements over the host's files, visible only to this process and its children.
 fn replace(files: &[(&'static str, String)]) -> io::Result<()> {
     let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
     mount("files", STAGE, "tmpfs", flags, Some(c"mode=755,size=1m"))?;

@@ -11,11 +11,12 @@ use super::launch_record::{LaunchRecord, Peers};
 use super::processes::{ProcessRef, boot_id};
 use super::record::RunDir;
 
-/// The number of searches for a container, and the pause between them. After a reboot, all containers start at
-/// the same time.
+/// The number of attempts to find a container, and the pause between them. Retries are needed because all
+/// containers start at the same time after a reboot.
 const SEARCHES: (u32, Timespec) = (50, Timespec { tv_sec: 0, tv_nsec: 100_000_000 });
 
-/// Sets the peers of a container. With the network of a peer, it also gets the peer's hosts and DNS settings.
+/// Sets the peers of a container. If the container shares a peer's network, it also gets that peer's hosts and DNS
+/// settings.
 ///
 /// # Errors
 /// `ESRCH` if a peer does not run.

@@ -91,7 +91,7 @@ struct Finder<'a> {
 }
 
 impl Finder<'_> {
-    /// The path of the program of `command`. If a pre hook runs first, a program that is given by its path need
+    /// Finds the program that `command` names. If a pre hook runs first, a program that is given by its path need
     /// not exist yet, because the hook may create it.
     fn find(&self, command: &[String], behind_hook: bool) -> Result<PathBuf, Failure> {
         let name = command.first().ok_or(Failure::EmptyCommand)?;
@@ -165,7 +165,7 @@ pub(super) fn without_nul(command: &[String], env: &[(String, String)]) -> Resul
     Err(Failure::NotExecutable { program, why })
 }
 
-/// The account to change to, if any, and the variables for its user.
+/// The account that the program runs as, if it has to change, and the variables that describe the user.
 pub(super) fn whom(
     user: Option<&str>,
     more: &[String],

@@ -1,7 +1,7 @@
 //! Probes a process task. Network probes reach only the task's own sockets.
 //!
-//! A small separate process ([`prober`]) runs a command, and this module only waits for it. As a result, nothing
-//! is left behind if the daemon is killed during the probe.
+//! A small separate process ([`prober`]) runs the command of a probe, and this module only waits for that process.
+//! As a result, nothing is left behind if the daemon is killed during the probe.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -21,7 +21,7 @@ use super::{Inner, adjust, blocking, connect, control, prober};
 use crate::probe;
 use crate::{Answer, Failure};
 
-/// Additional time for the prober: to start, and to kill processes that hang.
+/// Additional time that the prober gets for starting up and for killing processes that hang.
 const MARGIN: Duration = Duration::from_secs(4);
 /// Size limit; an answer is much smaller.
 const ANSWER_MAX: u64 = 4096;
@@ -96,8 +96,8 @@ fn has_ended(inner: &Inner, task: TaskId) -> Result<bool, Failure> {
     Ok(matches!(state, State::Running { start, .. } if start.known_end().is_some()))
 }
 
-/// Starts a prober for the command `words`. If the future is dropped, its end of the pipe closes, and the prober
-/// kills everything that it started.
+/// Starts a prober for the command `words`. If the future is dropped, the daemon's end of the pipe closes, and the
+/// prober kills everything that it started.
 async fn ask(
     inner: &Inner,
     task: TaskId,

@@ -1,8 +1,8 @@
 //! The prober: a small process that runs one probe's command as a part of a task, with a time limit, and then
 //! kills everything that the command left running.
 //!
-//! It is a child of the daemon and does not outlive it: its standard input is a pipe from the daemon. One thread,
-//! no async runtime. The daemon interprets the answer.
+//! The prober is a child of the daemon. It exits when the daemon ends, because its standard input is a pipe from
+//! the daemon. It has one thread and no async runtime. The daemon interprets the answer.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -30,7 +30,7 @@ use crate::probe::{Answer, OUTPUT_MAX, late};
 /// The first argument with which this binary becomes a prober. It is followed by the run directory, the time limit
 /// in milliseconds, and the command.
 pub(super) const ARGUMENT: &str = "task-probe";
-/// The name of its process, so that `killall swarm` does not affect it.
+/// The prober's process name. It differs from the daemon's, so that `killall swarm` does not kill the prober.
 const NAME: &std::ffi::CStr = c"task-probe";
 
 /// Runs one probe and writes its [`Answer`] to standard output.
@@ -100,7 +100,7 @@ impl Question {
     }
 }
 
-/// Starts the command beside the program of `task`, in its namespaces, and waits for it.
+/// Starts the command in the namespaces of the task's program, and waits for the command to end.
 fn attend(record: &LaunchRecord, task: OwnedFd, within: Duration) -> Result<Answer, Answer> {
     let began = now();
     let broken = |error: io::Error| Answer::Unknown(format!("cannot wait for the probe: {error}"));
@@ -193,7 +193,7 @@ impl Said {
     /// Reads the available output.
     fn listen(&mut self) {
         let mut part = [0; OUTPUT_MAX];
-        // The number of reads is limited, so that the deadline is checked.
+        // Limit the number of reads, so that endless output cannot keep the deadline from being checked.
         for _turn in 0..16 {
             match self.output.read(&mut part) {
                 Ok(length) if length > 0 => {

@@ -21,8 +21,8 @@ use crate::cgroup::Part;
 /// Number of passes for finding processes that were forked while the others were being stopped.
 const STOP_ROUNDS: usize = 50;
 
-/// How often killing the remaining processes is retried: after 0.5 ms, then after twice as long each time up to 32
-/// ms, about 2 s in total.
+/// Number of attempts to kill the remaining processes. The pause between attempts starts at 0.5 ms and doubles up
+/// to 32 ms, which takes about 2 s in total.
 const REAP_ROUNDS: u32 = 64;
 const REAP_PAUSE_NS: i64 = 500_000;
 const REAP_DOUBLINGS: u32 = 6;
@@ -45,7 +45,8 @@ impl ProcessRef {
     /// A handle for it, if it still exists.
     pub(super) fn open(self) -> Option<OwnedFd> {
         let fd = pidfd_open(Pid::from_raw(self.pid)?, PidfdFlags::empty()).ok()?;
-        // Check after opening the handle, because an open handle always refers to the same process.
+        // Check the start time after opening the handle, because from then on the handle cannot refer to another
+        // process.
         let stat = Stat::read(self.pid)?;
         (stat.start_ticks == self.start_ticks).then_some(fd)
     }
@@ -80,7 +81,7 @@ impl Stat {
         Self::parse(&String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
     }
 
-    /// The name in parentheses may contain anything, so the fields are counted from its end.
+    /// The name in parentheses may contain anything, so the fields are counted from the end of the name.
     fn parse(text: &str) -> Option<Self> {
         let pid = text.split(' ').next()?.parse().ok()?;
         let rest: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
@@ -148,8 +149,8 @@ pub(super) fn kill_all(find: impl Fn() -> BTreeSet<i32>) {
     }
 }
 
-/// Kills and reaps all descendants of this process; `at_once` may kill most of them first. Gives up on processes
-/// that hang in the kernel.
+/// Kills and reaps all descendants of this process; `at_once` may first kill most of them in one step. Gives up on
+/// processes that hang in the kernel.
 pub(super) fn end_tree(at_once: impl Fn() -> bool) {
     for round in 0..REAP_ROUNDS {
         loop {
@@ -178,8 +179,8 @@ pub(super) fn end_others(spared: &[Pid], at_once: impl Fn() -> bool) {
         found
     };
     for round in 0..REAP_ROUNDS {
-        // This is needed even if nothing was found: a task's group may also have probes, which are descendants of
-        // the daemon.
+        // Kill the group even if no descendant was found. A task's group may also contain probes, which are
+        // descendants of the daemon.
         at_once();
         while let Ok(Some(_reaped)) = wait(WaitOptions::NOHANG) {}
         if others().is_empty() {
@@ -198,7 +199,7 @@ pub(super) fn end_part(part: &Part) {
         false
     });
     for round in 0..REAP_ROUNDS {
-        // This succeeds only when the last process has left.
+        // Removing the group succeeds only once its last process has left.
         if part.remove().is_ok() {
             return;
         }
@@ -243,7 +244,8 @@ fn pause(round: u32) {
     rustix::event::poll(&mut [], Some(&pause)).ok();
 }
 
-/// The current time, for the small processes beside a task: they are not part of simulations.
+/// The real current time. The small processes beside a task are not part of simulations, so they need no injected
+/// clock.
 pub(super) fn now() -> Instant {
     #[expect(clippy::disallowed_methods, reason = "each of them is a process of its own")]
     Instant::now()

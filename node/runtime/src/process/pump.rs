@@ -41,10 +41,11 @@ pub(super) fn pump(
     mut log: LogWriter,
     mut console: Option<Console>,
 ) {
-    // It is not filled with zeros, so a program with little output takes little memory.
+    // The buffer is not zeroed, so a program with little output uses little memory.
     let mut chunk = Vec::with_capacity(CHUNK);
     while !open.is_empty() {
-        // `poll` always reports a pipe without writers, so the rest is read even if a client is behind.
+        // `poll` always reports a pipe that has no writers left, so the final output is read even if a client is
+        // behind.
         let is_behind = console.as_ref().is_some_and(Console::is_behind);
         let wanted = if is_behind { PollFlags::empty() } else { PollFlags::IN };
         let mut polled: Vec<PollFd<'_>> =

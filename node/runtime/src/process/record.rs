@@ -1,9 +1,9 @@
 //! The run directory of one task and the records in it.
 //!
-//! The daemon writes `launch`; the supervisor writes `start` and `exit`, and holds `lock` while it lives. `wanted`
-//! is removed to stop a task whose program waits for its pre hook. `shutdown` exists if the task ended because its
-//! machine shut down. Nothing is synced: after a power cut no process of the task is running, and a missing or
-//! damaged record then means "lost".
+//! The daemon writes `launch`; the supervisor writes `start` and `exit`, and holds `lock` for as long as it runs.
+//! `wanted` is removed to stop a task whose program waits for its pre hook. `shutdown` exists if the task ended
+//! because its machine shut down. Nothing is synced: after a power cut no process of the task is running, and a
+//! missing or damaged record then means "lost".
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -123,7 +123,7 @@ impl RunDir {
     /// Reserves the space for the exit record.
     pub(super) fn reserve_exit(&self) -> io::Result<File> {
         let file = create(&self.0.join("exit.new"))?;
-        // Not every file system supports this; then a full disk may lose the record.
+        // Not every file system supports preallocation. Without it, a full disk may lose the record.
         fallocate(&file, FallocateFlags::empty(), 0, EXIT_ROOM).ok();
         Ok(file)
     }
@@ -185,7 +185,8 @@ impl RunDir {
         Ok(dir)
     }
 
-    /// Takes the lock if it is free. A supervisor inherits it, so it is released when the supervisor ends.
+    /// Takes the lock if it is free. The supervisor inherits the lock, which is therefore released when the
+    /// supervisor ends.
     pub(super) fn lock(&self) -> io::Result<Option<File>> {
         self.try_lock(FlockOperation::NonBlockingLockExclusive)
     }
@@ -260,7 +261,7 @@ mod tests {
         dir.write_start(&start).unwrap();
         let exit = Exit { signal: Some(9), oom_killed: true, ..Exit::lost(at) };
         dir.write_end(dir.reserve_exit().unwrap(), &End::Exited(exit)).unwrap();
-        // The text is followed by its checksum as white space.
+        // The text is followed by its checksum, which is encoded as white space.
         let text =
             |name: &str| fs::read_to_string(home.path().join(name)).unwrap().trim_end().to_owned();
         assert_eq!(

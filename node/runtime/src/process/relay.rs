@@ -1,7 +1,7 @@
 //! Forwards chunks between the daemon and a keeper's program, until the daemon, the program or the task ends.
 //!
-//! One thread, one poll. Nothing is read while earlier data waits to be written, so memory is limited and each
-//! side can slow down the other. A side that ends is noticed even while data is waiting.
+//! The relay is a single-threaded poll loop. Nothing is read while earlier data waits to be written, so memory is
+//! limited and each side can slow down the other. The relay notices when a side ends, even while data is waiting.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::chunk::{Chunk, DATA_MAX, Ended};
 const WAITING_MAX: usize = 64 << 10;
 /// Interval for reaping orphans of the program, which the keeper adopts.
 const REAP: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
-/// Time limit for the last output: a process that the keeper cannot kill may still have the pipe open.
+/// Time limit for reading the final output. A process that the keeper cannot kill may keep the pipe open.
 const DRAIN: Duration = Duration::from_secs(2);
 /// The most output that a terminal buffers.
 const TERMINAL_MAX: usize = 64 << 10;
@@ -145,8 +145,8 @@ impl Relay {
         }
     }
 
-    /// Forwards the remaining output. It takes no more than the pipes can hold, even if a process that could not
-    /// be killed keeps writing.
+    /// Forwards the remaining output. Reads no more than the pipes can hold, even if a process that could not be
+    /// killed keeps writing.
     fn drain(&mut self) -> Result<(), Errno> {
         self.lines.input = None;
         let mut held = [&self.lines.output, &self.lines.errors].map(capacity);
@@ -337,7 +337,7 @@ fn capacity(line: &Option<OwnedFd>) -> usize {
     fcntl_getpipe_size(line).unwrap_or(TERMINAL_MAX)
 }
 
-/// Reads the program's output; returns the number of bytes. At its end the pipe is closed.
+/// Reads the program's output; returns the number of bytes. Closes the pipe at the end of the output.
 fn collect(
     line: &mut Option<OwnedFd>,
     chunk: fn(Bytes) -> Chunk,
@@ -352,7 +352,7 @@ fn collect(
             return count;
         }
         Err(Errno::AGAIN | Errno::INTR) => {}
-        // A terminal that no process has open any more fails with EIO.
+        // Reading from a terminal fails with EIO once no process has it open.
         Ok(_) | Err(_) => *line = None,
     }
     0

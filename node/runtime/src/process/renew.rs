@@ -54,7 +54,7 @@ pub(super) fn renew(inner: &Inner, launch: &Launch, signal: Signal) -> Result<()
         replace_mounted(inner, &dir, contents)?;
     }
     control::signal(inner, launch.task, signal)?;
-    // If the disk is full, the next daemon repeats the signal.
+    // If the disk is full, the new version is not recorded, and the next daemon sends the signal again.
     let files_version = launch.files_version.clone();
     dir.write_launch(&LaunchRecord { files_version, ..record }).ok();
     Ok(())
@@ -102,7 +102,8 @@ fn replace(dir: &RunDir) -> io::Result<()> {
         container::hide();
         isolate::unshare(UnshareFlags::NEWNS)?;
         mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
-        // This mounts a file system over the run directory, whose files are not accessible afterwards.
+        // This mounts a file system over the run directory, so the directory's files are not accessible
+        // afterwards.
         let new = Replacement::of_container(dir.path(), &inside.spec.mounts)?;
         return replace_everywhere(&new, supervisor, &launch, host);
     }
@@ -116,8 +117,8 @@ fn replace(dir: &RunDir) -> io::Result<()> {
     files::replace(&secrets.dir, &files, launch.account.as_ref()).map_err(io::Error::other)
 }
 
-/// Replaces the files in all mount namespaces of the task except `host`. Programs with private namespaces have
-/// their own copies of the mounts, and so do hooks and sidecars with their own images.
+/// Replaces the files in all mount namespaces of the task except `host`. A task may have several: programs with
+/// private namespaces have their own copies of the mounts, as do hooks and sidecars with their own images.
 fn replace_everywhere(
     new: &Replacement,
     supervisor: i32,

@@ -159,7 +159,8 @@ impl NotStarted {
             Self::Missing => {
                 let program = launch.arguments.first().cloned().unwrap_or_default();
                 let found = resolve::in_task(&program, &launch.env, &launch.workdir);
-                // If the program exists by now, this message is used instead.
+                // Repeat the search to get a precise error. If the program exists by now, fall back to this
+                // message.
                 let hint = " when its pre hook had ended".to_owned();
                 found.err().unwrap_or(Failure::NotFound { program, hint })
             }
@@ -178,7 +179,7 @@ impl NotStarted {
     }
 }
 
-/// The words of a command, as many as fit.
+/// The words of a command, shortened to fit in an error message.
 fn in_short(words: &[String]) -> String {
     let mut text = words.join(" ");
     if text.len() > COMMAND_MAX {

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 
 use super::{children, descriptors, keeper, prober, renew, supervisor, zygote};
 
-/// Runs as a supervisor, a zygote, a keeper, a prober or a renewer if `arguments` (the program's name first) say
-/// so. Call it first in `main`, before any thread is started.
+/// Runs as a supervisor, a zygote, a keeper, a prober or a renewer if `arguments` ask for that role. The first
+/// argument is the program's name. Call it first in `main`, before any thread is started.
 ///
-/// Programs that this process starts later do not get the descriptors that it has inherited.
+/// This function also keeps inherited descriptors from being passed to programs that this process starts later.
 pub fn run_if_asked(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     children::keep_ended();
     descriptors::keep_from_children();

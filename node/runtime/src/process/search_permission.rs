@@ -1,5 +1,5 @@
-//! Gives a task's user access to the task's own directory, through directories of the daemon that the user must
-//! not read.
+//! Lets a task's user reach the task's own directory. The path leads through directories of the daemon that the
+//! user must not read.
 //!
 //! The kernel requires search permission (`x`) on each directory of a path. Without it, a program can work in its
 //! directory but cannot use its path.
@@ -22,17 +22,18 @@ const STICKY: u32 = 0o1000;
 /// New files get the directory's group.
 const SET_GROUP: u32 = 0o2000;
 
-/// Creates a directory of the daemon, with its parents, through which other users may pass.
+/// Creates a directory of the daemon and its parents. Other users may pass through the directory.
 ///
 /// # Errors
-/// Also when it belongs to another user, who could read or replace everything in it.
+/// When the directory cannot be created, or belongs to another user. That user could read or replace everything in
+/// it.
 pub(super) fn make(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(PASSABLE).create(dir)?;
     let opened = File::open(dir)?;
     let (found, user) = (opened.metadata()?, geteuid());
     let is_shared = found.uid() == 0 && found.mode() & STICKY != 0;
     if found.uid() == user.as_raw() || user.is_root() {
-        // This does not depend on the umask of the daemon.
+        // Set the mode explicitly, so that it does not depend on the daemon's umask.
         match found.mode() & 0o7777 {
             PASSABLE => Ok(()),
             _ => opened.set_permissions(Permissions::from_mode(PASSABLE)),
@@ -45,15 +46,17 @@ pub(super) fn make(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Lets other users pass through the data directory, after removing their access to everything in it except
+/// Lets other users pass through the data directory, but first removes their access to everything in it except
 /// `tasks`.
 ///
-/// The data directory's group gets no additional access: the node's socket is open to its group.
+/// The data directory's group gets no additional access, because the node's socket is open to members of the
+/// socket's group.
 pub(super) fn open(tasks: &Path) -> io::Result<()> {
     let Some(data_dir) = tasks.parent() else { return Ok(()) };
     let found = fs::metadata(data_dir)?;
     let mode = found.mode() & 0o7777;
-    // If the socket's group differed from the directory's, the members of the socket's group would gain access.
+    // Proceed only if the socket has the same group as the directory. If it had another group, the members of that
+    // group would gain access to the socket.
     let is_safe = found.gid() == getegid().as_raw() || mode & SET_GROUP != 0;
     if mode & SEARCH != 0 || !is_safe {
         return Ok(());

@@ -1,8 +1,8 @@
 //! Secrets of a host program: files in memory that only its task can read.
 //!
 //! The daemon passes their contents to the supervisor in memory. If the supervisor runs as root, it creates a
-//! mount namespace with a tmpfs that ends with the task. Without root, the files are in an in-memory directory
-//! that only the user may enter, and are removed when the task has ended.
+//! mount namespace with a tmpfs that disappears when the task ends. Without root, the files are in an in-memory
+//! directory that only the user may enter, and are removed when the task has ended.
 
 use std::ffi::CString;
 use std::fs;
@@ -26,7 +26,7 @@ const TMPFS_MAGIC: FsWord = 0x0102_1994;
 const PAGE: u64 = 4096;
 const PLAIN: MountFlags = MountFlags::NOSUID.union(MountFlags::NODEV).union(MountFlags::NOEXEC);
 
-/// The files in the form for the supervisor. The task's user becomes the owner of files without one.
+/// Converts the files to the form that the supervisor needs. Files without an owner are given to the task's user.
 pub(super) fn files(
     secrets: &[ConfigFile],
     account: Option<&Account>,
@@ -80,8 +80,8 @@ impl Secrets {
         Ok(())
     }
 
-    /// Writes the files on a read-only tmpfs that only this process and its descendants see; `false` if a sandbox
-    /// does not allow it.
+    /// Writes the files on a read-only tmpfs that only this process and its descendants see. Returns `false` if a
+    /// sandbox forbids the mount.
     pub(super) fn mount(&self, account: Option<&Account>) -> io::Result<bool> {
         if mount_own(&self.dir, self.size()).is_err() {
             return Ok(false);
@@ -91,7 +91,7 @@ impl Secrets {
         Ok(true)
     }
 
-    /// Writes the files to the directory, which other users cannot enter yet, or cannot change.
+    /// Writes the files to the directory. Other users either cannot enter it yet or cannot change it.
     fn fill(&self, account: Option<&Account>) -> io::Result<OwnedFd> {
         let dir = files::open(&self.dir)?;
         if fstatfs(&dir)?.f_type != TMPFS_MAGIC {
@@ -130,12 +130,12 @@ impl Secrets {
         PAGE + self.files.iter().map(size).sum::<u64>()
     }
 
-    /// Runs in the supervisor after the task's end: removes the files if they are not on a tmpfs of the task's
-    /// own.
+    /// Runs in the supervisor after the task's end: removes the files unless they are on the task's own tmpfs.
     pub(super) fn clear(&self) {
         for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
             let path = entry.path();
-            // This fails on the tmpfs, which is read-only and ends with this process.
+            // Removal fails on the tmpfs, which is read-only. That is harmless, because the tmpfs disappears with
+            // this process.
             fs::remove_file(&path).or_else(|_dir| container::remove(&path)).ok();
         }
     }

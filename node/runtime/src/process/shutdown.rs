@@ -14,8 +14,8 @@ use super::launch_record::StopRecord;
 use super::processes::{now, send};
 use super::record::RunDir;
 
-/// If a program ends at most this long before its supervisor gets the signal, the same shutdown is assumed to have
-/// ended it.
+/// If a program ends no more than this long before its supervisor gets SIGTERM, the shutdown is assumed to have
+/// ended the program too.
 const TOGETHER: Duration = Duration::from_secs(1);
 
 /// The state of one task's shutdown.
@@ -38,7 +38,7 @@ enum State {
 }
 
 impl Shutdown {
-    /// A running task that is stopped in this way.
+    /// The initial state for a running task. `stop` says how the task is stopped.
     pub(super) fn new(stop: StopRecord) -> Self {
         Self { stop, state: State::Runs }
     }
@@ -72,7 +72,8 @@ impl Shutdown {
         }
     }
 
-    /// Kills `program` if its grace period is over. Its remaining processes are killed after its end.
+    /// Kills `program` if its grace period is over. The task's other processes are killed once the program has
+    /// ended.
     pub(super) fn enforce(&mut self, program: Option<Pid>) {
         if self.due().is_some_and(|due| due <= now()) {
             program.map(|program| kill_process(program, rustix::process::Signal::KILL));
@@ -85,7 +86,8 @@ impl Shutdown {
         self.state = State::Ended { at: now() };
     }
 
-    /// Call it before the task's end is recorded: the program may get the signal before the supervisor does.
+    /// Handles a pending SIGTERM. Call this before recording the task's end, because the program may get the
+    /// signal before the supervisor does.
     pub(super) fn finish(&mut self, dir: &RunDir, children: &Children) {
         if children.is_terminated() {
             self.begin(dir, None, Reach::Everyone);

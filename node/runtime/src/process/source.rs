@@ -9,8 +9,8 @@ pub(super) struct Source {
     beside: Option<Beside>,
 }
 
-/// Output of a program other than the task's own. Its lines are marked, and are written only as whole lines, since
-/// other programs write to the same log at the same time.
+/// Output of a program other than the task's main program. Its lines are marked, and are written only as whole
+/// lines, since other programs write to the same log at the same time.
 #[derive(Debug)]
 struct Beside {
     mark: Vec<u8>,
@@ -24,7 +24,7 @@ impl Source {
         Self { stream, beside: None }
     }
 
-    /// For a program beside it. Every line begins with `mark`; empty ones are skipped.
+    /// The source for any other program of the task. Every line begins with `mark`, and empty lines are skipped.
     pub(super) fn beside(stream: LogStream, mark: &str) -> Self {
         let mark = mark.as_bytes().to_vec();
         Self { stream, beside: Some(Beside { line: mark.clone(), mark }) }

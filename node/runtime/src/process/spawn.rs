@@ -40,7 +40,8 @@ pub(super) fn spawn(launch: &LaunchRecord, mut options: SpawnOptions) -> Result<
         let error = match prepare_child(launch, &options, late, supervisor) {
             Ok(()) => match options.copy.take() {
                 Some(transfer) => match copy::let_go(options) {
-                    // The pipe for errors is closed with all others, which signals success.
+                    // The error pipe has been closed along with all other descriptors. To the parent, that signals
+                    // success.
                     Ok(()) => leave(copy::run(&transfer)),
                     Err(error) => Step::Execute.failed(&error.into()),
                 },
@@ -80,8 +81,8 @@ fn execute(launch: &LaunchRecord, options: SpawnOptions) -> io::Error {
         .exec()
 }
 
-/// Runs in the child: every step up to the program. `late` is the v2 group to join if the child was not created in
-/// it.
+/// Runs in the child, and performs every step before the program is executed. `late` is the v2 group to join if
+/// the child was not created in it.
 fn prepare_child(
     launch: &LaunchRecord,
     options: &SpawnOptions,
@@ -117,8 +118,8 @@ fn prepare_child(
         (Some(hostname), None) => set_hostname(hostname).map_err(at(Step::Hostname))?,
         (None, _) => {}
     }
-    // The task's own directory is only accessible to root, so it is entered before the change of user; any other
-    // directory must be accessible to the task's user.
+    // Only root can reach the task's own directory, so enter it before changing the user. Any other directory must
+    // be accessible to the task's user.
     let enter =
         || std::env::set_current_dir(&launch.workdir).map_err(|error| (Step::Workdir, error));
     if launch.own_workdir {
@@ -135,7 +136,8 @@ fn prepare_child(
     }
     // This is set after the change of user, because that change would clear it.
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(at(Step::Bond))?;
-    // In a private pid namespace, the parent is not visible while it runs, so `getppid` returns `None`.
+    // In a private pid namespace, the parent process is not visible, so `getppid` returns `None` as long as the
+    // parent runs.
     let bond = (!launch.namespaces.contains(&Namespace::Pid)).then_some(supervisor);
     if getppid() != bond {
         return Err((Step::Bond, io::ErrorKind::BrokenPipe.into()));

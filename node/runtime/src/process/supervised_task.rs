@@ -66,7 +66,7 @@ impl SupervisedTask {
 }
 
 /// Locks the files of a standalone container until this process ends, because a layer must not be mounted twice.
-/// Waits up to 5 s for the lock, because a file copy may still hold it.
+/// Waits up to 5 s for the lock, because a file copy may still hold the lock.
 fn lock_kept(path: &std::path::Path, spec: &crate::Container) -> io::Result<()> {
     const PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 10_000_000 };
     const TRIES: u32 = 500;
@@ -120,14 +120,14 @@ pub(super) fn wall_clock() -> Timestamp {
 /// Detaches this process from everything that could end it together with the daemon, and sets the process name to
 /// `name`. Forks have to call it again.
 pub(super) fn detach(name: &std::ffi::CStr) {
-    // The process is not a session leader yet. If one of these calls fails, the process still works, but with less
-    // protection.
+    // `setsid` is allowed, because this process is not a session leader yet. If one of these calls fails, the
+    // process still works, but with less protection.
     rustix::process::setsid().ok();
     rustix::thread::set_name(name).ok();
     set_child_subreaper(Some(getpid())).ok();
 }
 
-/// Protects this process and its forks from the out-of-memory killer, if it may do that.
+/// Protects this process and its forks from the out-of-memory killer, if it has the permission.
 pub(super) fn protect() {
     fs::write("/proc/self/oom_score_adj", "-500").ok();
 }
@@ -170,8 +170,8 @@ pub(super) fn tell(report: &Report) {
 pub(super) fn exit(launch: &LaunchRecord, status: Option<WaitStatus>, at: Timestamp) -> Exit {
     let code = status.and_then(WaitStatus::exit_status);
     let signal = status.and_then(WaitStatus::terminating_signal);
-    // The out-of-memory killer may have hit a child, or another process beside the program, so also check how the
-    // program ended. A shell exits with 128 + SIGKILL if its last child was killed.
+    // The out-of-memory killer may have hit a child of the program or another process in the task, so also check
+    // how the program ended. A shell exits with 128 + SIGKILL if its last child was killed.
     let kill = Signal::KILL.as_raw();
     let was_killed = signal == Some(kill) || code == Some(128 + kill);
     let oom_killed = was_killed && launch.group.had_oom_kill();

@@ -1,9 +1,9 @@
 //! The supervisor: a small process that starts one task's program, stores its output, reaps it and records its
 //! end. It outlives the daemon.
 //!
-//! The daemon reads its files, and sends signals directly to the program. Only SIGTERM is for the supervisor
-//! itself: it then stops its task. No async runtime, and one thread until the program runs. `staged` handles tasks
-//! with hooks or sidecars.
+//! The daemon reads the supervisor's files, and sends signals directly to the program. The supervisor itself
+//! reacts only to SIGTERM, which makes it stop its task. It has no async runtime, and only one thread until the
+//! program runs. `staged` handles tasks with hooks or sidecars.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -36,10 +36,12 @@ use super::{pump, spawn, staged};
 
 /// The first argument with which this binary becomes a supervisor; the second is the run directory.
 pub(super) const ARGUMENT: &str = "task-supervisor";
-/// The name of its process, so that `killall swarm` does not affect it.
+/// The supervisor's process name. It differs from the daemon's, so that `killall swarm` does not kill the
+/// supervisor.
 const NAME: &std::ffi::CStr = c"task-supervisor";
 
-/// Runs as an executed supervisor. The first of `arguments` is the run directory.
+/// Runs as a supervisor that the daemon executed, rather than one that a zygote forked. The first of `arguments`
+/// is the run directory.
 pub(super) fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let Some(dir) = arguments.next() else { return ExitCode::from(2) };
     protect();
@@ -150,7 +152,7 @@ fn await_end(dir: &RunDir, children: &Children, running: Running) -> io::Result<
             Wake::Ended(..) => {}
             Wake::Terminated(reach) => shutdown.begin(dir, Some(program), reach),
             Wake::Late => shutdown.enforce(Some(program)),
-            // This is impossible while the program was not reaped.
+            // This cannot happen until the program has been reaped.
             Wake::Childless => break None,
         }
     };

@@ -1,5 +1,5 @@
 //! Resource usage of the processes of tasks. A task's processes are those in its cgroup. Without a cgroup, they
-//! are those in its session or with its id in their environment.
+//! are the processes in the task's session, and those with the task's id in their environment.
 //!
 //! `sample` has one entry per process, for display; `cpu_times` has one number per task, for autoscaling.
 

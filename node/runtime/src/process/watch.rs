@@ -33,7 +33,7 @@ pub(super) enum State {
     Unknown,
     /// It was not started yet.
     Prepared,
-    /// Its supervisor is just starting or ending.
+    /// Its supervisor is in the middle of starting or ending.
     Between,
     /// It is running, at the stage in the record. `supervisor` is a pidfd for the task's supervisor.
     Running { start: StartRecord, supervisor: OwnedFd },
@@ -41,7 +41,7 @@ pub(super) enum State {
     Exited(Exit),
     /// It ended before its program was started.
     NotStarted(NotStarted),
-    /// Its supervisor is gone without a record.
+    /// Its supervisor is gone and left no exit record.
     Lost { start: Option<StartRecord> },
 }
 
@@ -78,7 +78,7 @@ pub(super) async fn wait(inner: Arc<Inner>, task: TaskId) -> Exit {
     exit
 }
 
-/// If the machine's shutdown has ended the task, waits for the daemon's own end.
+/// If the machine's shutdown has ended the task, waits for the daemon itself to exit.
 async fn outlast_shutdown(inner: Arc<Inner>, task: TaskId) {
     let looked = blocking(move || Ok(inner.run_dir(task).is_shut_down()));
     if looked.await.unwrap_or(false) {
@@ -116,7 +116,8 @@ async fn end(inner: Arc<Inner>, task: TaskId) -> End {
         });
         let (state, by_shutdown) = match looked.await {
             Ok(looked) => looked,
-            // No free file handles, or a failing disk: this is not the task's end.
+            // The state is unknown, for example because file handles ran out or the disk is failing. That does not
+            // mean that the task has ended.
             Err(_unknown) => {
                 tokio::time::sleep(RETRY).await;
                 continue;
@@ -170,7 +171,7 @@ pub(super) async fn program_end(inner: Arc<Inner>, task: TaskId) -> Exit {
 enum Progress {
     /// The program is running, or has run.
     Started(Started),
-    /// This process must end first.
+    /// The start cannot continue until this process has ended.
     Behind(OwnedFd),
     /// The start is being completed at this moment.
     Soon,
@@ -249,7 +250,8 @@ pub(super) fn settle(inner: &Inner, task: TaskId, state: &State) {
         if let Ok(launch) = inner.run_dir(task).launch() {
             kill_leftovers(&launch, start.as_ref());
         }
-        // If the supervisor could not put the secrets on a private mount, they still exist in this directory.
+        // If the supervisor could not put the secrets on a private mount, the secrets still exist in this
+        // directory.
         files::remove(&inner.secrets_dir(task)).ok();
         inner.config.logs.mark_end(task);
     }

@@ -32,7 +32,7 @@ pub(crate) trait Bench {
     fn exits(&self, code: i32) -> Vec<String>;
     /// A program that runs until it is killed.
     fn stubborn(&self) -> Vec<String>;
-    /// Waits until a task with that program ignores other signals.
+    /// Waits until a task with the `stubborn` program ignores all signals except SIGKILL.
     async fn until_stubborn(&self, task: TaskId);
     /// A program that this machine does not have.
     fn missing(&self) -> Vec<String>;
@@ -210,7 +210,7 @@ pub(crate) async fn a_start_that_waits_for_its_hook_is_found_again_and_can_be_st
     let next = bench.runtime();
     let meanwhile = async {
         loop {
-            // A start that has not begun yet would be dropped.
+            // Wait first, because adoption would discard a task whose start has not begun yet.
             tokio::time::sleep(Duration::from_millis(200)).await;
             let found = next.adopt().await.expect("adopted");
             if !found.is_empty() {
@@ -235,7 +235,7 @@ pub(crate) async fn a_failed_post_hook_is_reported_with_the_exit(bench: impl Ben
     assert_eq!((exit.code, exit.post), (Some(0), Some(HookEnd::Code(3))));
 }
 
-/// Makes one test of each rule; `$bench` is an expression that creates a new [`Bench`].
+/// Generates one test for each rule; `$bench` is an expression that creates a new [`Bench`].
 #[macro_export]
 macro_rules! conformance {
     ($bench:expr) => {

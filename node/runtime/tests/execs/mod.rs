@@ -1,5 +1,5 @@
-//! Additional programs in a process task: what they share with the task's own program, and that nothing of them
-//! remains.
+//! Tests of additional programs in a process task: what they share with the task's main program, and that they
+//! leave nothing behind.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,5 +1,5 @@
-//! Probes of a process task: over the network only its own sockets answer; commands run as a part of it, and leave
-//! nothing behind.
+//! Tests of probes in a process task. Only the task's own sockets answer network probes. Commands run as part of
+//! the task, and leave nothing behind.
 
 use std::fs;
 use std::net::TcpListener;
@@ -72,7 +72,7 @@ fn hanging(seconds: &str) -> String {
     )
 }
 
-/// A server whose socket only a child has open. It prints its port.
+/// A server whose socket is open only in a child process. It prints its port.
 const SERVER: &str = r#"use IO::Socket::INET; $| = 1; $SIG{PIPE} = "IGNORE";
     my $l = IO::Socket::INET->new(LocalAddr => "127.0.0.1", Listen => 9) or die $!;
     if (fork) { close $l; sleep 1000 } print $l->sockport, "\n";
@@ -161,7 +161,7 @@ async fn leaves_nothing(bench: ProcessBench, namespaces: &[Namespace]) {
     assert_eq!(sleepers(&seconds), 0, "what it started runs on");
     // Only the probe was killed.
     assert_eq!(asked(&bench, task, "exit 0").await, Answer::Passed);
-    // Processes that a successful command leaves do not belong to the task either.
+    // Processes that a successful command leaves behind must not stay in the task either.
     let leaves = format!("setsid sleep {seconds} >/dev/null 2>&1 & exit 0");
     assert_eq!(asked(&bench, task, &leaves).await, Answer::Passed);
     assert_eq!(sleepers(&seconds), 0, "what it left runs on");

@@ -1,4 +1,4 @@
-//! Hooks before and after a task's program, with any process being killed in the meantime.
+//! Tests of the hooks before and after a task's program, including cases in which one of the processes is killed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use super::{
     GRACE, ProcessBench, config, conformance, is_root, isolation, kill, shell, wait_until,
 };
 
-/// Longer than any hook that ends.
+/// A time limit that is long enough for every hook that ends by itself.
 const LONG: Duration = Duration::from_secs(60);
 
 pub(super) fn hook(script: &str, timeout: Duration) -> Option<Hook> {
@@ -250,7 +250,7 @@ async fn no_stage_leaves_a_process() {
     }
 }
 
-/// A task that hangs at this stage with children, and the number of its processes.
+/// A task that starts children and hangs at this stage. Also returns the number of its processes.
 fn hangs(stage: usize, seconds: &str) -> (Launch, usize) {
     let hang = format!("(setsid sleep {seconds} & sleep {seconds}) & echo up; sleep {seconds}");
     let at = |own: usize| if own == stage { hang.as_str() } else { "true" };
@@ -375,7 +375,7 @@ async fn slow_hooks_do_not_delay_other_starts() {
 
 #[tokio::test]
 async fn hooks_share_private_namespaces_without_root_too() {
-    // This needs user namespaces, which sandboxes forbid; for root there is another test.
+    // This needs user namespaces, which sandboxes forbid. Another test covers root.
     if is_root() || !Path::new("/proc/self/ns/user").exists() {
         return;
     }

@@ -88,8 +88,8 @@ async fn a_task_in_a_private_pid_namespace_sees_only_its_processes_and_gets_sign
     let lines = bench.script(apart([Namespace::Pid], few)).await;
     assert!(lines[0].parse::<u32>().unwrap() < 8, "{lines:?}");
     assert_eq!(lines[1..], ["task-init", "self"]);
-    // `sleep` does not handle SIGTERM. As the first process of the namespace it would therefore not get the
-    // signal.
+    // `sleep` has no handler for SIGTERM, so it would not get the signal if it were the first process of the
+    // namespace.
     let launch = apart([Namespace::Pid], "echo up; exec sleep 1000");
     let task = launch.task;
     begin(&*bench.runtime, launch).await;

@@ -1,4 +1,4 @@
-//! Published ports: a program listens on the target, and is reached at the port that is published.
+//! Published ports: a program listens on the target port, and is reached at the published port.
 
 use std::fs;
 use std::net::{IpAddr, TcpListener, UdpSocket};
@@ -182,7 +182,8 @@ async fn two_containers_on_one_node_both_listen_on_port_80() {
     for name in ["one", "two"] {
         let published = free();
         let launch = Launch {
-            // The kernel checks the privileges for the published port, so this user may listen on port 80.
+            // The kernel checks privileges against the published port rather than the target port, so this user
+            // may listen on port 80.
             user: Some("web".to_owned()),
             ports: vec![port(Protocol::Tcp, published, 80)],
             ..image.shell(&format!("exec httpd -f -p 80 -h /{name}"))

@@ -160,7 +160,7 @@ async fn hooks_and_sidecars_with_an_image_of_their_own_have_the_same_files() {
     within(bench.runtime.remove(task)).await.unwrap();
 }
 
-/// Exits once `go` exists, and is started again at once. The next run prints its secret when the secret is
+/// Exits once `go` exists, and is started again at once. The second run prints its secret once the secret has been
 /// replaced.
 const RESTARTED: &str = "[ -e /shared/go ] || { until [ -e /shared/go ]; do sleep 0.01; done; exit; }; \
     until [ -e /shared/replaced ]; do sleep 0.01; done; cat /run/secrets/key; exec sleep 1000";

@@ -20,7 +20,7 @@ fn secret(path: &str, uid: Option<u32>) -> ConfigFile {
     ConfigFile { path: path.to_owned(), content: SECRET.into(), mode: 0o440, uid, gid: None }
 }
 
-/// Whether a file below `dir` contains the secret as it is, in base64, or as a list of numbers.
+/// Whether a file below `dir` contains the secret in plain text, in base64, or as a list of numbers.
 fn is_below(dir: &Path) -> bool {
     let numbers =
         |between| SECRET.bytes().map(|it| it.to_string()).collect::<Vec<_>>().join(between);

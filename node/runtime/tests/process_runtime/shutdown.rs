@@ -27,7 +27,7 @@ async fn start(bench: &ProcessBench, launch: Launch) -> (TaskId, String, String)
     (task, pid_of(bench, task, "supervisor"), pid_of(bench, task, "program"))
 }
 
-/// The output of a task after its first line, once its supervisor has ended.
+/// Waits until the supervisor has ended, and returns the task's output without its first line.
 async fn last_lines(bench: &ProcessBench, task: TaskId, supervisor: &str) -> Vec<String> {
     wait_until("the supervisor has ended", || !is_alive(supervisor)).await;
     bench.output(task, LogStream::Stdout).await.split_off(1)
@@ -36,7 +36,7 @@ async fn last_lines(bench: &ProcessBench, task: TaskId, supervisor: &str) -> Vec
 #[tokio::test]
 async fn a_shutdown_gives_a_program_its_stop_signal_grace_period_and_post_hook() {
     let mut bench = ProcessBench::new();
-    // Like a database: SIGTERM waits for the clients, SIGINT does not.
+    // Behaves like a database: on SIGTERM it waits for its clients, and on SIGINT it does not.
     let script = "trap : TERM; trap 'sleep 0.2; echo saved; exit 0' INT; echo up; \
                   while :; do sleep 0.01; done";
     for post in [None, hook("echo after $SWARM_EXIT_CODE", Duration::from_secs(60))] {

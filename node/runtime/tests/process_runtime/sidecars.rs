@@ -128,7 +128,7 @@ async fn a_sidecar_that_crashes_for_ever_is_started_later_and_later_and_is_seen_
     assert!(seen.iter().any(|line| line.contains("sidecar none was not started")), "{seen:?}");
     tokio::time::sleep(Duration::from_secs(2)).await;
     let runs = bench.output(task, LogStream::Stdout).await.len();
-    // Starts after 0, 0, 0.1, 0.3, 0.7, 1.5 and 3.1 s.
+    // The sidecar starts after 0, 0, 0.1, 0.3, 0.7, 1.5 and 3.1 s.
     assert!((4..=7).contains(&runs), "{runs} runs");
     within(bench.runtime.stop(task, Signal::TERM, GRACE)).await.unwrap();
 }

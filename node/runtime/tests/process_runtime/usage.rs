@@ -7,7 +7,7 @@ use swarm_runtime::TaskRuntime;
 
 use super::{ProcessBench, conformance, draw, shell, wait_until};
 
-/// Many short processes, one after the other; then it prints their total usage and keeps running.
+/// Runs many short processes one after the other, then prints their total usage and keeps running.
 const SCRIPT: &str = "i=0; while [ $i -lt 30 ]; do i=$((i+1)); \
     sh -c 'j=0; while [ $j -lt 20000 ]; do j=$((j+1)); done'; done; \
     times > new; mv new spent; exec sleep 1000";
@@ -37,7 +37,7 @@ async fn ended_processes_count_towards_the_cpu_time_of_a_task() {
         };
         assert_eq!(known, task);
         assert!(spent > 100_000, "the task used too little CPU time: {spent}");
-        // Some kernels count each process in ticks, others exactly.
+        // Some kernels measure each process's CPU time only in ticks, while others measure it exactly.
         assert!((spent / 2..spent * 2).contains(&used), "{used} us, it says {spent}");
     }
 }

@@ -1,6 +1,6 @@
 //! One slot of a run that has not succeeded yet: which task works on it, and whether it needs another one.
 //!
-//! It does not know the limit for concurrent tasks.
+//! This module does not enforce the limit on concurrent tasks.
 
 use swarm_model::service::Service;
 use swarm_model::slot::Slot;
@@ -38,7 +38,7 @@ pub(super) fn assess<'a>(
         match stance(facts, service, task) {
             // Users cannot request moves of a job's tasks.
             Stance::Good | Stance::Evicted { .. } => plan.offer(task),
-            // The task has an earlier template of the job. If it has no node, it is created again.
+            // The task has an earlier template of the job. It is kept if it has a node, and recreated if not.
             Stance::Outdated if task.node.is_some() => plan.offer(task),
             Stance::Drained { deadline } => {
                 let expired = deadline.is_some_and(|at| at <= facts.now);

@@ -1,4 +1,4 @@
-//! Ends runs that cannot succeed, or that only wait for removed nodes.
+//! Ends runs that cannot succeed, or that are waiting only for removed nodes.
 //!
 //! A successful run needs no decision here: the state machine ends it when its last slot succeeds.
 
@@ -27,7 +27,7 @@ pub(super) fn is_gone(facts: Facts<'_>, slot: Slot) -> bool {
     }
 }
 
-/// The result of the run, if it ends now. If it does not, requests a wake-up at its deadline.
+/// The result of the run, if it ends now. If the run continues, requests a wake-up at its deadline.
 pub(super) fn end_of(
     round: &mut Round<'_, '_>,
     run: &Run,
@@ -88,7 +88,7 @@ fn kept_from_starting(round: &Round<'_, '_>, plans: &[(&[&Task], SlotPlan<'_>)])
     tasks.find(told).map(|task| format!("task {}: {}", task.slot, task.status.error))
 }
 
-/// Names the tasks of earlier runs that must end before a run of `service` starts its tasks.
+/// Names the tasks of earlier runs that must end before a new run of `service` can start its own tasks.
 pub fn waits_for(view: &View, service: &Service) -> Option<String> {
     let tasks = held_up_by(view, service);
     let first = tasks.first()?;

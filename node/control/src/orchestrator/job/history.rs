@@ -1,6 +1,6 @@
 //! The history of a job: which ended tasks are kept.
 //!
-//! Tasks of stored runs are kept; the progress of a run is in the run itself.
+//! Tasks of stored runs are kept. The progress of a run is recorded in the run itself.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ const KEPT_FACTOR: usize = 40;
 /// Removes the oldest ended tasks of all runs. The newest task of each slot in `needed` is kept, because it
 /// carries the number of attempts.
 pub(super) fn trim(round: &mut Round<'_, '_>, tasks: &[&Task], needed: &BTreeSet<Slot>) {
-    // The last task of a standalone container has its exit code.
+    // A standalone container keeps its last task, because that task holds the exit code.
     let least = u32::from(round.service.template.standalone().is_some());
     let limit = history_limit(round.facts.view).max(least);
     let most = usize::try_from(limit).unwrap_or(usize::MAX).saturating_mul(KEPT_FACTOR);

@@ -1,7 +1,8 @@
 //! Jobs: creates the tasks that active runs still need, and ends runs that cannot succeed.
 //!
-//! Successes are counted by the state machine when a task's end is recorded. A job's task is never replaced
-//! because of a new template or a drain: it runs to its end, unless its node is lost or it may not stay there.
+//! The state machine counts a success when it records the task's end. A job's task is never replaced because of a
+//! new template or a drain: it runs to completion, unless its node is lost or the task is no longer allowed on
+//! that node.
 
 mod attempt;
 mod end;
@@ -92,7 +93,7 @@ fn fire(round: &mut Round<'_, '_>) -> bool {
     cursor.is_some()
 }
 
-/// Stops the remaining tasks of a slot that needs no task any more.
+/// Stops the remaining tasks of a slot that no longer needs a task.
 fn finish<'a>(round: &mut Round<'a, '_>, slot: Slot, tasks: &[&'a Task]) {
     // Nearly all slots of a long job have a single ended task.
     if let [task] = tasks

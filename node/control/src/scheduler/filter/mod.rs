@@ -20,7 +20,7 @@ const LASTING: [Filter; 4] = [ready::check, constraint::check, taint::check, pla
 /// Filters whose result may change with each placement.
 const CHANGING: [Filter; 2] = [max_per_node::check, resources::check];
 
-/// Whether the node is suitable, or the first reason why not.
+/// Checks whether the node is suitable. If it is not, returns the first reason.
 pub(crate) fn check<'a>(candidate: &Candidate<'a>) -> Result<(), Refusal<'a>> {
     LASTING.iter().chain(&CHANGING).try_for_each(|filter| filter(candidate))
 }

@@ -45,7 +45,7 @@ impl Candidate<'_> {
 pub(crate) enum Refusal<'a> {
     /// It is down.
     Down,
-    /// It was not reached since it joined, or its state is unknown at the moment.
+    /// It has not been reached since it joined, or its state is currently unknown.
     NotHeard,
     /// It accepts no new tasks.
     Closed(Availability),
@@ -53,7 +53,7 @@ pub(crate) enum Refusal<'a> {
     Constraint(&'a Constraint),
     /// It has a taint that the task does not tolerate.
     Taint(Taint<'a>),
-    /// An image of the task does not exist for this platform, which the node needs.
+    /// The node needs images for this platform, and one of the task's images does not support it.
     Platform(&'a str),
     /// It has the maximum number of tasks of the service.
     MaxPerNode(u32),
@@ -85,7 +85,7 @@ pub(crate) enum Refusal<'a> {
 }
 
 impl Refusal<'_> {
-    /// Whether both are equal except for the free amounts.
+    /// Whether two refusals are equal except for the free amounts.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Memory { needs, .. }, Self::Memory { needs: theirs, .. }) => needs == theirs,

@@ -1,5 +1,5 @@
-//! Accepts only nodes where the reservation fits beside all others and the ports are free: no resource is reserved
-//! twice.
+//! Accepts only nodes that have enough unreserved resources for the task, and on which its ports are free. No
+//! resource is reserved twice.
 
 use super::{Candidate, Refusal};
 

@@ -1,4 +1,5 @@
-//! Malicious archives, which try to leave their directory through links, to overwrite files, or to use all memory.
+//! Malicious archives that try to escape from their directory through links, to overwrite files, or to use all
+//! memory.
 
 use std::collections::BTreeSet;
 

@@ -30,12 +30,13 @@ const ARGUMENTS: u32 = 16;
 
 /// System call numbers from this one up belong to x32, another ABI of x86_64.
 const X32: u32 = 0x4000_0000;
-/// Numbers from this one up belong to calls that only arm has (`__ARM_NR_BASE`): they flush caches and set the
-/// thread pointer. Every program needs them, although profiles do not list them.
+/// System calls from this number up exist only on arm (`__ARM_NR_BASE`). They flush caches and set the thread
+/// pointer. Every program needs them, although profiles do not list them.
 const ARM_OWN: u32 = 0x000F_0000;
 
-/// Number of ranges that one jump skips. The kernel runs a new filter once for each system call number, to cache
-/// the calls that are always allowed. That takes longer than loading the filter.
+/// Number of ranges that one jump skips. Skipping ranges speeds up the start: the kernel runs a new filter once
+/// for each system call number, to cache the calls that are always allowed. These runs take longer than loading
+/// the filter itself.
 const GROUP: usize = 6;
 
 fn instruction(code: u16, value: u32, yes: u8, no: u8) -> Instruction {
@@ -89,7 +90,8 @@ pub(super) fn compile(rules: &Rules, arch: Arch) -> Vec<Instruction> {
     program
 }
 
-/// The code for consecutive ranges. For a number above all of them, a single jump skips this code.
+/// The code for consecutive ranges. If the system call number is above all these ranges, a single jump skips the
+/// code.
 fn grouped(ranges: &[(u32, u32, Verdict)]) -> Vec<Instruction> {
     let body = ranges.iter().flat_map(|(from, to, then)| {
         [instruction(IF_AT_LEAST, *from, 0, 2), instruction(IF_GREATER, *to, 1, 0), verdict(*then)]
@@ -143,7 +145,8 @@ fn length(program: &[Instruction]) -> u8 {
         .expect("a call has six arguments, a test seven instructions, and a group 18")
 }
 
-/// Continues with the next instruction if the condition holds, otherwise skips `skip` more.
+/// Generates a test. The filter continues with the next instruction if the condition holds, and skips `skip` more
+/// instructions if it does not.
 fn test(condition: &Condition, skip: u8) -> Vec<Instruction> {
     let Condition { argument, test, value, is_int } = *condition;
     let at = ARGUMENTS + 8 * u32::from(argument);

@@ -20,7 +20,8 @@ pub(super) use compile::Instruction;
 /// A compiled filter.
 pub(super) type Filter = Cow<'static, [Instruction]>;
 
-/// The filter of containers without settings of their own; `None` if this architecture has no list.
+/// The filter for containers with default settings; `None` if there is no list of system calls for this
+/// architecture.
 static USUAL: LazyLock<Option<Vec<Instruction>>> = LazyLock::new(|| {
     let arch = table::Arch::OWN?;
     Some(compile::compile(&rules::default(arch, DEFAULT), arch))

@@ -44,7 +44,8 @@ struct Argument {
     op: String,
 }
 
-/// The scope of an entry. Some entries exclude kernels before 4.8; those cannot run containers here.
+/// The scope of an entry. Some entries exclude kernels before 4.8; swarm cannot run containers on such kernels
+/// anyway.
 #[derive(Deserialize, Default)]
 struct Scope {
     #[serde(default)]
@@ -64,7 +65,7 @@ pub(super) fn read(text: &str, arch: Arch, held: CapabilitySet) -> Result<Rules,
         let then = verdict(&entry.action, entry.errno_ret)?;
         let when = entry.args.iter().flatten().map(Argument::condition);
         let alternatives = alternatives(when.collect::<Result<_, _>>()?);
-        // Every profile has names that only exist on other architectures or newer kernels.
+        // Ignore unknown names: every profile lists calls that exist only on other architectures or newer kernels.
         for number in entry.names.iter().chain(&entry.name).filter_map(|it| numbers.get(&**it)) {
             let rules = by_number.entry(*number).or_default();
             for when in &alternatives {

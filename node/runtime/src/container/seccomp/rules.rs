@@ -9,7 +9,7 @@ use crate::container::capabilities;
 
 /// `clone` flags that create namespaces.
 const NEW_NAMESPACES: u64 = 0x7E02_0000;
-/// Address families that containers do not need, and that had vulnerabilities in kernels.
+/// Address families that containers do not need, and that have had kernel vulnerabilities.
 const REFUSED_FAMILIES: [i32; 2] = [libc::AF_ALG, libc::AF_VSOCK];
 /// Allowed personalities: Linux, 32-bit addresses, an old `uname`, both of these, and the query.
 const PERSONALITIES: [u64; 5] = [0, 0x8, 0x2_0000, 0x2_0008, 0xFFFF_FFFF];
@@ -55,7 +55,7 @@ pub(super) struct Condition {
     pub(super) argument: u8,
     pub(super) test: Test,
     pub(super) value: u64,
-    /// Whether the kernel uses only the low 32 bits of it.
+    /// Whether the kernel uses only the low 32 bits of the argument.
     pub(super) is_int: bool,
 }
 
@@ -72,7 +72,7 @@ pub(super) struct Rules {
     /// By number; the first matching rule applies.
     pub(super) by_number: BTreeMap<u32, Vec<Rule>>,
     /// The verdict for all other calls. If it is a refusal, calls that are newer than all known ones report "not
-    /// implemented" instead, so that programs continue without them.
+    /// implemented" instead, so that programs fall back to older calls.
     pub(super) otherwise: Verdict,
 }
 
@@ -92,8 +92,8 @@ fn of(call: &Syscall, held: CapabilitySet) -> Option<Vec<Rule>> {
         "some" => match call.name {
             "clone" | "clone3" if held.contains(CapabilitySet::SYS_ADMIN) => always(Verdict::Allow),
             "clone" => Some(vec![allow(vec![first(Test::Masked(NEW_NAMESPACES), 0)])]),
-            // Its flags are in memory, where a filter cannot read them. C libraries fall back to `clone` if it is
-            // not implemented.
+            // The flags of `clone3` are in memory, where a filter cannot read them. C libraries fall back to
+            // `clone` if `clone3` reports "not implemented".
             "clone3" => always(Verdict::UNKNOWN),
             "socket" => {
                 let other = |family: i32| first(Test::NotEqual, family.unsigned_abs().into());

@@ -91,7 +91,8 @@ mod tests {
         let text = fs::read_to_string(header).ok()?;
         let one = |line: &str| {
             let (name, value) = line.strip_prefix("#define __NR")?.split_once([' ', '\t'])?;
-            // Some names begin with `__NR3264_`, because 32-bit programs use another call. The base of arm is 0.
+            // Some names begin with `__NR3264_`, because 32-bit programs use another call. On arm,
+            // `__NR_SYSCALL_BASE` is 0.
             let name = name.trim_start_matches("3264").strip_prefix('_')?;
             let value = value.trim().trim_start_matches("(__NR_SYSCALL_BASE");
             let value = value.trim_start_matches([' ', '+']).trim_end_matches(')');

@@ -43,8 +43,8 @@ struct Staged<'a> {
     /// The process that gets the stop signal: the pre hook or the program; `None` after their end.
     foremost: Option<Pid>,
     shutdown: Shutdown,
-    /// Whether the daemon was told that something is running. If so, the task's end must be recorded in the run
-    /// directory.
+    /// Whether the daemon has been told that something is running. If so, the task's end must be recorded in the
+    /// run directory.
     is_told: bool,
 }
 
@@ -62,7 +62,8 @@ pub(super) fn run(
         Output::open(&launch, log, on_terminal, names).map_err(|error| Step::Log.failed(&error))?;
     let terminal = on_terminal.then(|| terminal_path(&output.own().stdout).ok()).flatten();
     let shared = SharedNamespaces::make(&launch, terminal.as_deref())?;
-    // Later containers get configs and secrets from this one.
+    // The contents are no longer needed, because later containers get their configs and secrets from this
+    // container.
     launch.inside.as_mut().map(Inside::forget);
     let shutdown = Shutdown::new(launch.stop.unwrap_or_default());
     let (sidecars, foremost, is_told) = (Vec::new(), None, false);
@@ -100,7 +101,8 @@ impl Staged<'_> {
         Ok(Exit { post, ..exit })
     }
 
-    /// Runs the pre hook, or an init container, which writes to the marked pipes at the position `pipes`.
+    /// Runs the pre hook or an init container. An init container writes to its own marked pipes, at the index
+    /// `pipes`.
     fn before(&mut self, hook: &HookRecord, pipes: Option<usize>) -> Result<(), NotStarted> {
         self.check_wanted()?;
         let launch = self.launch.with(&hook.program, &hook.arguments, hook.apart.as_ref(), &[]);
@@ -108,8 +110,8 @@ impl Staged<'_> {
         let child = self.spawn(&launch, ends).map_err(NotStarted::PreHook)?;
         self.record(child, Stage::Pre)?;
         self.tell(&Report::Starting);
-        // The daemon may be stopping the task at this moment. Either the daemon has seen the hook's record, or
-        // this check sees the daemon's stop mark.
+        // The daemon may be stopping the task at this moment. The stop cannot be missed: either the daemon has
+        // seen the hook's record, or this check sees the daemon's stop mark.
         self.check_wanted()?;
         let ended = self.finish(child, hook);
         self.foremost = None;
@@ -210,7 +212,7 @@ impl Staged<'_> {
                         self.end_sidecar(place, &sidecars::how(status));
                     }
                 }
-                // There are no children, which is impossible while the program was not reaped.
+                // There are no children, which cannot happen until the program has been reaped.
                 None if due.is_none() => return None,
                 None => {}
             }
@@ -239,8 +241,8 @@ impl Staged<'_> {
         }
         let is_alone = self.launch.namespaces.contains(&Namespace::Pid);
         if is_alone {
-            // The log writer must not end with the task's pid namespace. If leaving the namespace fails, the
-            // writer starts inside it anyway.
+            // Start the log writer outside of the task's pid namespace, so that it does not end with that
+            // namespace. If leaving the namespace fails, the writer starts inside it anyway.
             Init::let_go().ok();
         }
         self.output.go_on(|| open_log(&self.launch));
@@ -279,7 +281,7 @@ impl Staged<'_> {
         let post = self.launch.post.as_ref().map(|_unseen| HookEnd::Lost);
         if let Ok(start) = self.dir.start() {
             let stage = Stage::Post(Exit { post, ..exit });
-            // If this fails, the result is only lost if the supervisor is killed now.
+            // If this fails, the result is lost only if the supervisor is also killed before it records the end.
             self.dir.write_start(&StartRecord { stage, ..start }).ok();
         }
     }
@@ -316,7 +318,7 @@ impl Staged<'_> {
         }
     }
 
-    /// Kills all processes of the task except those that all its programs share.
+    /// Kills all processes of the task except the helper processes that all its programs share.
     fn clear(&mut self) {
         let keeper = self.shared.as_ref().map(SharedNamespaces::keeper);
         let spared: Vec<Pid> = keeper.into_iter().chain([self.output.writer()]).collect();
@@ -359,7 +361,7 @@ impl Staged<'_> {
         if self.dir.is_wanted() { Ok(()) } else { Err(NotStarted::Stopped) }
     }
 
-    /// The daemon waits only for the first report.
+    /// Reports to the daemon, which waits only for the first report.
     fn tell(&mut self, report: &Report) {
         if !self.is_told {
             tell(report);

@@ -2,8 +2,8 @@
 //! reads them.
 //!
 //! Other supervisors use a thread for this, but a staged supervisor cannot, because it may fork at any time. The
-//! supervisor also keeps the read ends open. If the fork is killed, the programs wait for its replacement instead
-//! of failing with a broken pipe.
+//! supervisor also keeps the read ends open. That way, if the fork is killed, the programs wait for its
+//! replacement instead of failing with a broken pipe.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -29,13 +29,13 @@ use crate::process::source::Source;
 use crate::process::supervised_task::{DRAIN, TERMINAL_SIZE};
 use crate::process::terminal::{self, Terminal};
 
-/// The name of its process, so that `killall swarm` does not affect it.
+/// The writer's process name. It differs from the daemon's, so that `killall swarm` does not kill the writer.
 const NAME: &std::ffi::CStr = c"task-output";
-/// If the writer ends within this time of its start, its replacement is delayed by the same time. Such an early
-/// end indicates a problem that constant forking would make worse.
+/// If the writer ends within this time of its start, starting its replacement is delayed by this long too. Such an
+/// early end indicates a problem that constant forking would make worse.
 const SOON: Duration = Duration::from_secs(1);
 const PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
-/// The line in the log when the process was killed.
+/// The line that is written to the log after the writer was killed.
 const REPLACED: &str = "the process that writes this log was killed: lines may be missing here";
 
 /// The two descriptors to which a program writes.
@@ -67,8 +67,8 @@ struct Writer {
 }
 
 impl Output {
-    /// Starts the process that writes to `log`, for a task with these sidecars. `on_terminal`: whether its own
-    /// program writes to a terminal instead of pipes.
+    /// Starts the process that writes to `log`, for a task with these sidecars. `on_terminal` says whether the
+    /// task's main program writes to a terminal instead of pipes.
     pub(super) fn open<'a>(
         launch: &LaunchRecord,
         log: LogWriter,
@@ -109,7 +109,7 @@ impl Output {
         self.writer.has_ended()
     }
 
-    /// Starts another writing process, with the log that `open` opens again.
+    /// Starts a new writer process, which calls `open` to reopen the log.
     pub(super) fn go_on(&mut self, open: impl FnOnce() -> io::Result<LogWriter>) {
         if now().saturating_duration_since(self.writer.since) < SOON {
             poll(&mut [], Some(&PAUSE)).ok();
@@ -196,7 +196,7 @@ impl Ends {
         Ok((self.stdout.try_clone()?.into(), self.stderr.try_clone()?.into()))
     }
 
-    /// Completes the unfinished lines of a program, so that its next run starts new ones.
+    /// Completes the unfinished lines of a program, so that its next run starts on a new line.
     pub(super) fn end_lines(&self) {
         put(&self.stdout, "\n");
         put(&self.stderr, "\n");

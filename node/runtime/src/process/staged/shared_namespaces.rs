@@ -19,7 +19,7 @@ use crate::process::network;
 use crate::process::report::{StartError, Step};
 use crate::process::spawn::set_hostname;
 
-/// The process that keeps them. All processes in a private pid namespace end with it.
+/// The process that keeps the namespaces alive. When it ends, all processes in a private pid namespace end too.
 #[derive(Debug)]
 pub(super) struct SharedNamespaces {
     keeper: Init,
@@ -73,7 +73,8 @@ impl SharedNamespaces {
 
     /// Later forks of this process start in the private pid namespace again.
     pub(super) fn share_pids(&self) {
-        // This worked before. It only fails if the keeping process has ended, which ends the task.
+        // This has worked before. It fails only if the process that keeps the namespaces has ended, and that ends
+        // the task anyway.
         isolate::share_pids(&[Namespace::Pid].into(), &self.door).ok();
     }
 
@@ -83,7 +84,7 @@ impl SharedNamespaces {
     }
 }
 
-/// Runs in the keeping process.
+/// Runs in the process that keeps the namespaces.
 fn set_up(launch: &LaunchRecord, terminal: Option<&Path>) -> Result<(), StartError> {
     if let Some(inside) = &launch.inside {
         return container_spawn::set_up(launch, inside, terminal);

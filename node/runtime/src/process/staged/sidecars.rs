@@ -88,7 +88,8 @@ impl Sidecar {
         self.pid().map(|pid| kill_process(pid, Signal::TERM));
     }
 
-    /// Kills its remaining processes, which would otherwise accumulate. `pid` was its process.
+    /// Kills the processes that the sidecar left behind, so that they do not accumulate. `pid` was the sidecar's
+    /// main process.
     pub(super) fn clear(&self, pid: Pid) {
         if !self.part.clear() {
             kill_all(|| left_by(&self.record.name, pid));
@@ -96,7 +97,7 @@ impl Sidecar {
     }
 }
 
-/// The same delays as for tasks: none at first, then growing.
+/// The delay before a restart. As for tasks, there is none at first, and then it grows.
 fn pause(streak: u32) -> Duration {
     match streak {
         0 => Duration::ZERO,
@@ -104,7 +105,8 @@ fn pause(streak: u32) -> Duration {
     }
 }
 
-/// Without a group: the processes in the sidecar's session, and those with its mark in their environment.
+/// Finds a sidecar's processes if it has no cgroup: those in its session, and those with its mark in their
+/// environment.
 fn left_by(name: &str, leader: Pid) -> BTreeSet<i32> {
     let mark = format!("{MARK}={name}");
     let is_marked = |pid: i32| {

@@ -21,9 +21,9 @@ use super::server::ARGUMENT;
 use crate::process::processes::reap;
 use crate::process::supervisor;
 
-/// Time limit for a fork. A zygote that needs longer was stopped by a user, or the machine is overloaded.
+/// Time limit for a fork. If the zygote takes longer, either a user has stopped it or the machine is overloaded.
 const FORK_DEADLINE: Timespec = Timespec { tv_sec: 2, tv_nsec: 0 };
-/// Time limit for the report of a supervisor that was forked before its zygote was killed.
+/// Time limit for a supervisor's report, if the zygote forked the supervisor and was then killed.
 const LAST_DEADLINE: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 
 /// The zygote of a runtime. It is started for the first task.
@@ -31,7 +31,7 @@ const LAST_DEADLINE: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 pub(in crate::process) struct Zygote {
     process: Mutex<Option<Arc<Process>>>,
     /// Whether a zygote has missed its deadline. If so, no further zygote is started, because on such a machine
-    /// each one would delay a start again.
+    /// every new zygote would delay another start.
     is_late: AtomicBool,
 }
 
@@ -83,8 +83,8 @@ impl Zygote {
                 return Err(io::ErrorKind::TimedOut.into());
             }
         }
-        // A supervisor first writes its process id. If the pipe closes without an id, no process can start the
-        // task any more.
+        // A supervisor first writes its process id. If the pipe closes without an id, no process is left that
+        // could start the task.
         let (mut report, mut pid) = (File::from(report), [0; size_of::<i32>()]);
         if report.read_exact(&mut pid).is_err() {
             self.forget(&process);
@@ -123,7 +123,7 @@ impl Process {
     fn start(home: &Home<'_>) -> io::Result<Self> {
         let kind = SocketType::SEQPACKET;
         let (line, theirs) = socketpair(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
-        // Supervisors overwrite these arguments with their own longer ones, so reserve the space.
+        // Pad the arguments, because supervisors overwrite them with their own longer arguments.
         let space = " ".repeat(supervisor::ARGUMENT.len() - ARGUMENT.len() + ID_LEN);
         let child = Command::new(home.binary)
             .arg0("swarm")
@@ -147,7 +147,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // The zygote's supervisors are not its children, and keep running.
+        // The supervisors keep running, because they are not children of the zygote.
         kill_process(self.pid, Signal::KILL).ok();
         reap(self.pid);
     }

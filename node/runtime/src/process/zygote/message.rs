@@ -29,7 +29,8 @@ pub(super) struct Order {
     pub(super) stdio: [OwnedFd; 3],
 }
 
-/// Sends a request without waiting: a zygote that does not accept requests is of no use.
+/// Sends a request without waiting, because there is no point in waiting for a zygote that does not accept
+/// requests.
 pub(super) fn send(line: impl AsFd, dir: &Path, stdio: [BorrowedFd<'_>; 3]) -> Result<()> {
     let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(3))];
     let mut rights = SendAncillaryBuffer::new(&mut space);

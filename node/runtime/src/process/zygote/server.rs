@@ -17,14 +17,14 @@ use crate::process::supervisor;
 
 /// The first argument with which this binary becomes a zygote.
 pub(in crate::process) const ARGUMENT: &str = "task-zygote";
-/// The name of its process, so that `killall swarm` does not affect it.
+/// The zygote's process name. It differs from the daemon's, so that `killall swarm` does not kill the zygote.
 const NAME: &std::ffi::CStr = c"task-zygote";
 
-/// Forks a supervisor for each request on standard input, until the daemon closes the other end. In a supervisor,
-/// it returns after the end of the task.
+/// Forks a supervisor for each request on standard input, until the daemon closes the other end. In a forked
+/// supervisor, this function returns once the task has ended.
 pub(in crate::process) fn run() -> ExitCode {
     descriptors::close_inherited();
-    // Block signals now, so that none can end a supervisor before the supervisor blocks them itself.
+    // Block signals now, so that no signal can end a new supervisor before it has blocked them itself.
     let _blocked = Children::watch();
     detach(NAME);
     protect();
@@ -33,8 +33,8 @@ pub(in crate::process) fn run() -> ExitCode {
     boot_id();
     let title = Title::find();
     while let Ok(Some(order)) = receive(stdin()) {
-        // A sibling is a child of the daemon, like an executed supervisor. If the fork fails, the daemon notices
-        // that no process holds the request's descriptors any more.
+        // Forking a sibling makes the supervisor a child of the daemon, just like an executed supervisor. If the
+        // fork fails, the daemon notices that no process holds the request's descriptors any more.
         if let Ok(None) = container::fork_sibling() {
             return supervise(order, title);
         }
@@ -49,7 +49,7 @@ fn supervise(order: Order, title: Option<Title>) -> ExitCode {
     if descriptors::keep_stdio(Some(lock), report, files).is_err() {
         return ExitCode::FAILURE;
     }
-    // From now on, the daemon knows that this process has the task.
+    // Send the process id. From then on, the daemon knows that this process is responsible for the task.
     let own = getpid().as_raw_pid().to_ne_bytes();
     if rustix::io::write(stdout(), &own) != Ok(own.len()) {
         return ExitCode::FAILURE;

@@ -1,4 +1,4 @@
-//! Attacks by malicious images and programs to which other container runtimes were vulnerable. The attacks touch
+//! Attacks by malicious images and programs that have worked against other container runtimes. The attacks touch
 //! only the test's own files.
 
 use std::fs::{self, File};
@@ -122,7 +122,8 @@ async fn nobody_can_write_to_the_binary_that_starts_containers() {
         return;
     }
     let (mut bench, image) = (ProcessBench::new(), Image::new());
-    // A copy that no other process executes: the kernel refuses writes to a program that is being executed.
+    // Use a copy that no other process executes, because the kernel refuses writes to a program while it is being
+    // executed.
     let own = bench.home.path().join("supervisor");
     fs::copy(supervisor(), &own).unwrap();
     let config = config(bench.home.path(), &bench.logs, bench.cgroup);
