@@ -73,9 +73,10 @@ pub struct Parts {
     pub store: Store,
     /// Calls and streams to other nodes.
     pub transport: Arc<dyn Transport>,
-    /// The member list for the transport. It uses the replica once that is open.
+    /// The member list for the transport. It reads from the replica once the replica is open.
     pub members: Arc<ReplicaMembers>,
-    /// The handler for the transport, which needs a handler before the node is fully assembled.
+    /// The transport's handler. It is filled in later, because the transport needs one before the node is fully
+    /// assembled.
     pub handler: LateHandler,
     /// The runtimes for its tasks.
     pub runtimes: Registry,
@@ -230,7 +231,7 @@ async fn stand_alone(
     agent: Option<(AgentTable, Devices)>,
 ) -> Result<Node, AssemblyError> {
     if let Some((table, devices)) = agent {
-        // The only voter must become the leader to know which of its records are committed.
+        // A sole voter must become the leader to learn which of its records are committed.
         if core.consensus.status_now().voters.iter().eq([&core.id]) {
             core.consensus.gate().open();
         }
@@ -320,7 +321,8 @@ fn start_gossip(parts: &Parts, incarnation: Incarnation) -> Gossip {
     gossip
 }
 
-/// Lets the replica take part in the group: a new one at once, others after their readmission.
+/// Lets the replica take part in the consensus group. A new replica joins at once; any other first goes through
+/// the checks in `readmission`.
 fn begin_part(core: &Arc<Core>, peers: Peers, quarantine: Option<Quarantine>) {
     let voters = core.consensus.status_now().voters;
     // There is no other node, or this node was never a voter.

@@ -38,7 +38,8 @@ pub struct NodeConfig {
     pub advertise: SocketAddr,
     /// Log entries between snapshots; updated from the cluster's setting at each start.
     pub snapshot_interval: u64,
-    /// The settings of a new cluster. Only on the node of `swarm init`, until the cluster exists.
+    /// The settings of a new cluster. Set only on the node that ran `swarm init`, and only until the cluster
+    /// exists.
     #[serde(default)]
     pub bootstrap: Option<Bootstrap>,
     /// Its own labels, and its resources besides CPU and memory.

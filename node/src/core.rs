@@ -107,10 +107,10 @@ pub struct Core {
     /// Whether this node has met a node of another epoch, and does not know yet whether it still belongs to the
     /// cluster. See [`crate::recovery::epoch`].
     pub(crate) epoch_unclear: watch::Sender<bool>,
-    /// A message about another cluster that a second recovery created from this one, and when this node
-    /// last had contact with a node of that cluster.
+    /// A message about a rival cluster, which a second recovery split off from this one. The timestamp is this
+    /// node's last contact with a node of the rival cluster.
     pub(crate) rival: watch::Sender<Option<(Timestamp, String)>>,
-    /// Replicas with different histories, while there is no majority for one of them:
+    /// A message about replicas with different histories, set while none of the histories has a majority. See
     /// [`crate::recovery::divergence`].
     pub(crate) difference: watch::Sender<Option<String>>,
     /// Records of this node that the cluster no longer has: [`crate::recovery::loss`].

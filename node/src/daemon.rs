@@ -89,7 +89,7 @@ pub enum DaemonError {
     /// The node restarts at once, with an empty replica or another start number.
     #[error("the node restarts at once")]
     Restart,
-    /// The node restarts without a majority, because a user decided so.
+    /// A user has ordered the node to restart and continue without a majority.
     #[error("the node restarts to continue without a majority")]
     Recovering(Order),
     /// Consensus stopped because the disk failed.
@@ -167,7 +167,7 @@ async fn live_on(
                 continue;
             }
             DaemonError::Fault { .. } => has_run = true,
-            // A user must decide.
+            // Only a user can resolve this.
             DaemonError::Open(OpenError::Superseded { .. }) => return Err(error),
             _ if !has_run && began.elapsed() >= patience(&error) => return Err(error),
             _ => {}
@@ -194,7 +194,8 @@ async fn live_on(
 
 /// Prevents core files of this process, since its memory contains keys and secrets.
 fn keep_core_files_away() {
-    // Only root can do this: any other non-dumpable process can no longer read its own files in /proc.
+    // Only root can do this safely: a non-dumpable process of any other user loses access to its own files in
+    // /proc.
     if geteuid().is_root()
         && let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable)
     {
@@ -254,8 +255,9 @@ fn is_unwritable(error: &DaemonError) -> bool {
     }
 }
 
-/// Whether `dir` may be on a file system that is not mounted yet: the existing part of its path ends in an empty
-/// directory, like a mount point. The directory may also contain a daemon's log.
+/// Whether `dir` may be on a file system that is not mounted yet. That is the case if the longest existing prefix
+/// of its path is an empty directory, as a mount point would be. A directory that contains only a daemon's log
+/// counts as empty.
 fn may_be_mounted(dir: &Path) -> bool {
     let Some(nearest) = dir.ancestors().find(|dir| dir.exists()) else { return false };
     let entries = std::fs::read_dir(nearest).into_iter().flatten().filter_map(Result::ok);

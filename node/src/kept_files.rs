@@ -34,8 +34,8 @@ pub(crate) async fn run(core: Arc<Core>) {
     let _stopped = core.tasks.token().run_until_cancelled(follow).await;
 }
 
-/// Whether a container may mount a volume that `owner` has on `node`. If its settings are unreadable, it may mount
-/// any volume of its node.
+/// Whether `container` might mount a volume of the container `owner` on `node`. A container with unreadable
+/// settings is assumed to mount every volume on its node.
 fn may_borrow(container: &StandaloneSpec, node: NodeId, owner: ServiceId) -> bool {
     match StandaloneOptions::read(Some(container)) {
         Ok(options) => options.borrowed.iter().any(|volume| volume.owner == owner),
@@ -43,8 +43,8 @@ fn may_borrow(container: &StandaloneSpec, node: NodeId, owner: ServiceId) -> boo
     }
 }
 
-/// Deletes the files of containers that do not exist, unless another container uses their volumes. Returns whether
-/// none are left.
+/// Deletes the files of containers that no longer exist, unless another container uses their volumes. Returns true
+/// if nothing remains to be deleted.
 async fn sweep(core: &Core) -> bool {
     let files = KeptFiles::of(&core.data_dir);
     let listing = files.clone();

@@ -52,9 +52,9 @@ const SHUTDOWN: Duration = Duration::from_secs(5);
 /// Interval at which a disk that was not writable is tried again.
 const WRITE_TRIAL: Duration = Duration::from_secs(2);
 
-/// Runs the node in `dir` once. `read_only` is the reason why nothing can be written. If it is set, the node does
-/// not communicate, answers reads from the disk, keeps its tasks running, and ends this run when the disk is
-/// writable again.
+/// Runs the node in `dir` once. If `read_only` is set, it holds the reason why the disk cannot be written. A
+/// read-only node does not communicate with other nodes. It answers reads from its disk and keeps its tasks
+/// running. This run ends when the disk is writable again.
 pub(crate) async fn live(
     dir: &Path,
     offers: &Offers,
@@ -158,7 +158,7 @@ async fn serve(
         () = core.dismissed.cancelled() => Ok(Ended::Left),
         () = core.restart.cancelled() => Err(restart_reason(&core)),
         () = writable_again(dir.to_owned(), 0), if read_only => Err(DaemonError::Restart),
-        // The images may be on another disk than the state.
+        // The images may be on a different disk than the state.
         () = writable_again(dir.join(images::DIR), RESERVE_BYTES), if lacks_images => {
             Err(DaemonError::Restart)
         }

@@ -259,7 +259,7 @@ impl Backend for Node {
         async move {
             let (keys, cluster) = (self.manager_keys()?, self.cluster()?);
             let secrets = TokenSecrets::of(&keys, &cluster).map_err(unavailable)?;
-            // The same request creates the same token: a retry must not print another one.
+            // The token is derived from the request id, so that a retry returns the same token.
             let secret = secrets.newest().token_secret(limits.role, secret_number(request));
             let token = LimitedToken {
                 secret_sha256: tokens::hashed(&secret),

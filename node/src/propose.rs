@@ -36,7 +36,7 @@ const ATTEMPT: Duration = Duration::from_secs(3);
 /// Pause between attempts.
 const RETRY: Duration = Duration::from_millis(25);
 
-/// Distinguishes a full disk from an overloaded leader: waiting does not help.
+/// Marks a refusal as caused by a full disk. Unlike with an overloaded leader, waiting does not help.
 const DISK_FULL: &[u8] = b"disk full";
 
 /// A command that is forwarded to the leader.
@@ -116,8 +116,8 @@ pub(crate) async fn propose_if(
     }
 }
 
-/// The error after the time limit. A voter without disk space neither leads nor follows, so a full disk is
-/// reported as the reason.
+/// The error to return once the time limit has passed. If the local disk is full, that is reported as the reason,
+/// because a voter without disk space can neither lead nor follow.
 fn gave_up(core: &Core, waited: Duration, unsure: bool) -> ProposeError {
     match core.disk.check() {
         Ok(()) => ProposeError::NoQuorum { waited, may_apply: unsure },
@@ -152,7 +152,8 @@ async fn attempt(core: &Core, forward: &Forward, left: Duration) -> Attempt {
     }
 }
 
-/// Always [`Attempt::Unsure`], except for a planted mistake, in which the leader treats the command as committed.
+/// Returns [`Attempt::Unsure`]. The only exception is a bug planted for tests, which makes the leader treat the
+/// command as committed.
 fn unknown_outcome(core: &Core) -> Attempt {
     if planted(Mistake::AnswerBeforeCommit) {
         return Attempt::Answered(core.consensus.view().revision, Ok(Done::Nothing));

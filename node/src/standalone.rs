@@ -25,7 +25,8 @@ use crate::standalone_options::StandaloneOptions;
 
 /// Maximum number of queued messages of a session.
 const MESSAGES: usize = 4;
-/// Both ends of a session are in this process, so each end notices without a timeout when the other one closes.
+/// The timeout can be long: both ends of a session are in this process, so each end notices at once when the other
+/// closes.
 const SILENCE: Duration = Duration::from_secs(3600);
 
 /// The containers of this node. Cheap to clone.
@@ -85,7 +86,8 @@ impl LocalContainers {
     /// The writable layer of a container; `None` if it has never started. Blocks on the disk.
     pub(crate) fn layer(&self, service: ServiceId) -> Result<Option<WritableLayer>, String> {
         let layer = KeptFiles::of(&self.0.data_dir).layer(service);
-        // Files are deleted only after their container has left the replica, and not while the layer is open.
+        // Check this after opening the layer. Files are deleted only after their container has been removed from
+        // the replica, and never while the layer is open.
         if !self.0.consensus.view().services.contains_key(&service) {
             return Err("the container was removed".to_owned());
         }
@@ -97,7 +99,8 @@ impl LocalContainers {
         self.runtime().is_ok_and(|runtime| runtime.can_listen(port))
     }
 
-    /// A session with the running program of a container, or else with its next one. No later output is missed.
+    /// Attaches to the running program of a container. If none is running, attaches to the next one that starts.
+    /// No output after this call is missed.
     pub(crate) async fn attach(&self, service: ServiceId) -> Result<MessageStream, String> {
         let (core, files) = (self.0.clone(), KeptFiles::of(&self.0.data_dir));
         let attachment = core.work.run(move || files.attach(service)).await;
@@ -151,7 +154,7 @@ impl LocalContainers {
             if let Err(error) = runtime.remove(task).await {
                 tracing::warn!(task_id = %task, %error, "cannot remove the task of a copy");
             }
-            // Logs of unknown tasks are also removed later.
+            // A failure is harmless, because the logs of unknown tasks are also purged later.
             drop((core.logs.remove(task).await, lease));
         });
         Ok(ours)

@@ -1,4 +1,4 @@
-//! The settings of a standalone container that only its own node acts on. Pure.
+//! The settings of a standalone container that affect only the node that runs it. Pure.
 //!
 //! They are stored as JSON in one annotation. Other members only replicate that text, so they need no upgrade
 //! when a setting is added. A node that cannot read the text neither starts the container nor publishes its ports.
@@ -24,7 +24,7 @@ pub struct StandaloneOptions {
     pub sharing: Sharing,
     /// Its share of the CPUs.
     pub cpu: Cpu,
-    /// The size of its log; the usual one when unset.
+    /// The size limits of its log; the defaults apply when unset.
     pub log: Option<LogLimits>,
     /// The unnamed volumes of other containers that it mounts.
     pub borrowed: Vec<Borrowed>,

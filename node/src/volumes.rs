@@ -17,7 +17,8 @@ use swarm_model::view::View;
 use crate::core::Core;
 use crate::propose;
 
-/// Pause between two rounds. Failed steps are then repeated, and reports are usually recorded by then.
+/// Pause between two rounds. It is usually long enough for reports to be recorded. Failed steps are repeated in
+/// the next round.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Removes incomplete volumes that a crash left behind.
@@ -68,8 +69,9 @@ async fn announce_data_of_hooks(core: &Core) {
     }
 }
 
-/// The failed tasks on `node` that have a `--pre` hook, each with its volumes that have no data on any node. A
-/// second record could send the slot to the hook's files instead of imported ones.
+/// The failed tasks on `node` that have a `--pre` hook, each paired with those of its volumes that have no
+/// recorded data on any node. A volume with recorded data is skipped: a second record could place the slot on the
+/// node with the hook's files instead of the node with imported files.
 fn unrecorded_after_hooks(view: &View, node: NodeId) -> BTreeSet<(TaskId, ObjectId)> {
     let hooked = view.services.values().filter(|it| it.template.runtime.program().pre.is_some());
     let tasks = hooked.flat_map(|service| view.tasks_of(service.id));

@@ -54,7 +54,7 @@ impl Builder {
         Self { dir, shared, recovered: OnceCell::new() }
     }
 
-    /// Kills the build containers that an earlier daemon has left, and removes their files. Only the first call
+    /// Kills the build containers that an earlier daemon left behind, and removes their files. Only the first call
     /// has an effect. Await it before each [`Builder::receive`].
     pub async fn recover(&self) {
         let recover = async || {
@@ -85,7 +85,7 @@ impl Builder {
     /// compressed. The context goes to the disk as it arrives. Blocks.
     ///
     /// # Errors
-    /// When the request or the Dockerfile is invalid, or the disk is full. Nothing is left in that case.
+    /// When the request or the Dockerfile is invalid, or the disk is full. No files are left behind in that case.
     pub fn receive(&self, request: &mut (dyn Read + Send)) -> Result<Received, Error> {
         if !rustix::process::geteuid().is_root() {
             return Err(Error::Failed(
@@ -129,13 +129,15 @@ impl Builder {
         execute::build(&self.shared, caller, (file, options, tags), scratch)
     }
 
-    /// Removes the cache mounts that were not used for a week, or all if the disk is nearly full. Blocks.
+    /// Removes the cache mounts that have not been used for a week, or all of them if the disk is nearly full.
+    /// Blocks.
     pub fn collect(&self, now: SystemTime) {
         let has_space = free_bytes(&self.dir).is_none_or(|free| free >= 2 * RESERVE_BYTES);
         self.shared.caches.prune(has_space.then(|| now - CACHE_AGE));
     }
 
-    /// Removes the cache mounts that were last used before `before`, or all that are not in use. Blocks.
+    /// Removes the cache mounts that were last used before `before`. If it is `None`, removes all that are not in
+    /// use. Blocks.
     pub fn prune(&self, before: Option<SystemTime>) {
         self.shared.caches.prune(before);
     }
@@ -150,8 +152,8 @@ fn name(tag: &str) -> Result<Reference, Error> {
     }
 }
 
-/// Reads the Dockerfile from a context. Docker's clients always send the Dockerfile and `.dockerignore`, so this
-/// removes them from the context if `.dockerignore` excludes them.
+/// Reads the Dockerfile from a context. Docker's clients always send the Dockerfile and `.dockerignore`, even if
+/// `.dockerignore` excludes them. In that case, this function removes them from the context.
 fn take_dockerfile(context: &Path, name: &str) -> Result<Vec<u8>, Error> {
     let root = TreeNode::of_directory(context)?;
     let text = root.read(name, TEXT_MAX + 1)?;
@@ -163,7 +165,7 @@ fn take_dockerfile(context: &Path, name: &str) -> Result<Vec<u8>, Error> {
     let ignore = decode_ignore(".dockerignore", &rules)?;
     for name in [name, ".dockerignore"] {
         let path: PathBuf = crate::pattern::names(name).into_iter().collect();
-        // `at` follows no link, so the file is in the context.
+        // `at` does not follow symlinks, so the file cannot be outside the context.
         if ignore.excludes(&path) && root.at(&path)?.is_some_and(|node| !node.is_directory()) {
             std::fs::remove_file(context.join(&path))
                 .map_err(|why| Error::file("remove", &path, why))?;

@@ -17,7 +17,8 @@ use crate::plan::{Action, Bases, plan};
 
 /// Maximum number of changes in a list.
 const CHANGES_MAX: usize = 1_000_000;
-/// Maximum total length of their paths, in bytes. The container chooses them, and each can have 4 KiB.
+/// Maximum total length of the changed paths, in bytes. The container controls the paths, and each can be 4 KiB
+/// long.
 const PATHS_MAX: usize = 64 << 20;
 /// The files that the runtime mounts in every container.
 const RUNTIME_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
@@ -150,7 +151,7 @@ impl Bases for Base {
     }
 }
 
-/// `config` after instructions that change no files.
+/// Returns `config` with `changes` applied. These must be Dockerfile instructions that change no files.
 fn changed(
     config: ImageConfig,
     changes: &[String],
@@ -162,7 +163,7 @@ fn changed(
     let file = Dockerfile::parse("changes", &format!("FROM container\n{}\n", changes.join("\n")))?;
     let mut base = Base(ImageConfig { on_build: Vec::new(), ..config });
     let stage = plan(&file, &Options::default(), platform, &mut base)?.stages.pop();
-    // The runtime creates a missing working directory.
+    // `WORKDIR` counts as a setting, because the runtime creates a missing working directory.
     let is_setting = |action: &Action| matches!(action, Action::Directory { .. });
     match stage.filter(|_stage| file.stages.len() == 1) {
         Some(stage) if stage.steps.iter().flat_map(|step| &step.action).all(is_setting) => {

@@ -27,7 +27,7 @@ impl Error {
         }
     }
 
-    /// The disk of the node has no space besides its reserve.
+    /// The node's disk is full, apart from its reserved space.
     pub(crate) fn disk_full() -> Self {
         let why = "the disk of the node is full: free some space, for example with `swarm image prune`, and try \
             again";

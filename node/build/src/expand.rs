@@ -7,7 +7,8 @@ use crate::pattern::matches;
 
 /// Maximum depth of `${a:-${b:-…}}`.
 const DEPTH_MAX: usize = 32;
-/// Size limit of a result in bytes. Without it, a few lines could double a value until the memory is full.
+/// Size limit of a result in bytes. Without the limit, a few lines could keep doubling a value until memory runs
+/// out.
 const RESULT_MAX: usize = 1 << 20;
 /// Size limit of a value to which a pattern is applied. Matching takes cubic time.
 const MATCHED_MAX: usize = 1024;

@@ -5,7 +5,7 @@ pub(crate) fn is_pattern(text: &str) -> bool {
     text.contains(['*', '?', '['])
 }
 
-/// Whether all of `text` matches `pattern`. The time is at most the product of both lengths.
+/// Whether all of `text` matches `pattern`. The running time is bounded by the product of their lengths.
 pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     let (mut pattern, mut text) = (pattern, text);
     // The backtracking point: the pattern after the last star, and the text that the star has not consumed.
@@ -101,7 +101,7 @@ pub(crate) fn match_path(pattern: &[String], path: &[&str]) -> PathMatch {
         for (at, part) in pattern.iter().enumerate() {
             if reached[at] && part == "**" {
                 (next[at], next[at + 1]) = (true, true);
-                // `**` may match no component, except at the end of a pattern.
+                // `**` may match zero components, except at the end of a pattern.
                 reached[at + 1] = true;
             } else if reached[at] && matches(part, name) {
                 next[at + 1] = true;

@@ -49,7 +49,7 @@ pub struct Stop {
 pub enum Urgency {
     /// There are no unreported statuses.
     Idle,
-    /// All unreported states are intermediate: the next ones usually follow at once.
+    /// All unreported states are intermediate, so newer states are likely to follow shortly.
     Soon,
     /// A task is running or has ended: report it at once.
     Now,

@@ -31,7 +31,8 @@ use super::task::Beginning;
 use super::{Agent, ENDED_MAX, Entry, LEADER_PATIENCE, Life, REWRITE};
 use crate::agent::offers::Devices;
 
-/// How long to wait for the configs of an assignment: the replica usually has them within a heartbeat or two.
+/// How long to wait for an assignment's configs to reach the replica. They usually arrive within a heartbeat or
+/// two.
 const CONFIG_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Waits until the agent may start the last assignments without the leader.
@@ -200,8 +201,8 @@ impl Agent {
                 let error = "the node cannot store assignments: its disk is full or broken";
                 let now = self.options.clock.now();
                 let end = refusal(now, ObservedState::Failed, error.to_owned());
-                // The task stays in the list until the leader removes it, because part of its data may already be
-                // on the disk.
+                // The entry is kept until the leader removes the task, because part of its data may already be on
+                // the disk.
                 entry.life = Life::Ended;
                 entry.record.ended = Some(end.clone());
                 self.options.board.post(task, end);
@@ -237,7 +238,7 @@ impl Agent {
         devices::choose(&self.options.devices, needs, &taken.cloned().collect(), there)
     }
 
-    /// The records that `uses` selects, without those of ended tasks.
+    /// The records for which `uses` returns true, excluding those of tasks that have ended.
     fn holders(&self, uses: impl Fn(&Record) -> bool) -> impl Iterator<Item = (TaskId, &Record)> {
         // The board may show that a task has ended before the task's record does.
         let over = |task| self.options.board.status(task).is_some_and(|it| it.state.is_terminal());
@@ -245,9 +246,9 @@ impl Agent {
         all.filter(move |(task, it)| uses(it) && it.ended.is_none() && !over(*task))
     }
 
-    /// Chooses the ports that `assignment` publishes without a number. Returns none if it has no such ports.
-    /// `runs` means that an earlier daemon has started the task. In that case, only the cluster knows the chosen
-    /// ports.
+    /// Chooses numbers for the ports that `assignment` publishes without one. The result is empty if there are no
+    /// such ports. `runs` means that an earlier daemon started the task. In that case, only the cluster's state
+    /// records which ports were chosen.
     fn choose_ports(&self, assignment: &Assignment, runs: bool) -> Result<Vec<Port>, String> {
         let wanted = &assignment.template.ports;
         let runtime = self.options.runtime_of(assignment);

@@ -84,8 +84,8 @@ fn hostname(assignment: &Assignment, context: &Context) -> Result<Option<String>
     }
 }
 
-/// A program's environment: the variables of its service, plus the variables that describe the task. The latter
-/// take precedence.
+/// A program's environment: the variables of its service, plus the variables that describe the task. The variables
+/// that describe the task take precedence.
 fn environment(
     record: &Record,
     context: &Context,

@@ -57,7 +57,7 @@ const ENDED_MAX: usize = 256;
 const REWRITE: Duration = Duration::from_secs(5);
 /// Maximum number of ended tasks that are removed at the same time.
 const CLEARED_AT_ONCE: usize = 8;
-/// After a reboot: how long to wait for changes from the leader before the last assignments are started.
+/// How long the agent waits for changes from the leader after a reboot, before it starts its stored assignments.
 const LEADER_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Everything that an agent needs.
@@ -128,7 +128,7 @@ struct Entry {
 enum Life {
     /// The task has an actor. The channels carry the desired state and the record.
     Live(watch::Sender<DesiredState>, watch::Sender<Arc<Record>>),
-    /// The task waits for the leader, or for a time limit, after a restart of the daemon.
+    /// The daemon has restarted, and the task is held until the leader answers or a timeout expires.
     Held(Beginning),
     /// The task has ended.
     Ended,
@@ -142,7 +142,7 @@ type Pipe<T> = (mpsc::Sender<T>, mpsc::Receiver<T>);
 pub struct Agent {
     options: Options,
     entries: BTreeMap<TaskId, Entry>,
-    /// Changed assignments of running tasks that wait for their new configs to reach this node.
+    /// Changed assignments of running tasks. Each is held here until its new configs reach this node.
     late: BTreeMap<TaskId, Assignment>,
     /// Tasks whose record on disk is outdated because a write failed.
     unwritten: BTreeSet<TaskId>,
@@ -324,10 +324,10 @@ impl Agent {
         }
     }
 
-    /// Removes everything of ended tasks except their logs. This runs in the background, because a slow disk must
+    /// Removes all data of ended tasks except their logs. This runs in the background, because a slow disk must
     /// not delay the stop of other tasks.
     async fn clear(&mut self, tasks: Vec<TaskId>) {
-        // The record is removed first: a task that has ended must not start again after a restart.
+        // Remove the records first, so that a task that has ended does not start again after a daemon restart.
         self.write(tasks.iter().copied().map(AgentWrite::Remove).collect()).await;
         for task in tasks {
             let Some(entry) = self.entries.remove(&task) else { continue };
@@ -387,8 +387,8 @@ impl Agent {
     }
 }
 
-/// How long a task gets no new connections before its stop signal. If the task is in a network, the other nodes
-/// need a moment to learn that it is stopping.
+/// The delay between the end of new connections to a task and its stop signal. If the task is in a network, the
+/// other nodes need a moment to learn that it is stopping.
 fn drain_delay(assignment: &Assignment) -> Duration {
     const TOLD_WITHIN: Duration = Duration::from_millis(500);
     let wanted = Duration::from_millis(assignment.template.drain_delay_ms);

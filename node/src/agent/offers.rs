@@ -34,8 +34,7 @@ pub struct Offers {
 }
 
 impl Offers {
-    /// Applies `changes`. Setting a count for a device class replaces its paths, and setting paths replaces its
-    /// count.
+    /// Applies `changes`. A device class has either a count or paths, so setting one replaces the other.
     #[must_use]
     pub fn changed(&self, changes: &Self) -> Self {
         let mut next = self.clone();

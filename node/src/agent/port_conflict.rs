@@ -13,8 +13,8 @@ use swarm_model::units::Timestamp;
 /// A program that ran longer than this did get its port, so it must have exited for another reason.
 const START_MAX: Duration = Duration::from_secs(60);
 
-/// The contested port that made a task fail: the first one of `ports` that another program uses. `end` is the
-/// final status of the task, which was started at `start`.
+/// Finds the port conflict that made a task fail: returns the first of `ports` that another program uses. `start`
+/// is the task's start time, and `end` is its final status.
 pub(super) fn find(
     end: &TaskStatus,
     start: Timestamp,

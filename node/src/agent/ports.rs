@@ -56,7 +56,7 @@ mod tests {
         Port { protocol: Protocol::Tcp, target, published, mode: PublishMode::Host }
     }
 
-    /// Chooses from the ports 100 to 104 without those in `taken`, beginning with 103.
+    /// Chooses from ports 100 to 104, starting at 103 and skipping those in `taken`.
     fn chosen(ports: &[Port], before: &[Port], taken: &[u16]) -> Result<Vec<u16>, String> {
         let is_free = |port: HostPort| !taken.contains(&port.number);
         let chosen = choose(ports, before, 13, &(100..=104), &is_free)?;

@@ -26,7 +26,7 @@ pub(super) struct Record {
     /// The devices that are reserved for the task until it has ended.
     #[serde(default)]
     pub(super) devices: Devices,
-    /// All published ports of the task, if this node chose the number of any of them; otherwise empty.
+    /// All published ports of the task. Empty unless this node chose at least one of their numbers.
     #[serde(default)]
     pub(super) ports: Vec<Port>,
 }
@@ -41,7 +41,7 @@ impl Record {
         configs: Option<Configs>,
     ) -> Option<Assignment> {
         let mut late = None;
-        // Other tasks keep the contents with which they were accepted.
+        // Tasks without `OnChange::Signal` keep the config contents that they were accepted with.
         if assignment.template.on_change == OnChange::Signal {
             match configs {
                 Some(configs) => self.configs = configs,

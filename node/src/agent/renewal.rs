@@ -44,7 +44,7 @@ pub(super) struct Newest {
 }
 
 impl Renewer {
-    /// The newest files; `None` if the task keeps its first versions.
+    /// The newest files; `None` if the task keeps the versions that it started with.
     ///
     /// # Errors
     /// When a template cannot be expanded.

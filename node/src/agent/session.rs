@@ -107,7 +107,7 @@ async fn wait_for_more(board: &Board) {
             board.changed().await;
         }
     };
-    // The statuses are reported in both cases.
+    // The result is ignored: the statuses are reported whether or not the wait times out.
     drop(tokio::time::timeout(LINGER, urgent).await);
 }
 

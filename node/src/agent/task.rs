@@ -72,7 +72,7 @@ pub(super) struct TaskActor {
     pub(super) probes: Probes,
     /// The image and the container's settings, if it is a container.
     pub(super) order: Option<Order>,
-    /// How long the task gets no new traffic before its stop signal.
+    /// The delay between the end of new traffic to the task and its stop signal.
     pub(super) drain_delay: Duration,
     /// The published ports that this node chose.
     pub(super) chosen_ports: Vec<HostPort>,
@@ -290,7 +290,8 @@ impl TaskActor {
         let started = tokio::select! {
             biased;
             started = &mut start => started,
-            // Starts without a hook complete within moments.
+            // Only a start with a hook needs to be interrupted. Without a hook, the start completes within
+            // moments.
             () = self.wait_for(DesiredState::Shutdown), if has_hook => {
                 return self.stop_start(start).await;
             }

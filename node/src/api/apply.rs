@@ -37,8 +37,7 @@ use super::{image_pins, node_ids, plan, services};
 use crate::api::backend::ProposeError;
 use crate::clock::RandomIds;
 
-/// Size limit of a request. It is above the limit of a command, since unchanged objects are not part of the
-/// command.
+/// Size limit of a request. It exceeds the size limit of a command, because the command omits unchanged objects.
 const BODY_MAX: usize = 16 << 20;
 /// How many times the change is recomputed if other users change the same objects at the same time.
 const TRIES: usize = 5;
@@ -99,7 +98,7 @@ pub(super) async fn apply(
         answer.plan = Some(forecast);
         return Ok(read.answer(&answer));
     }
-    // The time for requests to registries does not count towards the change's deadline.
+    // Time spent on registry requests does not count towards the change's deadline.
     let write = Write { deadline: write_deadline(), ..write };
     let answer = make(&api, &write, &read, &complete).await?;
     Ok(answer::json(StatusCode::OK, &answer))
@@ -174,8 +173,8 @@ fn op(steps: &Steps) -> Option<Op> {
 
 impl Complete {
     /// The request with encrypted secrets. If the content of a secret is unchanged, the leader returns the stored
-    /// encrypted form, so that a comparison finds no difference. New secrets are only encrypted if `is_stored` is
-    /// set. Without it, their content is left out.
+    /// encrypted form, so that a comparison finds no difference. New secrets are encrypted if `is_stored` is set;
+    /// otherwise their content is omitted.
     ///
     /// # Errors
     /// When no leader can encrypt, or users of this node may not store secrets.
@@ -346,7 +345,7 @@ fn with_versions(
     spec
 }
 
-/// Replaces versions that do not exist yet by `new`.
+/// Replaces version numbers that do not exist yet with `new`.
 fn name_new_versions(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(name_new_versions),

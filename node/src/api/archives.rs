@@ -1,4 +1,4 @@
-//! Connects HTTP bodies with blocking threads: a request's body as a reader, an answer's body as a writer.
+//! Bridges HTTP bodies and blocking threads: a thread reads a request body, or writes a response body.
 //!
 //! Only a few chunks are in memory at a time.
 
@@ -25,8 +25,8 @@ pub(super) struct BodyReader {
 }
 
 impl BodyReader {
-    /// Reads `body` completely in a task of `tasks`, because a client reads a refusal only after it has sent
-    /// everything.
+    /// Reads `body` to its end in a task of `tasks`. The whole body must be consumed, because a client reads an
+    /// error response only after it has sent everything.
     pub(super) fn new(body: Body, tasks: &TaskGroup) -> Self {
         let (sender, chunks) = mpsc::channel(CHUNKS);
         let mut body = body.into_data_stream();
@@ -35,7 +35,7 @@ impl BodyReader {
             while let Some(chunk) = body.next().await {
                 let is_last = chunk.is_err();
                 if !chunk.as_ref().is_ok_and(Bytes::is_empty) {
-                    // After a refusal there is no reader.
+                    // The reader is gone if the request was refused.
                     let _unread = sender.send(chunk.map_err(io::Error::other)).await;
                 }
                 if is_last {

@@ -38,7 +38,7 @@ use super::types::{RecoveryReport, TokenRequest};
 
 /// Maximum duration of a change, including all waiting.
 pub const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
-/// How long a change is tried before the client is told that there is no quorum.
+/// How long the node keeps trying a change before it tells the client that there is no quorum.
 pub const PATIENCE: Duration = Duration::from_secs(8);
 
 /// The message of a node without a data disk.
@@ -90,8 +90,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
         BTreeMap::new()
     }
 
-    /// The lag of each replica in log entries, from the leader. This takes at most about a second. The result is
-    /// empty if the leader does not answer. Replicas whose lag is unknown are left out.
+    /// Asks the leader for the lag of each replica, in log entries. This takes at most about a second. The result
+    /// is empty if the leader does not answer. Replicas whose lag is unknown are left out.
     fn lag(&self) -> BoxFuture<'_, BTreeMap<NodeId, u64>>;
 
     /// The reason why this node does not translate published ports; `None` if it does.
@@ -104,8 +104,8 @@ pub trait Backend: Debug + Send + Sync + 'static {
         async { Vec::new() }.boxed()
     }
 
-    /// The paths of containers' packets to the other nodes, or the reason why they are unknown. Measuring them
-    /// takes at most half a second.
+    /// The network paths that container traffic takes to the other nodes, or the reason why they are unknown.
+    /// Measuring the paths takes at most half a second.
     fn paths(&self) -> BoxFuture<'_, Result<BTreeMap<NodeId, PeerStatus>, String>> {
         async { Ok(BTreeMap::new()) }.boxed()
     }
@@ -276,15 +276,15 @@ pub struct Facts {
     pub certificate_expires_at: Timestamp,
     /// The control groups for tasks: `cgroup v2`, `cgroup v1`, `cgroup v1 and v2`, or `none`.
     pub cgroup: String,
-    /// A message about another cluster that a second recovery created from this one. `None` unless this node
-    /// has had contact with a node of that cluster.
+    /// A message about a rival cluster, which a second recovery split off from this one. `None` unless this node
+    /// has had contact with a node of the rival cluster.
     pub rival: Option<String>,
     /// A message about replicas with different histories, while it is unknown which one is right.
     pub difference: Option<String>,
-    /// A message about revisions that this node had and the cluster has lost. Only set if the loss was detected
-    /// recently.
+    /// A message about revisions that this node once had but the cluster has lost. Only set if the loss was
+    /// detected recently.
     pub lost: Option<String>,
-    /// Members that somebody recently tried to impersonate, with a certificate for another key.
+    /// Members that were recently the target of an impersonation attempt, using a certificate for a different key.
     pub impersonated: Vec<NodeId>,
     /// Number of bytes that this daemon wrote to disk since it started.
     pub disk_bytes_written: u64,
@@ -328,7 +328,7 @@ pub enum ProposeError {
     NoQuorum {
         /// How long the change was tried.
         waited: Duration,
-        /// Whether the change may still take effect when there is a majority again.
+        /// Whether the change may still take effect once a majority is available again.
         may_apply: bool,
     },
     /// The leader changed during the request, so the change may or may not have been applied. Repeat it with the

@@ -1,5 +1,5 @@
-//! The common part of updates and removals: a request to change the object in its path. Nodes are handled
-//! separately, because their changes are based on the current state.
+//! The code that updates and removals share: a request to change the object named in the URL path. Nodes are
+//! handled separately, because their changes are based on the current state.
 
 use std::fmt::Display;
 

@@ -12,10 +12,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::errors::ApiError;
 
-/// How long a request may continue after the server began to close. In this time the leadership is handed over, so
-/// most changes still get an answer.
+/// How long a request may continue after the server began to close. The leadership is handed over during this
+/// period, so most changes still get an answer.
 const GRACE: Duration = Duration::from_millis(250);
-/// How long a connection may stay open after that, because its client may read the last answer slowly.
+/// How long a connection may stay open after the server began to close. It is longer than `GRACE`, because a
+/// client may read the last answer slowly.
 pub(super) const LAST_ANSWER: Duration = Duration::from_millis(400);
 
 const REFUSED: &str = "this node's daemon is stopping, and nothing was changed: retry when it runs again, \

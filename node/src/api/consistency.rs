@@ -59,8 +59,8 @@ impl Read {
             )));
         }
         let silent = if stale { api.backend.consensus().leader_silent } else { None };
-        // A stale read does not contact a majority, so the length of the leader's silence decides whether the
-        // quorum counts as lost.
+        // A read that asked for stale data has not contacted a majority. For such a read, the quorum counts as
+        // lost only if the leader has been silent for too long.
         let lost = stale && (!asked || silent.is_some_and(|silent| silent > ELECTING));
         let mut view = api.backend.view();
         if lost {
@@ -69,8 +69,8 @@ impl Read {
         Ok(Self { view, stale, lost, silent })
     }
 
-    /// The result of a search in this view. An error also gets the revision, and is marked if newer changes may be
-    /// missing.
+    /// Passes on the result of a lookup in this view. An error is tagged with the revision, and is marked as stale
+    /// if newer changes may be missing.
     pub(super) fn found<T>(&self, found: Result<T, ApiError>) -> Result<T, ApiError> {
         found.map_err(|error| ApiError {
             stale: self.stale,
@@ -104,8 +104,8 @@ impl Read {
     }
 }
 
-/// The view with the reachability that gossip reports. Without a quorum, the recorded reachability is no longer
-/// updated.
+/// A copy of the view in which each node's reachability comes from gossip. This is needed without a quorum, when
+/// the recorded reachability is no longer updated.
 fn as_heard(view: &View, heard: &BTreeSet<NodeId>) -> View {
     let mut seen = view.clone();
     for (id, node) in &view.nodes {

@@ -1,7 +1,7 @@
 //! The amount of data that this daemon writes to its disk, as a rate over about the last hour.
 //!
-//! An average over the whole uptime would be misleading: a start writes more than hours of idling, and a busy day
-//! last week says nothing about today.
+//! An average over the whole uptime would be misleading: startup writes more data than hours of idling do, and a
+//! busy day last week says nothing about today.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,7 +15,7 @@ use crate::api::backend::Backend;
 const SAMPLE_EVERY: Duration = Duration::from_secs(600);
 /// Number of samples: the oldest one is a little more than an hour old.
 const SAMPLES_MAX: usize = 7;
-/// Minimum time span for a rate. Over a shorter one, the rate would be mostly random.
+/// Minimum time span for a rate. A rate over a shorter span would be mostly noise.
 const SPAN_LEAST: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 

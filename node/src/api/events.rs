@@ -1,8 +1,9 @@
 //! `/v1/events`: streams events from a position in the history, then new ones as they happen.
 //!
-//! For each new view, the stream reads the events after the last one that it sent, so it misses none. If the
-//! history no longer has the next event, the stream ends with an error line with the code `gone`. Clients whose
-//! filter matches few events can request positions, and continue from the last position instead of an old event.
+//! Whenever the view changes, the stream continues from the last event that it sent, so no event is missed. If the
+//! history no longer has the next event, the stream ends with an error line with the code `gone`. A client whose
+//! filter matches few events can ask for periodic position markers. It can then resume from the last marker
+//! instead of an old event.
 //!
 //! A revision may have several events. The cursor of an event is its revision and its number within that revision.
 //! A stream that resumes from a cursor gets every later event exactly once. A stream that resumes from a revision
@@ -41,9 +42,9 @@ use crate::api::backend::Backend;
 /// Filters; `name` and `id` match prefixes, `service` and `node` also match their tasks.
 const FILTERS: &[&str] = &["action", "event", "id", "name", "node", "service", "type"];
 
-/// The time of the oldest stored event, if older ones were requested.
+/// The header with the time of the oldest stored event. It is set if the client asked for older events.
 const EVENTS_FROM: HeaderName = HeaderName::from_static("swarm-events-from");
-/// Time between two positions.
+/// Interval between two position markers.
 const POSITION_PAUSE: Duration = Duration::from_secs(1);
 
 /// A position in the history.
@@ -137,7 +138,8 @@ pub(super) async fn stream(
         u64::MAX => revision,
         _ => Revision(revision.0.saturating_sub(1)),
     });
-    // Read the history once now, so that a missing part is an error and not an empty stream.
+    // Read the history before the stream starts, so that missing events cause an error response instead of an
+    // empty stream.
     let (first, kept_from) = match from {
         Some(time) => since_time(&*api.backend, time).map_err(gone)?,
         None => (api.backend.events(whole).map_err(gone)?, None),
@@ -236,7 +238,7 @@ impl Watch {
         }
     }
 
-    /// When the next position is due, if all events that were read have been sent.
+    /// When the next position marker is due. None is due until all events that were read have been sent.
     fn position_due(&self, now: Instant) -> Option<Instant> {
         // A stream that starts in the future sends no positions before its start.
         let is_early = self.from.is_some_and(|from| from > self.backend.now());
@@ -345,7 +347,8 @@ struct EventFilter {
     filters: Filters,
     /// The ids of nodes by their names: several nodes may have the same name.
     node_ids: BTreeMap<String, Vec<String>>,
-    /// The services of each reference, including removed ones: several services may have had the same name.
+    /// Maps each reference to the services that it matches, including removed ones. Several services may have had
+    /// the same name.
     services: BTreeMap<String, BTreeSet<ServiceId>>,
 }
 
@@ -374,7 +377,8 @@ impl EventFilter {
         Ok(Self { node_ids: node_ids.collect(), services, filters })
     }
 
-    /// Whether the filter matches `event`. A new service with a name in the filter is recorded.
+    /// Whether the filter matches `event`. If the event is about a new service whose name is in the filter, the
+    /// filter also remembers that service.
     fn admits(&mut self, event: &Event) -> bool {
         if let Subject::Service(id) = event.subject
             && let Some(ids) = self.services.get_mut(&event.name)

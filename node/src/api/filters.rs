@@ -1,7 +1,7 @@
 //! `filters=` for lists and events: Docker's JSON formats, the keys of each noun, and their meaning.
 //!
-//! An object must match every key. To match a key, it has to match one of the key's values. For labels, it has to
-//! match all values. Pure.
+//! An object must match every key. A key matches if any of its values does, except for labels, where all values
+//! must match. Pure.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;

@@ -41,7 +41,7 @@ pub(super) async fn build(
 ) -> Result<Response, ApiError> {
     let mut body = BodyReader::new(body, &api.tasks);
     params.allow(&[])?;
-    // A build runs programs and uses logins, like a service.
+    // A build runs programs and uses registry logins, so it needs the same permission as a service change.
     let what = "build images on a worker: run the command on a manager";
     registry_access::check(&api, &write.caller, what)?;
     let images = images(&api)?;
@@ -51,7 +51,7 @@ pub(super) async fn build(
         Blocking::Threads.run(move || own.builder().receive(&mut body)).await.map_err(failed)?;
     let ((events, progress), (end, ended)) = (mpsc::channel(LINES), oneshot::channel());
     let cancel = api.ending.child_token();
-    // The answer owns this guard, so a client that leaves cancels the build.
+    // The response owns this guard, so the build is cancelled when the client disconnects.
     let guard = cancel.clone().drop_guard();
     let supply = Box::new(Bases(images.clone()));
     let caller = Caller { supply, events, cancel, handle: Handle::current() };

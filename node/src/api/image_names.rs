@@ -58,7 +58,7 @@ pub(super) fn named(images: &Images, text: &str) -> Result<Reference, ApiError> 
         ))),
         Some(image) if found.is_empty() => {
             let name = image.tags.into_iter().next().or(image.source);
-            // Only the digest is needed.
+            // Any name will do, because only the digest is needed.
             let name = match name {
                 Some(name) => name,
                 None => "untagged".parse::<Reference>().map_err(failed)?,

@@ -14,7 +14,8 @@ use super::registry_access::Access;
 use super::state::Api;
 use crate::images::not_provided;
 
-/// Time limit for resolving a name. After 20 s, the CLI would report that the node does not answer.
+/// Time limit for resolving a name. It must stay below 20 s, after which the CLI reports that the node does not
+/// answer.
 const PATIENCE: Duration = Duration::from_secs(12);
 
 /// Replaces the image names of a service by their current digests, so that all nodes run the same images. The

@@ -1,4 +1,4 @@
-//! Warns about the volumes of an image (`VOLUME`) that a service does not keep.
+//! Warns about the volumes of an image (`VOLUME`) whose data a service does not persist.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! `/v1/images`: the container images of the node that answers. `image_transfers` transfers them.
 //!
-//! Names contain slashes, so they are query parameters or in bodies.
+//! Image names contain slashes, so they are passed in query parameters or request bodies.
 
 use std::time::{Duration, SystemTime};
 

@@ -162,7 +162,8 @@ fn gather_status(
         node_id: *id,
         hostname: hostname(id),
         voter: consensus.voters.contains(id),
-        // The lag of an unreachable replica is unknown: the leader only knows that it has nothing left to send.
+        // The lag of an unreachable replica is unknown: the leader only knows that it has nothing left to send to
+        // that replica.
         lag: match consensus.leader == Some(*id) && quorum {
             true => Some(0),
             false => lag.get(id).copied().filter(|_| heard.contains(id)),
@@ -210,8 +211,8 @@ fn short_services(view: &View, now: Timestamp) -> Vec<ShortService> {
     short.collect()
 }
 
-/// The reason why tasks do not run. A permanent reason comes first, then the error of the newest failed task, then
-/// the reason for waiting.
+/// The reason why tasks do not run. In order of preference, this is a permanent obstacle, the error of the newest
+/// failed task, or the reason why tasks are waiting.
 fn reason(view: &View, service: ServiceId, now: Timestamp) -> String {
     let tasks = || view.tasks_of(service).map(AsRef::as_ref);
     let (mut given_up, mut waits, mut done, mut open) = (None, None, 0, 0);

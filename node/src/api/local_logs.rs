@@ -31,7 +31,7 @@ pub fn local_logs(
             })
             .boxed()
     });
-    // An error is reported first.
+    // Errors get the earliest timestamp, so they are reported first.
     merge_by_time(lanes.collect(), WINDOW, |line: &Result<TaskLine, LogsError>| {
         line.as_ref()
             .map_or_else(|_error| swarm_model::units::Timestamp::default(), |line| line.line.at)

@@ -21,7 +21,7 @@ use swarm_runtime::logs::{LogQuery, LogStream};
 use super::types::LogEntry;
 use crate::api::backend::{Backend, LogsError, TaskLine};
 
-/// Interval at which a follower retries a failed node.
+/// How often a stream in follow mode retries a failed node.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// The position in a task's log: the time of the last line that was sent, and the number of lines with that time.
@@ -170,7 +170,7 @@ impl LogLane {
         }
     }
 
-    /// Reports an error once, and ends the stream if the client does not follow.
+    /// Reports an error once, and ends the stream unless the client is following the log.
     fn fail(&mut self, error: &LogsError) -> Option<LogEntry> {
         self.lines = None;
         self.over = !self.query.follow;

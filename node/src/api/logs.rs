@@ -47,7 +47,7 @@ pub(super) fn query(params: &Params, now: Timestamp) -> Result<LogQuery, ApiErro
     })
 }
 
-/// Ends `lines` at `until` if the client follows.
+/// In follow mode, ends `lines` at the time `until`.
 pub(super) fn in_time(
     lines: BoxStream<'static, LogEntry>,
     query: LogQuery,

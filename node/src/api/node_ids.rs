@@ -89,7 +89,8 @@ pub(super) fn completed(
         let ids: Result<Vec<_>, _> = parts(rule).map(id).collect();
         rule.value = ids.map_err(|error| unclear(rule, &error))?.join(",");
     }
-    // Different references to the same node are identical after completion. Only the first constraint is kept.
+    // After completion, different references to the same node yield identical constraints. Keep only the first of
+    // them.
     let mut seen = Vec::new();
     placement.constraints.retain(|rule| {
         let again = rule.attribute == NodeAttribute::Id && seen.contains(rule);

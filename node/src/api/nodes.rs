@@ -154,15 +154,15 @@ pub(super) async fn update(
     Err(ApiError::internal("no attempt was made"))
 }
 
-/// Warnings about tasks that a drain stops without a replacement, because their data are on `node`.
+/// Warnings about tasks that a drain stops but cannot move, because their data is on `node`.
 fn stranded(view: &View, node: NodeId) -> Vec<String> {
     let tell =
         |(task, why)| format!("{task} stops and waits until the node accepts tasks again: {why}");
     swarm_control::bound_to(view, node).into_iter().map(tell).collect()
 }
 
-/// The command for `update` of a node, and its warnings. The command requires that the node still has `version`,
-/// which is the current version by default.
+/// Builds the command that applies `update` to a node, and returns it with its warnings. The command succeeds only
+/// if the node still has `version`, which defaults to the current version.
 pub(super) fn op(
     node: &Node,
     update: &NodeUpdate,

@@ -3,7 +3,8 @@
 //! authority (CA).
 //!
 //! Level-triggered: each line is the current state. If the stream breaks, the client opens a new one.
-//! `swarm_control` decides; this module adds the output of failed tasks, and watches for the loss of the quorum.
+//! `swarm_control` evaluates the progress. This module adds the output of failed tasks, and watches for the loss
+//! of the quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -201,7 +202,7 @@ impl Watch {
     /// When the service or the node was removed.
     async fn look(&mut self, view: &View) -> Result<(ProgressEntry, Duration), ApiError> {
         let silence = self.api.backend.consensus().leader_silent;
-        // A leader without other voters hears from nobody, but it has a quorum.
+        // A leader that is the only voter hears from no other node, but it still has a quorum.
         let is_silent = silence.is_some_and(|silence| silence > ELECTING);
         if is_silent && self.api.barrier().await.is_err() {
             return Ok((self.without_quorum(), LOOK_PAUSE_MAX));

@@ -15,7 +15,8 @@ use crate::network::taken_ports_of;
 pub(super) async fn warnings(api: &Api, spec: &ServiceSpec) -> Vec<String> {
     let template = &spec.task_template;
     if !template.runtime.program().networks.is_empty() {
-        // The ports are forwarded to containers with their own addresses, where every port is available.
+        // A container in a network has its own address, where every port is available. The published ports are
+        // forwarded to that address.
         return Vec::new();
     }
     if template.runtime.container().is_none() || port::translated(&template.ports).is_empty() {
@@ -36,7 +37,8 @@ pub(super) fn chosen(view: &View, service: &Service) -> Vec<Port> {
     by_place.collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
-/// The nodes on which other programs occupy a port of `service`. `taken` has the lines of each node.
+/// The nodes on which other programs occupy a port of `service`. `taken` maps each node to a text with one line
+/// per occupied port.
 pub(super) fn conflicts(
     view: &View,
     service: &Service,

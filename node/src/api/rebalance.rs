@@ -1,4 +1,4 @@
-//! `/v1/rebalance`: moves tasks that would be better on another node, or only lists them.
+//! `/v1/rebalance`: moves tasks that would be better placed on another node, or only lists them.
 
 use axum::extract::State;
 use axum::response::Response;

@@ -68,7 +68,7 @@ pub(super) async fn backup(
     Ok(answer::json(StatusCode::OK, &BackupAnswer { archive: archive.into() }))
 }
 
-/// Refuses a recovery while the cluster has a quorum, because it discards the data of the other members.
+/// Refuses a recovery while the cluster has a quorum, because a recovery discards the data of the other members.
 async fn no_quorum(api: &Api) -> Result<(), ApiError> {
     if api.barrier().await.is_err() {
         return Ok(());

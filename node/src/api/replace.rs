@@ -22,7 +22,7 @@ use super::types::ErrorBody;
 use super::{answer, resolve};
 use crate::api::backend::{Applied, ProposeError};
 
-/// How many times the request is decided if the service or its tasks change in the meantime.
+/// Maximum number of attempts. The request is evaluated again if the service or its tasks change in the meantime.
 const ATTEMPTS: u128 = 16;
 
 /// Stops a task, so that a new one takes its slot. This does not count as a restart. The answer is sent before the
@@ -58,8 +58,8 @@ pub(super) async fn replace(
         if is_dry {
             return changed(true);
         }
-        // The change is refused if any task of the service has changed since `base`. So two concurrent requests
-        // cannot both use the last task that the service can spare.
+        // The change is refused if any task of the service has changed since `base`. This keeps two concurrent
+        // requests from each stopping a task when the service can spare only one.
         let changes = vec![Change::Yield { task: id, version: task.meta.version }];
         let op = Op::ApplyPlan { term: api.backend.consensus().term, base: view.revision, changes };
         // The cluster remembers the result of a request id, so each attempt has its own id.

@@ -1,5 +1,5 @@
-//! Read access to this node's replica for translators. It gives them the entries of the native API without the
-//! detour through JSON, and all of one revision. Changes still go through the native API.
+//! Read access to this node's replica for translators. They get the entries of the native API without a round trip
+//! through JSON, and all entries come from the same revision. Changes still go through the native API.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -58,7 +58,7 @@ impl Replica {
         Reading { api: self.api.clone(), read }
     }
 
-    /// This node's one value of the type `T`, in which a translator keeps what it has derived from the state.
+    /// A per-node singleton of type `T`, in which a translator caches data that it derives from the state.
     pub fn cache<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
         let mut caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
         caches.get_or_insert_default::<Arc<T>>().clone()

@@ -23,7 +23,7 @@ use super::state::{Api, write_deadline};
 pub(super) const BODY_MAX: usize = 2 << 20;
 /// Time limit for receiving a body.
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
-/// The header with the id for repeating a write.
+/// The header with the request id that makes a write safe to retry.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// A request that changes something.

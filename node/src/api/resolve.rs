@@ -18,11 +18,11 @@ use super::errors::{AMBIGUOUS, ApiError};
 
 /// Maximum number of candidates in an error.
 const CANDIDATES_MAX: usize = 8;
-/// The shortest prefix of an id that is enough to remove an object or to change it without reading it first.
+/// Minimum length of an id prefix in a request that removes an object, or changes it without reading it first.
 const PREFIX_MIN: usize = 3;
 
-/// Refuses a `reference` that is only the first one or two characters of the id of `name`. Without this check, if
-/// no service is named `e`, `service rm e` would remove a service whose id begins with `e`.
+/// Refuses a `reference` that matches the object `name` only by the first one or two characters of its id. Without
+/// this check, `service rm e` could remove an unrelated service whose id happens to begin with `e`.
 pub(super) fn certain(kind: Kind, reference: &str, name: &str) -> Result<(), ApiError> {
     if reference.len() >= PREFIX_MIN || reference == name {
         return Ok(());
@@ -104,8 +104,8 @@ pub(super) fn object<'a>(
     pick(kind, reference, [named.into_iter().collect(), prefixed.collect()], describe)
 }
 
-/// The task `reference`. `web.1`, or `batch.run3.7` for a job, is the newest active task of that slot. If no task
-/// of the slot is active, it is the newest task.
+/// Resolves `reference` to a task. A slot name, such as `web.1` or (for a job) `batch.run3.7`, refers to the
+/// newest active task of that slot. If the slot has no active task, the name refers to its newest task.
 pub(super) fn task<'a>(view: &'a View, reference: &str) -> Result<&'a Arc<Task>, ApiError> {
     if let Some(task) = reference.parse().ok().and_then(|id: TaskId| view.tasks.get(&id)) {
         return Ok(task);
@@ -138,7 +138,7 @@ fn in_slot<'a>(view: &'a View, reference: &str) -> Option<&'a Arc<Task>> {
         .max_by_key(|task| (task.is_active(), task.meta.created_at, task.id))
 }
 
-/// Returns the match from the first group that has one; several matches in that group are an error.
+/// Returns the match from the first non-empty group. It is an error if that group has several matches.
 fn pick<T>(
     kind: Kind,
     reference: &str,

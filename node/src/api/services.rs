@@ -153,7 +153,7 @@ fn check_container(spec: &ServiceSpec) -> Result<(), SpecError> {
 /// The stored form of a new service's spec.
 ///
 /// # Errors
-/// The first invalid field, including violations of rules from which existing services are exempt.
+/// The first invalid field. This also checks rules that apply only to new services.
 pub(super) fn declared_new(spec: ServiceSpec) -> Result<ServiceSpec, ApiError> {
     let process = spec.task_template.runtime.program();
     process.hostname.as_deref().map_or(Ok(()), check_hostname).map_err(invalid)?;

@@ -230,8 +230,8 @@ async fn ask(mut from: ChunkReader<OwnedReadHalf>, mut to: MessageSender) {
         };
         let Ok(Some(chunk)) = chunk else { return };
         let mut sending = pin!(to.send(chunk.to_message()));
-        // The end of the client's stream goes unnoticed while its data is not being read, so check the socket for
-        // a hang-up.
+        // While the send is blocked, nothing reads the client's stream, so its end would go unnoticed. Poll the
+        // socket for a hang-up instead.
         let sent = loop {
             tokio::select! {
                 sent = &mut sending => break sent,
@@ -249,7 +249,7 @@ async fn ask(mut from: ChunkReader<OwnedReadHalf>, mut to: MessageSender) {
 async fn given_up(backend: &dyn Backend, node: NodeId) {
     let me = backend.facts().node_id;
     let mut views = backend.views();
-    // The result of gossip may change without a change of the view.
+    // Gossip may change its opinion of the node even if the view stays the same.
     while views.wait_for(|view| is_lost(view, &BTreeSet::new(), me, node)).await.is_ok() {
         if is_lost(&backend.view(), &backend.heard(), me, node) {
             return;
@@ -259,8 +259,8 @@ async fn given_up(backend: &dyn Backend, node: NodeId) {
     std::future::pending().await
 }
 
-/// Whether `node` is lost: it is recorded as down, and gossip does not reach it. The record alone may be outdated,
-/// without a quorum or after a partition. This node, `me`, is never lost.
+/// Whether `node` is lost: it is recorded as down, and gossip does not reach it. The record alone is not enough,
+/// because it may be outdated when there is no quorum or after a partition. This node, `me`, is never lost.
 fn is_lost(view: &View, heard: &BTreeSet<NodeId>, me: NodeId, node: NodeId) -> bool {
     let known = view.nodes.get(&node);
     let is_down = known.is_none_or(|node| node.status.reachability == Reachability::Down);

@@ -19,7 +19,8 @@ const BACKLOG: u32 = 4096;
 /// The longest path of a socket (`sun_path` without its terminator).
 const PATH_MAX: usize = 107;
 
-/// The alternative path of the socket of the node in `data_dir`, for a disk on which no new file can be created.
+/// The fallback socket path for the node in `data_dir`. It is used if no new file can be created on the node's
+/// disk.
 pub fn spare_socket(data_dir: &Path) -> PathBuf {
     memory_dir(data_dir).join(SOCKET_NAME)
 }

@@ -22,7 +22,8 @@ use crate::api::backend::{Applied, Backend, PATIENCE, PROPOSE_DEADLINE, ProposeE
 
 /// How long a read waits for a majority before the local replica answers.
 const READ_PATIENCE: Duration = Duration::from_millis(1800);
-/// The shorter wait if the leader has been silent for [`LOST_AFTER`], because a majority is then unlikely.
+/// The shorter wait that applies once the leader has been silent for [`LOST_AFTER`]. A majority is unlikely to
+/// answer by then.
 const READ_PATIENCE_LOST: Duration = Duration::from_millis(150);
 /// If the leader has been silent for this long, the quorum is considered lost. A shorter silence may be an
 /// election.
@@ -142,8 +143,8 @@ impl Api {
         }
     }
 
-    /// Finds the object of a change. A complete id that is known here is used as it is. For any other reference
-    /// the view is updated first, so that new names resolve and removed names do not.
+    /// Finds the object that a change refers to. A complete id that this node knows is used directly. For any
+    /// other reference, the view is brought up to date first, so that new names resolve and removed names do not.
     pub(super) async fn settle<T>(
         &self,
         reference: &str,
@@ -188,8 +189,8 @@ pub(super) async fn in_time<T>(
     timeout_at(deadline, steps).await.unwrap_or(Err(late))
 }
 
-/// How long a change is tried if the leader has been silent for `silence`. The caller has probably spent that time
-/// waiting for reads.
+/// How long to keep trying a change when the leader has been silent for `silence`. That time is deducted from the
+/// budget, because the caller has probably spent it waiting for reads.
 fn patience(silence: Duration) -> Duration {
     WRITE_BUDGET.saturating_sub(silence).clamp(WRITE_LEAST, PATIENCE)
 }

@@ -82,7 +82,7 @@ async fn replace(
     draw(rotation(&api.backend.view(), role) + 1).await?;
     let applied = api.try_propose(write, write.request, Op::RotateToken { role }).await?;
     let view = api.view_at(applied.revision).await;
-    // A concurrent rotation may have increased the number again without creating the token for that number.
+    // A concurrent rotation may have incremented the rotation number again without creating the matching token.
     draw(rotation(&view, role)).await?;
     let token = api.backend.join_token(role).await?;
     Ok((view, token))

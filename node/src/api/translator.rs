@@ -96,7 +96,7 @@ impl Native {
     /// `owner`, like `Secret/default/db`.
     ///
     /// # Errors
-    /// [`ProposeError::Forbidden`] on a worker, and for a client that is not privileged. Otherwise, when no
+    /// [`ProposeError::Forbidden`] on a worker, and for a client that is not privileged. Another error if no
     /// reachable manager has the key.
     pub async fn kube_secret(
         &self,

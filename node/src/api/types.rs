@@ -57,7 +57,7 @@ pub use tokens::{TokenAnswer, TokenRequest};
 pub use updates::{Difference, HistoryEntry, SpecDiff, UpdateStatus};
 pub use volumes::{VolumeCopy, VolumeStatus, VolumeTransfer};
 
-/// Query filters. An object must match every key, and for each key one of its values.
+/// Query filters. An object must match at least one value of every key.
 pub type Filters = BTreeMap<String, Vec<String>>;
 
 /// The body of every error.

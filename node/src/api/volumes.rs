@@ -28,8 +28,8 @@ use super::types::{ErrorBody, VolumeCopy, VolumeStatus, VolumeTransfer};
 use crate::reach::request::{Reach, VolumeAsk};
 use crate::volumes;
 
-/// How long an export waits for stopping tasks: more than the default grace period, and less than the clients'
-/// timeout.
+/// How long an export waits for stopping tasks: longer than the default grace period, but shorter than the
+/// clients' timeout.
 const STOP_PATIENCE: Duration = Duration::from_secs(12);
 
 /// Where the data of the volume `id` are, and who uses them.

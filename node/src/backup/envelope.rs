@@ -3,8 +3,8 @@
 //! The head is `magic 8, format u8, protection u8, [salt 16, memory KiB u32, passes u32, lanes u32, check 16,
 //! nonce 12], length of the body u64, SHA-256 of these fields`. The fields in brackets only exist if the file is
 //! encrypted. The body comes next. A plain body has a SHA-256, and an encrypted body (ChaCha20-Poly1305) has an
-//! authentication tag. Argon2id derives the key and the check from the passphrase. This module does not know the
-//! content.
+//! authentication tag. Argon2id derives the key and the `check` field from the passphrase. This module does not
+//! know the content.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
@@ -21,7 +21,7 @@ const PASSPHRASE: u8 = 1;
 const HASH: usize = 32;
 /// OWASP's recommendation for Argon2id with little memory: 19 MiB, two passes.
 const COST: Cost = Cost { memory_kib: 19_456, passes: 2, lanes: 1 };
-/// Limits for the cost in the head, so that an altered file cannot exhaust the memory.
+/// Upper limits for the Argon2id parameters in the head, so that a tampered file cannot exhaust memory.
 const DEAREST: Cost = Cost { memory_kib: 128 << 10, passes: 16, lanes: 16 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -132,7 +132,7 @@ fn head(lock: Option<&Lock>, length: usize) -> Vec<u8> {
     head
 }
 
-/// Takes pieces of fixed size from the front.
+/// Reads fixed-size fields from the front of a byte slice.
 struct Reader<'a> {
     file: &'a [u8],
     at: usize,

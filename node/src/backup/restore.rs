@@ -104,8 +104,8 @@ pub fn restore(
     let node_id = NodeId::from_raw(draw());
     let begun = begin(options, backup, node_id, clock, draw())?;
     let (config, state_sha256) = furnish(claim.path(), options, backup, &begun, clock)?;
-    // This is the last step: until the settings are saved, there is no node in the directory. A node without the
-    // state could make workers join an empty cluster.
+    // Save the settings last, because the directory holds no node until they exist. A node that started without
+    // the restored state could make workers join an empty cluster.
     config.save(claim.path()).map_err(SetupError::from)?;
     claim.keep();
     let Begun { at, recovery, .. } = begun;
@@ -129,7 +129,7 @@ struct Begun {
     key: NodeKey,
 }
 
-/// The first state of the next epoch: the state of the backup, with the new node instead of all managers.
+/// The initial state of the next epoch: the backup's state, in which the new node replaces all managers.
 fn begin(
     options: &RestoreOptions,
     backup: &Backup,
@@ -181,7 +181,7 @@ fn furnish(
     Ok((config, write(dir, backup, machine, *at, recovery.founder)?))
 }
 
-/// Writes its identity and keys; returns its settings.
+/// Writes the new node's identity and keys, and returns its settings.
 fn settle(
     dir: &Path,
     options: &RestoreOptions,
@@ -270,7 +270,7 @@ mod tests {
         let options = options(&dir);
         let begun = begin(&options, &backup, founder, &SystemClock, 7 << 64).expect("a state");
         let (_, sha256) = furnish(&dir, &options, &backup, &begun, &SystemClock).expect("room");
-        // A directory without settings looks like one left by a crash: no daemon starts in it, and no other
+        // A directory without settings is what a crash would leave behind. No daemon starts in it, and no other
         // program deletes it.
         let none = |result| matches!(result, Err(ConfigError::NoNode { .. }));
         assert!(none(NodeConfig::load(&dir).map(drop)));

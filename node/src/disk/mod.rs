@@ -96,8 +96,8 @@ fn is_refusal(kind: io::ErrorKind) -> bool {
     matches!(kind, QuotaExceeded | ReadOnlyFilesystem | StorageFull)
 }
 
-/// The directory in memory for files that the disk of the node in `data_dir` cannot store. Its name need not be
-/// secret.
+/// A directory in memory for the node in `data_dir`, for files that its disk cannot store. The directory's name
+/// need not be secret.
 pub fn memory_dir(data_dir: &Path) -> PathBuf {
     let user = rustix::process::geteuid();
     let run = match user.is_root() {

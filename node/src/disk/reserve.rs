@@ -1,8 +1,9 @@
 //! A file that reserves disk space, so that the node can start on a full disk. It is allocated while there is
 //! enough space.
 //!
-//! A start must write data (its number, the journals' next records, the tasks' run directories). If the machine
-//! reboots while the disk is full, the node frees that space by deleting this file.
+//! A starting node must write data: its start number, the next records of its journals, and the run directories of
+//! its tasks. If the machine reboots while the disk is full, the node deletes this file to make room for that
+//! data.
 
 use std::fs::{self, OpenOptions};
 use std::io;

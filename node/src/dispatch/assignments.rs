@@ -33,8 +33,8 @@ impl AssignmentSet {
         self.generation
     }
 
-    /// The first message of a session: the ids of the node's tasks. Their assignments follow with the first
-    /// difference.
+    /// The first message of a session: the ids of the node's tasks. The assignments themselves follow in the first
+    /// incremental update.
     pub fn full(&mut self, view: &View) -> AssignmentMessage {
         self.sent.clear();
         let tasks = assigned(view, self.node).into_keys().collect();

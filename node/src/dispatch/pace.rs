@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-/// The cost of a message besides its reports.
+/// The fixed cost of a message, in addition to the cost of its reports.
 const MESSAGE: u32 = 20;
-/// Sustained cost per second that is allowed for one agent: about 95 single reports, or 1,900 in full messages.
+/// The sustained cost per second that one agent may incur. This allows about 95 reports per second if each is sent
+/// alone, or 1,900 if the messages are full.
 const RATE: u32 = 2000;
 /// Burst cost that is allowed for one agent: enough for several hundred tasks that start together.
 const BURST: u32 = 10_000;

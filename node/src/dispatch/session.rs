@@ -29,7 +29,7 @@ use crate::leader::leadership::Leadership;
 use crate::membership::{node_key, sealing};
 use crate::recovery::start_count;
 
-/// Minimum time between two changed descriptions of a reachable node.
+/// Minimum time between two changes to the description of a reachable node.
 const DESCRIPTION_PAUSE: Duration = Duration::from_millis(500);
 /// Delay before a secret that could not be decrypted is tried again.
 const OPEN_AGAIN: Duration = Duration::from_secs(1);
@@ -129,8 +129,8 @@ async fn introduce(core: &Core, node: NodeId, hello: Hello) -> bool {
     }
 }
 
-/// Whether `hello` is from an earlier process than the recorded one. Recording it would give the node the address
-/// of a process that is about to stop.
+/// Whether `hello` is from an earlier process than the recorded one. Recording such a `hello` would give the node
+/// the address of a process that is about to stop.
 fn is_superseded(hello: &Hello, known: &Node) -> bool {
     is_earlier(hello.incarnation, known.status.incarnation)
 }
@@ -324,7 +324,7 @@ mod tests {
         check(2, 3, true);
         check(3, 3, false);
         check(4, 3, false);
-        // Older versions did not count starts, and used random numbers instead.
+        // Older versions used random numbers instead of counting starts.
         check(2, 1 << 60, false);
     }
 
@@ -382,8 +382,8 @@ mod tests {
         sent
     }
 
-    /// Scenario 62 of the catalogue: reports that one agent sends too fast stay in its stream, so that others'
-    /// reports are recorded at once.
+    /// Scenario 62 of the catalogue: if one agent sends reports too fast, they wait in its stream, so that the
+    /// reports of other agents are recorded at once.
     #[tokio::test(start_paused = true)]
     async fn a_flood_of_reports_waits_in_its_stream_and_does_not_delay_other_agents() {
         const OTHER: NodeId = NodeId::from_raw(2);

@@ -10,7 +10,8 @@ use crate::membership::join::CLOCK_TOLERANCE;
 
 /// 2025-01-01. Boards without a battery start with a time long before this one.
 const NOT_SET: Timestamp = Timestamp::from_millis(1_735_689_600_000);
-/// With a larger difference, logs of several nodes are out of order, and schedules are due at different times.
+/// If clocks differ by more than this, logs from several nodes appear out of order, and the nodes disagree on when
+/// schedules are due.
 const NOTABLE: Duration = Duration::from_secs(1);
 
 const FIX: &str = "synchronize the clocks with NTP: systemd-timesyncd, chrony, or ntpd";
@@ -41,7 +42,7 @@ fn set(now: Timestamp, issued_at: Option<Timestamp>) -> Finding {
     }
 }
 
-/// The differences to the other members' clocks, if they could be asked.
+/// Checks how far the other members' clocks differ from the local one; `None` if no member could be asked.
 fn apart(peers: &[PeerClock]) -> Option<Finding> {
     const CHECK: &str = "clocks";
     // The network delay is subtracted from the difference.

@@ -17,7 +17,7 @@ const SYNCS: usize = 20;
 const BLOCK: [u8; 4096] = [0x5a; 4096];
 /// If the median sync of a leader takes longer than this, it slows down every change.
 const SLOW: Duration = Duration::from_millis(30);
-/// A sync that takes longer than this exceeds the time that followers wait for their leader.
+/// A sync that takes longer than this outlasts the time for which followers wait for their leader.
 const STALLS: Duration = Duration::from_millis(500);
 /// Below this much free space, the log and some snapshots still fit, but not for long.
 const ROOMY_BYTES: u64 = 1 << 30;

@@ -23,7 +23,7 @@ pub struct Inputs {
     pub now: Timestamp,
     /// The other members' clocks; empty if they cannot be asked.
     pub peers: Vec<PeerClock>,
-    /// Members for which the daemon recently refused certificates with another key.
+    /// Members for which the daemon recently refused a certificate because its key differed from the recorded one.
     pub impersonated: Vec<NodeId>,
     /// The daemon's message about a rival cluster, if it has met one.
     pub rival: Option<String>,

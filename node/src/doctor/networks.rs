@@ -1,5 +1,5 @@
 //! Checks the requirements of container networks: kernel features, a firewall that lets packets through, and
-//! subnets that the machine does not use otherwise.
+//! subnets that are not already in use on the machine.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -17,7 +17,7 @@ use crate::network::client;
 
 /// How long the data plane may take for an answer.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Interfaces of networks have names like this.
+/// The name prefix of the interfaces that belong to container networks.
 const OWN: &str = "swarm-";
 
 /// A route of this machine: its destination and its interface.

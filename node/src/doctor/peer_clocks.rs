@@ -40,8 +40,8 @@ pub(crate) fn serve(core: &Core) -> Bytes {
 }
 
 /// Asks all members at the same time. A member that does not answer is left out, unless its certificate has
-/// expired according to this clock. In that case, either the member's clock is behind by at least the time since
-/// the expiry, or the member has been off for a long time.
+/// expired according to the local clock. An expired certificate has two possible causes: the member has been off
+/// for a long time, or its clock is behind by at least the time since the expiry.
 pub(crate) async fn ask(core: &Core) -> Vec<PeerClock> {
     let view = core.consensus.view();
     let others = view.nodes.values().filter(|node| node.id != core.id);

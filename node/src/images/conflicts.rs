@@ -1,4 +1,4 @@
-//! Finds names under which different images were loaded on different nodes.
+//! Finds image names that refer to different loaded images on different nodes.
 //!
 //! Nodes do not record when an image was loaded, so none of these images can be preferred as the newest.
 
@@ -10,8 +10,8 @@ use super::messages::Named;
 use super::{NodeImages, managers, peer};
 
 impl NodeImages {
-    /// A warning if this node and the managers have different loaded images under the tag of `image`, which is a
-    /// name with a digest.
+    /// A warning if the tag of `image` refers to different loaded images on this node and the managers. `image` is
+    /// a name with a digest.
     pub(crate) async fn conflict(&self, image: &str) -> Option<String> {
         let image: Reference = image.parse().ok()?;
         let (name, used, cluster) = (image.tagged()?, image.digest()?, self.cluster()?);

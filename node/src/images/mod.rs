@@ -45,7 +45,7 @@ use self::suspects::Suspects;
 use self::tasks::RunDirs;
 use crate::clock::SystemClock;
 
-/// How long to wait for a registry if a node has the image.
+/// How long to wait for a registry when a node already has a copy of the image.
 const REGISTRY_PATIENCE: Duration = Duration::from_secs(5);
 /// The folder for images in a data directory.
 pub(crate) const DIR: &str = "images";
@@ -205,8 +205,8 @@ impl NodeImages {
 
     /// Resolves `name` to a digest, so that all nodes run the same image. An image that was loaded from a file on
     /// this node or a manager takes precedence. For other images, the registry is asked, using the login in `how`.
-    /// If the registry does not answer, an image that a node already has is used. The last resort is the image
-    /// that a service runs under this name.
+    /// If the registry does not answer, an image that a node already has is used. As a last resort, the image that
+    /// an existing service runs under this name is used.
     ///
     /// # Errors
     /// The registry's error, if no node has the image.

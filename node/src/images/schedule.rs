@@ -11,7 +11,8 @@ use tokio::time::Instant;
 const FIRST: Duration = Duration::from_secs(120);
 /// Time between two scrubs of all layers.
 const EVERY: Duration = Duration::from_secs(24 * 3600);
-/// How long after its verification a layer is skipped when a container starts or fails.
+/// After a layer has been verified, container starts and failures do not trigger another verification for this
+/// long.
 const TRUST: Duration = Duration::from_secs(3600);
 
 /// The layers of a scrub.

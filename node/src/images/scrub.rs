@@ -1,8 +1,8 @@
 //! Verifies the files of unpacked layers while the node runs, and replaces damaged layers.
 //!
-//! Layers are read slowly: all of them once a day, and those of a container soon after its start. Layers of a
-//! container that has failed are read at once, because a damaged file may be the reason. The next start of the
-//! container then uses a new layer.
+//! Layers are read at a throttled rate. All layers are read once a day, and a container's layers are also read
+//! soon after it starts. Layers of a container that has failed are read at once, because a damaged file may be the
+//! reason. The next start of the container then uses a new layer.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(super) async fn run(core: Arc<Core>, images: NodeImages) {
     let cancel = core.tasks.token();
     let mut schedule = Schedule::new(Instant::now());
-    // The scrubs that have begun. The last one is active, and the others continue after it.
+    // The scrubs in progress, as a stack. The last one is active, and the others resume when it ends.
     let mut begun: Vec<(Scrub, Reach)> = Vec::new();
     let mut rested = Instant::now();
     loop {

@@ -89,7 +89,7 @@ async fn look(core: &Core, term: Term, meters: &mut Meters) -> Result<(), Error>
     let view = core.consensus.view();
     let asked: BTreeMap<_, _> = due.iter().map(|(id, _)| (**id, working(&view, **id))).collect();
     let seen = ask(core, asked.values().flatten().copied()).await;
-    // Use the newest view, which includes the changes made since the request.
+    // Use the newest view, because the state may have changed while the nodes were being asked.
     let view = core.consensus.view();
     let mut changes = Vec::new();
     for (id, meter) in &mut due {

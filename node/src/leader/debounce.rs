@@ -39,8 +39,8 @@ impl Debounce {
         for (node, reports) in reports {
             for report in reports {
                 let StatusReport { task, status } = &report;
-                // The recorder drops a node's reports about tasks of other nodes. Until then, such reports must
-                // not replace the delayed reports from the node that runs the task.
+                // The recorder drops a node's reports about other nodes' tasks, but only after this step. Such
+                // reports must not replace the delayed reports from the node that actually runs the task.
                 let known = view.tasks.get(task).filter(|known| known.node == Some(node));
                 let Some(known) = known else {
                     admitted.entry(node).or_default().push(report);

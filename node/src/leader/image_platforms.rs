@@ -1,4 +1,4 @@
-//! Finds out for which platforms the images of new services exist, before their tasks are placed.
+//! Determines which platforms the images of new services support, before the services' tasks are placed.
 //!
 //! This is only necessary in clusters with different architectures. Nothing is stored: a new leader asks again.
 //! Until the answer arrives, a task may be placed on a node that then rejects it.
@@ -16,12 +16,13 @@ use tokio::time::Instant;
 use crate::core::Core;
 use crate::images::platforms::is_mixed;
 
-/// Maximum number of images whose platforms are requested at the same time. Tasks of other images do not wait.
+/// Maximum number of images whose platforms are requested at the same time. Tasks whose images exceed this limit
+/// are placed without waiting.
 const ASKED_MAX: usize = 16;
-/// Time after which the platforms of an image are requested again if there was no answer.
+/// Delay before an unanswered request for an image's platforms is repeated.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// An image and the platforms for which it does not exist; `None` if they are unknown.
+/// An image and the platforms that it does not support; `None` if they are unknown.
 type Answer = (String, Option<Lacks<String>>);
 
 /// The known platforms of images during one term of a leader.
@@ -49,7 +50,7 @@ impl ImagePlatforms {
     }
 
     /// Removes from `scope` the services whose images have unknown platforms, and requests these platforms.
-    /// [`Self::answered`] returns these services when the answer has arrived, after at most a second.
+    /// [`Self::answered`] returns the removed services once the answer arrives, which takes at most a second.
     pub(super) fn hold_back(&mut self, core: &Core, view: &View, scope: &mut Scope) {
         let Some(images) = &core.images else { return };
         let asks = self.questions(view, scope);

@@ -14,15 +14,15 @@ use tokio::time::Instant;
 use super::Leadership;
 use crate::core::Core;
 
-/// How long a new leader waits before it declares down a node that it has never reached.
+/// How long a new leader waits for first contact with a node before it declares the node down.
 const FIRST_WORD: Duration = Duration::from_secs(3);
 /// A leader may declare another node down only if a majority has answered it within this time, which is several
 /// heartbeats long.
 const MAJORITY_PROVED: Duration = Duration::from_secs(2);
-/// Time for a stopped daemon to start again. Its tasks keep running meanwhile, so an upgrade does not cause them
-/// to be replaced.
+/// How long a stopped daemon is given to start again. Its tasks keep running meanwhile, so an upgrade does not
+/// cause them to be replaced.
 const RESTART: Duration = Duration::from_secs(10);
-/// Interval of checks without news from gossip.
+/// Interval between checks while gossip reports nothing new.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Monitors the nodes until the term ends.
@@ -97,8 +97,8 @@ enum Verdict {
 
 /// Decides how gossip about `node` changes the node's record. Pure.
 ///
-/// `settled` is the time for which this leader has seen the same record. While that time is short, the record may
-/// be newer than gossip. In that case, gossip may not know the node yet, or may still report another incarnation.
+/// `settled` is how long the record has been unchanged, as seen by this leader. A record that changed recently may
+/// be ahead of gossip, which may not know the node yet, or may still report another incarnation.
 fn verdict(node: &Node, heard: &MemberView, settled: Duration) -> Verdict {
     let same_life = |info: &MemberInfo| info.incarnation == node.status.incarnation;
     match (heard.get(&node.id), node.status.reachability) {
@@ -123,15 +123,15 @@ fn verdict(node: &Node, heard: &MemberView, settled: Duration) -> Verdict {
     }
 }
 
-/// Whether this leader itself is wrongly recorded as unreachable. That happens if the proposal of a previous
-/// leader is committed after this node's agent has reported its description. Pure.
+/// Whether this leader itself is wrongly recorded as unreachable. That happens if a previous leader's proposal is
+/// committed only after this node's agent has described the node. Pure.
 fn is_wrongly_unreachable(own: &Node, life: Incarnation) -> bool {
     own.status.incarnation == life && own.status.reachability != Reachability::Ready
 }
 
 /// Whether this leader may declare nodes down now. A partitioned leader reaches no node. If it proposed to declare
-/// them down, the proposals would be committed as soon as the partition heals, before gossip reaches the other
-/// nodes again.
+/// the other nodes down, those proposals would be committed as soon as the partition heals, before gossip reaches
+/// the other nodes again.
 fn may_condemn(core: &Core, heard: &MemberView) -> bool {
     let status = core.consensus.status_now();
     let heard_for = |id: &NodeId| {
@@ -142,8 +142,8 @@ fn may_condemn(core: &Core, heard: &MemberView) -> bool {
     is_majority(others, status.quorum_acked)
 }
 
-/// Whether a majority of the voters, including this one, has been reachable by gossip for long enough and has
-/// recently answered Raft. Pure.
+/// Whether this leader has a majority of the voters, counting itself. Gossip must have reached that majority for
+/// long enough, and the majority must have answered Raft recently. Pure.
 fn is_majority(
     others: impl Iterator<Item = Option<Duration>>,
     quorum_acked: Option<Duration>,
@@ -243,7 +243,7 @@ mod tests {
         check(&[None, None], Some(0), false);
         check(&[Some(60), Some(60)], Some(3), false);
         check(&[Some(60), Some(60)], None, false);
-        // The links are back: consensus was faster than gossip.
+        // The links are back, and consensus has noticed before gossip.
         check(&[Some(1), None], Some(0), false);
         check(&[Some(1), Some(1)], Some(0), false);
         check(&[Some(3), None], Some(0), true);

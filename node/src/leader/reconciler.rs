@@ -27,8 +27,8 @@ const SWEEP: Duration = Duration::from_secs(60);
 /// The parts of the view to reconcile, now and later.
 struct Agenda {
     now: Scope,
-    /// The due times of schedules, delays and deadlines. Each one belongs to a single service, even if the round
-    /// that noticed it had a larger scope.
+    /// The due times of schedules, delays and deadlines. Each entry names a single service, even if it was found
+    /// in a round with a larger scope.
     later: BTreeSet<(Timestamp, ServiceId)>,
     /// The time of the last round.
     looked: Timestamp,
@@ -168,7 +168,8 @@ async fn round(
     tracing::debug!(changes = changes.len(), revision = view.revision.0, "proposing a plan");
     let op = Op::ApplyPlan { term, base: view.revision, changes };
     let applied = core.consensus.propose(&core.own_command(op)).await?;
-    // The changes in the plan will cause events. Services that did not fit into the plan are added here.
+    // The plan's changes cause events, which trigger the next round. Services that did not fit into the plan cause
+    // none, so they are added here.
     agenda.now.services.extend(left);
     Ok(judge(&applied.outcome))
 }

@@ -38,7 +38,7 @@ enum Step {
     HandOver,
     /// Remove a node from the group, because it was removed from the cluster or has to make room for a manager.
     Drop(NodeId),
-    /// Check again shortly, because no majority of the new voters answers.
+    /// Check again shortly, because the new voters do not have a responsive majority.
     Wait,
 }
 
@@ -50,7 +50,7 @@ struct Leader {
     places: usize,
     /// The members that answer, including the leader.
     answering: BTreeSet<NodeId>,
-    /// The nodes that could not be added as learners a moment ago.
+    /// The nodes that recently failed to be added as learners.
     left_alone: BTreeSet<NodeId>,
     now: Timestamp,
 }
@@ -148,8 +148,7 @@ fn someone_is_gone(view: &View) -> bool {
     view.nodes.values().any(|node| node.status.reachability == Reachability::Down)
 }
 
-/// Whether any manager is a learner that may become a voter for its zone after it has been reachable for long
-/// enough.
+/// Whether any manager is a learner that may become a voter for its zone once it has been reachable long enough.
 fn someone_stands_by(view: &View, group: &Status) -> bool {
     let mut managers = view.nodes.values().filter(|node| node.spec.role == Role::Manager);
     managers.any(|node| group.learners.contains(&node.id))
@@ -211,8 +210,8 @@ fn candidate(leader: &Leader, group: &Status, node: &Node) -> Candidate {
     }
 }
 
-/// The change to `voters`, if a majority of them answers. Without that majority, the change would stop the
-/// cluster, and could be neither completed nor undone.
+/// The step that switches to `voters`, provided that a majority of them answers. Without that majority, the change
+/// would stall the cluster and could be neither completed nor undone.
 fn vote(leader: &Leader, voters: BTreeSet<NodeId>) -> Step {
     let answering = voters.intersection(&leader.answering).count();
     if 2 * answering > voters.len() { Step::Vote(voters) } else { Step::Wait }
@@ -264,7 +263,7 @@ async fn take(core: &Core, view: &View, step: &Step) -> Result<(), swarm_raft::E
     match step {
         Step::Follow(node) => {
             let addr = view.nodes.get(node).and_then(|node| node.status.addr.parse().ok());
-            // A known address may be newer than the recorded one.
+            // An address that the transport already knows may be newer than the recorded one.
             if let Some(addr) = addr.filter(|_| core.transport.address(*node).is_none()) {
                 core.transport.set_address(*node, addr);
             }

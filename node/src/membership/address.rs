@@ -1,5 +1,5 @@
-//! The address at which peers reach this node: the configured one while the machine has it, otherwise the current
-//! address of the same network interface.
+//! The address at which peers reach this node. This is the configured address as long as the machine has it. If
+//! the machine loses that address, the current address of the same network interface is used.
 //!
 //! An address that the machine never had, such as that of a router with port forwarding, is kept. Peers are
 //! identified by their keys; gossip and the agent's session announce the new address. docs/design/net.md,
@@ -17,7 +17,7 @@ use crate::config::{self, ConfigError, NodeConfig, Peers};
 use crate::core::Core;
 use crate::membership::interfaces::{self, InterfaceAddress};
 
-/// Number of checks between two beacons of a node that has no contact with its peers.
+/// Number of checks between two beacons while a node has no contact with its peers.
 const BEACONS: u32 = 12;
 /// The file with the interface's name.
 const ADDRESS_FILE: &str = "address.json";
@@ -87,8 +87,8 @@ impl Addresses {
         NodeConfig { listen: self.now.listen, advertise: self.now.advertise, ..config }
     }
 
-    /// The node's current addresses on this machine. If the interface is gone, the route to `peers` decides.
-    /// `None` if the machine has no replacement for a lost address. Blocks.
+    /// The node's current addresses on this machine. If the interface is gone, the source address of the route to
+    /// `peers` is used. `None` if the machine has no replacement for a lost address. Blocks.
     fn look(&mut self, peers: &Peers) -> Option<Place> {
         let machine = match interfaces::list() {
             Ok(machine) => machine,
@@ -159,8 +159,8 @@ fn is_lost(core: &Core, peers: &Peers) -> bool {
     !alone && core.fence.is_none() && core.silence().is_none_or(|silent| silent >= LOOK)
 }
 
-/// Announces changes of the machine's addresses, and searches for the other nodes if all addresses may have
-/// changed. Runs until cancelled.
+/// Announces changes to the machine's addresses. Also searches for the other nodes when all of their addresses may
+/// have changed. Runs until cancelled.
 pub(crate) async fn follow(core: Arc<Core>, mut addresses: Addresses) {
     let cancel = core.tasks.token();
     let mut lost_for: u32 = 0;
@@ -226,7 +226,8 @@ mod tests {
         check(&[lo, ("br0", "10.0.0.5")], None, kept);
         let there = Some("0.0.0.0:2377 10.0.0.9:99");
         check(&[lo, docker, ("eth0", "2001:db8::1"), ("eth0", "10.0.0.9")], None, there);
-        // The interface has another name after an upgrade, or is a new card: the route to the others decides.
+        // The interface was renamed by an upgrade, or the card was replaced. The route to the other nodes
+        // determines the address.
         check(&[lo, docker, ("enp1s0", "10.0.0.9")], Some("10.0.0.9"), there);
         // There is no DHCP lease yet.
         check(&[lo, docker], None, None);

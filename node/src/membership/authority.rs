@@ -116,16 +116,16 @@ pub(crate) async fn serve_hold(core: Arc<Core>, body: Bytes) -> Result<Bytes, Re
     kept.map(|()| Bytes::new()).map_err(|why| Refusal::new(RefusalCode::Unavailable, why))
 }
 
-/// Whether the CA that has signed this node's certificate was replaced by a newer one. If the replica is behind,
-/// its CA may be the older one.
+/// Whether the CA that signed this node's certificate has been replaced by a newer one. A mere difference is not
+/// enough, because a replica that lags may still name the older CA.
 pub(crate) fn was_replaced(view: &View, identity: &Identity) -> bool {
     let cluster = view.cluster.as_ref();
     cluster.is_some_and(|cluster| is_older(identity.ca_der(), &cluster.ca_certificate))
 }
 
-/// Whether the replicated state names the CA of a certificate that the leader has signed for this node. Without
-/// this check, a single node that falsely claims to lead could introduce a CA of its own. An empty replica accepts
-/// any CA.
+/// Whether the replicated state knows the CA of `renewed`, a certificate that the leader signed for this node.
+/// Without this check, a single node that falsely claims to lead could introduce a CA of its own. An empty replica
+/// accepts any CA.
 pub(crate) fn is_known(view: &View, identity: &Identity, renewed: &Identity) -> bool {
     let is_present = |cluster: &Arc<Cluster>| cluster.ca_certificate == renewed.ca_der();
     renewed.ca_der() == identity.ca_der() || view.cluster.as_ref().is_none_or(is_present)
@@ -196,7 +196,7 @@ pub(crate) fn authorities(cluster: &Cluster) -> Authorities {
     }
 }
 
-/// Tells the mesh which CAs are valid, and stores them for the next start; until the daemon ends.
+/// Tells the mesh which CAs are valid, and stores them for the next start. Runs until the daemon ends.
 pub(crate) async fn follow(core: &Core) {
     let mut views = core.consensus.views();
     loop {

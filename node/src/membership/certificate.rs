@@ -28,7 +28,7 @@ use crate::membership::offers::{Accepted, Offers};
 const RENEW_AT: u64 = 60;
 /// Time limit for one call to a manager.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// If a node has heard no leader for this time, it believes any member that refuses its certificate as expired.
+/// A node that has heard from no leader for this long believes any member that refuses its certificate as expired.
 const LEADERLESS: Duration = Duration::from_secs(3);
 
 /// The request of a node without a valid certificate.
@@ -65,8 +65,9 @@ fn need(identity: &Identity, role: Role, now: Timestamp) -> Need {
     }
 }
 
-/// The identity to start with. A manager has the CA's key, so it renews an expired certificate before any other
-/// node sees it. This is needed because all managers may have been off for a long time. Blocks on the disk.
+/// The identity to start with. A manager has the CA's key, so it renews its own expired certificate before
+/// presenting it to any other node. This is needed because all managers may have been off for a long time. Blocks
+/// on the disk.
 pub fn at_start(dir: &Path, identity: Identity, keys: &KeyRing, now: Timestamp) -> Identity {
     let (issued_at, expired_at) = (identity.issued_at(), identity.expires_at());
     if now.after(CLOCK_SKEW) < issued_at {
@@ -276,9 +277,9 @@ fn managers(core: &Core) -> Vec<NodeId> {
     all
 }
 
-/// The start of validity for a new certificate: now, unless the clock shows a time before the cluster was founded.
-/// Such a clock was never set, so the time from the signer's own certificate is used instead, or the founding time
-/// if that is later. Pure.
+/// The start of validity for a new certificate, which is normally `now`. A clock that shows a time before the
+/// cluster was founded was never set. In that case, the result is the time from the signer's own certificate or
+/// the founding time, whichever is later. Pure.
 fn issue_time(now: Timestamp, founded: Timestamp, own: Timestamp) -> Timestamp {
     if now.after(CLOCK_SKEW) < founded { own.max(founded) } else { now }
 }
@@ -293,7 +294,7 @@ fn sign(core: &Core, node: NodeId, request: &[u8]) -> Result<Vec<u8>, String> {
     }
     let cluster = view.cluster.as_ref().ok_or("no cluster yet")?;
     if cluster.authority.number > 0 && member.certificate.public_key.is_none() {
-        // The owner of a former CA's key could send this request in the node's name.
+        // Without a recorded key, anyone who holds a former CA's key could send this request in the node's name.
         return Err(format!(
             "the cluster had recorded no key for node {node} when its CA was replaced: \
              run `swarm leave --force` there, then join again"
@@ -305,7 +306,7 @@ fn sign(core: &Core, node: NodeId, request: &[u8]) -> Result<Vec<u8>, String> {
     let now = issue_time(core.clock.now(), root.created_at(), own);
     let certificate = root.issue(request, node, member.spec.role, now, validity);
     let certificate = certificate.map_err(|error| error.to_string())?;
-    // Programs that only know the first CA expect only the certificate.
+    // Programs that know only the cluster's first CA expect the certificate alone, without the CA.
     let ca: &[u8] = if cluster.authority.number == 0 { &[] } else { root.cert_der() };
     Ok([&certificate[..], ca].concat())
 }

@@ -1,5 +1,6 @@
-//! The leader's part of a departure: it moves the node's tasks, then removes the node's vote, and finally its
-//! membership. The departure is completed or undone, even if the node that asked is gone in the meantime.
+//! The leader's side of a node's departure. The leader moves the node's tasks, then removes the node's vote, and
+//! finally its membership. The departure is completed or undone, even if the node that asked is gone in the
+//! meantime.
 //!
 //! A leader that loses the leadership half-way cannot undo the departure. Instead, the leaving node asks the next
 //! leader to complete it.
@@ -83,7 +84,7 @@ impl From<swarm_raft::Error> for Failed {
     }
 }
 
-/// Answers a leaving node once it has left, or when everything was undone.
+/// Answers a leaving node once it has left, or once the departure has been undone.
 ///
 /// # Errors
 /// [`RefusalCode::Conflict`] if it did not leave and a retry is useless; other codes if another leader should be

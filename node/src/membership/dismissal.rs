@@ -1,8 +1,9 @@
 //! How a node learns that it was removed while it was off or cut off.
 //!
-//! Its replica never receives the removal, because the others send it no more records. The leader refuses the
-//! agent's session ([`crate::session`]). A manager that was offline may never learn who leads, because the others
-//! also refuse its votes. For that reason, a node without a leader asks all managers that it knows.
+//! The node's replica never receives the removal, because the others stop sending it records. Usually the node
+//! finds out when the leader refuses its agent's session ([`crate::session`]). However, a manager that was offline
+//! may never learn who leads, because the others also refuse its votes. For that reason, a node without a leader
+//! asks all managers that it knows.
 
 use std::time::Duration;
 

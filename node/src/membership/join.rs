@@ -206,7 +206,7 @@ fn open_token(
             return Ok((role, None));
         }
     }
-    // This is checked before the limited tokens, because drawn tokens are stored in the same list.
+    // This is checked before the limited tokens, because generated permanent tokens are stored in the same list.
     if tokens::was_replaced(cluster, &secrets, secret) {
         let message = format!("the join token was replaced with --rotate: {GET_NEW}");
         return Err(refuse(RefusalCode::Invalid, message));
@@ -217,8 +217,8 @@ fn open_token(
         Some((_, LimitedToken { expires_at: Some(end), .. })) if *end <= now => {
             Err(refuse(RefusalCode::Invalid, format!("the join token expired at {end}: {GET_NEW}")))
         }
-        // A used-up token may come from the node that used it but never got the answer. The state machine decides
-        // that case.
+        // A used-up token is not refused here: the request may be a retry by the node that used the token but
+        // never got the answer. The state machine decides that case.
         Some((id, token)) => Ok((token.role, Some(*id))),
         None => {
             let message = format!(

@@ -48,7 +48,7 @@ struct Wire {
 
 impl ManagerKeys {
     /// Encodes the keys for another manager or a backup. The encoding contains only the CA that signs for
-    /// `cluster`: the key of a prepared CA must not reach nodes that `Op::ReplaceCa` does not list.
+    /// `cluster`. A prepared CA is omitted, because its key may reach only the nodes that `Op::ReplaceCa` lists.
     pub fn encode(&self, cluster: Option<&Cluster>) -> Bytes {
         let ca = cluster.and_then(|cluster| self.valid_ca(cluster)).unwrap_or(&self.root);
         let root_pem = ca.to_pem().to_string();
@@ -82,7 +82,7 @@ impl ManagerKeys {
     }
 
     /// The CA that signs the certificates of `cluster`. If its key is missing, returns the newest other CA that is
-    /// still valid, because all managers with the key may have been lost during a replacement.
+    /// still valid. The key can be missing because all managers that had it were lost during a replacement.
     pub fn valid_ca(&self, cluster: &Cluster) -> Option<&Root> {
         let mut former = cluster.authority.former.iter().filter(|former| former.trusted);
         let present = self.ca(&cluster.ca_certificate);
@@ -185,9 +185,9 @@ impl KeyRing {
         Ok(true)
     }
 
-    /// Generates a sealing key for `managers`. Until a key is in use, further calls return the same one. This
-    /// keeps each failed attempt to distribute a key from leaving another key on the managers' disks. A key that a
-    /// former manager may have is not returned again.
+    /// Generates a sealing key for `managers`. Further calls return the same key until it is in use, so that
+    /// failed attempts to distribute it do not pile up keys on the managers' disks. A key that a former manager
+    /// may have is not returned again.
     ///
     /// # Errors
     /// When the system provides no randomness.

@@ -1,16 +1,16 @@
 //! Decides which addresses a node keeps for its next start.
 //!
 //! The stored list may be newer than the replica. After a power cut, a replica does not know that its last records
-//! are committed, and a new replica passes through old member lists. A peer that such a replica lacks may be the
-//! only one that has kept its address.
+//! are committed. A new replica replays old member lists while it catches up. In both cases the replica may lack a
+//! peer, and that peer may be the only one whose address has not changed.
 
 use swarm_model::id::{Incarnation, NodeId};
 use swarm_model::view::View;
 
 use crate::config::Peers;
 
-/// The addresses that replace `stored` on node `me`, whose process is `life`. `listed` has the addresses of the
-/// other members in `view`. Pure.
+/// The addresses that replace `stored` on node `me`. `life` is the node's current incarnation. `listed` has the
+/// addresses of the other members in `view`. Pure.
 pub(super) fn updated(
     stored: &Peers,
     mut listed: Peers,
@@ -18,7 +18,7 @@ pub(super) fn updated(
     me: NodeId,
     life: Incarnation,
 ) -> Peers {
-    // A view that records this process is newer than all views of earlier processes.
+    // If the view records this incarnation, it is newer than any view that an earlier incarnation saw.
     let is_current = view.nodes.get(&me).is_some_and(|node| node.status.incarnation == life);
     if !is_current {
         listed.extend(stored.iter().filter(|(node, _)| !view.removed_nodes.contains(*node)));

@@ -23,8 +23,8 @@ use crate::api::backend::ProposeError;
 use crate::core::Core;
 use crate::membership::departure::{self, Failed, LeaveRequest};
 
-/// How long to search for a leader that completes the departure. This is enough for two elections, and less than
-/// the ten seconds after which changes fail without a majority.
+/// How long to search for a leader that completes the departure. This is long enough for two elections, but
+/// shorter than the ten seconds after which a change fails for lack of a majority.
 const FIND_LEADER: Duration = Duration::from_secs(8);
 /// How long a leaving node that became the leader waits for other leaving nodes. Without this wait, several
 /// leaving nodes would pass the leadership back and forth forever.
@@ -46,8 +46,8 @@ pub(crate) async fn leave(core: &Arc<Core>, actor: Actor, force: bool) -> Result
         let cancel = leaving.tasks.token();
         let left = tokio::select! {
             biased;
-            // The replica, or a refusal, may report the removal before the leader's answer arrives. The daemon
-            // then ends, and the answer never arrives.
+            // This node may learn of its removal from its replica or from a refusal before the leader's answer
+            // arrives. The daemon then shuts down, so it would never receive the answer.
             () = leaving.dismissed.cancelled() => Ok(()),
             () = cancel.cancelled() => return,
             left = leave_now(&leaving, actor, force) => left,
@@ -74,7 +74,7 @@ async fn leave_now(core: &Core, actor: Actor, force: bool) -> Result<(), Propose
         && let Some(before) = &before
         && core.consensus.status_now().is_leader()
     {
-        // The leader that began the departure is gone, so no other node would undo it.
+        // The leader that began the departure is gone, so this node has to undo the departure itself.
         departure::undo(core, core.id, &Actor { node: core.id, uid: None }, before).await;
     }
     match parted {

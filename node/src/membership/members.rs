@@ -15,36 +15,40 @@ use swarm_net::transport::{Foreign, Members, Membership};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// How long a report of an expired certificate is used. Dials are repeated more often than this.
+/// How long a report of an expired certificate stays valid. Peers redial at shorter intervals than this.
 const LATELY: Duration = Duration::from_secs(60);
-/// A node that was off waits this long for a manager in its replica before it trusts other managers.
+/// After being offline, a node waits up to this long for the managers in its replica to accept it. After that, it
+/// also trusts managers that its replica does not list.
 const WARY: Duration = Duration::from_secs(10);
 /// How long `swarm doctor` reports that somebody tried to impersonate a member.
 const IMPOSTOR_SHOWN: Duration = Duration::from_secs(24 * 3600);
-/// The most meetings that wait to be judged. Further ones are dropped: dials are repeated.
+/// Maximum number of queued meetings with nodes of other epochs. Further meetings are dropped, which is harmless
+/// because peers redial.
 const MEETINGS: usize = 64;
 
-/// Members according to the replica, once it is open: the mesh is bound before the replica is read.
+/// The members according to the replica. The replica is attached later, because the mesh is bound before the
+/// replica is opened.
 #[derive(Debug, Default)]
 pub struct ReplicaMembers {
     views: OnceLock<watch::Receiver<Arc<View>>>,
-    /// When this node came back with an earlier replica.
+    /// When this node restarted with a replica from an earlier run.
     back_since: OnceLock<Instant>,
     /// This node, and those that have accepted its certificate since `back_since`.
     accepted_by: Mutex<BTreeSet<NodeId>>,
     /// The epoch from the data directory, used while the replica is empty.
     noted: OnceLock<Epoch>,
-    /// Meetings with nodes of other epochs that wait to be judged: the newest of each manager. Workers are not
-    /// believed, so they share the key `None`.
+    /// Meetings with nodes of other epochs that have not been evaluated yet. Only the newest meeting with each
+    /// manager is kept. Workers are not trusted, so they all share the key `None`.
     met: watch::Sender<BTreeMap<Option<NodeId>, Foreign>>,
     /// The peer that last reported this node's certificate as expired.
     outdated: watch::Sender<Option<NodeId>>,
-    /// Members whose certificates have expired according to this clock: when each certificate ended, and when it
-    /// was presented.
+    /// Members whose certificates have expired according to the local clock. Each entry holds the certificate's
+    /// expiry and the time when it was presented.
     expired: Mutex<BTreeMap<NodeId, (Timestamp, Instant)>>,
-    /// Members that somebody tried to impersonate with a certificate for another key, and when that last happened.
+    /// Members that were the target of an impersonation attempt, using a certificate for a different key. Each
+    /// entry holds the time of the last attempt.
     impostors: Mutex<BTreeMap<NodeId, Instant>>,
-    /// The keys in the certificates of members without a recorded key; at most two for each member.
+    /// The keys seen in the certificates of members that have no recorded key. At most two are kept per member.
     shown: Mutex<BTreeMap<NodeId, Vec<PublicKey>>>,
     /// When members reported that their daemons are stopping.
     stopped: Mutex<BTreeMap<NodeId, Instant>>,
@@ -62,14 +66,16 @@ impl ReplicaMembers {
         self.accepted_by(me);
     }
 
-    /// Whether nodes that are not in `view` may have certificates of a CA that was replaced. Some managers may
-    /// have been off, too, and accept such certificates, but not a majority. If no majority answers, the managers
-    /// may have been replaced. This node then has to trust the others.
+    /// Whether to distrust nodes that are not in `view`, because their certificates may come from a CA that was
+    /// replaced while this node was offline. The distrust ends when a majority of the managers has accepted this
+    /// node: a few managers may have been offline too and still accept the old CA, but a majority cannot. It also
+    /// ends after [`WARY`], because the listed managers may all have been replaced. This node then has no choice
+    /// but to trust the others.
     fn is_wary(&self, view: &View) -> bool {
         if self.back_since.get().is_none_or(|since| since.elapsed() >= WARY) {
             return false;
         }
-        // The replacement may have ended since.
+        // The CA replacement may have finished while this node was offline.
         if view.cluster.as_ref().is_some_and(|cluster| cluster.authority.is_being_replaced()) {
             return true;
         }
@@ -78,7 +84,7 @@ impl ReplicaMembers {
         let (mut all, mut confirm) = (0, 0);
         for node in managers {
             all += 1;
-            // Somebody else may have signed a certificate for a manager whose key is not recorded.
+            // A manager without a recorded key does not count, because its certificate may be forged.
             confirm +=
                 usize::from(node.certificate.public_key.is_some() && accepted.contains(&node.id));
         }
@@ -90,7 +96,7 @@ impl ReplicaMembers {
         let _first_counts = self.noted.set(epoch);
     }
 
-    /// Waits until there is a meeting with a node of another epoch to take. Cancel safe.
+    /// Waits until [`Self::take_meetings`] has a meeting to return. Cancel safe.
     pub(crate) async fn until_met(&self) {
         let mut meetings = self.met.subscribe();
         // The sender is part of `self`, so the channel stays open.
@@ -113,7 +119,8 @@ impl ReplicaMembers {
         stopped.get(&node).is_some_and(|at| at.elapsed() < time)
     }
 
-    /// The members that somebody tried to impersonate within the last day, with a certificate for another key.
+    /// The members that were the target of an impersonation attempt within the last day, using a certificate for a
+    /// different key.
     pub(crate) fn impersonated(&self) -> Vec<NodeId> {
         let impostors = self.impostors.lock().unwrap_or_else(PoisonError::into_inner);
         let lately = impostors.iter().filter(|(_, at)| at.elapsed() < IMPOSTOR_SHOWN);
@@ -161,7 +168,7 @@ impl Members for ReplicaMembers {
     fn impostor(&self, node: NodeId) {
         let mut impostors = self.impostors.lock().unwrap_or_else(PoisonError::into_inner);
         let before = impostors.insert(node, Instant::now());
-        // Dials are repeated every second.
+        // The impostor redials every second, so log only the first of a series of attempts.
         if before.is_none_or(|at| at.elapsed() >= LATELY) {
             tracing::error!(
                 peer = %node,
@@ -233,7 +240,8 @@ mod tests {
         assert!(!members.is_only_key(node, keys[0]), "the first key may be the impostor's");
     }
 
-    /// Nodes that were off: manager 1 and worker 9. Both list managers 1 to 4, the last one without a key.
+    /// A node that was offline: manager 1 or worker 9. Its replica lists managers 1 to 4, and has no key for
+    /// manager 4.
     fn returned(me: u128, is_being_replaced: bool) -> ReplicaMembers {
         let node = |id: u128| {
             let role = if id == 9 { Role::Worker } else { Role::Manager };

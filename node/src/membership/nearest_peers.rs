@@ -32,8 +32,8 @@ pub(crate) fn sources(
 }
 
 /// The position of `node` among the sources. Round trips that differ by less than a factor of two count as equal.
-/// Each node has its own order of equal peers, so that not all nodes ask the same one. An unknown round trip
-/// counts as the longest.
+/// Each node breaks ties differently, so that the nodes do not all ask the same peer. An unknown round trip counts
+/// as the longest.
 fn rank(me: NodeId, node: NodeId, round_trip: Option<Duration>) -> (u32, u128) {
     let doublings = round_trip.map_or(u32::MAX, |way| (way.as_millis() + 1).ilog2());
     (doublings, me.raw() ^ node.raw())

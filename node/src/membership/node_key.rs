@@ -20,8 +20,9 @@ pub(crate) fn readable(view: &View, own: NodeId, id: NodeId, key: PublicKey) -> 
     all_read(view, own, &Op::PinKey { id, key }).then_some(key)
 }
 
-/// Whether `node` has no recorded key, and all members can read one. After a replacement of the CA, keys are no
-/// longer recorded, because the owner of the former CA's key might present a key of its own.
+/// Whether the key of `node` should be recorded: it has none yet, and all members can read a record that contains
+/// a key. Once the CA has been replaced, no more keys are recorded, because anyone who holds the former CA's key
+/// could present a false node key.
 fn lacks_key(view: &View, own: NodeId, node: NodeId, key: PublicKey) -> bool {
     let record = view.nodes.get(&node);
     record.is_some_and(|record| record.certificate.public_key.is_none())

@@ -1,4 +1,4 @@
-//! Decides which new certificate authority (CA) a node accepts if it was offline while the CA was replaced.
+//! Decides which new certificate authority (CA) a node accepts after it was offline during a CA replacement.
 //!
 //! A manager that the node still lists may have been removed since. Such a manager has the key of the former CA,
 //! so it can offer a CA of its own. Therefore several managers have to confirm a new CA.
@@ -64,9 +64,9 @@ impl Offers {
     }
 
     /// The offer to accept once all managers have answered or failed. A new CA is accepted if it is the only new
-    /// CA on offer and at least half of the listed managers confirm it, counting the node itself. The known CA
-    /// needs no confirmation. However, managers that were offline still offer it, so it is only accepted if no new
-    /// CA was offered.
+    /// CA on offer and at least half of the listed managers confirm it, counting the node itself. The node's
+    /// current CA needs no confirmation, but is accepted only if no new CA was offered. The reason is that
+    /// managers that were offline still offer it after a replacement.
     ///
     /// # Errors
     /// The reason why no offer is accepted.

@@ -1,7 +1,7 @@
 //! Encryption of the secrets in the replicated state, with keys that only managers have.
 //!
 //! The leader encrypts and decrypts. After a manager was demoted or removed, the leader generates a new key,
-//! because the old manager knows the current one. See docs/design/secrets.md.
+//! because the former manager knows the current key. See docs/design/secrets.md.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +54,8 @@ struct SealingKeys {
     keys: Vec<[u8; 32]>,
 }
 
-/// The context of an encrypted secret. It prevents a value that was copied to another object from being decrypted.
+/// The context of an encrypted secret. It binds the value to its object, so a copy in another object cannot be
+/// decrypted.
 fn context(cluster: ClusterId, secret: ObjectId) -> String {
     format!("secret {secret} of cluster {cluster}")
 }

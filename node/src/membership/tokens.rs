@@ -1,10 +1,10 @@
 //! Permanent join tokens: the secret that admits a node with a role, and the rotation that replaces it.
 //!
-//! A drawn token is stored as an entry among the cluster's limited tokens, but has no limits. Its secret is
-//! derived from a secret of the managers ([`TokenSecrets`]) and the entry's random id. Every manager can therefore
-//! show the token. A manager that was removed before the rotation cannot, because it does not know the id. If a
-//! role has no such entry, its token is derived as in version 0.1.0, from the managers' secret and the number of
-//! rotations.
+//! A *drawn* token is a permanent token that was generated with a random id. It is stored as an entry among the
+//! cluster's limited tokens, but has no limits. Its secret is derived from a secret of the managers
+//! ([`TokenSecrets`]) and the entry's random id. Every manager can therefore show the token. A manager that was
+//! removed before the rotation cannot, because it does not know the id. If a role has no such entry, its token is
+//! derived as in version 0.1.0, from the managers' secret and the number of rotations.
 
 use std::time::Duration;
 
@@ -23,13 +23,14 @@ use crate::propose;
 
 /// Time limit for this node to apply a drawn token.
 const APPLIED_WITHIN: Duration = Duration::from_secs(5);
-/// A replaced token can be distinguished from an unknown one for this many rotations.
+/// For this many rotations, a replaced token is still recognized as replaced instead of unknown.
 const ROTATIONS_KNOWN: u64 = 100;
 
 /// The secrets from which the tokens of a cluster may be derived. The first one is used for new tokens.
 ///
-/// Every node stores the ids of tokens, and each removed manager still has the managers' secret on its disk. After
-/// the CA has been replaced, new tokens therefore depend on the key of the new CA.
+/// Every node stores the ids of tokens, and each removed manager still has the managers' secret on its disk.
+/// Together, these would reveal the tokens. After the CA has been replaced, new tokens are therefore derived from
+/// the new CA's key.
 #[derive(Debug)]
 pub(crate) struct TokenSecrets(Vec<ClusterSecret>);
 
@@ -66,8 +67,8 @@ impl TokenSecrets {
         all.find(|secret| hashed(secret) == token.secret_sha256)
     }
 
-    /// Whether the entry was drawn for a rotation, which may be the upcoming one. Other entries were created by a
-    /// user.
+    /// Whether the entry is a token drawn for a rotation, including the upcoming one. All other entries were
+    /// created by users.
     fn has_drawn(&self, cluster: &Cluster, id: TokenId, token: &LimitedToken) -> bool {
         let next = cluster.tokens.of(token.role) + 1;
         let mut rotations = next.saturating_sub(ROTATIONS_KNOWN)..=next;
@@ -88,7 +89,7 @@ pub(crate) fn standing(cluster: &Cluster, secrets: &TokenSecrets, role: Role) ->
     drawn
 }
 
-/// Whether `given`, which is not valid, was a permanent token before a rotation.
+/// Whether the invalid secret `given` belonged to a permanent token that a rotation has replaced.
 pub(crate) fn was_replaced(cluster: &Cluster, secrets: &TokenSecrets, given: &[u8; 16]) -> bool {
     let given = hashed(given);
     let derived = |role| {
@@ -107,7 +108,7 @@ pub(crate) fn hashed(secret: &[u8; 16]) -> [u8; 32] {
     digest(&SHA256, secret).as_ref().try_into().expect("SHA-256 gives 32 bytes")
 }
 
-/// The tokens of `role` without a limit for time or uses.
+/// The tokens of `role` that have neither an expiry nor a limit on uses.
 fn unlimited(cluster: &Cluster, role: Role) -> impl Iterator<Item = (TokenId, &LimitedToken)> {
     let entries = cluster.limited_tokens.iter().map(|(id, token)| (*id, token));
     entries
@@ -128,7 +129,8 @@ pub(crate) fn fresh(
 /// The commands that give `role` a drawn token for rotation number `rotation`; `fresh` is the id for a new one.
 /// The entries of other rotations are marked as used up. Pure.
 ///
-/// The token for the next rotation is always a new one: a manager that was removed since may know an earlier one.
+/// The token for the next rotation is always drawn anew, because a token drawn earlier may be known to a manager
+/// that has since been removed.
 fn steps(
     cluster: &Cluster,
     secrets: &TokenSecrets,
@@ -243,7 +245,7 @@ mod tests {
         let secrets = TokenSecrets::of(&keys, &cluster).expect("this manager has the secret");
         assert!(standing(&cluster, &secrets, ROLE).is_empty());
 
-        // An earlier program drew this one.
+        // Simulates a token that an earlier version drew.
         draw(&mut cluster, 7, 10);
         assert_eq!(standing(&cluster, &secrets, ROLE).len(), 1, "the permanent token stays valid");
         for op in steps(&cluster, &secrets, ROLE, 8, TokenId::from_raw(20)) {

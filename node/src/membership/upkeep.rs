@@ -24,8 +24,8 @@ const INTERVAL: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_secs(5);
 /// Delay before a failed check is repeated; doubles up to the second value.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
-/// How long to wait until other nodes accept a renewed certificate, after one of them has refused the previous one
-/// as expired.
+/// How long to give other nodes to accept a renewed certificate, after one of them refused the previous
+/// certificate as expired.
 const PROBATION: Duration = Duration::from_secs(30);
 /// Time limit for one call to another manager.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -98,7 +98,8 @@ async fn keep_credentials(core: &Core) {
         let (role, ca) = of(&views.borrow_and_update());
         let adjusted = match role {
             Some(role) => adjust(core, role).await,
-            // An empty replica only receives records while the node's certificate is valid.
+            // The replica is still empty. It receives records only while the node's certificate is valid, so keep
+            // renewing the certificate.
             None => {
                 let certified = core.identity.borrow().role();
                 certificate::keep(core, certified).await

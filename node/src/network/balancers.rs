@@ -55,8 +55,8 @@ pub(super) fn add(topology: &mut Topology, view: &View, is_ready: &dyn Fn(&Task)
         names.entry(network).or_default().extend(names_of(spec, address, tasks));
     }
     for (id, network) in &mut topology.networks {
-        // Balancers come first: a task's address gets its name from the last entry, which must be the task's own
-        // service.
+        // Balancers go first, because the last entry that lists a task determines the name of the task's address.
+        // That entry must be the task's own service.
         network.services.splice(..0, names.remove(id).unwrap_or_default());
     }
 }

@@ -23,7 +23,8 @@ use crate::core::Core;
 
 /// Keys are replaced after this time.
 const LIFETIME: Duration = Duration::from_secs(3600);
-/// The first pause after a failure. It doubles up to a maximum, because a node may never run containers.
+/// The first pause after a failure. It doubles up to a maximum, because calls to a node that never runs containers
+/// keep failing.
 const RETRY: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 /// Deadline of a call to another node.

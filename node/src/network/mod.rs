@@ -46,8 +46,7 @@ const STARTS_WITHIN: Duration = Duration::from_secs(5);
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 /// Changes of the cluster within this time are applied together.
 const GATHER: Duration = Duration::from_millis(20);
-/// Pause after a failure. If a data plane exits sooner than this after its start, the restart waits until this
-/// time has passed.
+/// Pause after a failure. It is also the minimum time between the start of a data plane and its restart.
 const RETRY: Duration = Duration::from_secs(5);
 
 /// A client for the data plane of the node in `data_dir`.
@@ -187,8 +186,8 @@ async fn remove(core: &Core) {
     }
 }
 
-/// Starts a data plane of this version, unless one is running. Returns a connection to the data plane, which sends
-/// a byte whenever its status changes and closes the connection when it exits.
+/// Starts a data plane of this version, unless one is running. Returns a connection to the data plane. The data
+/// plane sends a byte whenever its status changes, and closes the connection when it exits.
 async fn start(core: &Core, listen: SocketAddr) -> Result<UnixStream, String> {
     match status(core).await {
         Some(status) if status.version == env!("CARGO_PKG_VERSION") => return connect(core).await,

@@ -21,11 +21,11 @@ fn key(port: &Port) -> Key {
     (port.protocol, port.published)
 }
 
-/// The containers that a port leads to. If none is ready, all are used, because one of them may still answer.
+/// The containers that a port forwards to. If none is ready, all are used, because one of them may still answer.
 #[derive(Default)]
 struct Targets {
-    /// Whether the port number was declared. If it was not, another program may take the port, and the task then
-    /// gets a new one.
+    /// Whether the port number was declared. An undeclared number is not reserved: if another program takes the
+    /// port, the task gets a new one.
     is_reserved: bool,
     balance: Balance,
     /// The addresses of the node at which the port answers; all of them if this is empty.
@@ -59,7 +59,7 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
     for task in view.tasks.values().filter(|task| task.holds_node() && !task.ports().is_empty()) {
         let Some((_, address)) = addresses(view, task).next() else { continue };
         let Ok(options) = StandaloneOptions::read(task.template.standalone()) else { continue };
-        // The ports that a node has chosen are at the positions of the declared ones.
+        // A port that the node chose has the same index as its declaration in the template.
         for (at, port) in task.ports().iter().enumerate().filter(|(_, port)| !port.is_free()) {
             let (leads_there, is_ready) = match port.mode {
                 PublishMode::Host => (task.node == Some(own), true),

@@ -34,7 +34,8 @@ impl Interfaces {
         for task in running {
             let Some(process) = task.status.pid.map(|pid| (task.id, pid)) else { continue };
             let wanted: BTreeMap<_, _> = addresses(view, task).collect();
-            // A container that is new here is checked too: its networks may have changed while it started.
+            // A container seen for the first time is checked too, because its networks may have changed while it
+            // was starting.
             if before.get(&process) != Some(&wanted) {
                 let subnets =
                     wanted.keys().filter_map(|id| Some((*id, view.subnet(*id)?))).collect();
@@ -45,7 +46,7 @@ impl Interfaces {
                     swarm_network::readdress(&namespace, process, &own, &subnets, ipv6.as_ref())
                 };
                 if let Err(error) = core.work.run(change).await {
-                    // The next view tries again.
+                    // The change is retried with the next view.
                     tracing::warn!(task_id = %task.id, %error, "cannot change the networks of a container");
                     continue;
                 }

@@ -70,10 +70,11 @@ fn local(
 ) -> LocalTask {
     let container = task.template.runtime.container();
     let dns = container.and_then(|container| container.dns.clone()).unwrap_or_default();
-    // Other nodes must not reach a port of this node alone, which may be bound to a loopback address.
+    // Only ingress ports are exposed to other nodes. A port that is published on this node alone may be bound to a
+    // loopback address, and must stay unreachable for them.
     let ports = task.ports().iter().filter(|port| port.is_ingress());
     let ports = ports.map(|port| (port.protocol, port.target)).collect();
-    // Links come from the service, so that removing one affects the running container.
+    // Links are read from the service, not the task, so that removing a link affects the running container.
     let links =
         view.services.get(&task.service).map(|it| StandaloneOptions::of(&it.template).links);
     let links = links.into_iter().flatten();

@@ -47,8 +47,8 @@ pub(super) fn busy(process: ProcessSample, earlier: &[ProcessSample], window: Du
     Busy { cpu_milli: used_us.saturating_mul(1000) / window_us, process }
 }
 
-/// Trims the lists of processes to fit the size limit. Each task gets an equal share, unused shares go to the
-/// others, and the busiest and largest processes of each task are kept.
+/// Trims the lists of processes to fit the size limit. Each task gets an equal share of the limit, and space that
+/// one task does not need goes to the others. The busiest and largest processes of each task are kept.
 pub(super) fn shorten(all: &mut [TaskTop]) {
     let mut by_need: Vec<&mut TaskTop> = all.iter_mut().collect();
     by_need.sort_by_key(|top| top.processes.iter().map(weight).sum::<usize>());

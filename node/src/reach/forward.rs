@@ -18,8 +18,8 @@ use crate::core::Core;
 use crate::reach::request::ForwardAsk;
 use swarm_runtime::chunk::{Chunk, DATA_MAX, Ended};
 
-/// Connects and forwards data. The first message is a ping if the task has accepted the connection, otherwise the
-/// error.
+/// Connects and forwards data. The first message is a ping if the task accepted the connection, or an error if it
+/// did not.
 pub(super) async fn serve(core: Arc<Core>, silence: Duration, hello: Bytes, stream: MessageStream) {
     let Ok(ask) = frame::decode::<ForwardAsk>(&hello) else { return };
     let (mut sender, receiver) = stream.split();

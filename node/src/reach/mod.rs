@@ -35,7 +35,7 @@ const LOCAL_MESSAGES: usize = 4;
 /// Interval of the caller's keep-alive messages.
 pub const PING: Duration = Duration::from_millis(400);
 /// A caller counts as gone once it has been silent for this time plus [`ROUND_TRIPS`] round trips. On a local
-/// network, the program then ends within two seconds.
+/// network, the program therefore ends within two seconds of losing its caller.
 const SILENCE: Duration = Duration::from_millis(1600);
 /// Number of round trips that are added to [`SILENCE`], because messages may be lost and sent again.
 const ROUND_TRIPS: u32 = 8;

@@ -28,8 +28,8 @@ use crate::reach::upgrader::Upgrader;
 const PROGRAM_MAX: u64 = 512 << 20;
 /// Number of buffered parts between the network and the disk.
 const PARTS: usize = 16;
-/// Held from the time a program starts to arrive until its upgrade has begun, because all programs are received
-/// into the same file.
+/// A lock that is held from the first byte of an incoming program until its upgrade has begun. It is needed
+/// because all programs are received into the same file.
 static ARRIVAL: Mutex<()> = Mutex::const_new(());
 
 /// The digest of a program.
@@ -123,7 +123,7 @@ async fn receive(
         match Chunk::of_message(message) {
             Ok(Chunk::Ping) => {}
             Ok(Chunk::Input(part)) => {
-                // A full disk ends the thread.
+                // The writing thread exits if the disk is full.
                 if parts.send(part).await.is_err() {
                     break;
                 }

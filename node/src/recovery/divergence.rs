@@ -1,5 +1,5 @@
-//! Detects replicas with different histories: copies of a cluster that continued independently, or managers that
-//! continued without records that this replica knows to be committed.
+//! Detects replicas with different histories. There are two causes: copies of a cluster continued independently,
+//! or managers continued without records that this replica knows to be committed.
 //!
 //! This module compares log outlines ([`swarm_raft::Outline`]) with the other voters. The history of the majority
 //! is kept. A replica with another history goes into quarantine and gets all records again.
@@ -25,7 +25,7 @@ const LOOK: Duration = Duration::from_secs(60);
 const AGAIN: Duration = Duration::from_millis(500);
 /// The interval while histories differ and none has a majority.
 const UNDECIDED: Duration = Duration::from_secs(5);
-/// Number of rounds in one comparison: each asks for the positions that were found in the previous one.
+/// Number of rounds in one comparison. Each round asks for the log positions that the previous round discovered.
 const ROUNDS: usize = 3;
 /// Maximum number of calls for finding the first record that differs.
 const NARROWED: usize = 8;
@@ -43,13 +43,13 @@ pub(crate) enum Verdict {
 
 /// What this replica knew before it asked the others.
 ///
-/// An answer can only contradict records that were committed before it was given. A leader may replace the
-/// uncommitted records of that voter, and commit its own, while other answers are still awaited.
+/// A voter's answer counts only against records that were committed before the voter answered. While other answers
+/// are pending, a leader may overwrite that voter's uncommitted records and commit new ones.
 #[derive(Debug)]
 struct Baseline {
     /// Records below this index were committed.
     agreed: u64,
-    /// Each of these records was on a majority of at least one set.
+    /// The voter sets. Each committed record was stored on a majority of at least one of these sets.
     voters: Voters,
 }
 
@@ -63,7 +63,7 @@ pub(crate) struct Comparison {
 impl Comparison {
     /// Begins a comparison. Call it before asking any node.
     pub(crate) fn begin(core: &Core) -> Self {
-        // The voters are read last, so that they are not older than the committed records.
+        // Read the voters last, so that the voter sets are at least as new as the committed records.
         let agreed = core.consensus.status_now().applied.0.saturating_add(1);
         let baseline = Baseline { agreed, voters: core.consensus.voters_now() };
         Self { baseline, told: BTreeMap::new() }
@@ -74,7 +74,8 @@ impl Comparison {
         self.told.insert(peer, told);
     }
 
-    /// The positions to ask for: some of this log, and the ends of the known outlines.
+    /// The log positions to ask the peers about: some from the local log, and the bounds of the outlines received
+    /// so far.
     pub(crate) async fn places(&self, core: &Core) -> Vec<u64> {
         let mine =
             core.consensus.outline(&[]).await.map_or_else(|_stopped| vec![0], |it| it.ends());
@@ -136,8 +137,8 @@ fn judge(
     if mine > voters.len() / 2 { Verdict::Own } else { Verdict::Undecided(first, divergence) }
 }
 
-/// One of the voters that have other records in place of committed ones, if they are too many for these records
-/// to belong to the cluster's history. Pure.
+/// Checks whether a majority of each voter set holds different records where this replica has committed ones. If
+/// so, the local records cannot belong to the cluster's history, and one of those voters is returned. Pure.
 fn overruled(
     baseline: &Baseline,
     mine: &Outline,
@@ -172,7 +173,7 @@ pub(crate) fn tell_undecided(core: &Core, peer: NodeId) {
     }
 }
 
-/// Discards this replica, because its records starting at `divergence` differ from those of `peer` and the
+/// Discards this replica, because from `divergence` onwards its records differ from those of `peer` and the
 /// majority. Records what is lost; the node gets a new replica after its restart.
 pub(crate) async fn give_up(core: &Core, peer: NodeId, divergence: Divergence) {
     let divergence = narrow(core, peer, divergence).await;
@@ -343,9 +344,9 @@ mod tests {
         check("abc", "", "own");
     }
 
-    /// Whether node 1 discards its replica. It has committed a record of term 1 and two of term 3, and knew
-    /// `agreed` of them to be committed before it asked. The nodes `stale` answer with uncommitted records of term
-    /// 2 in place of the last two.
+    /// Whether node 1 discards its replica. Node 1 has committed one record of term 1 and two of term 3. Before it
+    /// asked the others, it knew that `agreed` of these records were committed. The nodes in `stale` answer with
+    /// uncommitted records of term 2 in place of the last two.
     fn gives_up(agreed: u64, sets: &[&[u128]], stale: &[u128]) -> bool {
         let ids = |set: &&[u128]| set.iter().copied().map(NodeId::from_raw).collect();
         let baseline = Baseline { agreed, voters: Voters { sets: sets.iter().map(ids).collect() } };

@@ -1,5 +1,5 @@
-//! The epoch of this node: it is stored on disk, compared with those of other nodes, and announced to excluded
-//! nodes.
+//! This node's epoch. The node stores it on disk, compares it with the epochs of other nodes, and announces it to
+//! excluded nodes.
 //!
 //! When a manager reports a newer epoch, this node was either kept or excluded. If it was kept, it comes back
 //! through quarantine. If it was excluded, it is fenced: it does not participate in anything until a user decides.
@@ -33,14 +33,16 @@ pub const FENCE_FILE: &str = "fenced.json";
 /// The first and the longest interval between calls to excluded nodes.
 const CALL_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
-/// A node that reaches neither a leader nor another manager for this time judges epochs by its own replica.
+/// If a node reaches neither a leader nor another manager for this long, it evaluates other epochs using only its
+/// own replica.
 const ALONE: Duration = Duration::from_secs(2);
-/// The longer time for a node that reaches another manager, because an election may be in progress.
+/// Replaces [`ALONE`] for a node that does reach another manager. It is longer because an election may be in
+/// progress.
 const LEADERLESS: Duration = Duration::from_secs(10);
 /// Pause before a leader that did not answer is asked again.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// A rival cluster that was not met for this time counts as gone.
+/// A rival cluster counts as gone after this long without contact.
 const RIVAL_GONE: Duration = CALL_INTERVALS.1.saturating_mul(3);
 
 /// Why a node is fenced.
@@ -114,9 +116,9 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-/// If the replica is lost later, this node must still know its epoch. A recorded epoch also means that the next
-/// start begins with a member list: without one, the node would trust every certificate of a CA that was replaced
-/// meanwhile.
+/// Records the epoch on disk, because this node must still know it if the replica is lost later. The replica's
+/// position is saved first, so that a start with a recorded epoch always has a member list. Without a member list,
+/// the node would trust every certificate from a CA that was replaced in the meantime.
 async fn note(core: &Core) {
     let mut views = core.consensus.views();
     let mut noted = None;
@@ -156,7 +158,7 @@ async fn heed(core: &Core) {
         if !was_current {
             was_current = catch_up(core, Instant::now()).await;
         } else if meetings.iter().any(is_final) {
-            // The replica may have missed the founder's removal since it was current.
+            // The replica was up to date earlier, but may have missed a later removal of the founder.
             catch_up(core, started).await;
         }
         for met in meetings {
@@ -186,11 +188,13 @@ fn verdict(core: &Core, met: &Foreign) -> Verdict {
     judge(core.members.epoch(), is_quarantined(core), met, usurper(&view, met).is_some())
 }
 
-/// Waits until the replica is as new as the leader's: a node that joins or was away may still list managers that
-/// were removed since. Returns false if no leader has answered for some time after `began`.
+/// Waits until the replica has caught up with the leader. Before that, a node that is joining or was offline may
+/// still list managers that have been removed. Returns false if no leader has answered for some time after
+/// `began`.
 async fn catch_up(core: &Core, began: Instant) -> bool {
     loop {
-        // On a busy machine, seconds may have passed since the start before this is reached.
+        // On a busy machine, seconds may pass between the node's start and this call, so silence before `began` is
+        // not counted.
         let silent = core.silence().map_or_else(|| began.elapsed(), |it| it.min(began.elapsed()));
         let patience = if hears_managers(core) { LEADERLESS } else { ALONE };
         let left = patience.saturating_sub(silent);
@@ -213,16 +217,16 @@ fn hears_managers(core: &Core) -> bool {
     heard.iter().any(|(id, info)| is_manager(id) && info.liveness == Liveness::Alive)
 }
 
-/// Whether the other node has a certificate of a CA that was replaced. A node that was away accepts it at first,
-/// and members do not. Somebody may have stolen the key of that CA.
+/// Whether the other node's certificate comes from a CA that was replaced. A node that was offline accepts such a
+/// certificate at first, although up-to-date members do not. The key of that CA may have been stolen.
 fn has_retired_ca(view: &View, met: &Foreign) -> bool {
     let former = view.cluster.iter().flat_map(|cluster| &cluster.authority.former);
     let mut retired = former.filter(|former| !former.trusted);
     retired.any(|former| is_signed_by(&met.certificate, &former.certificate))
 }
 
-/// The founder of the other epoch, if it had no right to found one: it was removed or is a worker in `view`. If
-/// the founder is unknown in `view`, the reporting node is checked instead.
+/// Returns the founder of the other epoch if it had no right to found one, because `view` shows it as removed or
+/// as a worker. If `view` does not know the founder, the reporting node is checked instead.
 fn usurper(view: &View, met: &Foreign) -> Option<NodeId> {
     let mut known = view.removed_nodes.iter().chain(view.nodes.keys());
     let founder = *known.find(|node| met.epoch.is_founded_by(**node)).unwrap_or(&met.node);
@@ -234,14 +238,15 @@ fn is_quarantined(core: &Core) -> bool {
     core.quarantine.borrow().is_some()
 }
 
-/// Whether the leader's report that this node was removed, in the epoch `told`, is final. If not, [`heed`] decides
-/// what it means.
+/// Whether to take it as final when the leader reports that this node was removed in the epoch `told`. If not,
+/// [`heed`] decides what the report means.
 pub(crate) fn dismisses(core: &Core, told: Epoch) -> bool {
     is_own(core.members.epoch(), is_quarantined(core), told)
 }
 
 /// Whether a removal that was reported for the epoch `told` happened in this node's own epoch. A node in
-/// quarantine may come from an older epoch and not belong to its current one, unless that is the first epoch.
+/// quarantine may come from an older epoch and may not be a member of the epoch that it has recorded. For such a
+/// node, only the first epoch counts as its own.
 fn is_own(ours: Option<Epoch>, quarantined: bool, told: Epoch) -> bool {
     ours.unwrap_or_default() == told && (!quarantined || told == Epoch::FIRST)
 }
@@ -261,13 +266,14 @@ fn judge(ours: Option<Epoch>, quarantined: bool, met: &Foreign, usurped: bool) -
         Some(Encounter::Newer | Encounter::Same) | None if met.left_out => Verdict::Fence,
         Some(Encounter::Newer) => Verdict::Adopt,
         Some(Encounter::Rival) => Verdict::Rival,
-        // This node was removed before it founded its own epoch.
+        // The older cluster removed this node before the node founded its own epoch.
         Some(Encounter::Older) if met.left_out => Verdict::Rival,
         Some(Encounter::Same | Encounter::Older) | None => Verdict::Ignore,
     }
 }
 
-/// The rival cluster, if it still exists: each leader calls the other one regularly.
+/// The message about the rival cluster, if that cluster still exists. The leaders of both clusters call each other
+/// regularly, so a long silence means that it is gone.
 pub(crate) fn rival(core: &Core) -> Option<String> {
     let met = core.rival.borrow();
     let (at, rival) = met.as_ref()?;
@@ -293,7 +299,7 @@ fn describe(core: &Core, met: &Foreign, usurper: Option<NodeId>) -> String {
     )
 }
 
-/// The advice that keeps the data of the workers, if there is one. It follows another sentence.
+/// Advice on how to keep the workers' data; empty if there is none. The text is appended to another sentence.
 fn other_way_out(theirs: Encounter) -> &'static str {
     match theirs {
         Encounter::Rival => {
@@ -322,7 +328,7 @@ fn why_apart(theirs: Encounter, usurper: Option<NodeId>) -> String {
 }
 
 /// Discards the replica of the older epoch and comes back as a learner in the newer one. The marker is written
-/// first: an old replica must never be taken for one of the new epoch.
+/// first: an old replica must never be mistaken for a replica of the new epoch.
 async fn adopt(core: &Core, met: Foreign) {
     let reason = format!(
         "the cluster was recovered as epoch {}: this node's replica of the epoch before is replaced",
@@ -357,8 +363,8 @@ async fn shut_out(core: &Core, met: Foreign) {
     core.restart.cancel();
 }
 
-/// While this node leads, it tells excluded nodes about the epoch: otherwise they could continue together as a
-/// second cluster.
+/// Tells excluded nodes about the epoch while this node leads. If they were not told, they could continue together
+/// as a second cluster.
 async fn announce_epoch(core: &Core) {
     let (mut pause, longest) = CALL_INTERVALS;
     let mut status = core.consensus.status();
@@ -440,7 +446,7 @@ mod tests {
         for teller in [1, 3, 4] {
             check(3, teller, Some(3));
         }
-        // The new node of a restored backup, and a founder that the mark does not identify.
+        // The founder is the new node of a restored backup, or the epoch's mark does not identify it.
         check(4, 4, None);
         check(4, 3, Some(3));
     }

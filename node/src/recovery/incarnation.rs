@@ -1,6 +1,6 @@
 //! Checks after a start that this process is the newest incarnation of its node. The process asks the other
-//! members which incarnation they have seen, and what their logs contain. If they know a newer one, this data
-//! directory is an old copy. If the local log has a different history, the directory is a copy that continued
+//! members which incarnation they have seen, and what their logs contain. If they know a newer incarnation, this
+//! data directory is an old copy. If the local log has a different history, the directory is a copy that continued
 //! independently.
 //!
 //! This module also detects another process with this node's identity. [`crate::recovery::quarantine`] handles a
@@ -41,21 +41,22 @@ const UNDECIDED: Duration = Duration::from_millis(500);
 /// knows which records this node had.
 const ABSENT: Duration = Duration::from_secs(1);
 /// How long to wait for a majority to decide between conflicting logs. The wait is limited because the other
-/// voters may be lost. After it, the logs count as one history, and Raft overwrites the conflicting records in one
-/// of them.
+/// voters may be lost. After the timeout, the logs count as one history, and Raft overwrites the conflicting
+/// records in one of them.
 const CONFLICT: Duration = Duration::from_secs(5);
-/// How long to wait for a majority of both sets during a change of voters, if a majority of one set has answered.
-/// The wait is limited because the others may have finished or undone the change, and the other set may be gone.
+/// During a change of voters, how long to wait for a majority of both voter sets once a majority of one set has
+/// answered. The wait is limited because the other nodes may have finished or undone the change, so the second set
+/// may no longer exist.
 const JOINT: Duration = Duration::from_secs(5);
 /// Number of rounds before a difference between histories is logged. Nodes that start together find each other one
 /// by one.
 const UNTOLD: u32 = 6;
 
-/// Interval at which a node that leads, or has no leader, asks the others for a newer incarnation of itself. A
+/// How often a leader, or a node without a leader, asks the others whether they know a newer incarnation of it. A
 /// follower starts to ask once its leader has been silent for this long.
 const LOOK_AROUND: Duration = Duration::from_secs(3);
 
-/// A node's first message after a start: which incarnations of it does the callee know?
+/// A node's first message after a start. It asks which incarnations of the caller the callee knows.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct IncarnationQuery {
     incarnation: Incarnation,
@@ -64,17 +65,17 @@ struct IncarnationQuery {
 /// The callee's knowledge about the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct IncarnationAnswer {
-    /// The newest of its other incarnations.
+    /// The newest known incarnation of the caller, other than the one that is asking.
     life: Option<Incarnation>,
-    /// From a leader: its term, and the newest record that the caller has reported, if any.
+    /// Set only by a leader: its term, and the newest record that the caller has reported to it, if any.
     had: Option<(Term, Revision)>,
     /// Whether a later incarnation has lost its replica and waits for readmission.
     #[serde(default)]
     successor_waits: bool,
 }
 
-/// Returns true when a majority of the voters, including this node, has answered, and no conflict between
-/// histories is undecided. Returns false if there are too few answers within `patience` after the first answer. If
+/// Returns true once a majority of the voters (counting this node) has answered and all conflicts between
+/// histories are resolved. Returns false if there are too few answers within `patience` after the first answer. If
 /// another node knows a newer state of this node, or the majority has another history, this node goes into
 /// quarantine, and the call never returns.
 pub(crate) async fn confirm(core: &Core, peers: &Peers, patience: Option<Duration>) -> bool {
@@ -226,15 +227,16 @@ fn may_begin(
         && is_enough(me, voters, heard, waited)
 }
 
-/// Whether this node and those that answered are a majority of the voters. During a change of voters, they must
-/// be a majority of both sets, or of one set if the first answer came at least [`JOINT`] ago (`waited`).
+/// Whether this node and those that answered are a majority of the voters. During a change of voters, they must be
+/// a majority of both sets. One set is enough if `waited`, the time since the first answer, is at least [`JOINT`].
 fn is_enough(me: NodeId, voters: &Voters, heard: &BTreeSet<NodeId>, waited: Duration) -> bool {
     let answered = |id| id == me || heard.contains(&id);
     !heard.is_empty()
         && (voters.most_of_each(answered) || (waited >= JOINT && voters.most_of_one(answered)))
 }
 
-/// Why this incarnation, whose replica has the state `status`, cannot be the newest one of its node. Pure.
+/// The reason why this process cannot be the newest incarnation of its node, if there is one. `status` is the
+/// state of its replica. Pure.
 fn contradiction(me: Incarnation, status: &Status, answer: IncarnationAnswer) -> Option<String> {
     if let Some(life) = answer.life
         && start_count::counted(life.boot()).is_some_and(|boot| boot >= me.boot())
@@ -280,7 +282,7 @@ pub(crate) fn serve(core: &Core, from: Peer, body: &[u8]) -> Result<Bytes, Refus
         had: had(core, node),
         successor_waits: returning.is_some_and(|other| is_later(other, life.boot())),
     };
-    // Only members are recorded, so the size is limited by that of the cluster.
+    // Only members are recorded, so the map cannot outgrow the cluster.
     if core.consensus.view().nodes.contains_key(&node) {
         core.peer_incarnations.note(node, life);
     }
@@ -326,10 +328,10 @@ async fn recorded_double(core: &Core) -> Option<String> {
     }
 }
 
-/// Waits until another node knows a newer incarnation of this node. A process that receives records from a leader
-/// can rely on the replicated state, because the leader would send the records to a newer process if there were
-/// one. A leader, however, receives no records, and a newer process of its node finds no other leader to report
-/// to. That is why this process asks the other nodes.
+/// Waits until another node knows a newer incarnation of this node. A follower need not ask: if a newer process
+/// existed, the leader would send its records there instead, so the follower can rely on the replicated state. A
+/// leader must ask the other nodes, because it receives no records, and a newer process of its node finds no other
+/// leader to report to.
 async fn remembered_double(core: &Core) {
     loop {
         tokio::time::sleep(LOOK_AROUND).await;
@@ -371,7 +373,7 @@ async fn hand_over(core: &Core) {
     }
 }
 
-/// Whether `life` belongs to a start after number `mine`.
+/// Whether the start number of `life` is higher than `mine`.
 fn is_later(life: Incarnation, mine: u64) -> bool {
     start_count::counted(life.boot()).is_some_and(|boot| boot > mine)
 }

@@ -1,9 +1,10 @@
-//! Quarantine: the marker in a data directory for a replica that must not be trusted, and how the tables of a
-//! marked directory are opened.
+//! Quarantine of a replica that must not be trusted. This module manages the marker file in the data directory,
+//! and opens the tables of a marked directory.
 //!
 //! A replica (log, vote, positions, snapshots) is always lost as a whole. The loss is recorded durably before an
-//! empty replica replaces it, so that after a crash the empty one is not mistaken for the replica of a new node.
-//! [`crate::recovery::readmission`] brings the node back. docs/design/recovery.md explains why this is safe.
+//! empty replica is put in its place. This keeps the empty replica from being mistaken for that of a new node
+//! after a crash. [`crate::recovery::readmission`] brings the node back. docs/design/recovery.md explains why this
+//! is safe.
 
 use std::fs;
 use std::io;
@@ -99,7 +100,7 @@ impl Home for RealHome<'_> {
 /// Why the tables are not opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The tables are in use, belong to another node, or are unusable with no other copy available.
+    /// The tables are in use or belong to another node, or they are unusable and no other copy exists.
     #[error(transparent)]
     Store(#[from] store::Error),
     /// The marker, or a file beside it, is invalid.
@@ -196,8 +197,8 @@ pub(crate) fn lift(dir: &Path) -> Result<(), ConfigError> {
 }
 
 /// Opens the tables of the node in `dir`. A replica that is damaged, rolled back or missing is moved aside and
-/// replaced by an empty one in quarantine, provided that the node knows other nodes (`peers`) that have the state.
-/// A node without peers refuses to start with such a replica, and nothing changes. Blocks on the disk.
+/// replaced by an empty one in quarantine. This requires `peers`: the node must know other nodes that have the
+/// state. A node without peers refuses to start with such a replica, and nothing changes. Blocks on the disk.
 ///
 /// # Errors
 /// See [`OpenError`].
@@ -222,7 +223,7 @@ pub fn open(
     Ok((home.open()?, read(dir)?))
 }
 
-/// Whether the replica is lost, which always includes all of Raft's tables.
+/// Whether the error means that the replica is lost. Such a loss always includes all of Raft's tables.
 pub(crate) fn is_lost(error: &store::Error) -> bool {
     error.impact() == store::Impact::Replica
 }
@@ -239,7 +240,7 @@ fn emptied(dir: &Path, store: &Store) -> Result<bool, OpenError> {
     Ok(trusted && start_count::last(dir)? > 0 && store.meta.identity()?.is_none())
 }
 
-/// Moves a replica aside if the marker says that this is still to be done.
+/// Moves a replica aside if the marker says that this step is still pending.
 fn replace(dir: &Path, home: &dyn Home) -> Result<(), OpenError> {
     let Some(Quarantine { reason, step }) = read(dir)? else { return Ok(()) };
     if step == Step::Superseded {

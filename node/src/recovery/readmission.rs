@@ -52,7 +52,7 @@ struct Ask {
 struct Grant {
     /// The proof that the node was removed from the group.
     grounds: Readmission,
-    /// The highest start number of the node that the leader knows, except for the current one.
+    /// The highest start number that the leader knows for the node, other than that of the current start.
     boot: u64,
 }
 
@@ -71,7 +71,7 @@ async fn begin(core: &Core, quarantine: Option<Quarantine>, peers: &Peers) -> Re
     let grounds = match &quarantine {
         Some(quarantine) => {
             announce(core, &quarantine.reason);
-            // A node without records knows no other node that could tell whether it is an old copy.
+            // A node without records knows no voters, so it cannot ask anyone whether it is an old copy.
             let fed = !core.consensus.status_now().voters.is_empty();
             match quarantine.grounds().filter(|_| fed) {
                 Some(grounds) => hello(core, peers, Some(grounds)).await,
@@ -104,8 +104,8 @@ fn announce(core: &Core, reason: &str) {
 }
 
 /// Confirms with the other members that this is the newest incarnation. If too many of the known voters are gone,
-/// asks the leader for readmission and keeps the present replica. Returns what the replica has to contain before
-/// it votes.
+/// asks the leader for readmission and keeps the present replica. Returns the readmission, if any, which names the
+/// record that the replica needs before it may vote.
 async fn hello(core: &Core, peers: &Peers, known: Option<Readmission>) -> Option<Readmission> {
     if incarnation::confirm(core, peers, Some(STRANDED)).await {
         return known;
@@ -117,7 +117,8 @@ async fn hello(core: &Core, peers: &Peers, known: Option<Readmission>) -> Option
     }
 }
 
-/// Asks until it is readmitted. `emptied` tells whether its replica was replaced by an empty one.
+/// Asks for readmission until it is granted. `emptied` tells whether this node's replica was replaced by an empty
+/// one.
 async fn come_back(core: &Core, reason: &str, peers: &Peers, emptied: bool) -> Readmission {
     let ask = frame::encode(&Ask { incarnation: core.incarnation, reason: reason.to_owned() });
     let (mut asked, mut requests) = (BTreeSet::new(), FuturesUnordered::new());
@@ -167,7 +168,7 @@ fn tell(core: &Core, reason: &str, why: &str) {
     }
 }
 
-/// Asks one other node until that node leads and grants the request.
+/// Keeps asking `peer` until it is the leader and grants the request.
 async fn request(core: &Core, reason: &str, peer: NodeId, ask: &Bytes) -> (NodeId, Grant) {
     loop {
         match core.transport.call(peer, Method::Readmit, ask.clone(), ATTEMPT).await {
@@ -208,8 +209,8 @@ async fn accept(
     }
     match core.consensus.adopt_vote(leader, grounds.term).await {
         Err(Error::Unknown { .. }) if !emptied => {
-            // The node has voted in a newer term than the leader's. The candidate of that term can no longer win,
-            // and the others have all of this node's records.
+            // This node has voted in a term that is newer than the leader's. The candidate of that term can no
+            // longer win, and the other nodes have all of this node's records.
             quarantine::enter(
                 core,
                 "it had promised its vote to a consensus group that no longer \
@@ -237,7 +238,7 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
     let ask: Ask = frame::decode(&body)
         .map_err(|error| Refusal::new(RefusalCode::Malformed, error.to_string()))?;
     let node = from.node_id;
-    // Only members are recorded, so the size is limited by that of the cluster.
+    // Only members are recorded, so the map cannot outgrow the cluster.
     if core.consensus.view().nodes.contains_key(&node) {
         core.peer_incarnations.note_returning(node, ask.incarnation);
     }
@@ -273,7 +274,7 @@ pub(crate) async fn serve(core: Arc<Core>, from: Peer, body: Bytes) -> Result<By
 }
 
 fn elsewhere(core: &Core, asker: NodeId) -> Refusal {
-    // A lost leader is still reported until there is a new one.
+    // Consensus keeps reporting a lost leader until a new one is elected.
     let heard = core.consensus.leader_silent().is_some_and(|silent| silent < GONE);
     match core.leader().filter(|leader| *leader != asker && *leader != core.id) {
         Some(leader) if heard => {

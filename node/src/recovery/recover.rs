@@ -1,4 +1,5 @@
-//! Recovery without a majority: the data of the surviving manager, what is lost, and the recovery itself.
+//! Recovery without a majority: reports which data the surviving manager has and what is lost, and performs the
+//! recovery.
 //!
 //! The recovery works on the tables of a stopped node, between two runs of the daemon or without a daemon. It is
 //! atomic, and may be repeated. See docs/design/recovery.md.
@@ -145,8 +146,8 @@ impl Survivor<'_> {
     }
 }
 
-/// The data of the stopped node in `dir`, and the members that it would remove: all other managers. Blocks on the
-/// disk.
+/// Reports the data of the stopped node in `dir`, and the members that a recovery would remove, which are all
+/// other managers. Blocks on the disk.
 ///
 /// # Errors
 /// See [`RecoverError`].

@@ -27,8 +27,9 @@ fn unfit(reason: impl Into<String>) -> ProposeError {
     ProposeError::Forbidden { reason: reason.into() }
 }
 
-/// Whether this node can be used for a recovery. This checks the quarantine marker on disk instead of the
-/// published quarantine reason, because a node that waits for its lost majority publishes a reason, too.
+/// Whether this node can be used for a recovery. This checks the quarantine marker on disk. The published
+/// quarantine reason would be misleading, because a node that is only waiting for its lost majority also publishes
+/// one.
 async fn fit(core: &Core) -> Result<(), ProposeError> {
     if let Some(reason) = &core.fence {
         return Err(unfit(reason));
@@ -76,7 +77,8 @@ fn heard(core: &Core) -> BTreeSet<NodeId> {
     alive.map(|(id, _)| *id).collect()
 }
 
-/// How many voters can form a majority: this one, and the reachable ones that are not in quarantine.
+/// The number of voters that can contribute to a majority: this node, and the reachable voters that are not in
+/// quarantine.
 fn able(me: NodeId, voters: &BTreeSet<NodeId>, heard: &BTreeSet<NodeId>) -> usize {
     voters.iter().filter(|id| **id == me || heard.contains(id)).count()
 }

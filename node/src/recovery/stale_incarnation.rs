@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use swarm_model::id::NodeId;
 
-/// Whether a peer's log has the same history as this one. If not, the peer may know a copy of this node instead of
-/// this node.
+/// Whether a peer's log has the same history as this one. If not, what the peer knows may be about a copy of this
+/// node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum History {
     /// There is no sign of different histories.
@@ -47,13 +47,14 @@ impl Doubts {
         self.reason.as_deref().filter(|_| self.is_certain || self.most_differ(voters))
     }
 
-    /// Whether there is no doubt, or most voters have the log of this node, `me`.
+    /// Whether the doubts are dispelled: no peer has raised one, or most voters have the same log as this node,
+    /// `me`.
     pub(super) fn refuted(&self, me: NodeId, voters: &BTreeSet<NodeId>) -> bool {
         self.reason.is_none() || self.most_agree(me, voters)
     }
 
-    /// Whether it is known which log the voters have. That is the case if no log conflicts with the log of this
-    /// node (`me`), if most voters have the same log as this node, or if most voters have a different log.
+    /// Whether the comparison of logs has a result. It has one if no log conflicts with that of this node (`me`).
+    /// It also has one if most voters agree with this node's log, or if most voters disagree with it.
     pub(super) fn is_settled(&self, me: NodeId, voters: &BTreeSet<NodeId>) -> bool {
         self.unlike.is_empty() || self.most_differ(voters) || self.most_agree(me, voters)
     }

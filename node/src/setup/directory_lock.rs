@@ -15,8 +15,8 @@ use crate::setup::error::SetupError;
 
 /// Mode of a directory that is created here: it will contain keys.
 const MODE: u32 = 0o700;
-/// Marks a directory that is being prepared. If the directory has this mark but no node, the preparing process was
-/// killed, and the content can be removed.
+/// Marks a directory that is being prepared. A directory with this mark but no node was left by a process that was
+/// killed, so its content can be removed.
 const PREPARING: &str = ".swarm-preparing";
 /// Name of the daemon's log in a data directory. It may be created before anything else.
 pub const DAEMON_LOG: &str = "daemon.log";
@@ -38,8 +38,8 @@ struct Lock(File);
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // Closing the file is not enough: a program that another thread is just starting briefly inherits the file
-        // and the lock.
+        // Closing the file does not always release the lock: if another thread is spawning a program, the child
+        // briefly inherits the file and its lock.
         flock(&self.0, FlockOperation::Unlock).ok();
     }
 }
@@ -69,7 +69,8 @@ impl LockedDirectory {
             Err(error) => return Err(failed(error.into())),
         }
         let lock = Lock(lock);
-        // The previous holder of the lock may have removed the directory, and this may be a new one.
+        // The previous holder of the lock may have removed the locked directory, so the path may now name a
+        // different one.
         match (fs::metadata(dir), lock.0.metadata()) {
             (Ok(now), Ok(locked)) if (now.dev(), now.ino()) == (locked.dev(), locked.ino()) => {}
             (Ok(_), Ok(_)) | (Err(_), _) | (_, Err(_)) => return Err(busy()),
@@ -112,7 +113,7 @@ impl LockedDirectory {
     /// The preparation is complete: the directory stays.
     pub(crate) fn keep(mut self) {
         self.kept = true;
-        // In a directory with a node, the mark has no meaning, so it may stay.
+        // The mark is ignored in a directory that holds a node, so a failure to remove it is harmless.
         fs::remove_file(self.dir.join(PREPARING)).ok();
     }
 }

@@ -250,7 +250,8 @@ async fn ask_all(
             leader = Some(addr);
             named = leader;
         }
-        // A round that is too short to get an answer would replace the managers' earlier answers with a timeout.
+        // Do not start a round that is too short to get an answer: its timeout would replace the managers' earlier
+        // answers in the error.
         if began.elapsed() + ASK_AGAIN + SHORTEST_ROUND >= JOIN_PATIENCE {
             return Err(in_vain(error, named).into());
         }

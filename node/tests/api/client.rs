@@ -62,7 +62,7 @@ impl Client {
         let stream = UnixStream::connect(&self.socket).await.unwrap();
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.unwrap();
         self.tasks.spawn("test client", async move {
-            // The daemon's end of the connection is under test.
+            // Errors are ignored, because only the daemon's end of the connection is under test.
             let _broken = connection.await;
         });
         sender

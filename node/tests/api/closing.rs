@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::Fixture;
 use crate::client::collect;
 
-/// Much shorter than a request waits without a quorum, and shorter than the one second that a stop may take.
+/// Much shorter than a request's wait without a quorum, and shorter than the one second that a stop may take.
 const AT_ONCE: Duration = Duration::from_millis(900);
 
 #[tokio::test]

@@ -162,8 +162,8 @@ impl Fake {
         self.silent_ms.store(u64::try_from(silence.as_millis()).unwrap(), SeqCst);
     }
 
-    /// Sets how long the leader has been silent. A leader without other voters hears from no node, so it is
-    /// silent, too.
+    /// Sets how long the leader has been silent. A leader that is the only voter also counts as silent, because it
+    /// hears from no other node.
     pub(crate) fn set_leader_silence(&self, silence: Duration) {
         self.leader_silent_ms.store(u64::try_from(silence.as_millis()).unwrap(), SeqCst);
     }
@@ -346,8 +346,8 @@ impl Backend for Fake {
     }
 
     fn view(&self) -> Arc<View> {
-        // The caller must not hold a lock on the view: a second read lock can deadlock with a writer that waits
-        // for the first.
+        // Asserts that the caller holds no lock on the view. A second read lock could deadlock with a writer that
+        // is waiting for the first.
         let (views, (done, is_done)) = (self.views.clone(), mpsc::channel());
         thread::spawn(move || {
             views.send_if_modified(|_view| false);

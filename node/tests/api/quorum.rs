@@ -93,7 +93,7 @@ async fn the_status_shows_whether_there_is_a_quorum() {
     assert_eq!(status["Info"]["Leader"], json!(null));
 }
 
-/// Without a quorum, lost nodes are not recorded, so the node's own gossip is used.
+/// Without a quorum, lost nodes cannot be recorded, so their reachability comes from the local node's gossip.
 #[tokio::test]
 async fn without_quorum_there_is_no_leader_and_silent_nodes_are_not_ready() {
     let it = Fixture::new(3);

@@ -92,7 +92,7 @@ async fn a_secret_is_stored_sealed_and_never_shown() {
     // A request without content changes only the other fields.
     let labelled = it.client.post("/v1/secrets/key/update", &json!({"Name": "key"})).await;
     assert_eq!((labelled.status, stored()), (200, vec![!b'h', !b'i']));
-    // The label of Kubernetes would make the content readable.
+    // The Kubernetes owner label would make the content readable.
     let owned = json!({"Name": "key", "Labels": {"kubernetes.io/object": "Secret/default/a"}});
     let refused = it.client.post("/v1/secrets/key/update", &owned).await;
     assert!(refused.message().contains("together with new content"), "{refused:?}");

@@ -55,7 +55,8 @@ pub(crate) fn instructions(
     Ok(found)
 }
 
-/// The line without its trailing escape character; `None` if it is not continued. A doubled one does not count.
+/// The line without its trailing escape character; `None` if it is not continued. A doubled escape character does
+/// not continue the line.
 fn continued(line: &str, escape: char) -> Option<&str> {
     line.trim_end().strip_suffix(escape).filter(|start| !start.ends_with(escape))
 }

@@ -13,7 +13,7 @@ pub const TEXT_MAX: usize = 1 << 20;
 /// # Errors
 /// When the file is too large, or is not text. The message names the file, the line and the cause.
 pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Error> {
-    // Callers stop reading behind the limit, possibly within a character.
+    // Callers stop reading just past the limit, possibly in the middle of a character.
     if bytes.len() > TEXT_MAX {
         return Err(format!("{name} is larger than 1 MiB: is it a Dockerfile?").into());
     }
@@ -35,7 +35,7 @@ pub fn decode_ignore(name: &str, bytes: &[u8]) -> Result<Ignore, Error> {
 
 fn text(name: &str, bytes: &[u8], syntax: Syntax) -> Result<String, Error> {
     let text = encoding::text_with(bytes, syntax).map_err(|why| format!("{name}, {why}"))?;
-    // Editors from DOS end a file with Ctrl-Z.
+    // DOS editors end a file with Ctrl-Z.
     Ok(text.trim_end_matches('\u{1a}').to_owned())
 }
 

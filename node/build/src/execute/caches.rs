@@ -14,12 +14,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
 
-/// Interval at which a step that waits for a cache notices that its build is cancelled.
+/// How often a step that waits for a cache checks whether its build was cancelled.
 const CANCEL_POLL: Duration = Duration::from_millis(100);
 /// The user count that marks a cache as exclusively locked.
 const LOCKED: usize = usize::MAX;
 
-/// The names of caches, each with whether the lock is exclusive.
+/// Maps the name of each cache to whether it needs an exclusive lock.
 pub(super) type CacheRequest = BTreeMap<String, bool>;
 
 /// All caches of a node.

@@ -23,8 +23,9 @@ const BUFFER: usize = 256 << 10;
 
 /// Provides base images on this node.
 pub trait Supply: Debug + Send + Sync {
-    /// Fetches the image `name` with its layers for `platform`, if it has any, and returns its digest. With
-    /// `is_fresh`, the registry is asked even if the image is already stored. The error is a message for users.
+    /// Fetches the image `name` and returns its digest. If the image has layers for `platform`, they are fetched
+    /// too. With `is_fresh`, the registry is asked even if the image is already stored. The error is a message for
+    /// users.
     fn image<'a>(
         &'a self,
         name: &'a Reference,
@@ -40,7 +41,7 @@ pub struct Caller {
     pub supply: Box<dyn Supply>,
     /// Receives the progress. A full channel delays the build.
     pub events: mpsc::Sender<Event>,
-    /// Ends the build. The build also cancels it when a step fails.
+    /// Cancels the build. The build itself triggers this token when a step fails.
     pub cancel: CancellationToken,
     /// Runs the parts that are asynchronous.
     pub handle: Handle,
@@ -101,13 +102,13 @@ impl Executor<'_> {
         BufWriter::with_capacity(BUFFER, Cancellable(out, &self.caller.cancel))
     }
 
-    /// Merges the layers of `image` above the lowest `kept` ones.
+    /// Merges all layers of `image` into one, except for the lowest `kept` layers.
     pub(super) fn squash(&self, image: &mut Draft, kept: usize) -> Result<(), Error> {
         if image.layers.len() <= kept + 1 {
             return Ok(());
         }
         let (base, whole) = (self.stack(&image.layers[..kept])?, self.stack(&image.layers)?);
-        // A stack leaves hidden and repeated layers out, so `kept` is not a position in it.
+        // A stack omits hidden and repeated layers, so `kept` cannot be used as an index into it.
         let pairs = whole.layers.iter().rev().zip(base.layers.iter().rev());
         let common = pairs.take_while(|(own, other)| own == other).count();
         let top = TreeNode::of_layers(&whole.layers[..whole.layers.len() - common])?;

@@ -93,7 +93,7 @@ impl Executor<'_> {
         Ok(all)
     }
 
-    /// The digest of `start`, and of the names, contents, modes and owners of `inputs`. Times do not count.
+    /// The digest of `start`, and of the names, contents, modes and owners of `inputs`. Timestamps are ignored.
     pub(super) fn digest(&self, start: &str, inputs: &[Selection]) -> Result<Digest, Error> {
         let mut hasher = Hasher::new();
         hasher.update(start.as_bytes());

@@ -61,8 +61,8 @@ pub(crate) fn build(
     Ok(workspace.commit(&image, tags)?)
 }
 
-/// The steps of the images in `cache_from`. An image that cannot be used only causes a warning, since it is
-/// missing at the first build of a project.
+/// The reusable steps of the images in `cache_from`. An unusable image only causes a warning, because the image
+/// does not exist yet when a project is first built.
 fn inline_cache(
     executor: &Executor<'_>,
     plan: &Plan,

@@ -35,7 +35,7 @@ pub(super) struct Mounts<'a> {
     _caches: CacheGuard<'a>,
 }
 
-/// The name of the directory of a cache. As in Docker, another owner or mode means another cache.
+/// The name of the directory of a cache. As in Docker, a different owner or mode selects a different cache.
 fn name(cache: &Cache) -> String {
     let seed = cache.seed.as_ref().map(|seed| &seed.path);
     Digest::of(format!("{:?}", (&cache.id, cache.access, seed)).as_bytes()).hex()

@@ -13,7 +13,7 @@ pub(super) struct Output<'a> {
     executor: &'a Executor<'a>,
     task: TaskId,
     number: usize,
-    /// The time of the last line that was sent, and the number of sent lines with this time.
+    /// The timestamp of the last line that was sent, and the number of lines sent with that timestamp.
     sent: Option<(Timestamp, usize)>,
 }
 
@@ -23,7 +23,7 @@ impl<'a> Output<'a> {
         Self { executor, task, number, sent: None }
     }
 
-    /// Sends the lines that were not sent yet; with `follow` also later ones.
+    /// Sends the lines that were not sent yet. With `follow`, it keeps sending new lines as they appear.
     ///
     /// # Cancel safety
     /// Safe: the next call continues with the next line.

@@ -33,7 +33,8 @@ pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
 impl Shared {
     /// Kills the container of a step, and removes its files and its output.
     pub(crate) async fn discard(&self, task: TaskId) {
-        // This fails for a task that was never prepared, and `remove` reports a task that still runs.
+        // Errors are ignored: `stop` fails for a task that was never prepared, and `remove` reports a task that is
+        // still running.
         self.runtime.stop(task, Signal::KILL, Duration::from_secs(1)).await.ok();
         if let Err(error) = self.runtime.remove(task).await {
             tracing::warn!(task_id = %task, %error, "cannot remove a build container");

@@ -113,7 +113,7 @@ impl<'a> Stages<'a> {
         let hosts = matches!(action, Action::Run(_))
             .then_some((&executor.options.hosts, executor.options.no_network));
         let start = format!("{KEY_VERSION} {:?} {action:?} {hosts:?}", ids(below));
-        // If all origins are layers, their digests give a key for which no file has to be read.
+        // If all origins are layers, the key can be computed from their digests without reading any file.
         let known: Option<Vec<_>> =
             origins.iter().map(|origin| origin.as_deref().map(ids)).collect();
         // The same holds for a download with a checksum.
@@ -130,7 +130,8 @@ impl<'a> Stages<'a> {
         }
         let inputs = executor.inputs(action, origins)?;
         let key = (!origins.is_empty()).then(|| executor.digest(&start, &inputs)).transpose()?;
-        // The image names the same key however the result was found, so that its id stays the same.
+        // The image records the same key whether the result was cached or built, so that the image id stays the
+        // same.
         let named = quick.or(key).expect("a step without origins has a quick key");
         let made = if let Some(made) = key.and_then(cached) {
             executor.emit(Event::Cached(number))?;

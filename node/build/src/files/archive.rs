@@ -19,7 +19,7 @@ const BUFFER: usize = 128 << 10;
 /// An archive that is being written.
 pub(crate) struct Archive<'a> {
     out: &'a mut dyn Write,
-    /// Hard-linked files by device and inode, each with the path that was archived with the content.
+    /// Maps the device and inode of each hard-linked file to the path under which its content was archived.
     links: BTreeMap<(u64, u64), PathBuf>,
     buffer: Vec<u8>,
 }
@@ -112,7 +112,7 @@ impl<'a> Archive<'a> {
         self.write(header.as_bytes())
     }
 
-    /// Writes exactly the size in the header, even if the file grows meanwhile.
+    /// Writes exactly as many bytes as the header declares, even if the file grows in the meantime.
     fn content(&mut self, stored: &DiskFile) -> Result<(), Error> {
         let mut file = stored.open()?.take(stored.size);
         while file.limit() > 0 {

@@ -26,7 +26,7 @@ pub enum ChangeKind {
 /// A callback that receives each change with its path relative to the root, and with the size of the file.
 type Note<'a> = &'a mut dyn FnMut(&Path, ChangeKind, u64) -> Result<(), Error>;
 
-/// Reports the changes in `upper` to the tree `below`. Each directory comes before its entries.
+/// Reports how `upper` differs from the tree `below`. Each directory comes before its entries.
 pub(crate) fn diff(upper: &Upper, below: &TreeNode, note: Note<'_>) -> Result<(), Error> {
     // The outermost opaque directory so far. It also hides the image's files in its subdirectories.
     let mut opaque: Option<PathBuf> = None;

@@ -14,9 +14,10 @@ pub(crate) fn owner(root: &TreeNode, text: &str) -> Result<(u32, u32), Error> {
     Ok((uid, if group.is_empty() { gid } else { ids(root, "/etc/group", group)?.0 }))
 }
 
-/// The third and fourth field of the line for `name` in `file`. A number is returned for both.
+/// The third and fourth fields of the line for `name` in `file`. If `name` is a number, that number is returned
+/// for both.
 fn ids(root: &TreeNode, file: &str, name: &str) -> Result<(u32, u32), Error> {
-    // For the kernel, the highest number means "unchanged".
+    // The kernel interprets the highest id as "leave unchanged".
     let number = |text: &str| text.parse::<u32>().ok().filter(|id| *id != u32::MAX);
     if name.bytes().all(|it| it.is_ascii_digit()) {
         return Ok(number(name)

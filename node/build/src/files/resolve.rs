@@ -13,8 +13,8 @@ const LINKS_MAX: usize = 40;
 /// Returns the target of the symlink at a resolved path; `None` for other files and for missing ones.
 pub(super) type LinkAt<'a> = &'a mut dyn FnMut(&Path) -> Result<Option<PathBuf>, Error>;
 
-/// `path` relative to the root, without links and `..`. It cannot leave the root: absolute links start there, and
-/// `..` ends there. The result need not exist.
+/// Resolves `path` to a path that is relative to the root and contains no symlinks or `..`. The result cannot
+/// escape the root: absolute symlinks start at the root, and `..` stops there. The result need not exist.
 pub(super) fn resolve(path: &Path, link_at: LinkAt<'_>) -> Result<PathBuf, Error> {
     let (mut ahead, mut real, mut links) = (reversed(path), PathBuf::new(), 0);
     while let Some(name) = ahead.pop() {

@@ -7,8 +7,8 @@ use super::entry::{Entry, Kind};
 use super::tree::TreeNode;
 use crate::error::Error;
 
-/// Adds to `archive` what turns the tree `base` into `whole`. `top` has the layers of `whole` that `base` lacks,
-/// so the directories that only `base` has are not read.
+/// Adds to `archive` the changes that turn the tree `base` into `whole`. `top` holds the layers of `whole` that
+/// `base` lacks. Only the directories in `top` are visited, so unchanged directories of `base` are not read.
 pub(crate) fn squash(
     archive: &mut Archive<'_>,
     [base, top, whole]: [&TreeNode; 3],

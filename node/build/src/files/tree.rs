@@ -20,7 +20,7 @@ use crate::error::Error;
 /// The flags for reading metadata. They cause no side effects on devices and FIFOs.
 const STAT_ONLY: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW);
 
-/// A file or directory of a tree. The root stands for the tree.
+/// A file or directory in a tree. A whole tree is represented by its root node.
 #[derive(Debug, Clone)]
 pub(crate) struct TreeNode {
     /// Relative to the root, and without links.
@@ -29,7 +29,7 @@ pub(crate) struct TreeNode {
     stat: Option<Stat>,
     /// The layers that contain this path, topmost first. Only a directory has several.
     layers: Vec<Arc<OwnedFd>>,
-    /// Whether whiteouts hide files. Otherwise they are ordinary devices.
+    /// Whether whiteouts hide files. If false, whiteouts are treated as ordinary device files.
     is_merged: bool,
 }
 
@@ -39,7 +39,7 @@ impl TreeNode {
         Ok(Self { is_merged: false, ..Self::of_layers(&[dir.to_owned()])? })
     }
 
-    /// The root of layers, the top one first.
+    /// The merged root of several layers. `dirs` lists the top layer first.
     pub(crate) fn of_layers(dirs: &[PathBuf]) -> Result<Self, Error> {
         let (mut layers, flags) = (Vec::new(), OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC);
         for dir in dirs {

@@ -12,7 +12,8 @@ pub(super) type Visit<'a> = &'a mut dyn FnMut(&Path, &TreeNode) -> Result<(), Er
 /// Visits the files below `start` that `ignore` does not exclude. Each directory comes before its entries. An
 /// excluded directory is visited only if an exception includes a file in it. Symlinks are not followed.
 pub(super) fn walk(start: &TreeNode, ignore: &Ignore, visit: Visit<'_>) -> Result<(), Error> {
-    // The open directories, each with its remaining names. The first `visited` of them were visited.
+    // The open directories, each with the names that remain to be read. The first `visited` directories have
+    // already been passed to `visit`.
     let mut open = vec![(PathBuf::new(), start.clone(), start.names()?.into_iter())];
     let mut visited = 1;
     while let Some((above, dir, names)) = open.last_mut() {

@@ -81,7 +81,7 @@ fn target(file: &Dockerfile, name: Option<&str>) -> Result<usize, String> {
     })
 }
 
-/// Whether a stage declares the argument, even one that the target does not need.
+/// Whether any stage declares the argument. Stages that the target does not need count too.
 fn is_in_any_stage(file: &Dockerfile, name: &str) -> bool {
     let all = file.stages.iter().flat_map(|stage| &stage.instructions);
     let declarations = all.filter(|it| it.keyword == Keyword::Arg);

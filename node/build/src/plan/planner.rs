@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::options::Options;
 use crate::pattern::absolute;
 
-/// The `PATH` of images whose base has none.
+/// The default `PATH`, used if the base image sets none.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Provides the images that a Dockerfile names.
@@ -36,8 +36,8 @@ pub(super) struct Planner<'a> {
     pub(super) platform: Platform,
     /// The variables before the first stage.
     pub(super) global: Scope,
-    /// The stages by position in the file, each with its position in the plan and its final scope. `None` marks a
-    /// stage that is still being planned.
+    /// Maps a stage's position in the file to its position in the plan and its final scope. `None` marks a stage
+    /// that is still being planned.
     pub(super) planned: BTreeMap<usize, Option<(usize, Scope)>>,
     /// The names of all `ARG` instructions so far.
     pub(super) declared: BTreeSet<String>,

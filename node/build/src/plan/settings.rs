@@ -10,7 +10,7 @@ use super::values::{duration, number, ports};
 use crate::dockerfile::{Instruction, first_word, list, words};
 
 impl Scope {
-    /// `ENV`. All values see the variables from before the instruction.
+    /// Applies `ENV`. All values are expanded with the variables as they were before the instruction.
     pub(super) fn env(&mut self, arguments: &str) -> Result<(), String> {
         self.pairs(arguments)?.iter().try_for_each(|(name, value)| self.set_env(name, value))
     }

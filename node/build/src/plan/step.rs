@@ -11,7 +11,7 @@ use crate::ignore::Ignore;
 /// Everything that a build does.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Plan {
-    /// The stages that the target needs. Each comes after those that it uses, so the target is the last one.
+    /// The stages that the target needs. Each stage comes after its dependencies, so the target is last.
     pub(crate) stages: Vec<Stage>,
     /// Variables for `RUN` that do not affect the cache.
     pub(crate) proxies: Vec<(String, String)>,
@@ -48,7 +48,7 @@ pub(crate) struct Stage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Context,
-    /// The image with this position among those that the plan has asked for.
+    /// An image, by its index in the list of images that the plan requested.
     Image(usize),
     /// The stage with this position in the plan.
     Stage(usize),

@@ -22,8 +22,8 @@ pub(super) fn companions(launch: &Launch) -> Vec<(Beside, String)> {
     hooks.chain(sidecars).collect()
 }
 
-/// Completes the launch of a hook or sidecar from its image. `asked` is the launch of the task without the
-/// defaults of the task's own image. Returns the lease, which keeps the image on this node.
+/// Completes the launch of a hook or sidecar from its image. `asked` is the task's launch before the defaults of
+/// the task's own image were applied. Returns the lease, which keeps the image on this node.
 ///
 /// # Errors
 /// When neither the service nor the image names a program.

@@ -46,7 +46,8 @@ pub(in crate::agent) fn complete(
         let named = !config.working_dir.is_empty();
         launch.workdir = Some(if named { config.working_dir.clone() } else { "/".to_owned() });
     }
-    // A service that sets no stop signal defaults to TERM, so the image's signal overrides only TERM.
+    // TERM is the default for a service that sets no stop signal, so the image's signal applies only if the launch
+    // has TERM.
     if launch.stop_signal == Signal::TERM
         && let Some(signal) = config.stop_signal.as_deref().and_then(|text| text.parse().ok())
     {
@@ -69,7 +70,7 @@ pub(in crate::agent) fn complete(
     Ok(Ready { launch, probes, lease, fresh: None })
 }
 
-/// Whether a volume of the image needs a directory of its own, because the service mounts nothing at its path.
+/// Whether the service mounts nothing at `path`. An image volume at such a path needs a directory of its own.
 fn is_free(path: &str, container: &Container) -> bool {
     let plain = |path: &str| path.trim_end_matches('/').to_owned();
     let is_whole = path.starts_with('/') && path.split('/').all(|part| part != "..");
@@ -108,7 +109,7 @@ pub(super) fn environment(
     env
 }
 
-/// The image's own health check. Missing times get Docker's defaults.
+/// The image's own health check. Unset durations get Docker's defaults.
 fn probe(check: &Healthcheck) -> Option<Probe> {
     let command = match check.test.split_first()? {
         (kind, words) if kind == "CMD" && !words.is_empty() => words.to_vec(),

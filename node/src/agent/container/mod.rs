@@ -23,7 +23,7 @@ pub use self::supply::{Image, ImageSupply, NoImages, Progress};
 pub(super) use self::volumes::FreshVolumes;
 pub use self::volumes::VolumeDisk;
 
-/// What a task's container needs besides the launch.
+/// The inputs that a task's container needs in addition to the launch.
 #[derive(Debug)]
 pub(super) struct Order {
     pub(super) spec: ContainerSpec,

@@ -34,7 +34,7 @@ pub trait ImageSupply: Debug + Send + Sync + 'static {
     /// When the image on this node is incomplete.
     fn find(&self, image: String) -> BoxFuture<'static, Result<Image, String>>;
 
-    /// Reports the layers of a container that has failed, because one of their files may be damaged.
+    /// Marks the layers of a failed container as suspect, because a damaged file may have caused the failure.
     fn suspect(&self, layers: Vec<PathBuf>);
 }
 

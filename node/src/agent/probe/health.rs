@@ -8,7 +8,8 @@ use swarm_model::probe::Probe;
 
 use swarm_runtime::Answer;
 
-/// The interval between the first probes. It doubles until the first success: most programs start quickly.
+/// The interval between the first probes. It starts short because most programs start quickly, and doubles until
+/// the first success.
 pub(super) const PAUSE_FIRST: Duration = Duration::from_millis(50);
 
 /// The state that follows from the answers so far.
@@ -16,7 +17,7 @@ pub(super) const PAUSE_FIRST: Duration = Duration::from_millis(50);
 pub(super) enum Standing {
     /// No success yet.
     Starting,
-    /// There was a success, and fewer consecutive failures since then than the threshold.
+    /// A probe has succeeded, and the number of consecutive failures since then is below the threshold.
     Passing,
     /// The number of consecutive failures has reached the threshold.
     Failing,
@@ -33,13 +34,13 @@ pub(super) struct Health {
     pub(super) message: String,
     /// A failure only counts if its probe begins at least an interval after this time.
     since: Duration,
-    /// Number of probes so far. It is only counted while it affects the interval.
+    /// Number of probes so far. Counting stops once the number no longer affects the interval.
     asked: u32,
 }
 
 impl Health {
-    /// The initial state. `now` is the time of the first probe. After a restart of the daemon, the task has been
-    /// running for some time by then.
+    /// The initial state. `now` is the time of the first probe. If the daemon has restarted, the task has already
+    /// been running for a while at `now`.
     pub(super) fn new(probe: &Probe, now: Duration) -> Self {
         let start_period = Duration::from_millis(probe.start_period_ms);
         Self {

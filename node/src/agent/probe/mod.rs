@@ -85,8 +85,8 @@ struct Seen {
 
 impl Watcher {
     /// Starts to monitor `task`, which has been running since `started`. Posts that the task is running, or that
-    /// it waits for its first success. An adopted task with a readiness probe keeps its posted status until that
-    /// probe answers.
+    /// it is waiting for its first successful probe. An adopted task with a readiness probe keeps its posted
+    /// status until that probe answers.
     pub(super) fn begin(
         (task, runtime): (TaskId, Arc<dyn TaskRuntime>),
         (board, clock, views): (Arc<Board>, Arc<dyn Clock>, watch::Receiver<Arc<View>>),
@@ -190,8 +190,8 @@ impl Watcher {
         self.post(&mut seen);
     }
 
-    /// The time since which the task counts as running. Used after its first successful health probe under this
-    /// daemon. An adopted task may have had its first success long before that.
+    /// The time since which the task counts as running. Called when this daemon sees the task's first successful
+    /// health probe. An adopted task may have passed its first probe much earlier, under a previous daemon.
     fn runs_since(&self) -> Timestamp {
         let now = self.clock.now();
         match (self.origin, self.views.borrow().tasks.get(&self.task)) {

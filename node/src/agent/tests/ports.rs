@@ -35,7 +35,7 @@ async fn each_task_has_its_own_port_until_it_has_ended() {
     daemon.assign(vec![publishes(2, &free, DesiredState::Running)]).await;
     let second = told(&machine, &daemon, 2).await;
     assert_ne!(first, second);
-    // A fixed port of another task is taken, too.
+    // A port that another task publishes with a fixed number also counts as taken.
     let fixed = port(443, second.number + 1);
     daemon.assign(vec![publishes(3, &[fixed], DesiredState::Running)]).await;
     let status = daemon.until(3, RUNNING).await.expect("the task runs");
@@ -55,7 +55,7 @@ async fn a_task_keeps_its_port_unless_another_program_takes_it_during_a_reboot()
     daemon.assign(vec![publishes(1, &[port(80, ANY)], DesiredState::Running)]).await;
     let first = told(&machine, &daemon, 1).await;
     daemon.stop().await;
-    // The task itself listens there.
+    // The task itself listens on this port.
     machine.runtime.occupy([first]);
     let daemon = machine.boot().await;
     assert_eq!(told(&machine, &daemon, 1).await, first);

@@ -38,7 +38,7 @@ pub(in crate::api) async fn output(params: Params, target: Target) -> Result<Res
     let lines = move |task, query| LogLane::new(backend.clone(), node, vec![task], query).entries();
     let live = found.running().map(|task| task.id).filter(|_task| query.follow);
     let past = LogQuery { follow: false, ..query };
-    // `tail` counts the lines of all tasks, starting with the newest task.
+    // `tail` limits the total number of lines across all tasks. The newest task's lines are counted first.
     let (mut shares, mut left) = (VecDeque::new(), query.tail);
     for task in found.tasks.iter().rev().map(|task| task.id) {
         let own = if live == Some(task) { query } else { past };

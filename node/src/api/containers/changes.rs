@@ -30,8 +30,8 @@ pub(super) fn attribute<'a>(event: &'a Event, name: &str) -> Option<&'a str> {
 }
 
 impl Target {
-    /// Proposes a change, after which running tasks are stopped as `stop` says. Waits until the view includes the
-    /// change.
+    /// Proposes a change, and waits until the view includes it. If the change stops the running task, the settings
+    /// in `stop` apply.
     pub(super) async fn change(
         &mut self,
         write: &Write,
@@ -41,7 +41,7 @@ impl Target {
         let local = self.local()?;
         let running = self.found.running().map(|task| task.id);
         running.into_iter().for_each(|task| local.set_stop(task, stop));
-        // One request may make several changes.
+        // One request may make several changes, so each change gets its own request id.
         let request = RequestId::from_raw(self.api.backend.draw_id());
         let write = Write {
             caller: write.caller.clone(),
@@ -92,7 +92,7 @@ impl Target {
         Ok(())
     }
 
-    /// Refuses a start while a container whose namespaces are shared does not run.
+    /// Refuses the start if this container shares the namespaces of another container that is not running.
     pub(super) fn check_peers(&self) -> Result<(), ApiError> {
         let sharing = StandaloneOptions::of(&self.found.service.template).sharing;
         for id in sharing.containers().into_iter().flatten() {

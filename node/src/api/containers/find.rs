@@ -105,14 +105,14 @@ impl Container {
 
     /// The task whose program runs.
     pub(super) fn running(&self) -> Option<&Arc<Task>> {
-        // A task of a service is starting until it is healthy.
+        // A service's task stays in the starting state until it is healthy, although its program already runs.
         let runs = |task: &&Arc<Task>| {
             task.status.runs() || task.holds_node() && task.status.pid.is_some()
         };
         self.tasks.iter().rfind(runs)
     }
 
-    /// The exit code of the last program that has ended, or could not be started.
+    /// The exit code of the most recent program that ended or failed to start.
     pub(super) fn exit_code(&self) -> i32 {
         let code = |task: &Arc<Task>| match task.status.state {
             ObservedState::Rejected => Some(NOT_STARTED),

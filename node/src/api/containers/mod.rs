@@ -2,8 +2,8 @@
 //! containers of its tasks.
 //!
 //! A standalone container is a job (see [`swarm_model::standalone`]), so `/v1/services` changes its spec.
-//! `lifecycle` starts and stops containers, and `access` has their output, input and files. `cgroups` pauses and
-//! limits them, and `layer` reads their writable layers.
+//! `lifecycle` starts and stops containers, and `access` serves their output, input and files. `cgroups` pauses
+//! and limits them, and `layer` reads their writable layers.
 
 pub(super) mod access;
 pub(super) mod cgroups;

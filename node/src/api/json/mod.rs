@@ -1,7 +1,7 @@
 //! Reads the JSON of the API: requests are parsed strictly, while answers may contain fields from later versions.
 //!
-//! The API and all its clients use this one deserializer. Each additional one would compile the code for all specs
-//! again, and make the program larger.
+//! The API and all its clients use this one deserializer. Each additional deserializer would instantiate the code
+//! for all specs again, and make the binary larger.
 
 mod reader;
 #[cfg(test)]
@@ -15,7 +15,7 @@ use serde_json::{Error, Result, Value};
 use reader::{Notes, Reader};
 use tree::Tree;
 
-/// Parses what a person or a client wrote. An unknown field is an error.
+/// Parses JSON written by a person or a client. An unknown field is an error.
 ///
 /// # Errors
 /// The position of a syntax error, the path of a wrong value, or the unknown fields.

@@ -1,6 +1,7 @@
 //! Turns a [`Tree`] into a typed value, and notes the fields that the type does not have.
 //!
-//! Each method calls as few methods of its visitor as possible, because only those are compiled for each type.
+//! Each method calls as few methods of its visitor as possible, because only the visitor methods that are called
+//! get compiled for each type.
 
 use std::vec::IntoIter;
 
@@ -51,7 +52,7 @@ fn wrong(tree: &Tree, expected: &dyn Expected) -> Error {
     Error::invalid_type(tree.unexpected(), expected)
 }
 
-/// Defines methods of a deserializer that do the same as `$target`.
+/// Defines deserializer methods that delegate to `$target`.
 macro_rules! same_as {
     ($target:ident: $($method:ident($($unused:ty),*))*) => {$(
         fn $method<V: Visitor<'de>>(self, $(_: $unused,)* visitor: V) -> Result<V::Value> {

@@ -71,7 +71,7 @@ pub enum ContainerState {
 }
 
 impl ContainerState {
-    /// Whether its program runs, or will run without a further request.
+    /// Whether the container's program is running, or will start without another request.
     pub fn is_active(self) -> bool {
         match self {
             Self::Starting | Self::Running | Self::Restarting => true,

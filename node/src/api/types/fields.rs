@@ -1,4 +1,4 @@
-//! The fields that the specs of named objects have, as the OpenAPI document describes them.
+//! The fields in the specs of named objects, as described by the OpenAPI document.
 
 use serde_json::Value;
 use swarm_model::kind::Kind;
@@ -11,18 +11,18 @@ const COMMON: [&str; 3] = ["Name", "Labels", "Data"];
 pub struct Field {
     /// Its name in JSON.
     pub name: String,
-    /// What it means.
+    /// Its description.
     pub about: String,
     /// Whether it has no default.
     pub is_required: bool,
-    /// What its value is.
+    /// The type of its value.
     pub form: Form,
 }
 
-/// What the value of a field is.
+/// The type of a field's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
-    /// A text.
+    /// A string.
     Text,
     /// True or false.
     Switch,
