@@ -7,7 +7,8 @@ use std::{env, fs};
 
 /// The oldest glibc that supports packed relocations.
 const GLIBC: (u32, u32) = (2, 36);
-/// Keeps one copy of functions with the same code. Each crate has its own copy of generic functions.
+/// The linker option that merges identical functions. Duplicates arise because each crate has its own copy of
+/// generic functions.
 const FOLD: &str = "-Wl,--icf=all";
 
 fn main() {
@@ -22,7 +23,7 @@ fn main() {
     }
 }
 
-/// The version of this machine's glibc; `None` with another C library.
+/// The version of this machine's glibc; `None` if the machine has another C library.
 fn glibc() -> Option<(u32, u32)> {
     let output = Command::new("getconf").arg("GNU_LIBC_VERSION").output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;

@@ -1,7 +1,7 @@
 //! Registers are configs that contain increasing numbers. Each register is written by one client.
 //!
-//! A register records the last attempted and the last acknowledged number. A write without an answer may still
-//! take effect later, so its register is not written again.
+//! For each register, the last attempted and the last acknowledged number are recorded. An unanswered write may
+//! still take effect later, so the client stops writing to that register.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

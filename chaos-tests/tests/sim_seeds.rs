@@ -6,7 +6,7 @@ use std::process::Command;
 
 /// Default number of seeds.
 const USUAL: u64 = 20;
-/// Minimum counts per seed, averaged over all seeds. With less, the run would not be meaningful.
+/// Minimum counts per seed, averaged over all seeds. With lower counts, the run would not be meaningful.
 const LEAST_PER_SEED: [(&str, u64); 5] = [
     ("load: writes acknowledged", 40),
     ("check: equal states", 100),

@@ -8,8 +8,8 @@ use swarm_net::ca::JoinToken;
 
 use crate::args::Cli;
 
-/// The words of the command at the start of `text`, split like a shell does. The command ends before `;`, `|` and
-/// similar characters.
+/// The words of the command at the start of `text`, split as a shell would split them. The command ends before
+/// `;`, `|` and similar characters.
 fn words(text: &str) -> Vec<String> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     for c in text.chars() {
@@ -104,7 +104,7 @@ fn documents_show_only_commands_and_options_that_exist() {
     assert!(seen > 100, "only {seen} commands were found");
 }
 
-/// The shortened join tokens are the only invalid values in the examples.
+/// The examples contain no invalid values, except for abbreviated join tokens.
 #[test]
 fn examples_in_the_help_are_valid() {
     fn examples(command: &clap::Command, all: &mut Vec<String>) {

@@ -111,7 +111,7 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// Calls `action` once for each distinct reference, even after failures. Ctrl-C ends the series.
+/// Calls `action` once for each distinct reference, even after failures. Ctrl-C skips the remaining references.
 ///
 /// # Errors
 /// The first failure, together with the messages of the others.

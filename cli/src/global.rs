@@ -83,7 +83,7 @@ impl Global {
         self.host.as_deref().is_some_and(|host| !host.is_empty())
     }
 
-    /// `swarm` with the options that select the same node, for hints.
+    /// The command `swarm` followed by the options that select the same node. It is used in hints.
     pub(crate) fn invocation(&self) -> String {
         let quoted = |path: &Path| format!("swarm --data-dir {}", path.display());
         self.given_dir().map_or_else(|| "swarm".to_owned(), quoted)

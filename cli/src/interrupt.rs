@@ -1,8 +1,9 @@
-//! Ctrl-C during a wait for work that the cluster completes without this command.
+//! Handles Ctrl-C while a command waits for work that the cluster completes even without the command.
 
 use crate::exit::{Exit, Failure};
 
-/// Waits for the end of `work`. `rest` tells what continues after Ctrl-C and where to see it.
+/// Waits for the end of `work`. `rest` is the message that tells the user what continues after Ctrl-C and how to
+/// check on it.
 ///
 /// # Errors
 /// On Ctrl-C. The exit code is 1, since the command does not know the result.

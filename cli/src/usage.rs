@@ -1,5 +1,5 @@
-//! Command line errors: a short usage line, and advice for Docker commands and options that have another name here
-//! or do not exist.
+//! Improves command line errors: adds a short usage line, and advice for Docker commands and options that swarm
+//! lacks or names differently.
 
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -7,7 +7,7 @@ use clap::{Command, CommandFactory as _, Error};
 
 use crate::args::Cli;
 
-/// Commands of Docker that do not exist here: their parent command, their names, and what to use instead.
+/// Docker commands that swarm lacks. Each entry has the parent command, the names, and what to use instead.
 const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("swarm", &["swarm"], "leave out the second word, as in `swarm init`"),
     (
@@ -54,7 +54,7 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("swarm registry", &["ls", "list"], "`swarm secret ls` shows the logins as registry-NAME"),
 ];
 
-/// Options of Docker that do not exist here: the command, the names of the option, and what to use instead.
+/// Docker options that swarm lacks. Each entry has the command, the names of the option, and what to use instead.
 const OPTIONS: &[(&str, &[&str], &str)] = &[
     (
         "swarm service",
@@ -99,7 +99,7 @@ pub(crate) fn explain(mut error: Error, words: &[String]) -> Error {
     root.build();
     let command = named(&mut root, words, &unknown);
     let usage = command.render_usage();
-    // clap's own usage line lists the given options and all other options of their groups.
+    // Replace clap's usage line, which lists the given options and all other options of their groups.
     error.insert(ContextKind::Usage, ContextValue::StyledStr(usage));
     let place = command.get_bin_name().unwrap_or("swarm");
     let advice = match error.kind() {

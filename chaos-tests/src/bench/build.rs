@@ -12,9 +12,9 @@ use super::report::{Report, Row};
 use super::samples::Samples;
 use crate::real::{BUSYBOX, Cluster, Stopwatch, Swarm, busybox};
 
-/// The base image. Both programs get it from an archive.
+/// The base image. Both swarm and buildah load it from an archive.
 const BASE: &str = "localhost/base:1";
-/// Maximum time of a build without any change.
+/// Time limit for a rebuild in which nothing has changed.
 const UNCHANGED: Duration = Duration::from_millis(200);
 /// The context has this number of directories, each with [`FILES`] files of 8 KiB.
 const PARTS: usize = 9;

@@ -1,6 +1,6 @@
 //! Measures containers: the time from `create` until they run, the time of an update, and the CPU time and memory
-//! that each container needs besides its program. The limits are multiples of what the same runtime needs without
-//! a cluster, and of what `runc` needs if it is installed.
+//! that each container needs besides its program. The limits are multiples of two baselines: the same runtime
+//! without a cluster, and `runc` if it is installed.
 
 use std::fs;
 use std::path::Path;
@@ -26,11 +26,12 @@ use super::samples::Samples;
 use crate::real::{BUSYBOX, Cluster, Stopwatch, Swarm, busybox, processes, spec};
 
 const IMAGE: &str = "bench:1";
-/// Maximum time until one replica runs, as a multiple of a bare start.
+/// Maximum time until one replica runs, as a multiple of the time to start a container without a cluster.
 const ONE: u32 = 5;
 /// A number of replicas that is large enough for each node to get some.
 const SPREAD: u32 = 9;
-/// Number of replicas when memory is measured: ten on each node, since they share some of their memory.
+/// Number of replicas for the memory measurement. There are ten on each node, since containers on a node share
+/// some of their memory.
 const DENSE: u32 = 30;
 /// Maximum time until 100 replicas run.
 const HUNDRED: Duration = Duration::from_secs(3);
@@ -38,12 +39,12 @@ const HUNDRED: Duration = Duration::from_secs(3);
 const UPDATED: u32 = 50;
 /// Number of replicas that are updated at a time.
 const UPDATED_AT_ONCE: u32 = 10;
-/// Maximum time for the update, without the time during which its tasks are monitored.
+/// Maximum time for the update, not counting the monitor time of its tasks.
 const UPDATE: Duration = Duration::from_secs(3);
 /// Number of starts whose CPU time is measured together, because the clock counts in steps of 10 ms.
 const STARTS: u32 = 40;
 const PROCESSOR: Duration = Duration::from_millis(15);
-/// Maximum CPU time, as a multiple of that of `runc`.
+/// Maximum CPU time, as a multiple of the CPU time of `runc`.
 const SHARE: u32 = 4;
 const MEMORY: u64 = 1 << 20;
 

@@ -12,7 +12,7 @@ use super::report::{Report, Row};
 use super::samples::Samples;
 use crate::real::{Cluster, Stopwatch, spec, wait_until};
 
-/// Numbers of replicas and their maximum times. There is no target for ten.
+/// Numbers of replicas and their maximum times. There is no target for ten replicas.
 const POINTS: [(u32, Option<Duration>); 3] =
     [(1, Some(Duration::from_millis(50))), (10, None), (100, Some(Duration::from_secs(2)))];
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -38,7 +38,8 @@ pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Creates a service through one node, waits there until all replicas run, and removes the service.
+/// Creates a service through one node, waits until that node reports all replicas as running, and removes the
+/// service.
 pub(super) async fn once(
     cluster: &Cluster,
     number: usize,
@@ -60,7 +61,7 @@ pub(super) async fn of(cluster: &Cluster, number: usize, spec: &ServiceSpec) -> 
     let watch = Stopwatch::start();
     client.post::<Written>("/v1/services/create", spec).await?;
     let end = Instant::now() + PATIENCE;
-    // The local replica may not have the service yet.
+    // The node's copy of the state may not have the service yet.
     while client.get::<ServiceEntry>(&target).await.ok().map(|it| it.service_status.running_tasks)
         != Some(replicas)
     {

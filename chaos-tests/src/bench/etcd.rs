@@ -28,7 +28,7 @@ const FIRST_ADDRESS: usize = 8;
 pub(super) struct Etcd {
     members: Vec<Child>,
     addresses: Vec<SocketAddr>,
-    /// Keeps the addresses until the members have ended.
+    /// Keeps the addresses reserved until the members have exited.
     _block: Block,
     tasks: TaskGroup,
 }

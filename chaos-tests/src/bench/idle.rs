@@ -11,7 +11,7 @@ use crate::real::{Cluster, processes};
 /// Time for start-up work to finish.
 const SETTLE: Duration = Duration::from_secs(20);
 const WINDOW: Duration = Duration::from_secs(60);
-/// 2 MiB more than a node needs without container support.
+/// The memory target: 2 MiB more than a node needs without container support.
 const RSS_TARGET: u64 = 206 * (1 << 20) / 10;
 const CPU_TARGET: f64 = 0.5;
 const DISK_TARGET: u64 = 10 << 10;

@@ -65,7 +65,7 @@ async fn once(cluster: &mut Cluster, victim: usize, name: &str) -> Result<Durati
     Ok(elapsed)
 }
 
-/// Number of slots of a service that run on nodes selected by `is_one`, according to the node `witness`.
+/// Counts the slots of a service that run on the nodes that `is_one` selects, as reported by the node `witness`.
 async fn tasks_on(
     cluster: &Cluster,
     witness: usize,

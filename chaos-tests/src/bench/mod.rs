@@ -1,4 +1,4 @@
-//! Benchmarks of the real binary, one per file. Each result is compared with a limit measured in the same run.
+//! Benchmarks of the real binary, one per file. Each result is compared with a baseline measured in the same run.
 
 mod build;
 mod containers;

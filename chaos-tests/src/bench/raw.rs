@@ -1,4 +1,5 @@
-//! The limit of the disk: appends of the same size, committed in groups with one `fdatasync` each.
+//! The baseline for writes: the raw speed of the disk. Appends of the same size are committed in groups, with one
+//! `fdatasync` per group.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -22,7 +23,7 @@ pub(super) struct RawWriter {
 }
 
 impl RawWriter {
-    /// Creates the file and starts the thread that writes it. The thread ends with its last client.
+    /// Creates the file and starts the thread that writes it. The thread exits when its last client is dropped.
     pub(super) fn start(path: &Path) -> Result<Self> {
         let file = File::options().create(true).append(true).open(path)?;
         let (queue, appends) = mpsc::channel(QUEUE);

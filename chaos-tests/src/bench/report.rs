@@ -1,4 +1,4 @@
-//! The table of results: the figure, the raw limit, their ratio, the target, and whether it was met.
+//! The table of results: the figure, the baseline, their ratio, the target, and whether it was met.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -12,7 +12,7 @@ pub struct Row {
     pub what: String,
     /// The result.
     pub figure: String,
-    /// The limit of the machine without swarm, measured in the same run.
+    /// The baseline: what the machine achieves without swarm, measured in the same run.
     pub raw: String,
     /// The ratio of the two.
     pub ratio: String,

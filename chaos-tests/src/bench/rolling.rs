@@ -1,5 +1,5 @@
-//! The time of a rolling update, compared with the sum of the times of its batches. The time of a batch is the
-//! start of its tasks plus the monitor time.
+//! The time of a rolling update, compared with the total time of its batches. A batch takes the time to start its
+//! tasks plus the monitor time.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::real::{Cluster, Stopwatch, spec, wait_until};
 const REPLICAS: u32 = 100;
 const PARALLELISM: u32 = 10;
 const MONITOR: Duration = Duration::from_secs(1);
-/// Maximum ratio to the sum of the batches.
+/// Maximum ratio of the update's time to the total time of its batches.
 const MOST: u32 = 2;
 const PATIENCE: Duration = Duration::from_secs(120);
 

@@ -1,5 +1,5 @@
-//! Measures how much of an image ten nodes get from its registry: one of them downloads it, and the others copy
-//! it.
+//! Measures how many bytes ten nodes download from a registry for one image. Only one node should download the
+//! image, and the others should copy it within the cluster.
 
 use std::time::Duration;
 

@@ -18,7 +18,7 @@ const INIT_TARGET: Duration = Duration::from_millis(300);
 const JOIN_TARGET: Duration = Duration::from_millis(400);
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Dropping this kills the daemon of the directory.
+/// Kills the daemon of this data directory when dropped.
 struct Background<'a>(&'a Path);
 
 impl Drop for Background<'_> {
@@ -44,7 +44,7 @@ pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// The time to start the program when it does nothing.
+/// The time to run the program with a command that does nothing.
 fn bare_start() -> Result<Duration> {
     let watch = Stopwatch::start();
     let status = Command::new(real::swarm()?).arg("--version").stdout(Stdio::null()).status()?;

@@ -1,5 +1,5 @@
-//! The memory per task in the view of a large cluster. It runs first, because the measurement is only correct in
-//! a process that has not used much memory before.
+//! The memory per task in the view of a large cluster. This benchmark runs first, because the measurement is only
+//! correct in a process that has not used much memory before.
 
 use anyhow::Result;
 use swarm_control::bench::view;

@@ -1,5 +1,5 @@
-//! Writes through the API, compared with the limit of the disk and with etcd, with equal numbers of clients and
-//! connections.
+//! Measures writes through the API, and compares them with the raw speed of the disk and with etcd. All three use
+//! the same numbers of clients and connections.
 //!
 //! The systems take turns, so that other load on the machine affects all of them alike.
 

@@ -41,7 +41,7 @@ fn main() -> Result<ExitCode> {
     if let Some(code) = process::run_if_asked(std::env::args_os()) {
         return Ok(code);
     }
-    // This program also acts as the tasks in networks.
+    // This program is also the one that tasks in networks run.
     if let Some(done) = swarm_chaos::traffic::run_if_asked(std::env::args()) {
         return done.map(|()| ExitCode::SUCCESS);
     }

@@ -1,4 +1,4 @@
-//! Floods of packets from strangers, and tasks that use as many resources as they can.
+//! Floods of packets from non-members, and tasks that use as many resources as they can.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -61,7 +61,8 @@ fn initial(chance: &mut Chance) -> Vec<u8> {
     packet.push(0);
     let length = u16::try_from(rest).unwrap_or_default() | 0x4000;
     packet.extend(length.to_be_bytes());
-    // Random bytes would be too slow in a development build. The payload cannot be decrypted either way.
+    // The padding is constant, since generating random bytes would be too slow in a development build. The payload
+    // cannot be decrypted either way.
     packet.resize(1200, 0x5a);
     packet
 }
@@ -131,7 +132,7 @@ async fn many_tasks(ask: Ask) -> Result<Sheet> {
 /// The limits of a greedy task.
 const MEMORY_MIB: u64 = 64;
 const PIDS: u64 = 50;
-/// Maximum size of its stored output: three files of 10 MiB.
+/// Maximum size of a greedy task's stored output: three files of 10 MiB.
 const LOG_MIB: u64 = 30;
 /// Minimum output of the task that fills the disk.
 const LEAST_LOG_KIB: u64 = 256;
@@ -146,7 +147,7 @@ struct Taken {
     most_children: u64,
     /// The largest stored output of a task.
     most_log_kib: u64,
-    /// Number of tasks that a limit ended.
+    /// Number of tasks that were ended by a resource limit.
     ended: usize,
 }
 
@@ -176,7 +177,8 @@ async fn taken(cluster: &Cluster, service: &str) -> Result<Taken> {
 async fn greedy_tasks(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, MANAGERS, WORKERS).await?;
     stage.floor = 10.0;
-    // At its limit, the shell retries a failed fork, whereas a request for more memory is simply refused.
+    // At the process limit, the shell retries a failed fork. At the memory limit, a request for more memory is
+    // simply refused.
     let greedy = [
         ("cpu", "while :; do :; done"),
         ("memory", "x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done"),

@@ -1,4 +1,4 @@
-//! Disks that fail, are full or slow. Damaged files are covered by the tests of the store.
+//! Disks that fail, fill up or are slow. Damaged files are covered by the tests of the store.
 
 use std::fs;
 use std::time::Duration;
@@ -83,7 +83,7 @@ async fn sync_fails(ask: Ask) -> Result<Sheet> {
         .await
         .with_context(|| format!("a failed sync went unnoticed: k = {k}"))?;
         stage.sheet.say(format!("round {round}: k = {k}, node {number}: reported"));
-        // The daemon has ended, or has restarted within its process and would fail again.
+        // By now the daemon has either exited, or restarted within its process, where it would fail again.
         stage.cluster.node(number).kill()?;
         stage.cluster.node(number).wrap(Vec::new());
         stage.restart(number).await.with_context(|| format!("after a failed sync, k = {k}"))?;
@@ -143,7 +143,8 @@ async fn slow_sync(ask: Ask) -> Result<Sheet> {
         node.wrap(tampered("delay_enter=50000", &log));
         stage.restart(number).await?;
     }
-    // Not earlier: under load, a single slow replica always lags behind the fast majority.
+    // Wait for recovery only once all disks are slow: under load, a single slow replica always lags behind the
+    // fast majority.
     stage.heals().await?;
     let (began, from) = (stage.watch.now(), stage.load.journal().now_us());
     sleep(ask.seconds(60, 20)).await;

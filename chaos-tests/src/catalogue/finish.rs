@@ -18,7 +18,7 @@ use crate::load::{Churned, Done, Journal, updated};
 use crate::real::{Cluster, Stopwatch, processes, wait_until};
 use crate::register::number;
 
-/// Invariant C: maximum time after the heal until there is one leader and all nodes have caught up.
+/// Invariant C: maximum time after the faults are healed until there is one leader and all nodes have caught up.
 pub(super) const CAUGHT_UP: Duration = Duration::from_secs(30);
 /// Invariant Z: maximum time until removed services are gone.
 const GONE: Duration = Duration::from_secs(30);
@@ -28,7 +28,8 @@ const EXACT: Duration = Duration::from_secs(60);
 const RSS_MIB: u64 = 256;
 /// Maximum time for a node to answer a read at the end.
 const ANSWERS: Duration = Duration::from_secs(30);
-/// The first process number for the final reads in the history. Each node gets one, above those of all clients.
+/// The first process number for the final reads in the history. Each node gets its own number, which is higher
+/// than the numbers of all clients.
 const READERS: u32 = 1_000;
 
 impl Stage {
@@ -209,7 +210,8 @@ fn histories(
             blind.given_up
         ),
     );
-    // A busy machine explains some abandoned registers, but not more than one in ten.
+    // On a busy machine, the check may give up on some registers. If it gives up on more than one in ten, the run
+    // is invalid.
     if registers == 0 || blind.given_up * 10 > registers + blind.given_up {
         return Err(invalid(format!(
             "too many concurrent operations for a verdict: {} of {} registers",

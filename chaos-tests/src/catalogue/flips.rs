@@ -29,7 +29,7 @@ const RUNS_WITHIN: Duration = Duration::from_secs(30);
 /// Files that are skipped: texts for users, files without relevant content, and files of tasks.
 const PASSED_OVER: [&str; 7] =
     ["daemon.log", "logs", "swarm.pid", "lock", "reserve", "exit.new", "layer"];
-/// Unpacked image layers. Damage to them is not detected at the start but later: see
+/// Unpacked image layers. Damage to them is detected later, not when the node starts: see
 /// `node/images/src/scrub_tests.rs`.
 const UNPACKED: &str = "fs";
 /// The API paths that are compared, and the fields that must stay the same (all if empty).
@@ -42,7 +42,7 @@ const ASKED: [(&str, &[&str]); 7] = [
     ("services", &["ID", "Spec"]),
     ("nodes", &["ID", "Spec", "Description"]),
 ];
-/// Words that can begin the advice in a refusal.
+/// Words that can begin the advice that a node gives when it refuses to start.
 const WAYS_OUT: [&str; 5] = ["restore", "join", "`swarm", "remove", "backup"];
 
 /// The result of a start on a damaged file.
@@ -156,7 +156,7 @@ async fn start(cluster: &mut Cluster, path: &Path, truth: &[Value]) -> Result<St
         ensure!(now == before || told(cluster), "{what} was {before}, is {now}");
     }
     let node = &cluster.nodes()[0];
-    // At first, the service still counts the task that the machine lost.
+    // Retry, because at first the service still counts the task that was lost with the machine.
     let mut last = String::new();
     let said = wait_until("the container answers", RUNS_WITHIN, async || {
         let said = Swarm::at(&node.dir, &["exec", "box", "cat", "/version"]).run().await.ok()?;

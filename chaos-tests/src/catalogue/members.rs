@@ -64,7 +64,7 @@ pub(super) const ALL: [Scenario; 7] = [
     Scenario {
         number: 45,
         name: "one-seven-one",
-        // Five of the seven vote, which is the default maximum.
+        // Five of the seven managers vote, since five voters is the default maximum.
         injects: "1 manager becomes 7 (5 voters; 7 in `fuzz --scenario one-seven-one`), and 1 again",
         figure: "the usual checks at each size",
         needs: &[],
@@ -239,7 +239,7 @@ async fn removed_while_cut(ask: Ask) -> Result<Sheet> {
     remove(&stage.cluster, leader, id).await?;
     let began = stage.watch.now();
     stage.during("manager cut off and removed", cut, Duration::from_secs(8)).await?;
-    // The removed manager is back on the network and may disturb the cluster.
+    // The removed manager is back on the network and gets time to disturb the cluster.
     sleep(Duration::from_secs(15)).await;
     let all = nodes(&stage.cluster, leader).await?;
     ensure!(all.iter().all(|it| it.node.id != id), "the removed node is a member again");
@@ -286,7 +286,7 @@ async fn absent(cluster: &Cluster) -> Result<Vec<NodeId>> {
 /// Number and size of additional configs, which make the installation of a snapshot take a while.
 const BALLAST: usize = 12;
 const BALLAST_BYTES: usize = 500 * 1024;
-/// The log filter of the daemons, and the messages for a snapshot that is being sent or was installed.
+/// The log filter of the daemons, and the log messages that show that a snapshot is being sent or was installed.
 const LOGS: &str = "info,openraft=info";
 const SENT: &str = "::stream_snapshot";
 const INSTALLED: &str = "Done install complete snapshot";

@@ -54,7 +54,7 @@ pub struct Scenario {
     pub name: &'static str,
     /// The fault.
     pub injects: &'static str,
-    /// The figure to reach, besides the checks of every run.
+    /// The target figure that the scenario must reach, in addition to passing the checks of every run.
     pub figure: &'static str,
     /// Requirements on the machine.
     pub needs: &'static [Need],

@@ -1,4 +1,4 @@
-//! What scenarios require of the machine. Where possible, a check tries the operation itself.
+//! What scenarios require of the machine. Where possible, a requirement is checked by trying the operation.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -37,10 +37,10 @@ pub enum Need {
 const NODES_MIB: u64 = 512;
 /// Maximum disk space for the history of a scenario.
 const HISTORY_MIB: u64 = 128;
-/// Maximum disk space for the history of a minute of soak.
+/// Maximum disk space for the history of one minute of a soak run.
 const SOAK_MIB_MINUTE: u64 = 5;
 
-/// Checks the requirements of every run and the given ones.
+/// Checks the requirements that all runs share, and those in `needs`.
 ///
 /// # Errors
 /// The missing requirement, as a reason to skip.
@@ -52,7 +52,7 @@ pub(super) fn check_all(needs: &[Need], ask: &Ask) -> Result<()> {
     Ok(())
 }
 
-/// Checks the requirements of every run, and the disk space for the histories of a soak of this duration.
+/// Checks the requirements that all runs share, and the disk space for the histories of a soak of this duration.
 ///
 /// # Errors
 /// The missing requirement, as a reason to skip.

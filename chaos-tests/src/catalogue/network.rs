@@ -216,7 +216,7 @@ async fn bridge(ask: Ask) -> Result<Sheet> {
     let within = writes_during(&stage, time).await;
     stage.during("two followers that cannot reach each other", cut, Duration::ZERO).await?;
     stage.heals().await?;
-    // Measured before and after, since other load on the machine varies.
+    // The write rate is measured both before and after, since other load on the machine varies.
     let after = writes_during(&stage, time).await;
     let without = usize::midpoint(before, after);
     stage.sheet.share(
@@ -295,7 +295,7 @@ async fn corruption(ask: Ask) -> Result<Sheet> {
 
 async fn loss(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, MANAGERS, WORKERS).await?;
-    // If two of five packets are lost, most clients wait.
+    // The floor is low, because most clients are waiting when two out of five packets are lost.
     stage.floor = 5.0;
     for (percent, least) in [(5, 99.0), (20, 95.0), (40, 50.0)] {
         stage.watch.forget_downs();

@@ -21,7 +21,7 @@ pub struct Ask {
 }
 
 impl Ask {
-    /// The number of rounds: the given one, or else `full`, or `short` in a short run.
+    /// The number of rounds that the user gave. The default is `full`, or `short` in a short run.
     pub fn rounds(&self, full: usize, short: usize) -> usize {
         self.rounds.unwrap_or(if self.short { short } else { full })
     }

@@ -62,8 +62,8 @@ fn none_failed(sheet: &mut Sheet, tally: &Tally) {
     sheet.figure("failed requests", tally.summary(), "none".to_owned(), is_met);
 }
 
-/// Opens connections from a task on each machine to each task of `web`, and from outside to the published port of
-/// the first `entries` machines.
+/// Opens connections from a task on each machine to each task of `web`. Also opens connections from outside to the
+/// published port of the first `entries` machines.
 fn connections(shop: &Shop, entries: usize) -> Result<Vec<Connection>> {
     let mut connections = Vec::new();
     for machine in 0..MACHINES {
@@ -151,7 +151,7 @@ async fn upgrade(ask: Ask) -> Result<Sheet> {
     for round in 0..ask.rounds(9, 3) {
         let node = shop.cluster.node(round % MACHINES);
         node.stop().await?;
-        // This is how a daemon of another version ends the data plane.
+        // End the data plane in the same way as a daemon of another version would.
         Client::new(&node.dir.join(DATA_PLANE)).ask(&Request::End, PATIENCE)?;
         node.restart()?;
         sheet.injected("daemon and data plane replaced", 1);

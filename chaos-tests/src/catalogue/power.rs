@@ -1,5 +1,5 @@
-//! Power cuts: all processes of a node end at once, and its disk loses everything that was not synced. Unlike a
-//! kill, this detects a missing sync.
+//! Power cuts: all processes of a node end at once, and its disk loses everything that was not synced. Unlike
+//! killing the processes, a power cut exposes a missing sync.
 
 use std::fs;
 use std::time::Duration;
@@ -51,8 +51,8 @@ async fn cluster(managers: usize) -> Result<Cluster> {
     Cluster::start_on(managers, 0, &init, |at| Disk::ext4(at, DISK_MIB).map(Some)).await
 }
 
-/// Cuts the power of the nodes in `hit` under load and restores it after `dark`. Returns the number of nodes that
-/// lost their unsynced file. If none did, the power was not cut.
+/// Cuts the power of the nodes in `hit` under load, and restores it after the duration `dark`. Returns the number
+/// of nodes that lost their unsynced file. Zero means that the power cut did not work.
 async fn cut(stage: &mut Stage, hit: &[usize], dark: Duration) -> Result<usize> {
     let file = |stage: &Stage, number: usize| stage.cluster.nodes()[number].dir.join(UNSYNCED);
     for number in hit {

@@ -1,4 +1,5 @@
-//! Scenarios for services in networks: client affinity while tasks are added, and leftovers in the kernel.
+//! Scenarios for services in networks: client affinity while tasks are added, and state that is left behind in the
+//! kernel.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -33,7 +34,8 @@ pub(super) const ALL: [Scenario; 2] = [
     },
 ];
 
-/// The slot of each client. It must be the same for several connections through each machine.
+/// The slot that serves each client. A client must reach the same slot on several connections through each
+/// machine.
 fn slots(shop: &Shop) -> Result<Vec<u32>> {
     let switch = shop.site.network("switch");
     let slot = |number: u8| {
@@ -100,7 +102,8 @@ async fn state(shop: &Shop) -> Result<BTreeMap<String, Vec<String>>> {
             let text = String::from_utf8_lossy(&shown.stdout).replace(',', " ");
             let mut words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
             if command.starts_with("ss ") {
-                // The other words include the momentary lengths of queues.
+                // Keep only the addresses. The other words include queue lengths, which vary from moment to
+                // moment.
                 words.retain(|word| word.contains(':'));
             }
             words.sort();
@@ -138,7 +141,8 @@ async fn leftovers(ask: Ask) -> Result<Sheet> {
     let mut differing = None;
     let clean = wait_until("nothing is left", PATIENCE, async || {
         let after = state(&shop).await.ok()?;
-        // Only additions count: the chain for a particular number of tasks may have been removed in the meantime.
+        // Only additions count: the nftables chain for a particular number of tasks may have been removed in the
+        // meantime.
         let additional = |(what, mut words): (String, Vec<String>)| {
             for known in before.get(&what).into_iter().flatten() {
                 words.binary_search(known).map(|at| words.remove(at)).ok();

@@ -20,8 +20,8 @@ const NODES: usize = MANAGERS + WORKERS;
 /// Time between two complete checks.
 const PART: Duration = Duration::from_secs(150);
 const DISK_MIB: u64 = 256;
-/// Minimum number of operations per second for a part of the run to be meaningful. The cluster is unavailable half
-/// of the time.
+/// Minimum number of operations per second for a part of the run to be meaningful. It is low because the cluster
+/// is unavailable half of the time.
 const FLOOR: f64 = 10.0;
 
 /// A fault.
@@ -101,7 +101,7 @@ pub async fn soak(ask: Ask, time: Duration) -> Result<Sheet> {
     Ok(sheet)
 }
 
-/// Injects the fault, measures the outage of writes from its start, and ends the fault.
+/// Injects the fault, measures for how long writes are unavailable from that moment on, and ends the fault.
 async fn hurt(stage: &mut Stage, fault: Fault, chance: &mut Chance) -> Result<Duration> {
     let leader = stage.cluster.leader().await?;
     let mut numbers: Vec<_> = (0..MANAGERS).collect();

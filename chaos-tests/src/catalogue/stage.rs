@@ -19,7 +19,7 @@ pub(super) const STEADY: &str = "steady";
 pub(super) const STEADY_REPLICAS: u32 = 6;
 /// Time for the load and the service to start.
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
-/// Time for all operations without a limit of their own.
+/// Default time limit for operations that have no limit of their own.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A cluster under load.
@@ -66,8 +66,8 @@ impl Stage {
         Ok(stage)
     }
 
-    /// Starts load and observer without the steady service, and without waiting for anything. Keys start with
-    /// `prefix`.
+    /// Starts the load and the observer without the steady service, and without waiting for anything. Keys start
+    /// with `prefix`.
     ///
     /// # Errors
     /// When the file of the history cannot be created.
@@ -98,7 +98,7 @@ impl Stage {
         sides
     }
 
-    /// Waits until a write that starts from now on is acknowledged. Returns the time that this took.
+    /// Waits until a write that was started after this call is acknowledged. Returns the time that this took.
     ///
     /// # Errors
     /// When no write is acknowledged for a long time.
@@ -184,7 +184,7 @@ impl Stage {
 /// Minimum number of operations per second for a meaningful run: a tenth of what the clients attempt.
 const FLOOR: f64 = 30.0;
 
-/// Length of the intervals that are each checked for an acknowledged write.
+/// Length of a time slot. Each slot is checked for an acknowledged write.
 const SLOT_US: u64 = 1_000_000;
 
 impl Stage {

@@ -111,7 +111,7 @@ async fn udp_blocked(ask: Ask) -> Result<Sheet> {
 async fn killed_placing(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, MANAGERS, WORKERS).await?;
     let mut chance = Chance::new(ask.seed, "killed-placing");
-    // The machine is busy with the new tasks, so the load can be low.
+    // The machine is busy with the new tasks, so the clients may complete only a few operations.
     stage.floor = 10.0;
     let mut amid = 0;
     for round in 0..ask.rounds(5, 1) {
@@ -145,7 +145,7 @@ async fn killed_placing(ask: Ask) -> Result<Sheet> {
 /// How much the delay before the kill changes from round to round.
 const STEP: Duration = Duration::from_micros(700);
 
-/// Client A writes a key while the leader is killed, client B overwrites it, and A repeats its write. If A's first
+/// Client A writes a key while the leader is killed, client B overwrites it, and A retries its write. If A's first
 /// attempt was applied, B's value must remain.
 async fn killed_replying(ask: Ask) -> Result<Sheet> {
     let mut stage = Stage::start(&ask, MANAGERS, WORKERS).await?;
@@ -173,7 +173,7 @@ async fn killed_replying(ask: Ask) -> Result<Sheet> {
         let cluster = &mut stage.cluster;
         let (first, killed) = tokio::join!(client.post::<Written>(&update, &write), async {
             let watch = Stopwatch::start();
-            // A timer would be too coarse.
+            // Busy-wait, since a timer would be too coarse.
             while watch.elapsed() < pause + drawn {
                 tokio::task::yield_now().await;
             }
@@ -198,8 +198,8 @@ async fn killed_replying(ask: Ask) -> Result<Sheet> {
         })
         .await?;
         let last = number(&other.get::<Config>(&format!("/v1/configs/{name}")).await?)?;
-        // If the first attempt was applied, B's value remains. If it was not, the retry is the actual write and
-        // comes last.
+        // If the first attempt was applied, B's value remains. If it was not applied, A's retry takes effect after
+        // B's write.
         let wanted = if seen == 1 { 2 } else { 1 };
         let told = first.as_ref().map(|it| it.revision == second.revision).unwrap_or(true);
         wrong += u64::from(last != wanted || !told);

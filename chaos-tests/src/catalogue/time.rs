@@ -40,7 +40,7 @@ pub(super) const ALL: [Scenario; 2] = [
 
 /// Maximum difference between the log's timestamps and the shifted clock.
 const SLACK: Duration = Duration::from_secs(30);
-/// Time until a daemon that serves has written to its log.
+/// Time limit for a running daemon to write a log line that shows the shifted clock.
 const LOGS_WITHIN: Duration = Duration::from_secs(10);
 
 /// An offset of the wall clock.
@@ -154,7 +154,7 @@ async fn jumps(ask: Ask) -> Result<Sheet> {
         if stage.watch.now() >= began + time {
             break;
         }
-        // The file is replaced by a rename, so that no reader sees a part of it.
+        // The file is replaced by a rename, so that no reader sees a partly written file.
         let next = file.with_extension("next");
         fs::write(&next, shift.word())?;
         fs::rename(&next, &file)?;

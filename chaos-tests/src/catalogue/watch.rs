@@ -19,7 +19,7 @@ use crate::real::{Client, Cluster, Stopwatch, processes};
 
 /// Pause between two polls of a node.
 const PACE: Duration = Duration::from_millis(100);
-/// Every this many polls, tasks, nodes and memory are read as well.
+/// Tasks, nodes and memory are read only once in this many polls.
 const WIDE_EVERY: u64 = 10;
 /// Time for a node to answer. If it does not, the next poll tries again.
 const PATIENCE: Duration = Duration::from_millis(800);

@@ -1,6 +1,6 @@
 //! Inputs that once broke a decoder, one per line in hexadecimal, in `chaos-tests/corpus/found/`.
 //!
-//! A test feeds the inputs in `<target>.hex` again, and every run also mutates them. The line before each input
+//! A test replays the inputs in `<target>.hex`, and every run also mutates them. The line before each input
 //! describes the failure.
 
 use std::fmt::Write as _;

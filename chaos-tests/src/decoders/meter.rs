@@ -17,7 +17,7 @@ thread_local! {
 
 fn count(bytes: usize, sign: isize) {
     let bytes = isize::try_from(bytes).unwrap_or(isize::MAX);
-    // A thread's counters may already be destroyed while the thread exits.
+    // Errors are ignored, since the counters of an exiting thread may already be destroyed.
     let _ended = LIVE.try_with(|live| {
         live.set(live.get().saturating_add(bytes.saturating_mul(sign)));
         let _ended = PEAK.try_with(|peak| peak.set(peak.get().max(live.get())));
@@ -40,7 +40,7 @@ unsafe impl GlobalAlloc for Meter {
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // Both blocks may exist for a moment.
+        // The old and the new block may both exist for a moment.
         count(size, 1);
         count(layout.size(), -1);
         // SAFETY: the caller has the same obligations.

@@ -1,9 +1,9 @@
 //! Feeds hostile bytes to every decoder. Valid input from peers, disks and clients is slightly mutated,
-//! reproducibly by seed. A decoder must accept or refuse it without a panic, and without using much more memory
-//! than the size of the input.
+//! reproducibly by seed. A decoder must accept or refuse the mutated input without a panic, and without using much
+//! more memory than the size of the input.
 //!
-//! Mutations start from valid values, and accepted results are mutated further. Code coverage is not used. The
-//! decoders are listed by the `fuzz` modules of their crates.
+//! Mutations start from valid values, and inputs that a decoder accepts are mutated further. Code coverage is not
+//! used. The decoders are listed by the `fuzz` modules of their crates.
 
 pub mod corpus;
 pub mod meter;

@@ -13,8 +13,8 @@ use super::{corpus, targets};
 
 /// Stack size of the decoding thread, a fraction of what the program's threads have.
 pub const STACK: usize = 512 << 10;
-/// Memory that is allowed for any input. For a sequence that declares a length without containing the elements,
-/// serde allocates up to 1 MiB on each nesting level.
+/// Memory that is allowed for any input. If a sequence declares a length but lacks the elements, serde still
+/// allocates up to 1 MiB at each nesting level.
 const BASE: usize = 4 << 20;
 /// Additional memory that is allowed for each byte of input. An empty string in a sequence takes one byte of input
 /// but 24 bytes of memory, and the sequence grows by doubling.

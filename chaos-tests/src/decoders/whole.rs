@@ -1,6 +1,6 @@
-//! Applies decoded commands. Any command that can be decoded must be applied or refused on any state, and the
-//! scheduler and a snapshot must still work with the state. If this did not hold, a replica would panic again
-//! after each restart.
+//! Applies decoded commands. Any command that can be decoded must be applied or refused in any state. Scheduling
+//! and taking a snapshot must still work on the resulting state. A command that caused a panic would make a
+//! replica panic again after each restart.
 
 use swarm_control::{Scope, explain, reconcile};
 use swarm_model::command::{Command, Op};

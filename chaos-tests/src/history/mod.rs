@@ -1,7 +1,7 @@
 //! Histories: the requests of clients with their times and answers. Checks whether the answers are consistent
 //! with a single copy of the state.
 //!
-//! There are two independent checks. [`revisions`] trusts the revisions in the answers and needs O(n log n).
+//! There are two independent checks. [`revisions`] trusts the revisions in the answers and takes O(n log n) time.
 //! [`wing_gong`] only uses times and values. How clients get their answers does not matter here.
 
 mod history_file;

@@ -89,8 +89,8 @@ impl History {
     /// The reason why the records are not a valid history.
     pub fn new(records: &[Record]) -> Result<Self, String> {
         let mut order: Vec<&Record> = records.iter().collect();
-        // Within the same microsecond, requests are sorted before answers. The operations then overlap, which is
-        // the cautious assumption.
+        // Within the same microsecond, requests are sorted before answers. Such operations therefore count as
+        // concurrent, which is the conservative assumption.
         order.sort_by_key(|record| (record.t_us, record.kind != Kind::Invoke));
         let mut operations: Vec<Operation> = Vec::new();
         let mut under_way: BTreeMap<u32, usize> = BTreeMap::new();

@@ -28,7 +28,7 @@ pub enum F {
 }
 
 /// A record of a history. A process has at most one operation in progress. Each operation begins with
-/// [`Kind::Invoke`] and ends with one of the other kinds, or never.
+/// [`Kind::Invoke`] and either ends with one of the other kinds or never ends.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// Microseconds since the start of the run, from the same clock for all processes.

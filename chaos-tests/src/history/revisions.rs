@@ -1,5 +1,6 @@
-//! The check with revisions: in the order of their revisions, the answers must be those of a single copy of the
-//! state, and that order must agree with real time. It takes O(n log n) for all registers together.
+//! The check that uses revisions. When the answers are sorted by revision, they must match what a single copy of
+//! the state would have answered. That order must also agree with real time. The check takes O(n log n) time for
+//! all registers together.
 //!
 //! The outcome of an unanswered write is taken from the log. Without a log, it is inferred from what reads
 //! returned.
@@ -23,7 +24,7 @@ pub struct Written {
     pub revision: u64,
 }
 
-/// Additional knowledge besides the answers.
+/// What is known about a run in addition to the answers.
 #[derive(Debug, Clone, Copy)]
 pub enum Evidence<'a> {
     /// No evidence. The outcome of an unanswered write stays unknown unless a read returned its value. A history
@@ -77,7 +78,7 @@ pub fn check(history: &History, evidence: Evidence<'_>) -> Result<Checked, Strin
     Ok(Checked { placed, unplaced, resolved: resolved.late.len(), refuted })
 }
 
-/// An operation, and the highest revision that was in an answer before the operation began.
+/// An operation, and the highest revision that any client had received before the operation began.
 type Floored<'a> = (&'a Operation, u64);
 
 /// Checks that no value is written twice to a register.

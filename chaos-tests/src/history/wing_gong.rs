@@ -32,7 +32,7 @@ pub enum Verdict {
     Linearizable,
     /// There is no valid order.
     Not {
-        /// The operation that blocked the longest partial order.
+        /// The operation that could not be added to the longest valid prefix of an order.
         stuck_at: String,
     },
     /// There were too many operations in total or at the same time.
@@ -73,8 +73,8 @@ pub fn register(operations: &[&Operation]) -> Verdict {
     search(&counts)
 }
 
-/// Failed operations did not happen, and reads without an answer tell nothing. A write without an answer only
-/// matters if a read has `seen` its value: any other one can be left out of a valid order.
+/// Failed operations did not happen, and reads without an answer give no information. An unanswered write only
+/// matters if a read has `seen` its value. All other unanswered writes can be left out of a valid order.
 fn matters(operation: &Operation, seen: &HashSet<Option<u64>>) -> bool {
     match operation.outcome {
         Outcome::Ok { .. } => true,

@@ -13,7 +13,7 @@ use crate::real::{Cluster, wait_until};
 /// Waits until the programs of a service match the running tasks according to the node `witness`.
 ///
 /// # Errors
-/// The superfluous or missing programs after `within`.
+/// When programs are still extra or missing after `within`. The message lists them.
 pub async fn no_orphans(
     cluster: &Cluster,
     witness: usize,

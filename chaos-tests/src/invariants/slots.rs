@@ -48,7 +48,7 @@ pub fn every_program(cluster: &Cluster) -> Result<Vec<(String, Program)>> {
     find(cluster, false)
 }
 
-/// The processes that supervisors have started: either the sidecars or the programs.
+/// The processes that supervisors have started: the sidecars if `sidecars` is set, or else the main programs.
 fn find(cluster: &Cluster, sidecars: bool) -> Result<Vec<(String, Program)>> {
     let mut found = Vec::new();
     for (number, node) in cluster.nodes().iter().enumerate() {
@@ -59,7 +59,8 @@ fn find(cluster: &Cluster, sidecars: bool) -> Result<Vec<(String, Program)>> {
             if variable("SWARM_SIDECAR").is_some() != sidecars {
                 continue;
             }
-            // Between fork and exec, a process has no such variables and does not run the program yet.
+            // Between fork and exec, a process does not have these variables yet, and is not yet running the
+            // program.
             if let (Some(name), Some(task), Some(slot)) = (
                 variable("SWARM_SERVICE_NAME"),
                 variable("SWARM_TASK_ID"),

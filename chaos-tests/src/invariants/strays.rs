@@ -13,7 +13,7 @@ use crate::real::{Cluster, encode, wait_until};
 /// Waits until all services have their wanted tasks and nothing else runs. Returns the number of tasks.
 ///
 /// # Errors
-/// The superfluous or missing programs after `within`.
+/// When programs are still extra or missing after `within`. The message lists them.
 pub async fn programs_are_tasks(
     cluster: &Cluster,
     witness: usize,

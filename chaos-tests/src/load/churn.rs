@@ -17,10 +17,10 @@ use crate::real::{Client, ClientError, Cluster, spec};
 /// Pause between two changes.
 const PACE: Duration = Duration::from_millis(700);
 const PATIENCE: Duration = Duration::from_secs(12);
-/// The client keeps one in this many services, up to the maximum.
+/// The client keeps one out of this many services, up to `KEPT_MAX`.
 const KEEPS_EVERY: usize = 4;
 const KEPT_MAX: usize = 3;
-/// The environment variable that updates change.
+/// The environment variable that each update changes.
 const UPDATED: &str = "CHURN";
 
 /// A running client.
@@ -39,8 +39,8 @@ pub struct Churned {
     pub open: BTreeSet<String>,
     /// The services in `open` whose creation was not acknowledged. They may still be created later.
     pub unborn: BTreeSet<String>,
-    /// Services that were created and kept, with their possible specs: the last acknowledged one, and those
-    /// requested without an answer.
+    /// Services that were created and kept, with their possible specs: the last acknowledged one, and those whose
+    /// requests got no answer.
     pub kept: BTreeMap<String, Vec<ServiceSpec>>,
     /// Number of acknowledged changes.
     pub changes: u64,
@@ -190,7 +190,7 @@ impl Churned {
     }
 }
 
-/// The variable that the load's updates set in a service's programs, and its value in this spec.
+/// The environment variable that the load changes when it updates a service, and its value in this spec.
 pub fn updated(spec: &ServiceSpec) -> (&'static str, Option<&String>) {
     let process = spec.task_template.runtime.program();
     (UPDATED, process.env.get(UPDATED))

@@ -22,7 +22,7 @@ use crate::register::number;
 const PATIENCE: Duration = Duration::from_secs(12);
 /// One in this many operations is a write.
 const WRITES_EVERY: u64 = 2;
-/// If the node of a client was not available, the client returns to it after this many operations.
+/// A client that left its own node because the node was unavailable returns to it after this many operations.
 const COMES_HOME_EVERY: u64 = 16;
 
 /// A client, and how to reach all nodes.
@@ -143,7 +143,7 @@ async fn read(client: &mut Client, key: &str) -> Result<End, std::io::Error> {
     Ok(match reply.json::<Config>() {
         Ok(config) => match number(&config) {
             Ok(value) => End { kind: Kind::Ok, value: Some(value), revision: at },
-            // No client writes this value, so all checks will report it.
+            // No client writes this value, so every check will report this read as wrong.
             Err(_not_a_number) => End { kind: Kind::Ok, value: Some(u64::MAX), revision: at },
         },
         Err(error) if error.code() == "not_found" => {

@@ -22,7 +22,7 @@ struct Blocks {
 static BLOCKS: Mutex<Blocks> = Mutex::new(Blocks { taken: 0, last: 0 });
 static RETURNED: Condvar = Condvar::new();
 
-/// A block of addresses of this process. Its owner keeps it as long as it uses the addresses.
+/// A block of addresses of this process. The owner must keep the block for as long as it uses the addresses.
 #[derive(Debug)]
 pub struct Block {
     number: u32,
@@ -57,7 +57,7 @@ impl Block {
     /// When the number is beyond the end of the block.
     pub fn ip(&self, number: usize) -> Result<Ipv4Addr> {
         let number = u32::try_from(number)?;
-        // The first address of the first block is the network address.
+        // The first address of each block is skipped, because in the first block it is the network address.
         ensure!(number + 1 < BLOCK, "a block has {} addresses", BLOCK - 1);
         Ok(Ipv4Addr::from_bits(self.base() + number + 1))
     }

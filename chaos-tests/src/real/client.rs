@@ -101,7 +101,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client for the node with this socket. It connects with the first request.
+    /// A client for the node with this socket. It does not connect until the first request.
     pub fn new(socket: &Path, tasks: TaskGroup) -> Self {
         Self { socket: socket.to_owned(), patience: PATIENCE, key: None, tasks, connection: None }
     }

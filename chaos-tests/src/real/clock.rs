@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The environment variables for a clock that is wrong by `by`, like `+3600` or `-2d`. If `by` is a path, the
-/// offset is read from that file. `None` without libfaketime.
+/// The environment variables for a clock that is off by the offset `by`, like `+3600` or `-2d`. If `by` is a path,
+/// the offset is read from that file. `None` without libfaketime.
 pub fn wrong_clock(by: &str) -> Option<Vec<(String, String)>> {
     let library = fake_time()?.to_string_lossy().into_owned();
     let key = if by.starts_with('/') { "FAKETIME_TIMESTAMP_FILE" } else { "FAKETIME" };
@@ -26,8 +26,8 @@ fn fake_time() -> Option<PathBuf> {
         .find(|it| it.exists())
 }
 
-/// Removes the files that libfaketime leaves in shared memory for each killed process. Values are dropped in
-/// reverse order, so this value has to be created before the cluster.
+/// Removes the files that libfaketime leaves in shared memory for each killed process. Create this value before
+/// the cluster: values are dropped in reverse order, and this one has to be dropped after the cluster.
 #[derive(Debug, Default)]
 pub struct ClockLeftovers(Vec<i32>);
 

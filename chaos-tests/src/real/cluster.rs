@@ -291,7 +291,7 @@ impl Cluster {
     /// Waits until every node is ready and has caught up, and there are as many voters as possible.
     ///
     /// # Errors
-    /// The reason if this does not happen in time.
+    /// When this does not happen in time. The message gives the reason.
     pub async fn settled(&self) -> Result<()> {
         let mut last = String::new();
         let settled = wait_until("a settled cluster", SETTLES_WITHIN, async || {

@@ -14,9 +14,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 /// calls, so that the file systems stop within a millisecond.
 const SHUTDOWN: &str = r#"for my $at (@ARGV) { open(my $fh, "<", $at) or die "$at: $!";
     my $flags = pack("L", 2); ioctl($fh, 0x8004587D, $flags) or die "$at: $!"; }"#;
-/// The images are stored in memory if there is enough of it, since only the file systems on them are under test.
+/// The directory for disk images if the machine has enough memory. The images need no real disk, since only the
+/// file systems on them are under test.
 const MEMORY: &str = "/dev/shm";
-/// Minimum size of that memory. It is enough for the disks of every cluster in the tests.
+/// Minimum size of `MEMORY`. It is enough for the disks of every cluster in the tests.
 const MEMORY_MIB: u64 = 2048;
 /// Number of attempts to unmount a file system that is in use, one every 100 ms.
 const BUSY_LOOKS: u32 = 100;
@@ -76,12 +77,12 @@ impl Disk {
     /// When it cannot be mounted.
     pub fn mount(&mut self) -> Result<()> {
         let image = self.image.as_ref().context("this disk is in memory and has no image")?;
-        // `mount -o loop` would reuse the last device. A mount namespace that was created meanwhile can keep that
-        // device in use, with the stopped file system on it.
+        // Set up a new loop device, because `mount -o loop` would reuse the previous one. A mount namespace that
+        // was created in the meantime can keep the previous device in use, and with it the stopped file system.
         let device = output(Command::new("losetup").args(["--find", "--show"]).arg(image))?;
         let mounted = run(Command::new("mount").arg(device.trim_end()).arg(&self.at));
         self.mounted = mounted.is_ok();
-        // A device that is in use is only released when its last user is gone.
+        // Detaching right away is safe: a device that is in use is only released when its last user is gone.
         run(Command::new("losetup").args(["--detach", device.trim_end()])).and(mounted)
     }
 

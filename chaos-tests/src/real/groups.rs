@@ -34,7 +34,7 @@ fn groups(task: &Path) -> Vec<PathBuf> {
 
 /// Whether the group does not exist any more.
 fn remove(group: &Path) -> bool {
-    // Sidecars and additional programs have groups of their own in it.
+    // Sidecars and additional programs have child groups in the task's group.
     for part in fs::read_dir(group).into_iter().flatten().flatten() {
         if part.file_type().is_ok_and(|kind| kind.is_dir()) {
             let _busy = fs::remove_dir(part.path());

@@ -1,4 +1,5 @@
-//! Runs this program in its own network namespace, so that faults affect nothing else and end with it.
+//! Runs this program in its own network namespace, so that network faults affect nothing else and disappear when
+//! the program exits.
 //!
 //! The faults themselves are in `partition`.
 
@@ -34,7 +35,8 @@ pub fn enter() -> Result<()> {
             .exec();
         bail!("cannot restart in a separate network namespace: {error}");
     }
-    // Otherwise, faults are injected into the machine's network. Scenarios that need a namespace are skipped.
+    // Without a namespace, faults are injected into the machine's network. Scenarios that need a namespace are
+    // skipped.
     Ok(())
 }
 
@@ -44,8 +46,9 @@ fn may_unshare() -> bool {
     tried.is_ok_and(|done| done.status.success())
 }
 
-/// The loopback interface transports a batch of segments (UDP GSO) as one large packet, so rules about the size or
-/// a share of packets would affect whole batches. Between machines, the segments are separate packets.
+/// The loopback interface transports a batch of segments (UDP GSO) as one large packet, so rules that match
+/// packets by size or drop a percentage of them would affect whole batches. Between real machines, the segments
+/// are separate packets.
 fn prepare() -> Result<()> {
     let done = Command::new("ip")
         .args(["link", "set", "dev", "lo", "up", "gso_max_segs", "1"])

@@ -1,4 +1,4 @@
-//! A real node with its directory, address and daemon process, and the faults for it.
+//! A real node with its directory, address and daemon process, and the faults that can be injected into it.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -207,7 +207,8 @@ impl NodeProcess {
         processes::signal(self.pid().context("no daemon runs")?, Signal::CONT)
     }
 
-    /// The processes of the tasks and their supervisors, without the zygote, which waits for more tasks.
+    /// The processes of the tasks and their supervisors, except for the idle zygote (the process that forks
+    /// supervisors).
     ///
     /// # Errors
     /// When `/proc` cannot be read.
@@ -226,9 +227,10 @@ impl NodeProcess {
 
 impl Drop for NodeProcess {
     fn drop(&mut self) {
-        // The daemon ends first, because it would restart its data plane. If this fails, the error recurs below.
+        // The daemon is killed first, because it would otherwise restart its data plane. If the kill fails,
+        // `lose_machine` reports the same error below.
         self.kill().ok();
-        // Most nodes have no networks of containers.
+        // The error is ignored, since most nodes have no container networks.
         Networks::new(&self.dir.join(DATA_PLANE)).ask(&Request::Remove, STOPS_WITHIN).ok();
         if let Err(error) = self.lose_machine() {
             tracing::error!(dir = %self.dir.display(), %error, "processes may be left");

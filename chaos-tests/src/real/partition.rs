@@ -60,7 +60,8 @@ impl Partition {
         links: impl IntoIterator<Item = (SocketAddr, SocketAddr)>,
         percent: u32,
     ) -> Result<Self> {
-        // The offset is in bits from the UDP header. The change affects bytes 32 to 35 of the datagram.
+        // The offset is counted in bits from the start of the UDP header. The change affects bytes 32 to 35 of the
+        // datagram.
         let change = "udp length > 60 @th,320,32 set 0x5a5a5a5a counter";
         Self::with(links, &format!("numgen random mod 100 < {percent} {change}"))
     }

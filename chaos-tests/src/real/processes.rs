@@ -1,7 +1,7 @@
 //! Reads processes from `/proc`: those that belong to a node, and their resource use. Sends signals to them.
 //!
 //! A process belongs to a node if its command line or working directory contains the data directory or the node's
-//! directory in memory. Its child processes belong to the node as well.
+//! in-memory directory. Its child processes belong to the node as well.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,5 +1,5 @@
-//! A container registry on a loopback address. It implements the part of the protocol that pulls need, and the
-//! faults of real registries.
+//! A container registry on a loopback address. It implements the part of the protocol that pulls need, and can
+//! simulate the faults of real registries.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -37,7 +37,7 @@ struct State {
     outage: Outage,
     /// Connections that stay open until the outage is over.
     held: Vec<TcpStream>,
-    /// Number of responses that an outage has spoiled.
+    /// Number of responses that an outage has affected.
     spoiled: u64,
     /// Number of bytes of manifests, configurations and layers that were sent.
     sent: u64,
@@ -131,7 +131,7 @@ impl Registry {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins or ends an outage. Returns the number of responses that the previous outage has spoiled.
+    /// Begins or ends an outage. Returns the number of responses that the previous outage has affected.
     pub fn set(&self, outage: Outage) -> u64 {
         let mut state = self.state();
         state.outage = outage;
@@ -256,7 +256,7 @@ impl Registry {
         };
         let blob = blob.filter(|_| repository == Some("app")).unwrap_or_default();
         let rest = blob.get(start..).unwrap_or_default();
-        // The manifest states this size for layers that are never sent.
+        // For layers that are never sent, announce the size that the manifest states.
         let length = if path.contains("/blobs/") && blob.is_empty() { 1000 } else { rest.len() };
         let head = format!(
             "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\

@@ -29,7 +29,7 @@ pub fn service(name: &str, replicas: u32, command: &[&str]) -> Result<ServiceSpe
         command: command.iter().map(|word| (*word).to_owned()).collect(),
         ..Program::default()
     };
-    // Tests inject faults into machines, so a failed task must not cause a rollback.
+    // Tests inject faults into machines, which makes tasks fail. Such a failure must not cause a rollback.
     let policy = UpdatePolicy {
         monitor_ms: 0,
         failure_action: Some(FailureAction::Continue),

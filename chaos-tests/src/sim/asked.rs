@@ -1,5 +1,5 @@
 //! Invariants L and D: checks the whole history of a run at its end, with and without revisions. The answers must
-//! be those of a single copy of the state.
+//! match what a single copy of the state would have answered.
 
 use anyhow::anyhow;
 use swarm_node::api::backend::Backend;

@@ -1,7 +1,8 @@
 //! The machines of a simulation. They are created, joined, killed and restarted like real ones.
 //!
-//! The nodes are the product's own code, including their assembly. Only the interfaces to the outside are
-//! simulated. Identities and settings are in a real temporary directory, and tables on the simulated disk.
+//! The nodes are the product's own code, including the code that assembles them. Only the interfaces to the
+//! outside are simulated. Identities and settings are in a real temporary directory, and tables are on the
+//! simulated disk.
 
 mod absence;
 mod copies;
@@ -58,7 +59,7 @@ pub use copies::Copy;
 const DATA: &str = "/data";
 /// The default directory for identities and settings, which is in memory.
 const SHARED_MEMORY: &str = "/dev/shm";
-/// Environment variable with the directory for identities and settings. It must not affect the run.
+/// Environment variable with the directory for identities and settings. Its value must not affect the run.
 const HOME: &str = "SWARM_SIM_HOME";
 /// Time for a task's program to start.
 const START_DELAY: Duration = Duration::from_millis(3);
@@ -260,8 +261,8 @@ impl Cluster {
                     ask_at = frame::decode(&refusal.detail)?;
                 }
                 Err(CallError::Refused(refusal)) if refusal.code == RefusalCode::Unavailable => {
-                    // A leader that is cut off from the others would refuse forever. The first node may know a
-                    // newer leader.
+                    // A leader that is cut off from the others would keep refusing forever, so go back to the
+                    // first node, which may know a newer leader.
                     ask_at = first;
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
@@ -306,8 +307,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts the daemon of a machine that belongs to another cluster now. It uses the same network, but the
-    /// invariants and the clients ignore it.
+    /// Starts the daemon of a machine that belongs to another cluster now. The machine uses the same network, but
+    /// the invariants and the clients ignore it.
     ///
     /// # Errors
     /// When the daemon does not start.
@@ -370,7 +371,8 @@ impl Cluster {
         })
     }
 
-    /// Restarts every daemon that has requested it. `swarm daemon` does this within its process.
+    /// Restarts every daemon that has requested it. A real `swarm daemon` performs such a restart within its own
+    /// process.
     ///
     /// # Errors
     /// When a daemon does not start.
@@ -426,7 +428,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Kills the daemon of a machine. It is not an error if it does not run.
+    /// Kills the daemon of a machine. Does nothing if the daemon is not running.
     ///
     /// # Errors
     /// When the machine does not exist.
@@ -454,7 +456,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Kills a daemon without waiting. Returns its remaining tasks and state, which have to be shut down.
+    /// Kills a daemon without waiting. Returns the daemon's remaining async tasks and state, which the caller has
+    /// to shut down.
     fn strike(
         &mut self,
         number: u32,

@@ -149,8 +149,8 @@ fn nothing_left_over(cluster: &Cluster) -> Result<(), String> {
     really_running(cluster, &view).map(drop)
 }
 
-/// Checks invariant R: the running tasks are the requested ones, and the cluster knows it. If no node accepts
-/// tasks, existing tasks keep running and are not replaced.
+/// Checks invariant R: the running tasks are the requested ones, and the cluster's state reflects that. If no node
+/// accepts tasks, existing tasks keep running and are not replaced.
 pub fn exact(cluster: &Cluster) -> Result<(), String> {
     let view = leading_view(cluster)?;
     let running = really_running(cluster, &view)?;

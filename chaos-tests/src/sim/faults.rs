@@ -234,7 +234,7 @@ impl Faults {
         cluster.world.note(&format!("n{number} hands over"));
         let core = node.core().clone();
         node.core().tasks.spawn("sim hand-over", async move {
-            // The observer notices whether this works.
+            // The result is ignored, since the observer notices whether the leader changes.
             drop(core.consensus.transfer_leadership(|_| true).await);
         });
     }

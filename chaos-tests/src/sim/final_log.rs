@@ -1,7 +1,7 @@
 //! Reads the committed writes of a run from the log on the leader's disk.
 //!
-//! The log begins after the newest snapshot. In half of the runs, the log is complete. The writes are checked by
-//! [`revisions`](crate::history::revisions).
+//! The log begins after the newest snapshot. In half of the runs, the log reaches back to the start. The writes
+//! are checked by [`revisions`](crate::history::revisions).
 
 use std::collections::{BTreeMap, BTreeSet};
 

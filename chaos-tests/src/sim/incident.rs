@@ -12,9 +12,10 @@ use super::scenarios::histories::{kill_replaceable, majority_goes_back, take_dis
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// Number of days after which every certificate has expired.
 const SEASON: i64 = 100;
-/// More than the interval at which running nodes check their certificates, in milliseconds.
+/// Longer than the interval at which running nodes check their certificates, in milliseconds.
 const RENEWED_MS: u32 = 15_000;
-/// Maximum disk space for a start on a full disk. It may be too little.
+/// Maximum free space for a daemon that starts on a nearly full disk. The space may be too small for the daemon to
+/// start.
 const LITTLE_ROOM: u32 = 128 << 10;
 
 /// An incident.
@@ -22,7 +23,7 @@ const LITTLE_ROOM: u32 = 128 << 10;
 pub(super) enum Incident {
     /// No incident.
     Nothing,
-    /// A machine gets the disk of its clone, which ran separately.
+    /// A machine gets the disk of its clone, which ran in a separate cluster.
     DiskOfAClone,
     /// A machine gets an old copy of its disk.
     OldCopy,
@@ -60,8 +61,8 @@ impl Incident {
         Self::Nothing
     }
 
-    /// Starts the clients, and causes the incident under their load. If the incident would lose their writes, it
-    /// happens before the clients start.
+    /// Starts the clients, and causes the incident under their load. An incident that would lose the clients'
+    /// writes happens before the clients start instead.
     ///
     /// # Errors
     /// The violated check.
@@ -124,7 +125,7 @@ async fn moved(run: &mut Run) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Either all machines are off, or only some are. In the second case, the others renew their certificates in time.
+/// Either all machines are off, or only some are. Any machines that stay on renew their certificates in time.
 async fn off_for_a_season(run: &mut Run) -> anyhow::Result<()> {
     let numbers = run.cluster.numbers();
     let off = if run.chance.percent(50) { numbers.clone() } else { some(run, 1) };

@@ -1,8 +1,8 @@
 //! Invariant D: the ledger of all acknowledged writes. Each write must be present in every state at its revision
 //! or later.
 //!
-//! Each object has a single writer, which waits for an answer before its next write. So there is only one correct
-//! value at a time. Nothing is checked while an answer is missing.
+//! Each object has a single writer, which waits for an answer before its next write. An object therefore has only
+//! one correct value at a time. It is not checked while a write to it is unanswered.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,9 +1,9 @@
-//! Simulates whole clusters in one process from one seed. Real nodes run with a simulated network, disk, clock
-//! and runtime. First there are faults, then the cluster has to converge.
+//! Simulates whole clusters in one process from one seed. Real nodes run with a simulated network, disk, clock and
+//! runtime. A run first injects faults and then requires the cluster to converge.
 //!
-//! Each run uses a single thread and paused time, so simulated hours take seconds. The seed of a failed run is
-//! printed and replays it (see docs/design/simulation.md). Errors that only occur with a real kernel are found by
-//! the tests with real clusters in `real`.
+//! Each run uses a single thread and paused time, so simulated hours take seconds. A failed run prints its seed,
+//! with which it can be replayed (see docs/design/simulation.md). Errors that only occur with a real kernel are
+//! found by the tests with real clusters in `real`.
 
 mod asked;
 pub mod chance;

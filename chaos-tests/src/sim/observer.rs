@@ -57,7 +57,8 @@ impl Observer {
         let mut leader: Option<(Term, u32, BTreeSet<NodeId>)> = None;
         for (number, up) in world.up() {
             let status = up.node.core().consensus.status_now();
-            // A panic leaves the current status unchanged, so only the published status has the fault.
+            // After a panic, `status_now` still returns the last state, so the fault only shows up in the
+            // published status.
             if status.fault.is_none()
                 && let Some(fault) = &up.node.core().consensus.status().borrow().fault
             {
@@ -70,8 +71,8 @@ impl Observer {
                 }
                 leader = leader.max(Some((status.term, number, status.voters.clone())));
             }
-            // The status is empty until consensus has run for the first time. With a broken disk, the status has a
-            // term that the node could not store, and that no other node knows.
+            // The status is empty until consensus has run for the first time. After a disk failure, the status may
+            // have a term that the node could not store and that no other node knows. Both cases are skipped.
             if !status.voters.is_empty() && status.fault.is_none() {
                 self.progress.see(number, seen(&up, &status))?;
             }

@@ -67,7 +67,7 @@ const FIVE: Shape = shape(5, 0, 10_000);
 const FIVE_AND_ONE: Shape = shape(5, 1, 10_000);
 const COMPACTING: Shape = shape(3, 1, 100);
 const COMPACTING_FIVE: Shape = shape(5, 0, 100);
-/// There are more workers than the leader replicates to.
+/// A cluster with more workers than the leader replicates to.
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
@@ -427,8 +427,8 @@ fn daemon_restart_adopts(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// A worker that is disconnected, or whose daemon is killed, loses its tasks to other nodes. When the worker
-/// returns, it stops its old tasks.
+/// A worker that is disconnected, or whose daemon is killed, has its tasks replaced on other nodes. When the
+/// worker returns, it stops its old tasks.
 fn worker_lost_and_back(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 10).await?;
@@ -478,7 +478,7 @@ fn leaders_change_during_update(run: &mut Run) -> BoxFuture<'_, anyhow::Result<(
             let Some(old) = leader(&run.cluster) else { continue };
             if run.chance.percent(50) {
                 let node = run.cluster.node(old)?;
-                // The leader is checked at the end of the scenario.
+                // The result is ignored, since the leader is checked at the end of the scenario.
                 drop(node.core().consensus.transfer_leadership(|_| true).await);
             } else {
                 run.cluster.kill(old, Kill::Process).await?;
@@ -575,7 +575,7 @@ fn join_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         for role in [Role::Manager, Role::Worker, Role::Manager] {
             let number = run.cluster.join(role).await?;
             sleep(run.chance.millis(0, 500)).await;
-            // Joining nodes contact the first node, so it is not killed.
+            // Joining nodes contact the first node, so that node is never killed.
             let dead = leader(&run.cluster).filter(|leader| *leader != 1).unwrap_or(number);
             run.cluster.kill(dead, Kill::Power).await?;
             sleep(run.chance.millis(500, 4000)).await;
@@ -588,7 +588,7 @@ fn join_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
             let voters = leading.core().consensus.status_now().voters.len();
             if voters == 5 { Ok(()) } else { Err(format!("only {voters} of five managers vote")) }
         };
-        // Nodes only become voters after they have caught up, and the last one has just returned.
+        // Nodes only become voters after they have caught up, and the last node has only just come back.
         wait_until(&run.cluster, "five voters", Duration::from_secs(30), all_vote).await?;
         run.settle().await
     }

@@ -86,7 +86,7 @@ pub enum Settled {
 pub fn service_spec(name: &str, replicas: u32, value: u64, program: u64) -> ServiceSpec {
     let process =
         Program { command: vec!["serve".to_owned(), program.to_string()], ..Program::default() };
-    // Tests inject faults into machines, so a failed task must not cause a rollback.
+    // Tests inject faults into machines, which makes tasks fail. Such a failure must not cause a rollback.
     let policy = UpdatePolicy {
         monitor_ms: 200,
         failure_action: Some(FailureAction::Continue),
@@ -124,7 +124,8 @@ impl Client {
     pub fn new(world: World, ledger: Ledger, seed: u64, number: u32) -> Self {
         let name = format!("c{number}");
         let chance = Chance::new(seed, &format!("client {number}"));
-        // A read of several registers is recorded as several processes.
+        // A read of several registers is recorded as one process per register, so each client needs a range of
+        // process numbers.
         let process = number * (READ_AT_ONCE + 1);
         Self { name, process, world, ledger, chance, objects: Vec::new(), made: 0, writes: 0 }
     }

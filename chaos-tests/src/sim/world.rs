@@ -28,13 +28,13 @@ pub struct World {
 #[derive(Debug, Default)]
 struct Inner {
     machines: BTreeMap<u32, MachineState>,
-    /// The runtimes of removed machines, whose health reports remain valid.
+    /// The runtimes of removed machines. They are kept because their health reports remain valid.
     buried: Vec<MockRuntime>,
     cuts: BTreeSet<(u32, u32)>,
     replaced: BTreeSet<u32>,
     /// Set after a majority has lost committed records, until the observer has been told.
     went_back: bool,
-    /// By machine: the incarnation that still has the committed records that a majority has lost.
+    /// For each machine, the incarnation that still has committed records that a majority has lost.
     overtaken: BTreeMap<u32, u32>,
     violation: Option<String>,
     trace: Trace,
@@ -46,7 +46,7 @@ struct Inner {
 pub struct MachineState {
     /// The id of its node.
     pub id: NodeId,
-    /// Its task runtime, which continues without the daemon.
+    /// Its task runtime, which keeps running when the daemon is down.
     pub runtime: MockRuntime,
     /// Its daemon while it runs.
     pub up: Option<Up>,
@@ -59,7 +59,7 @@ pub struct Up {
     pub node: Node,
     /// The number of the incarnation.
     pub life: u32,
-    /// Cancelled at the end of the incarnation, since no more answers will arrive.
+    /// Cancelled when the incarnation ends, to tell callers that no more answers will arrive.
     pub ended: CancellationToken,
 }
 
@@ -84,7 +84,7 @@ impl World {
         self.count_many(what, 1);
     }
 
-    /// Counts several at once.
+    /// Like [`Self::count`], but adds `number` to the counter.
     pub fn count_many(&self, what: &'static str, number: usize) {
         *self.lock().counts.entry(what).or_default() += number as u64;
     }

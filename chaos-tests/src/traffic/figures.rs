@@ -15,8 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long clients continue after a machine has died.
 const AFTERWARDS: Duration = Duration::from_secs(6);
 
-/// Starts tasks one by one. For each task, measures from the start of its process until tasks on all machines have
-/// resolved its name and have reached it through the virtual address.
+/// Starts tasks one by one. For each task, measures the time from the start of its process until tasks on all
+/// machines have resolved its name and have reached it through the virtual address.
 pub(crate) async fn new_task(shop: &Shop, count: usize) -> Result<Vec<Duration>> {
     shop.create("fresh").await?;
     let mut times = Vec::new();
@@ -45,7 +45,7 @@ pub(crate) async fn new_task(shop: &Shop, count: usize) -> Result<Vec<Duration>>
     Ok(times)
 }
 
-/// Replaces all tasks of `web` again and again, until `requests` requests, sent through all machines, have been
+/// Sends requests through all machines, and keeps replacing all tasks of `web` until `requests` of them have been
 /// answered. Returns the results, and the number of updates.
 pub(crate) async fn updates(shop: &Shop, requests: u64) -> Result<(Tally, u64)> {
     let ways: Vec<_> = (0..MACHINES).map(|machine| shop.ways(machine)).collect::<Result<_>>()?;
@@ -59,7 +59,7 @@ pub(crate) async fn updates(shop: &Shop, requests: u64) -> Result<(Tally, u64)> 
     Ok((clients.stop()?, count))
 }
 
-/// Disconnects and kills the machine with half of the tasks. Returns the time until the last failed request
+/// Disconnects and kills the machine that runs half of the tasks. Returns the time until the last failed request
 /// through the first machine has ended. Afterwards, the machine is back and has its share of the tasks.
 pub(crate) async fn machine_dies(shop: &mut Shop, machine: usize) -> Result<Duration> {
     let ways = shop.ways(0)?;

@@ -18,7 +18,8 @@ pub(super) const PORT: u16 = 8080;
 pub(super) const LAST: u8 = b'.';
 pub(super) const MORE: u8 = b',';
 
-/// Runs as a task if the arguments (the program's name first) say so.
+/// Runs the server if the arguments show that this program was started as a task. The first argument is the
+/// program's name.
 ///
 /// # Errors
 /// When the task cannot start.
@@ -26,7 +27,8 @@ pub fn run_if_asked(mut arguments: impl Iterator<Item = String>) -> Option<Resul
     let is_asked = arguments.nth(1).is_some_and(|first| first == ARGUMENT);
     is_asked.then(|| match &arguments.collect::<Vec<_>>()[..] {
         [] => serve(),
-        // Without a cluster: attaches to the data plane, prints an empty line, and waits until its input ends.
+        // The mode for use without a cluster: attaches to the data plane, prints an empty line, and waits until
+        // its input ends.
         [dir, task, network, address] => {
             let addresses = BTreeMap::from([(network.parse()?, address.parse()?)]);
             Client::new(Path::new(dir)).attach(task.parse()?, addresses)?;

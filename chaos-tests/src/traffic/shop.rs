@@ -15,7 +15,7 @@ use crate::real::site::{Site, can_build, ip};
 use crate::real::{Cluster, Swarm, wait_until};
 
 pub(crate) const MACHINES: usize = 3;
-/// Time for all operations without a limit of their own.
+/// Default time limit for operations that have no limit of their own.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// The tasks of `web`: two on the second machine, and two on the third one.
 const REPLICAS: u32 = 4;
@@ -85,7 +85,7 @@ impl Shop {
         output.ok().with_context(|| format!("swarm {line}"))
     }
 
-    /// Creates a service in the network. Options may follow its name.
+    /// Creates a service in the network. `name` may contain options after the service's name.
     pub(crate) async fn create(&self, name: &str) -> Result<()> {
         let program = std::env::current_exe()?;
         let create = "service create --runtime process --network shop --name";
@@ -103,8 +103,8 @@ impl Shop {
         Ok((self.inside[machine].run(move || look_up(&name))?, PORT).into())
     }
 
-    /// The client namespaces and addresses that reach `web` through a machine: the virtual address, and the
-    /// published port.
+    /// The two ways to reach `web` through a machine: the virtual address and the published port. Each comes with
+    /// the network namespace of its client.
     pub(crate) fn ways(&self, machine: usize) -> Result<[(Namespace, SocketAddr); 2]> {
         let inside = (self.inside[machine].clone(), self.find(machine, "web")?);
         Ok([inside, (self.outside.clone(), Self::published(machine))])

@@ -1,4 +1,4 @@
-//! Feeds hostile bytes to every decoder in a short run, and all inputs that ever broke one.
+//! Feeds hostile bytes to every decoder in a short run, and replays all inputs that ever broke a decoder.
 
 use swarm_chaos::decoders::meter::{Meter, measure};
 use swarm_chaos::decoders::{corpus, feed, run, targets};

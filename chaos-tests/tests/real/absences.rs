@@ -7,7 +7,7 @@ use swarm_node::api::types::{NodeEntry, Written};
 
 use crate::support::{LONG, SOON, skip};
 
-/// Starts the daemons of some nodes with a clock that is wrong by `by`.
+/// Starts the daemons of some nodes with a clock that is off by the offset `by`.
 fn start(
     cluster: &mut Cluster,
     numbers: &[usize],
@@ -85,7 +85,7 @@ async fn nodes_with_clocks_behind_the_newest_certificate_keep_running() -> Resul
     }
     let mut leftovers = ClockLeftovers::default();
     let mut cluster = Cluster::start(2, 1).await?;
-    // As on boards without a battery: all clocks are behind, and then one of them is corrected.
+    // As on boards without a battery-backed clock, all clocks are behind, and then one of them is corrected.
     for number in 0..3 {
         cluster.node(number).kill()?;
     }

@@ -11,7 +11,8 @@ use crate::support::{SOON, skip};
 /// Creates a service without waiting longer than its tasks need to start or stop.
 const CREATE: &str = "service create --monitor 0s --stop-grace-period 0s";
 
-/// Options, a command to run in the container, and words that appear in its output only because of the options.
+/// Each case has the options, a command to run in the container, and words that appear in the command's output
+/// only because of those options.
 const OPTIONS: [(&str, &str, &str); 13] = [
     ("--read-only", "cat /proc/mounts", "overlay / overlay ro,"),
     ("--init", "cat /proc/1/comm", "task-init"),
@@ -28,7 +29,7 @@ const OPTIONS: [(&str, &str, &str); 13] = [
     ("--mount type=tmpfs,target=/x1", "cat /proc/mounts", "tmpfs /x1 tmpfs"),
 ];
 
-/// Runs a command line, whose words have no spaces, on the first node.
+/// Runs a command line on the first node. The arguments must not contain spaces.
 async fn run(cluster: &Cluster, line: &str) -> Result<Output> {
     Swarm::at(&cluster.nodes()[0].dir, &line.split(' ').collect::<Vec<_>>()).run().await
 }
@@ -89,7 +90,8 @@ async fn the_first_create_warns_about_a_volume_of_an_image_that_no_node_has() ->
     let cluster = Cluster::start(1, 0).await?;
     let registry = Registry::start()?;
     let (mut attempt, mut last) = (0, String::new());
-    // A busy node omits the warning if the registry takes too long. Each attempt has a new service and image.
+    // Retry, because a busy node omits the warning if the registry takes too long. Each attempt uses a new service
+    // and image.
     wait_until("the volume is named in a warning", SOON, async || {
         attempt += 1;
         let image = registry.hollow_image_with_volume(&format!("/data{attempt}"));
@@ -103,7 +105,8 @@ async fn the_first_create_warns_about_a_volume_of_an_image_that_no_node_has() ->
     .map_err(|error| error.context(last))
 }
 
-/// Without the `unified` mount, a hybrid machine has only cgroup v1. Other machines keep the version they have.
+/// On a machine with hybrid cgroups, removing the `unified` mount leaves only cgroup v1. On other machines, the
+/// test runs with whichever version they have.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_is_limited_and_stopped_without_the_unified_mount() -> Result<()> {
     const UNIFIED: &str = "/sys/fs/cgroup/unified";

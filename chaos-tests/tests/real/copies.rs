@@ -59,13 +59,13 @@ async fn a_directory_is_copied_into_a_task_on_any_node_and_back() -> Result<()> 
         cp(&asked, "-", format!("{name}:new/inner")).run_with(archive.as_bytes()).await?.ok()?;
         assert_eq!(fs::read_to_string(home.join("new/inner/one"))?, "1");
     }
-    // The archive was truncated by its source.
+    // An archive that was already truncated at its source.
     let archive = cp(&asked, "web.1:new/one", "-").run().await?.ok()?;
     for cut in [0, 600, 1024] {
         let said = cp(&asked, "-", "web.2:/").run_with(&archive.as_bytes()[..cut]).await?;
         fails(&said, 1, "the archive cannot be read")?;
     }
-    // The copy of a link has the name in the argument, regardless of the link's target.
+    // The copy of a symbolic link is named after the argument, regardless of the link's target.
     symlink("tree", here.join("current"))?;
     cp(&asked, here.join("current"), "web.1:").run().await?.ok()?;
     assert_eq!(fs::read_to_string(homes[0].join("current/one"))?, "1");
@@ -89,7 +89,7 @@ async fn paths_out_of_the_working_directory_are_refused() -> Result<()> {
         let said = cp(&asked, here.join("tree"), format!("{name}:")).run().await?;
         ensure!(said.code == 0 && said.stderr.contains(skipped), "{}", said.stderr);
         ensure!(home.join("tree/c").exists() && !home.join("tree/b").is_symlink());
-        // Links out of the directory are refused in both directions.
+        // Links that point out of the directory are refused in both directions.
         symlink("/etc", home.join("out"))?;
         let said = cp(&asked, format!("{name}:out/passwd"), here.join("stolen")).run().await?;
         fails(&said, 1, "leads out of the accessible directory")?;

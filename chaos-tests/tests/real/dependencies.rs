@@ -1,4 +1,5 @@
-//! A service that depends on another one. It starts when the other one is healthy, and keeps running without it.
+//! A service that depends on another one. It starts once its dependency is healthy, and keeps running if the
+//! dependency goes away.
 
 use std::fs;
 

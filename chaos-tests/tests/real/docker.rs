@@ -123,7 +123,7 @@ async fn dockers_client_manages_services_nodes_and_objects() -> Result<()> {
     let label = "node inspect self --format {{.Spec.Labels.zone}}";
     ensure!(docker.run(label).await?.trim() == "a");
 
-    // Without `--detach`, the client waits until the tasks have run for this time.
+    // Without `--detach`, the client waits until the tasks have run for the `--update-monitor` time.
     let options =
         "--name web --replicas 2 --network none --update-monitor 1s --stop-grace-period 5s";
     let created = format!("service create {options} --env COLOUR=red app:1 /bin/app");

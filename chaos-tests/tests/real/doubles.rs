@@ -29,8 +29,8 @@ async fn a_leader_stops_if_a_later_process_of_its_node_appears() -> Result<()> {
     let leader = cluster.leader().await?;
     let dir = cluster.nodes()[leader].dir.clone();
     let copy = cluster.add_place()?.dir.clone();
-    // The daemon is stopped briefly during the copy, like in a snapshot of its disk. The pause is too short to be
-    // noticed.
+    // The daemon is stopped briefly during the copy, so that the copy is like a disk snapshot. The pause is too
+    // short for the other nodes to notice.
     cluster.nodes()[leader].freeze()?;
     let copied = copy_dir(&dir, &copy);
     cluster.nodes()[leader].thaw()?;
@@ -64,7 +64,7 @@ async fn a_leader_hands_over_if_a_later_process_of_its_node_needs_a_replica() ->
     gives_way(&mut cluster, 1, load).await
 }
 
-/// Starts the copy on the last machine. The daemon that runs as node `earlier` then has to end.
+/// Starts the copy on the last machine. The daemon that runs as node `earlier` must then exit.
 async fn gives_way(cluster: &mut Cluster, earlier: usize, load: Run) -> Result<()> {
     let dir = cluster.nodes()[earlier].dir.clone();
     cluster.move_node(3, 3)?;

@@ -24,7 +24,7 @@ use crate::support::{LONG, SOON, fails};
 const GONE: Duration = Duration::from_secs(5);
 /// Number of attempts to read the terminal size, since the new size may still be in transit.
 const ROUNDS: u32 = 1000;
-/// Two processes that must end with their program, one of them in its own session.
+/// Two processes that must end together with the program that started them. One of them is in its own session.
 const MARK: &str = "sleep 43211";
 const FAMILY: &str = "setsid sleep 43211 & echo begun; sleep 43211";
 
@@ -72,7 +72,7 @@ async fn a_program_runs_in_a_task_on_any_node() -> Result<()> {
         let group = shell(&asked, &name, "cat /proc/self/cgroup").await?.ok()?;
         let own = task(&cluster, &name).await?.status.pid.context("the task has no process")?;
         let groups = std::fs::read_to_string(format!("/proc/{own}/cgroup"))?;
-        // The cgroup is that of the task, or one below it for the program's processes.
+        // The program runs in the task's cgroup, or in a child cgroup of it.
         let same = groups.lines().zip(group.lines()).all(|(own, of_it)| of_it.starts_with(own));
         ensure!(same && group.lines().count() == groups.lines().count(), "{group}\n{groups}");
         // More data than all buffers can hold, in both directions, followed by the end of the input.
@@ -162,8 +162,8 @@ async fn additional_programs_end_with_their_client_and_their_task() -> Result<()
     for (name, dir) in [("web.1", &dirs[0]), ("web.2", &dirs[1])] {
         let mut client = family(&cluster.nodes()[0].dir, name).await?;
         wait_until("both processes run", SOON, async || (members(dir) >= 2).then_some(())).await?;
-        // The program does not read this input, so the buffers are full. The end of the client is noticed
-        // nevertheless.
+        // The program does not read this input, so the buffers are full. The node must still notice that the
+        // client has exited.
         let stdin = client.stdin.as_mut().context("stdin is not a pipe")?;
         let flood = vec![b'x'; 8 << 20];
         drop(tokio::time::timeout(Duration::from_secs(1), stdin.write_all(&flood)).await);
@@ -260,7 +260,7 @@ async fn a_terminal_gets_the_users_size_and_is_restored_afterwards() -> Result<(
         ensure!(!raw.contains(LocalModes::ICANON), "the terminal is not raw during the session");
         resize(&master, 40, 120)?;
         let pid = i32::try_from(child.id().context("the client has ended")?)?;
-        // The terminal has no session, so the kernel does not send this signal.
+        // The terminal belongs to no session, so the kernel does not send SIGWINCH. The test sends it instead.
         processes::signal(pid, rustix::process::Signal::WINCH)?;
         let mut said = String::new();
         for round in 0..ROUNDS {

@@ -1,4 +1,4 @@
-//! Text from elsewhere: control characters in what other users declare, and system text in old encodings.
+//! Untrusted text: control characters in what other users declare, and system text in old encodings.
 
 use std::fs;
 use std::os::unix::ffi::OsStringExt as _;
@@ -13,7 +13,7 @@ use crate::support::{SOON, skip};
 
 /// Sets the title of a terminal, and then begins a new line.
 const HOSTILE: &str = "\u{1b}]0;x\u{7}\nforged";
-/// A label whose key sets the title as well. Keys have no white space.
+/// A label whose key also sets the terminal's title. Keys cannot contain white space.
 const LABEL: &str = "\u{1b}]0;x\u{7}=\u{1b}]0;x\u{7}\nforged";
 
 /// Commands that show tables and outlines.
@@ -102,7 +102,7 @@ async fn a_machine_with_text_in_an_old_encoding_runs_and_stops_programs() -> Res
         &passwd,
         b"root:x:0:0:root:/root:/bin/sh\nj\xf6:x:70:70:J\xf6rg:/:\nweb:x:71:71::/:\n",
     )?;
-    // The kernel keeps 15 bytes of a process name, which cuts this name in the middle of a character. The other
+    // The kernel keeps 15 bytes of a process name, which cuts this name in the middle of a character. The second
     // name is not valid UTF-8.
     let half = cluster.scratch().join("aaaaaaaaaaaaaaé-dienst");
     let latin = cluster.scratch().join(std::ffi::OsString::from_vec(b"d\xe9mon".to_vec()));
@@ -119,7 +119,7 @@ async fn a_machine_with_text_in_an_old_encoding_runs_and_stops_programs() -> Res
     let create = ["service", "create", "--user", "web", "--runtime", "process", "--name"];
     let half = half.to_string_lossy();
     run(&[&create[..], &["half", "--", &half, "86400"]].concat()).await?;
-    // Arguments have to be UTF-8, so a shell finds the program by a pattern.
+    // Arguments have to be UTF-8, so a shell finds the program with a glob pattern instead.
     let script = format!("{}/d*mon 86400 & wait", cluster.scratch().display());
     run(&[&create[..], &["latin", "--", "/bin/sh", "-c", &script]].concat()).await?;
     ensure!(

@@ -74,7 +74,7 @@ async fn connections_go_to_each_task_in_turn_and_can_be_half_closed() -> Result<
         let (sent, read) = tokio::join!(send, reading.read_to_end(&mut back));
         sent?;
         read?;
-        // The output that the task sends after the end of its input arrives as well.
+        // Output that the task sends after its input has ended must also arrive.
         ensure!(back.len() == much.len() + 1 && back.ends_with(b"x."), "{} came", back.len());
     }
     ensure!(slots.contains(&'1') && slots.contains(&'2'), "only {slots:?} were reached");

@@ -28,7 +28,7 @@ enum Keys {
     Former,
 }
 
-/// Changes the backup in `file` to one that was made when a replacement of the CA had just begun.
+/// Rewrites the backup in `file` as if it had been made just after a replacement of the CA began.
 fn begin_replacement(file: &Path, has: Keys) -> Result<()> {
     let made = backup::read(&envelope::open(&fs::read(file)?, None)?)?;
     let (mut machine, now) = (made.machine, SystemClock.now());

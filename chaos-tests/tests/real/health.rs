@@ -49,7 +49,7 @@ const SERVER: &str = r#"use IO::Socket::INET; $SIG{PIPE} = "IGNORE"; my ($at, $w
 /// Number of tests with that server.
 const SERVERS: u32 = 3;
 
-/// A port of 127.0.0.1 for this test only. It is below the range that the kernel assigns to others.
+/// A port of 127.0.0.1 for this test only. It is below the kernel's ephemeral port range.
 fn own_port(test: u32) -> Result<u16> {
     ensure!(test < SERVERS, "the number belongs to the tests of another process");
     Ok(u16::try_from(10_000 + std::process::id() % 5000 * SERVERS + test)?)
@@ -272,8 +272,8 @@ async fn a_version_that_never_becomes_healthy_is_rolled_back_while_the_old_one_r
     spec.rollback = UpdatePolicy { failure_action: None, ..spec.update };
     create(&cluster, &spec).await?;
     let first: TaskId = sees(&cluster, "the task runs", runs).await?.task.id;
-    // The first version is found unhealthy before the start timeout. For the second one, only the timeout ends the
-    // wait.
+    // The first probe marks the task as unhealthy before the start timeout. The second probe has a long start
+    // period, so only the timeout ends the wait.
     let forgiving = Probe { start_period_ms: 3_600_000, ..often(shell("exit 7")) };
     for (probe, word) in
         [(often(shell("exit 7")), "unhealthy: exit code 7"), (forgiving, "not running in time")]

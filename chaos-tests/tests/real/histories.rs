@@ -1,5 +1,5 @@
 //! Replicas of one cluster with different histories, because a disk is a copy. The replicas converge, and the node
-//! that loses records reports which ones.
+//! that loses records reports which records it lost.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -47,7 +47,7 @@ async fn equal(cluster: &Cluster, newest: &str) -> Result<BTreeSet<String>> {
     equal.await.map_err(|error| error.context(format!("{last:?}")))
 }
 
-/// Waits until a node names its lost records, and requires the same words in `swarm status` and in its log.
+/// Waits until a node reports its lost records, and requires the same message in `swarm status` and in its log.
 async fn names_its_loss(cluster: &Cluster, number: usize) -> Result<()> {
     let node = &cluster.nodes()[number];
     let lost = wait_until("the node names its lost records", LONG, async || {
@@ -121,7 +121,7 @@ async fn acknowledged_records_that_a_majority_lacks_are_named() -> Result<()> {
     let mut cluster = Cluster::start(3, 0).await?;
     write(&cluster, 0, "before").await?;
     equal(&cluster, "before").await?;
-    // One manager is off, another one later gets an old copy of its disk.
+    // One manager is off, and another one later gets an old copy of its disk.
     cluster.node(2).stop().await?;
     cluster.node(1).stop().await?;
     let dir = cluster.nodes()[1].dir.clone();
@@ -141,7 +141,7 @@ async fn acknowledged_records_that_a_majority_lacks_are_named() -> Result<()> {
     }
     write(&cluster, 1, "meanwhile").await?;
 
-    // This manager proves that more was committed.
+    // This manager still has the lost records, which proves that they were committed.
     cluster.node(0).restart()?;
     let configs = equal(&cluster, "meanwhile").await?;
     ensure!(configs.len() == 2, "{configs:?}");

@@ -77,7 +77,8 @@ async fn a_start_is_completed_although_the_daemon_is_killed_during_a_hook() -> R
     let (pre, begun, go) = gate(&cluster);
     create(&cluster, &hooked(pre, None)?).await?;
     let first = sees(&cluster, "the pre hook runs", waits).await?.task.id;
-    // The status is written before the start. A daemon that is killed in between starts the hook later.
+    // Wait for the hook itself, because the status is written before the hook starts. A daemon that is killed in
+    // between starts the hook later.
     wait_until("the pre hook has begun", SOON, async || begun.exists().then_some(())).await?;
     for _ in 0..2 {
         cluster.node(0).kill()?;

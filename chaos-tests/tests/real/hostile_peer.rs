@@ -1,4 +1,4 @@
-//! Invalid data from a member and from strangers. It is refused, and the node keeps running.
+//! Invalid data from a member and from non-members. It is refused, and the node keeps running.
 //!
 //! Frames that the product's own transport refuses to send are covered by the tests of swarm-net.
 

@@ -86,7 +86,7 @@ fn on(site: &Site, machine: usize, words: &[&str]) -> Command {
     command
 }
 
-/// `service ps` names a program that occupies a port of the service. The program is killed afterwards.
+/// `service ps` must name the program that occupies a port of the service. The program is killed afterwards.
 async fn a_program_keeps_its_port(dir: &Path, mut program: Child) -> Result<()> {
     let process = program.id().context("it runs")?;
     let wanted = format!("does not publish port 80/tcp: busybox (process {process}) is using it");
@@ -145,7 +145,7 @@ async fn ask(client: &str) -> Result<String> {
         stream.read_to_string(&mut answer)?;
         Ok(answer.lines().last().unwrap_or_default().to_owned())
     };
-    // This thread never leaves the client's network namespace, so it is not reused.
+    // Use a new thread, because it stays in the client's network namespace and so cannot be reused.
     let (tell, told) = oneshot::channel();
     std::thread::spawn(move || tell.send(ask()));
     told.await?
@@ -169,7 +169,8 @@ impl Outside {
 
 impl Drop for Outside {
     fn drop(&mut self) {
-        // The kernel removes the interfaces of a namespace later, and the next test uses the name `door` again.
+        // Delete the link explicitly: the kernel removes the interfaces of a deleted namespace with a delay, and
+        // the next test reuses the name `door`.
         ip(&format!("-n {} link del door", self.0)).ok();
         ip(&format!("netns del {}", self.0)).ok();
     }

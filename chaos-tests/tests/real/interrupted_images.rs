@@ -1,5 +1,5 @@
 //! Pulls, layers, starts and removals of containers that are interrupted by a kill at any moment, by a full disk,
-//! or by a damaged file. The next attempt succeeds, and no incomplete data stays.
+//! or by a damaged file. The next attempt succeeds, and no incomplete data is left behind.
 
 use std::fs;
 use std::io::Write as _;

@@ -1,4 +1,4 @@
-//! Manifests of Kubernetes: pods with several containers reach each other through Services.
+//! Kubernetes manifests: pods with several containers reach each other through Services.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! A node with a damaged, lost or outdated replica recovers automatically. A single node refuses to start.
+//! A node with a damaged, lost or outdated replica recovers automatically. If it is the cluster's only node, it
+//! refuses to start instead.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -96,7 +96,7 @@ async fn services_reach_each_other_by_name_on_all_nodes_and_only_in_their_networ
     // Tasks have host names, by which the others find them.
     prints(&dir, "exec client hostname", "client-1").await?;
     prints(&dir, "exec client busybox wget -qO- http://web-2/", "web 2").await?;
-    // This machine's DNS servers are not queried for names in this domain.
+    // Names in this domain are never forwarded to this machine's DNS servers.
     let stranger = ["exec", "stranger", "busybox", "wget", "-qO-", "http://web.swarm.internal/"];
     let outside = Swarm::at(&dir, &stranger).run().await?;
     ensure!(outside.stderr.contains("bad address"), "another network has the name: {outside:?}");
@@ -104,7 +104,7 @@ async fn services_reach_each_other_by_name_on_all_nodes_and_only_in_their_networ
 
     programs_of_the_host_are_in_networks(&dir).await?;
     names_can_have_all_addresses(&dir).await?;
-    // The daemons find their data planes again.
+    // Restarted daemons reconnect to their running data planes.
     for at in 0..cluster.len() {
         cluster.node(at).kill()?;
         cluster.node(at).restart()?;

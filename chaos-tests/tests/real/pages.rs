@@ -1,4 +1,4 @@
-//! Commands on the pages that need several machines.
+//! Runs the commands of the documentation pages that need several machines.
 
 use std::fs;
 use std::path::Path;

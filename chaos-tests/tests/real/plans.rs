@@ -10,7 +10,7 @@ use swarm_node::api::types::{Forecast, ServiceEntry, StepKind, TaskEntry};
 
 use crate::support::{LONG, SOON, fails};
 
-/// The forecast of a command from a node, and the command that applies it.
+/// Asks a node for the forecast of a command. Returns the forecast and the command that applies it.
 async fn plan(cluster: &Cluster, number: usize, line: &str) -> Result<(Forecast, Vec<String>)> {
     let output = swarm(cluster, number, &format!("plan {line} --format json")).await?;
     let said = output.ok()?;
@@ -45,7 +45,7 @@ async fn a_command_does_what_its_plan_has_shown() -> Result<()> {
                    --update-monitor 200ms --monitor 0s --runtime process -- /bin/sleep 86400";
     swarm(&cluster, 0, options).await?.ok()?;
     cluster.converged(0, "web", LONG).await?;
-    // A follower and a worker, which forward the request on behalf of the user.
+    // The plans are requested from a follower and from a worker, which forward the request on behalf of the user.
     for (number, line, kind) in [
         (1, "service scale web=8", StepKind::Start),
         (3, "service update --env-add A=1 web", StepKind::Replace),

@@ -1,4 +1,4 @@
-//! A machine that boots without reaching another node starts the tasks that it ran last.
+//! A machine that boots and cannot reach any other node starts the tasks that it last ran.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -111,7 +111,7 @@ async fn two_independent_recoveries_stay_separate_and_report_each_other() -> Res
         let mixed = client.get::<serde_json::Value>(&format!("/v1/configs/{theirs}")).await;
         ensure!(mixed.is_err(), "the clusters were merged");
     }
-    // A user has to decide.
+    // The clusters are never merged automatically, so a user has to decide which one continues.
     let dir = cluster.nodes()[1].dir.clone();
     Swarm::at(&dir, &["leave", "--force"]).run().await?.ok()?;
     cluster.node(1).ended().await?;
@@ -193,7 +193,7 @@ async fn a_stopped_survivor_is_started_and_keeps_the_other_running_manager() -> 
     let report: serde_json::Value = serde_json::from_str(&shown)?;
     let count = |what: &str| report[what].as_array().map(Vec::len);
     ensure!(count("Kept") == Some(2) && count("Lost") == Some(3), "the report is {shown}");
-    // Long enough for the survivor to report that it waits for the lost majority.
+    // Wait until the survivor reports that it is waiting for the lost majority.
     info_says(&cluster, 0, "the node waits for a majority", |info| {
         info.quarantine.is_some() && info.epoch == 1
     })

@@ -1,5 +1,5 @@
 //! Managers that were removed or demoted while they were away: they leave when they come back. If such a manager
-//! creates its own cluster, its former cluster is not affected.
+//! starts a cluster of its own, the original cluster is not affected.
 
 use anyhow::{Result, ensure};
 use swarm_chaos::real::{Cluster, Swarm, spec, wait_until};
@@ -41,7 +41,7 @@ async fn removed_manager_does_not_take_over_managers_that_missed_its_removal() -
     cluster.node(1).restart()?;
     tells(&cluster, 1, 1, "removed or demoted here").await?;
     tells(&cluster, 2, 2, "this node was removed").await?;
-    // A new manager does not take over the removed one's cluster either.
+    // A manager that joins later does not adopt the removed manager's cluster either.
     cluster.join(Role::Manager).await?;
     let _removed = cluster.take(2);
     cluster.settled().await?;

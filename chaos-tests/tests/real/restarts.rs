@@ -37,8 +37,8 @@ async fn all_daemons_killed_and_restarted_lose_no_write_and_no_task() -> Result<
     Ok(())
 }
 
-/// Stopping takes up to 0.2 s on an idle machine. Waiting for requests that nobody answers any more would take 5
-/// s.
+/// Stopping takes up to 0.2 s on an idle machine. A daemon that wrongly waited for requests that nobody answers
+/// any more would take 5 s, and so exceed this limit.
 const STOPS_WITHIN: Duration = Duration::from_secs(4);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,7 +75,7 @@ async fn a_daemon_that_restarts_slowly_keeps_its_tasks() -> Result<()> {
     cluster.converged(0, "web", SOON).await?;
     let before = task_ids(&cluster).await?;
     let leader = cluster.leader().await?;
-    // This includes the leader: its successor has to know that the old leader was stopped.
+    // The leader is stopped too, because its successor has to know that the old leader was stopped.
     for number in [leader, (leader + 1) % 3] {
         cluster.node(number).stop().await?;
         let off = Instant::now();

@@ -1,4 +1,5 @@
-//! Runs the session on the page about updates. The output has to match, except for names, times and numbers.
+//! Runs the terminal session that is shown on the page about updates. The output has to match the page, except for
+//! names, times and numbers.
 
 use std::fs;
 use std::path::Path;
@@ -55,7 +56,7 @@ async fn the_session_with_a_bad_update_matches_the_page() -> Result<()> {
     Ok(())
 }
 
-/// Whether a line is progress of a waiting command, which is not always printed.
+/// Whether a line is a progress message of a waiting command. Such lines are not printed in every run.
 fn is_progress(line: &str) -> bool {
     line.split_once(": ").is_some_and(|(of, _)| of == "web" || of.starts_with("web."))
 }

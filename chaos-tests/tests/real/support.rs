@@ -153,7 +153,8 @@ pub(crate) fn copy_dir(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Ends a test that cannot run on this machine. Prints the reason and appends it to the file in `SWARM_SKIPPED`.
+/// Ends a test that cannot run on this machine. Prints the reason and appends it to the file that `SWARM_SKIPPED`
+/// names.
 #[expect(clippy::print_stderr, reason = "a skipped test says so where it is run")]
 pub(crate) fn skip(why: &str) -> Result<()> {
     eprintln!("skipped: {why}");

@@ -1,4 +1,4 @@
-//! Input in unusual forms: programs receive what the user meant. Files that the program writes are private.
+//! Input in unusual forms: programs receive what the user meant. The files that a node writes are private.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

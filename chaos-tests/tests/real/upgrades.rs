@@ -132,7 +132,7 @@ async fn a_node_gets_a_new_program_and_keeps_its_tasks() -> Result<()> {
     machine.run(&machine.program, &create.split(' ').collect::<Vec<_>>()).await?.ok()?;
     let all = processes::of_node(&machine.data_dir)?;
     let program = all.iter().find(|it| it.command == "/bin/sleep 30000").context("no new task")?;
-    // The supervisor runs from a mount of the file, so its path does not show which file it is.
+    // Compare inodes: the supervisor runs from a mount of the file, so its path does not show which file it is.
     let supervisor = fs::metadata(format!("/proc/{}/exe", program.parent))?;
     ensure!(supervisor.ino() == fs::metadata(&machine.program)?.ino(), "it has an old supervisor");
 
@@ -156,8 +156,8 @@ async fn a_new_program_that_does_not_work_is_replaced_by_the_old_one() -> Result
     let refused = machine.run(&swarm()?, &["upgrade", "/bin/true"]).await?;
     fails(&refused, 2, "is not a swarm program for this machine")?;
 
-    // The new program cannot start. The command is run with a program other than the node's, as for a node whose
-    // version lacks this command.
+    // The new program cannot start. The upgrade command is run from a different binary than the node's, as it
+    // would be if the node's version lacked this command.
     let download = machine.download(Some(BROKEN))?;
     let old = machine.home.path().join("swarm.old");
     fs::write(&old, "earlier")?;

@@ -169,7 +169,7 @@ async fn a_killed_daemon_leaves_no_part_of_an_import() -> Result<()> {
     assert_eq!(volumes(&dir)?, [""; 0]);
 
     run(&["volume", "import", "copy", &file]).await?.ok()?;
-    // The volume exists, and the message must still be about the unknown node.
+    // Even though the volume now exists, the error must still be about the unknown node.
     fails(&run(&typo).await?, 3, "node typo")?;
     fails(&run(&["volume", "import", "copy", &file]).await?, 1, "already has data on this node")?;
     let node = run(&["volume", "ls", "--format", "{{.Nodes}}"]).await?.ok()?;

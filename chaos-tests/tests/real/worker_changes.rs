@@ -9,7 +9,7 @@ use crate::support::fails;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_changes_services_only_where_that_is_allowed() -> Result<()> {
-    // The default of a new cluster.
+    // The node is started without options, so that the cluster has the default setting.
     let mut cluster = Cluster::empty()?;
     let node = cluster.add_place()?;
     let addr = node.addr.to_string();

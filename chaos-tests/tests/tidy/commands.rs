@@ -1,7 +1,8 @@
 //! Checks that each code block in the manual with `swarm`, `docker` or `kubectl` commands is run by a test.
 //!
-//! `real/documents.rs` runs the blocks that are marked `console`. A test or a script in `.ci` runs any other block
-//! by naming the block's page and heading. The rule does not check that the test runs every line of the block.
+//! `real/documents.rs` runs the blocks that are marked `console`. Any other block counts as tested if a test or a
+//! script in `.ci` names the block's page and heading. The rule does not check that the test runs every line of
+//! the block.
 
 use super::expect_none;
 use super::tree::{Text, files};

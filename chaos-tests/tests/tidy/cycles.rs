@@ -1,5 +1,5 @@
-//! The rule that at most two files of a crate depend on each other. A file depends on the files that define the
-//! items it uses. Modules and re-exports only provide a path to an item.
+//! Checks that no dependency cycle within a crate has more than two files. A file depends on the files that define
+//! the items it uses. Modules and re-exports only provide a path to an item.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,8 +86,8 @@ impl Source {
     }
 }
 
-/// The module that defines the item to which `path` refers in `module`. `None` if `path` refers to a module or to
-/// another crate.
+/// The module that defines the item that `path` refers to when it is used in `module`. `None` if `path` refers to
+/// a module or to another crate.
 fn definition(all: &Crate, module: &[String], path: &[String], depth: usize) -> Option<Path> {
     let mut at = None;
     for (index, name) in path.iter().enumerate() {

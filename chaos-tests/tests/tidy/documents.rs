@@ -6,7 +6,8 @@ use super::tree::{Text, files, root};
 
 /// Prefixes of paths that only exist on one machine. They are split so that this file does not contain them.
 const MACHINE: [&str; 3] = [concat!("/ro", "ot/"), concat!("/wo", "rk/"), concat!("/ho", "me/")];
-/// The directories with code. A text in a document that begins with one of them is a path in the repository.
+/// The directories with code. If a text in a document begins with one of these directories, it is treated as a
+/// path in the repository.
 const FOLDERS: [&str; 9] =
     ["state/", "raft/", "net/", "node/", "cli/", "chaos-tests/", "docs/", "examples/", ".ci/"];
 

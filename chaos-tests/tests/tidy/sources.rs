@@ -77,7 +77,7 @@ const IMPURE: [&str; 14] = [
     "std::process",
 ];
 
-/// Marks of unfinished code. They are only allowed here.
+/// Marks of unfinished code. They are allowed only in the tidy tests.
 const UNFINISHED: [&str; 4] = ["todo!", "unimplemented!", "dbg!", "#[ignore"];
 
 fn find(words: &[&str], file: &Text, findings: &mut Vec<String>) {

@@ -1,4 +1,4 @@
-//! The readers of this crate, for the driver in `chaos-tests/src/decoders/`.
+//! The parsers of this crate, as fuzz targets for the driver in `chaos-tests/src/decoders/`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -38,7 +38,7 @@ fn samples(texts: &[&str]) -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
 
-/// A machine with a single file, and without variables.
+/// A fake host that has a single file and no variables.
 struct Single<'a>(&'a str);
 
 impl Host for Single<'_> {

@@ -17,8 +17,8 @@ pub struct Node {
 pub enum Value {
     /// `null`, or a field without a value.
     Nothing,
-    /// A scalar without quotes. The type of the field decides whether it is a number, a bool or a string, so the
-    /// version 1.10 keeps its zero in a string field.
+    /// A scalar without quotes. The type of the field decides whether it is a number, a bool or a string. In a
+    /// string field, a version like 1.10 therefore keeps its trailing zero.
     Word(String),
     /// A quoted string.
     Text(String),
@@ -30,7 +30,7 @@ pub enum Value {
     Marked(Mark, Box<Node>),
 }
 
-/// The tags of Compose files. They say how a value is merged into that of an earlier file.
+/// The tags of Compose files. They control how a value is merged with the value from an earlier file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
     /// `!reset`: the earlier value is removed.
@@ -86,11 +86,12 @@ impl Node {
         }
     }
 
-    /// The line of the field at a path like `TaskTemplate.Ports`, or of its closest parent in the file.
+    /// The line of the field at a path like `TaskTemplate.Ports`. If the file lacks that field, returns the line
+    /// of its closest ancestor.
     pub fn line_of(&self, path: &str) -> usize {
         let (mut node, mut line) = (self, self.line);
         for name in path.split('.') {
-            // The path or the file may lack the name of an enum's variant.
+            // The search stops early if the path or the file omits the name of an enum variant.
             let Some(field) = node.field(name) else { break };
             (node, line) = (&field.node, field.line);
         }

@@ -1,7 +1,8 @@
 //! Converts the values of a file to the types of the API.
 //!
-//! The conversion accepts more than JSON: field names and enum variants in upper or lower case, unquoted strings,
-//! and octal numbers like 0444. It refuses unknown fields and suggests the one that was probably meant.
+//! The conversion is more lenient than JSON. It accepts field names and enum variants in upper or lower case,
+//! unquoted strings, and octal numbers like 0444. It refuses unknown fields and suggests the one that was probably
+//! meant.
 
 use std::fmt::{self, Display};
 
@@ -104,8 +105,8 @@ impl Reader<'_> {
     }
 }
 
-/// Parses a whole number: `Ok` if it is not negative, `Err` if it is. A leading zero means octal, as in
-/// permissions.
+/// Parses an integer. Returns a non-negative number as `Ok` and a negative one as `Err`. A leading zero means
+/// octal, as in file permissions.
 fn integer(text: &str) -> Option<Result<u64, i64>> {
     let digits = text.replace('_', "");
     let (digits, radix) = match digits.as_bytes() {

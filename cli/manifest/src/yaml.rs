@@ -7,7 +7,7 @@ use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput, Tag};
 
 use crate::tree::{DEPTH_MAX, Fault, Field, Mark, Node, Value, add};
 
-/// Maximum number of values in a file. Otherwise a few lines with aliases of aliases could fill the memory.
+/// Maximum number of values in a file. Without this limit, a few lines of nested aliases could exhaust memory.
 const NODES_MAX: usize = 200_000;
 /// The field whose content is merged into the object that contains it.
 const MERGE: &str = "<<";
@@ -15,7 +15,7 @@ const MERGE: &str = "<<";
 const INDENTATION: &str = "invalid indentation";
 /// Maximum number of lines in a file that are re-indented for the parser.
 const INDENTED_MAX: usize = 1000;
-/// The number of spaces added to such a line: more than the indentation of a key.
+/// The number of spaces added to a re-indented line. It has to exceed the indentation of the enclosing key.
 const COLUMNS: usize = 256;
 
 /// Parses a file with a single document.
@@ -59,8 +59,8 @@ fn read(text: &str, allows_marks: bool) -> Result<Vec<Node>, Fault> {
     read_strictly(&text, allows_marks)
 }
 
-/// Blames a no-break space, which is invisible in an editor, if the error's line or the previous line has one. The
-/// parser may notice such a space only on the next line.
+/// Attributes an error to a no-break space if there is one on the error's line or on the previous line. Such a
+/// space is invisible in an editor, and the parser may not notice it until the next line.
 fn explained(text: &str, fault: Fault) -> Fault {
     let lines = text.lines().enumerate().take(fault.line).skip(fault.line.saturating_sub(2));
     match lines.into_iter().find(|(_, line)| line.contains('\u{a0}')) {

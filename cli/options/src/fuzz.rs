@@ -1,5 +1,5 @@
-//! The parsers of this crate, and those for durations, sizes and words, for the driver in
-//! `chaos-tests/src/decoders/`.
+//! Fuzz targets for the driver in `chaos-tests/src/decoders/`: the parsers of this crate, and the parsers for
+//! durations, sizes and words.
 
 use jiff::tz::TimeZone;
 use serde_json::json;

@@ -45,7 +45,8 @@ pub fn filter(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Parses `KEY=VALUE` or `KEY`. The value for a bare `KEY` comes from `own`; `None` if `own` has no such variable.
+/// Parses `KEY=VALUE` or `KEY`. A bare `KEY` takes its value from `own`. The result is `None` if `own` has no such
+/// variable.
 ///
 /// # Errors
 /// When there is no key.
@@ -67,7 +68,7 @@ pub fn env(
     }
 }
 
-/// Whether `c` is invisible. Such characters can come with copied text.
+/// Whether `c` is invisible. Such characters can slip in when text is copied and pasted.
 fn is_unseen(c: char) -> bool {
     c.is_control() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2060}' | MARK)
 }

@@ -13,12 +13,12 @@ pub fn parse(text: &str, now: Timestamp, zone: &TimeZone) -> Result<Timestamp, S
     if text.as_bytes().get(4) == Some(&b'-')
         && let Some(moment) = of_calendar(text, zone)
     {
-        // Times before 1970 are treated as 1970, since nothing is older.
+        // Times before 1970 are treated as 1970, since no record is older than that.
         let millis = u64::try_from(moment.as_millisecond()).unwrap_or_default();
         return Ok(Timestamp::from_millis(millis));
     }
-    // As in Docker, 0 is the start of 1970. Other short numbers are refused, since they might be meant as seconds
-    // ago.
+    // As in Docker, 0 is the start of 1970. Other short numbers are refused, since the user might mean "that many
+    // seconds ago".
     if (text.len() >= 9 || text == "0")
         && let Some(millis) = duration::scaled(text, 1000)
     {
@@ -40,7 +40,7 @@ fn of_calendar(text: &str, zone: &TimeZone) -> Option<jiff::Timestamp> {
     // A date with an offset but without a time is refused, since the offset would be ignored.
     let is_local = |c: char| c.is_ascii_digit() || "-:T. ".contains(c);
     let local: DateTime = text.parse().ok().filter(|_| text.chars().all(is_local))?;
-    // When clocks are set back, an hour occurs twice. The first one is used.
+    // When clocks are set back, an hour occurs twice. The first occurrence is used.
     zone.to_ambiguous_timestamp(local).compatible().ok()
 }
 

@@ -30,7 +30,7 @@ struct Parts {
     no_copy: bool,
     subpath: Option<String>,
     labels: BTreeMap<String, String>,
-    /// The parts that apply to only one kind of mount: the kind, and the part.
+    /// The options that apply to only one kind of mount, as pairs of that kind and the option.
     only: Vec<(&'static str, String)>,
 }
 
@@ -173,7 +173,7 @@ impl Parts {
 const IMAGE: &str = "type=image: images cannot be mounted; a new volume gets the files that the service's \
                      own image has at the target";
 
-/// Accepts only the values that describe the actual behaviour: mounts below the source are mounted as well, with
+/// Accepts only the values that match what swarm always does: submounts of the source are mounted as well, with
 /// the same permissions.
 fn recursive(key: &str, value: &str) -> Result<(), String> {
     let is_usual = match key {

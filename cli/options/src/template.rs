@@ -1,7 +1,7 @@
 //! The templates of `--format`, a subset of Go templates: `{{.A.B}}`, `{{json .A}}`, `{{.A | upper}}`, `{{index
 //! .A "key"}}`.
 //!
-//! There are no conditions and no loops. Use `--format json` and a JSON tool for these.
+//! There are no conditions and no loops. Use `--format json` and a JSON tool instead.
 
 use std::str::FromStr;
 
@@ -113,7 +113,7 @@ impl Template {
         Ok(cells)
     }
 
-    /// The column headers, made from the last name of each field.
+    /// The column headers. Each is derived from the last segment of a field's path.
     pub fn header(&self) -> String {
         let part = |part: &Part| match part {
             Part::Text(text) => text.clone(),
@@ -267,7 +267,7 @@ fn lookup<'a>(object: &'a Value, path: &[String]) -> Result<&'a Value, TemplateE
     let mut parent = "";
     for (at, name) in path.iter().enumerate() {
         value = match value {
-            // Arbitrary keys may contain dots. Their values have no fields.
+            // An arbitrary key may contain dots. This is unambiguous, because its value has no fields.
             Value::Object(fields) if has_free_keys(parent) => {
                 return Ok(fields.get(&path[at..].join(".")).unwrap_or(&Value::Null));
             }

@@ -47,7 +47,7 @@ impl Client {
                 && !chunks.is_closed()
             {
                 fail.send(failure).ok();
-                // This breaks the connection, so the node does not treat the body as complete.
+                // This error aborts the connection, so that the node does not treat the body as complete.
                 chunks.blocking_send(Err(io::ErrorKind::Other.into())).ok();
             }
         };

@@ -151,8 +151,8 @@ impl SendError {
         matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused)
     }
 
-    /// Converts the error of a retry. `lost` says why the earlier connection was lost. If the socket has no
-    /// listener any more, further retries are useless.
+    /// Converts the error of a retry into one that stops further retries if nothing listens on the socket any
+    /// more. `lost` says why the earlier connection was lost.
     pub(super) fn after(self, lost: &str) -> Self {
         if self.is_absence() { Self::Gone(lost.to_owned()) } else { self }
     }

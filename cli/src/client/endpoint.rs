@@ -51,7 +51,7 @@ impl Endpoint {
     /// Connects to the node.
     ///
     /// # Errors
-    /// The error of the usual socket, even if the spare socket was tried, too.
+    /// The error from the primary socket, even if the fallback socket was also tried.
     pub(crate) async fn connect(&self) -> io::Result<UnixStream> {
         match (UnixStream::connect(&self.socket).await, &self.spare) {
             (Err(error), Some(spare)) => UnixStream::connect(spare).await.map_err(|_none| error),

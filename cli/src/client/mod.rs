@@ -59,7 +59,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// A client of the node at `endpoint`. It connects with the first request.
+    /// A client of the node at `endpoint`. It does not connect until the first request.
     pub(crate) fn new(endpoint: Endpoint) -> Self {
         Self { endpoint, tasks: TaskGroup::new(), has_warned: Arc::default() }
     }
@@ -142,7 +142,7 @@ impl Client {
         self.remove(path, query).await
     }
 
-    /// Sends a DELETE request whose answer has its own type.
+    /// Sends a DELETE request and parses the answer as `T`.
     ///
     /// # Errors
     /// The same as for [`Client::delete`].
@@ -202,9 +202,9 @@ impl Client {
         Err(refusal::failure(reply.status, &reply.body))
     }
 
-    /// Sends a request, and retries after a lost connection. Fails at once if the first connection cannot be
-    /// made or if the socket has no listener any more. If the daemon has announced its stop, the client waits
-    /// for the restart instead.
+    /// Sends a request, and retries after a lost connection. Fails at once if the first connection cannot be made
+    /// or if nothing listens on the socket any more. The exception is a daemon that has announced that it is
+    /// stopping: the client waits for it to restart.
     async fn send(
         &self,
         request: &connection::Request,

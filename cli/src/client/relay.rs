@@ -1,4 +1,4 @@
-//! Forwards the requests that this program receives as a server. They go to the node, with their bodies streamed.
+//! Forwards requests that this program receives as a server to the node, and streams their bodies.
 
 use bytes::Bytes;
 use http::{Method, Response, StatusCode, header};

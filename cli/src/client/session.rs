@@ -21,7 +21,7 @@ pub(crate) struct Session {
 }
 
 impl Client {
-    /// Starts a session. Dropping the session ends the program or connection behind it.
+    /// Starts a session. Dropping the session ends the program or connection at the remote end.
     ///
     /// # Errors
     /// The refusal of the API with its exit code, or `Exit::Unreachable` if no node answers.

@@ -87,7 +87,7 @@ mod tests {
 
     const WAITING: &str = "new certificates: waiting for pi1";
 
-    /// A node that replaces its CA, or never finishes doing so.
+    /// A fake node that replaces its CA. If `end` is `None`, the replacement never finishes.
     fn node(end: Option<Value>) -> FakeNode {
         FakeNode::new(move |request| match request {
             "POST /v1/ca/rotate" => {

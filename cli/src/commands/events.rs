@@ -16,7 +16,7 @@ use crate::output::escape::one_line;
 use crate::output::format::Format;
 use crate::output::{self, inspect, list};
 
-/// Time for an unreachable daemon to come back.
+/// How long to wait for an unreachable daemon to come back.
 const RESUME_WITHIN: Duration = Duration::from_secs(30);
 /// Pause between two attempts to reconnect.
 const RESUME_PAUSE: Duration = Duration::from_millis(200);
@@ -98,7 +98,7 @@ impl Events {
                 },
             };
             let began = *lost.get_or_insert_with(Instant::now);
-            // Without a position to continue from, events could be lost silently.
+            // Do not reconnect without a position to resume from, since events could be lost silently.
             if since.is_none()
                 || failure.exit != Exit::Unreachable
                 || began.elapsed() > RESUME_WITHIN
@@ -110,7 +110,7 @@ impl Events {
     }
 }
 
-/// Whether `text` is a revision or a cursor. Longer numbers are times.
+/// Whether `text` is a revision or a cursor. A number that is too long for a revision is a time.
 fn is_place(text: &str) -> bool {
     let (revision, number) = text.split_once('.').unwrap_or((text, "0"));
     revision.len() < 9 && revision.parse::<u64>().is_ok() && number.parse::<u64>().is_ok()

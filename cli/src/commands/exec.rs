@@ -112,7 +112,7 @@ async fn transfer(session: Session, input: bool, tty: bool) -> Result<Ended, Fai
     let result = async {
         loop {
             match reader.next().await {
-                // A blocked stdout occupies a thread, but signals are still handled.
+                // If stdout blocks, it only occupies a thread, so signals are still handled.
                 Ok(Some(Chunk::Output(data))) => {
                     Blocking::Threads.run(move || output::raw(&data)).await?;
                 }
@@ -163,7 +163,7 @@ async fn send_input<W: AsyncWrite + Unpin>(
     }
 }
 
-/// Waits for the signal, or forever if there is none.
+/// Waits for the signal. If `signal` is `None`, waits forever.
 async fn next(signal: &mut Option<Signal>) -> bool {
     match signal {
         Some(signal) => signal.recv().await.is_some(),

@@ -102,7 +102,8 @@ impl Forward {
             Err(failure) => return Err(failure),
         };
         let task = client.get::<Value>(&format!("/v1/tasks/{name}"), &[]).await;
-        // If neither exists, the message about the service is shown, since services are more common.
+        // If there is neither a service nor a task with this name, report the missing service, which is the more
+        // common case.
         let task = task.map_err(|other| if other.is_not_found() { failure } else { other })?;
         let state = task["Status"]["State"].as_str().unwrap_or_default();
         if !matches!(state, "Starting" | "Running") {
@@ -162,7 +163,7 @@ async fn carry(
                 Err(_reset) => return,
             };
             if writer.send(&chunk).await.is_err() || chunk == Chunk::InputEnd {
-                // The other direction reports how the connection ends.
+                // Wait here, because the receiving direction reports how the connection ends.
                 std::future::pending::<()>().await;
             }
         }

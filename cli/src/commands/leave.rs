@@ -18,11 +18,12 @@ use crate::output::progress::Progress;
 
 /// Time for the cluster to remove the node. The cluster's own deadlines are far shorter.
 const LEAVE_DEADLINE: Duration = Duration::from_secs(5 * 60);
-/// Time for the daemon to exit after the node has left. Tasks that could not move still have their grace periods.
+/// Time for the daemon to exit after the node has left. Tasks that could not move still get their grace periods to
+/// stop.
 const END_DEADLINE: Duration = Duration::from_secs(5 * 60);
-/// Printed after Ctrl-C: what continues without this command.
+/// The message that is printed after Ctrl-C. It says what continues without this command.
 const REST: &str = "the node continues to leave; if it cannot, it stays a member: see `swarm info`";
-/// Pause between two checks whether the daemon has exited.
+/// Pause between checks of whether the daemon has exited.
 const END_PAUSE: Duration = Duration::from_millis(20);
 
 /// Remove this node from the cluster
@@ -75,8 +76,8 @@ impl Leave {
             Err(failure) => Some(failure),
         };
         progress.show("left the cluster: waiting for the daemon to exit");
-        // If the node learns in the meantime that it was excluded from the cluster, it restarts within the same
-        // process.
+        // The daemon may serve again instead of exiting: a node that learns that it was excluded from the cluster
+        // restarts within the same process.
         let is_unsure = unsure.is_some();
         let serves_again = || is_unsure && socket.exists();
         let ended = interrupt::watch(has_ended(info.daemon_pid, serves_again), REST).await?;
@@ -134,14 +135,15 @@ fn is_empty(data_dir: &Path) -> bool {
     )
 }
 
-/// Whether the process is running. The daemon exits only after emptying its directory. A zombie counts as running
-/// while it has other threads, since they keep the port open.
+/// Whether the process is running. The daemon exits only after emptying its directory. A zombie process counts as
+/// running while any of its other threads are alive, since they keep the port open.
 fn is_alive(pid: u32) -> bool {
     let stat = std::fs::read(format!("/proc/{pid}/stat"));
     stat.is_ok_and(|stat| !is_zombie(&String::from_utf8_lossy(&stat)))
 }
 
-/// State and number of threads follow the name. The name is in parentheses and may contain any character.
+/// Parses `/proc/PID/stat`, in which the state and the number of threads come after the process name. The name is
+/// in parentheses and may contain any character.
 fn is_zombie(stat: &str) -> bool {
     let mut rest = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace();
     let state = rest.next().unwrap_or_default();

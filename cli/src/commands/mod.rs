@@ -66,8 +66,8 @@ const DAEMON_STACK: usize = 1 << 20;
 pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
     let Cli { global, command } = cli;
     if matches!(command, Command::Daemon(_)) {
-        // Only `daemon` does this. Other commands that become a daemon may still have to read a file that they
-        // inherited from the shell, like `<(…)`.
+        // Only `daemon` closes inherited file descriptors. Other commands that become a daemon may still have to
+        // read a file that they inherited from the shell, like `<(…)`.
         close_inherited();
     }
     let is_daemon = match &command {

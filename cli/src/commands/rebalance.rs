@@ -12,9 +12,9 @@ use crate::interrupt;
 use crate::output::format::Format;
 use crate::output::{inspect, line, note, table};
 
-/// Time for the answer. Any scheduling in progress has to finish first.
+/// Time limit for the answer. It allows for any scheduling in progress, which has to finish first.
 const DEADLINE: Duration = Duration::from_secs(40);
-/// Printed after Ctrl-C: what continues without this command.
+/// The message that is printed after Ctrl-C. It says what continues without this command.
 const REST: &str = "tasks may still move without this command: see `swarm events`";
 /// Printed after Ctrl-C with `--dry-run`.
 const NO_REST: &str = "nothing was changed";

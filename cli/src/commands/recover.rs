@@ -20,9 +20,9 @@ use crate::output::format::Format;
 use crate::output::progress::Progress;
 use crate::output::{inspect, line, note, raw, table};
 
-/// Time for the survivor to become leader.
+/// How long to wait for the surviving manager to become leader.
 const LEADS_WITHIN: Duration = Duration::from_secs(60);
-/// Time for a newly started daemon to hear from the other managers.
+/// How long to wait for a newly started daemon to hear from the other managers.
 const HEARS_WITHIN: Duration = Duration::from_secs(10);
 /// How long a daemon may stay silent while it restarts itself.
 const SILENT_FOR: Duration = Duration::from_secs(2);
@@ -60,8 +60,8 @@ impl Recover {
     /// Shows the report, asks for confirmation, recovers, and waits until the survivor leads.
     ///
     /// # Errors
-    /// A conflict if there is quorum, or the reason why this node cannot recover the cluster. In both cases,
-    /// nothing is changed.
+    /// A conflict if the cluster still has a quorum, or the reason why this node cannot recover the cluster. In
+    /// both cases, nothing is changed.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
         let held = match answers(&client).await {
@@ -71,7 +71,8 @@ impl Recover {
         };
         let before: Info = client.get("/v1/info", &[]).await?;
         let mut report = listen(&client, &before).await?;
-        // A daemon that has just started does not know when it last heard from the leader.
+        // A daemon that has just started does not know when it last heard from the leader, so fall back on the
+        // time from the data directory.
         report.newest_change = report.newest_change.or(held.and_then(|held| held.newest_change));
         self.show(&report)?;
         match (self.yes, self.program()) {
@@ -168,7 +169,7 @@ pub(crate) fn done(report: &RecoveryReport, info: &Info) -> String {
     )
 }
 
-/// Starts the daemon of a stopped node. The directory is kept if the start fails, unlike that of a new node.
+/// Starts the daemon of a stopped node. Unlike the directory of a new node, this one is kept if the start fails.
 pub(crate) async fn start(data_dir: &Path) -> Result<Client, Failure> {
     let mut daemon = launch::start(data_dir, true)?;
     launch::wait_until_serving(&mut daemon, data_dir).await

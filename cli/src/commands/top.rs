@@ -93,8 +93,8 @@ impl Top {
                 match service {
                     Err(failure) if failure.is_not_found() => {
                         let task = client.get(&format!("/v1/tasks/{name}/top"), query).await;
-                        // If neither exists, the message about the service is shown, since services are more
-                        // common.
+                        // If there is neither a service nor a task with this name, report the missing service,
+                        // which is the more common case.
                         task.map_err(|other| if other.is_not_found() { failure } else { other })?
                     }
                     other => other?,

@@ -51,7 +51,7 @@ pub(crate) fn decide(
         None => own_port.unwrap_or(DEFAULT_PORT),
     };
     let listen_ip = listen_ip.unwrap_or(match advertise_ip {
-        // On one machine, each node has its own loopback address.
+        // Nodes that share one machine each have their own loopback address.
         ip if ip.is_loopback() => ip,
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -89,7 +89,7 @@ pub(crate) fn ip_of(
         })
 }
 
-/// The only address that other nodes can reach.
+/// The machine's address that other nodes can reach. Fails unless there is exactly one.
 fn only_candidate(machine: &[InterfaceAddress]) -> Result<IpAddr, Failure> {
     let outer = |address: &&InterfaceAddress| {
         address.is_global

@@ -1,4 +1,5 @@
-//! Removes the join token from the arguments of this process, since all users of the machine can read them.
+//! Removes the join token from the arguments of this process, since all users of the machine can read the
+//! arguments.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Write as _};
@@ -33,7 +34,7 @@ fn start_over(arguments: &[OsString], token: &OsStr) -> io::Result<std::convert:
     Err(command.stdin(input).exec())
 }
 
-/// Replaces the token by `--token-file -` and returns it.
+/// Replaces the token in `arguments` by `--token-file -`, and returns the token.
 fn take_token(arguments: &mut Vec<OsString>) -> Option<OsString> {
     let at = arguments.iter().position(|it| {
         it == "--"

@@ -66,7 +66,7 @@ pub(crate) fn token(text: &str) -> Result<JoinToken, String> {
     text.parse().map_err(|error: swarm_net::Error| error.to_string())
 }
 
-/// Reports what a stopped node has, and what would be lost if it continued alone.
+/// Reports what data a stopped node has, and what would be lost if it continued alone.
 ///
 /// # Errors
 /// The reason why the node cannot continue; a conflict if its daemon runs.
@@ -223,7 +223,7 @@ pub(crate) async fn run_daemon(data_dir: &Path, offers: &Offers) -> Result<(), F
         Some(ended) => ended,
         None => {
             stop.cancel();
-            // The node stops first, so that the cluster does not consider the end of its tasks a crash.
+            // The node stops first, so that the cluster does not see the tasks exit and treat that as a crash.
             let (ended, shuts_down) = tokio::join!(node, power::is_shutting_down());
             if shuts_down && !matches!(ended, Ok(Ended::Left)) {
                 power::extend_stop(shut_down_tasks(data_dir)).await;
@@ -277,8 +277,8 @@ pub(crate) fn discard(data_dir: &Path) {
     let _removed = std::fs::remove_dir(data_dir);
 }
 
-/// Removes a stopped node and its tasks, and returns its id. `stop` removes the systemd unit that would start the
-/// daemon again.
+/// Removes a stopped node and its tasks, and returns its id. The callback `stop` removes the systemd unit that
+/// would start the daemon again.
 ///
 /// # Errors
 /// When there is no node, or its daemon runs.
@@ -299,7 +299,7 @@ pub(crate) async fn remove_stopped(
     Ok(config.node_id)
 }
 
-/// Stops all tasks of a data directory whose daemon has stopped, using the records in it.
+/// Stops all tasks of a data directory whose daemon has stopped, using the task records in that directory.
 ///
 /// # Errors
 /// When the tasks cannot be found.

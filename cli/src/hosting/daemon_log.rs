@@ -1,4 +1,5 @@
-//! The log file of a daemon in the background: finds the reason for a failure, and limits the size.
+//! The log file of a background daemon. This module finds the reason for a failure in the log, and limits the
+//! log's size.
 
 use std::convert::Infallible;
 use std::fs::{File, OpenOptions};
@@ -19,7 +20,7 @@ const LOOK_PAUSE: Duration = Duration::from_secs(60);
 
 /// Number of bytes that are read from the end of the log.
 const TAIL: u64 = 16 * 1024;
-/// Number of lines that are shown if none is an error.
+/// Number of lines that are shown if the log contains no error.
 const LINES: usize = 3;
 
 /// The last error in the log of this data directory, or else its last lines. Empty without a log.
@@ -86,7 +87,7 @@ mod tests {
         let path = dir.path().join(DAEMON_LOG);
         let text: String = (100..200).map(|number| format!("line {number}\n")).collect();
         std::fs::write(&path, &text).expect("written");
-        // A daemon has it open.
+        // This handle stands in for a daemon that has the log open.
         let mut daemon = OpenOptions::new().append(true).open(&path).expect("is there");
         let read = || std::fs::read_to_string(&path).expect("is text");
         cut(&path, 900, 30).expect("is short enough");

@@ -1,4 +1,4 @@
-//! The shutdown of the machine: detects it, and asks systemd for the time that tasks need to stop.
+//! Detects that the machine is shutting down, and asks systemd for enough time to stop the tasks.
 
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
@@ -12,11 +12,11 @@ use tokio::time::timeout;
 
 /// Time for systemd to report its state.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// The interval between requests for more time, and the time requested.
+/// How often more time is requested from systemd, and how much is requested each time.
 const EXTEND_EVERY: Duration = Duration::from_secs(20);
 const EXTENSION: Duration = Duration::from_secs(60);
 
-/// Whether the whole machine or container shuts down, and not only this daemon.
+/// Whether the whole machine or container is shutting down, rather than only this daemon.
 pub(crate) async fn is_shutting_down() -> bool {
     // When process 1 exits, the whole container ends.
     if std::process::id() == 1 {

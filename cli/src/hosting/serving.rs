@@ -20,7 +20,7 @@ const LOOK_PAUSE: Duration = Duration::from_millis(10);
 /// Time for a new node to become ready.
 const READY_WITHIN: Duration = Duration::from_secs(5);
 
-/// Starts the daemon in the background. If it does not serve, the node is removed again.
+/// Starts the daemon in the background. If the daemon does not start serving, the node is removed.
 ///
 /// # Errors
 /// The last error in the log of the daemon.
@@ -83,7 +83,7 @@ pub(crate) async fn in_foreground_kept(
     run_and_announce(data_dir, announce).await.0
 }
 
-/// The result, and whether the daemon served at all.
+/// Runs the daemon. Returns its result, and whether it ever started serving.
 async fn run_and_announce(
     data_dir: &Path,
     announce: impl AsyncFnOnce(&Client) -> Result<(), Failure>,

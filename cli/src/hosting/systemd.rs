@@ -25,7 +25,7 @@ pub(crate) fn is_in_charge() -> bool {
         && std::env::var_os(SWITCH).is_none_or(|value| value != "0")
 }
 
-/// The advice for a new node that runs without a unit; `None` if the user has disabled units.
+/// The advice to print for a new node that runs without a unit; `None` if the user has disabled units.
 pub(crate) fn advice_without_unit() -> Option<&'static str> {
     let is_chosen = std::env::var_os(SWITCH).is_some_and(|value| value == "0");
     (!is_in_charge() && !is_chosen).then_some(
@@ -49,7 +49,7 @@ fn unit_path(data_dir: &Path) -> PathBuf {
     Path::new(UNITS).join(unit_name(data_dir))
 }
 
-/// The path of the unit from a package.
+/// The path of the unit file that a package installs.
 fn packaged(data_dir: &Path) -> PathBuf {
     Path::new(PACKAGED_UNITS).join(unit_name(data_dir))
 }
@@ -82,8 +82,8 @@ fn plain(path: &Path) -> String {
 
 /// The mount units for a directory and all its parents, whether they exist or not.
 ///
-/// `RequiresMountsFor=` would cover the same units, but is too strict. With it, systemd would never start the
-/// daemon if a disk appeared late, and would stop the daemon for good if a disk briefly disappeared.
+/// `RequiresMountsFor=` would cover the same units, but is too strict. With that setting, systemd would never
+/// start the daemon if a disk appeared late, and would stop the daemon permanently if a disk briefly disappeared.
 fn mounts(dir: &Path) -> String {
     let above = dir.ancestors().filter(|dir| dir.parent().is_some());
     above.map(|dir| format!("{}.mount", escaped(dir))).collect::<Vec<_>>().join(" ")
@@ -152,7 +152,7 @@ fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
     Err(Failure::failed(message))
 }
 
-/// The unit that performs an upgrade. It continues after a power cut.
+/// The unit that performs an upgrade. It resumes the upgrade after a power cut.
 fn upgrade_unit(helper: &Path, data_dir: &Path) -> String {
     format!(
         "[Unit]\n\
@@ -198,7 +198,7 @@ pub(crate) fn install_upgrade(helper: &Path, data_dir: &Path) -> Result<(), Fail
 pub(crate) fn remove_upgrade(data_dir: &Path) {
     let (name, path) = upgrade_name(data_dir);
     if is_in_charge() && path.exists() {
-        // If that fails, the unit finds nothing to do at the next boot.
+        // If disabling fails, the unit starts at the next boot and finds nothing to do.
         let _disabled = systemctl(&["disable", &name]);
         let _removed = fs::remove_file(&path);
         let _reloaded = systemctl(&["daemon-reload"]);
@@ -216,7 +216,7 @@ pub(crate) fn restart(data_dir: &Path) -> Result<(), Failure> {
 /// Writes, enables and starts the unit.
 ///
 /// # Errors
-/// The message of systemctl. The unit is removed again.
+/// The message of systemctl. After an error, the unit is removed.
 pub(crate) fn install(program: &Path, data_dir: &Path) -> Result<(), Failure> {
     let written = write(program, data_dir);
     let started = written.and_then(|()| systemctl(&["enable", "--now", &unit_name(data_dir)]));
@@ -226,8 +226,8 @@ pub(crate) fn install(program: &Path, data_dir: &Path) -> Result<(), Failure> {
     started
 }
 
-/// Rewrites the unit of an existing node for this version and returns its name. The changes take effect when the
-/// daemon starts next.
+/// Rewrites the unit of an existing node for this version and returns its name. The changes take effect the next
+/// time the daemon starts.
 ///
 /// # Errors
 /// When the node has no unit, or systemctl fails.
@@ -257,7 +257,7 @@ fn write(program: &Path, data_dir: &Path) -> Result<(), Failure> {
 }
 
 fn write_unit(path: &Path, text: &str) -> Result<(), Failure> {
-    // Root executes the content, so only root may write to the file, whatever the umask is.
+    // The unit's commands run as root, so only root may write to the file, regardless of the umask.
     let file =
         fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o644).open(path);
     file.and_then(|mut file| file.write_all(text.as_bytes()))

@@ -107,7 +107,7 @@ where
     Ok(entries.into_iter().map(|entry| entry.spec.into()).collect())
 }
 
-/// Translates a request for the native API, and prints the warnings.
+/// Translates a Kubernetes request into a request for the native API, and prints the warnings.
 ///
 /// # Errors
 /// The mistakes in the objects, with their lines.

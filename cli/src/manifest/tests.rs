@@ -184,7 +184,7 @@ fn a_few_lines_cannot_fill_the_memory() {
     refused(&format!("a: {}", nested(100)), "yaml", &deep);
     refused(&format!("{{\"a\": {}}}", nested(100)), "json", &deep);
     refused(&format!("a = {}", nested(75)), "toml", &deep);
-    // The parsers have limits of their own.
+    // At this depth, the limits of the underlying parsers apply.
     refused(&format!("a: {}", nested(10_000)), "yaml", &["line 1: "]);
     refused(&format!("{{\"a\": {}}}", nested(10_000)), "json", &["line 1: "]);
     refused(&format!("a = {}", nested(10_000)), "toml", &["line 1: "]);

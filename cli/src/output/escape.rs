@@ -1,4 +1,4 @@
-//! Escapes foreign text for a terminal: labels, names, errors and output of tasks.
+//! Escapes untrusted text for a terminal: labels, names, errors and output of tasks.
 //!
 //! Characters that move the cursor, change colours or reverse the direction of text are printed as escapes, like
 //! `\n` or `\u{1b}`. Callers decide whether their output is for users or for programs.
@@ -38,8 +38,8 @@ pub(crate) fn lines(text: &str) -> String {
 pub(crate) fn json(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
-        // Any control character below 0x7f is a line break between values, since JSON strings cannot contain such
-        // characters.
+        // Control characters below 0x7f are kept. JSON strings cannot contain them, so they can only be line
+        // breaks between values.
         if c >= '\u{7f}' && is_active(c) {
             out.push_str(&format!("\\u{:04x}", u32::from(c)));
         } else {

@@ -13,8 +13,8 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use crate::exit::Failure;
 
-/// Writes text for users to stdout. Foreign text in it has to be passed through [`escape::one_line`], since a line
-/// break could fake a line of output.
+/// Writes text for users to stdout. Untrusted text in it has to be passed through [`escape::one_line`], since a
+/// line break could fake a line of output.
 ///
 /// # Errors
 /// When stdout is closed, or the disk behind a redirection is full.
@@ -48,7 +48,7 @@ pub(crate) fn raw_error(bytes: &[u8]) {
     let _closed = io::stderr().lock().write_all(bytes);
 }
 
-/// Writes text for users to stderr. Ignores a closed stderr. Foreign text has to be escaped as for [`line`].
+/// Writes text for users to stderr. Ignores a closed stderr. Untrusted text has to be escaped as for [`line`].
 pub(crate) fn note(text: &str) {
     tell(&escape::lines(text));
 }
@@ -72,8 +72,8 @@ fn tell(text: &str) {
     let _closed = writeln!(io::stderr().lock(), "{text}");
 }
 
-/// A message after its title. Further lines are indented, so that foreign text cannot look like a separate
-/// message.
+/// Prefixes a message with its title. Continuation lines are indented, so that untrusted text cannot look like a
+/// separate message.
 fn titled(title: &str, message: &str) -> String {
     format!("{title} {}", escape::lines(message).replace('\n', "\n  "))
 }

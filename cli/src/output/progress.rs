@@ -1,4 +1,5 @@
-//! The progress of a command that waits: a line on a terminal that is updated in place, and nothing elsewhere.
+//! Shows the progress of a waiting command. On a terminal, one line is updated in place. Without a terminal, that
+//! line is not shown.
 //!
 //! Each reason why nothing runs yet is printed once, even without a terminal. All texts are reduced to one line,
 //! since they may contain errors from tasks.
@@ -19,7 +20,7 @@ pub(crate) struct Progress {
     name: String,
 }
 
-/// Lines that change at the same time.
+/// A group of progress lines that are shown at the same time.
 #[derive(Debug, Default)]
 pub(crate) struct Group(MultiProgress);
 

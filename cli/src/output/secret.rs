@@ -5,7 +5,7 @@
 
 use swarm_model::template::written;
 
-/// Replaces a hidden value.
+/// The text that is shown in place of a hidden value.
 pub(crate) const HIDDEN: &str = "********";
 /// Substrings that mark a name as having a secret value.
 const PARTS: [&str; 6] = ["PASSWORD", "PASSWD", "PASSPHRASE", "SECRET", "TOKEN", "CREDENTIAL"];

@@ -1,5 +1,5 @@
-//! Puts the user's terminal into raw mode for a remote program, so that it receives every key. Dropping the value
-//! restores the terminal.
+//! Puts the user's terminal into raw mode for a remote program, so that the program receives every keystroke.
+//! Dropping the [`RawTerminal`] restores the terminal.
 
 use std::io;
 

@@ -24,7 +24,7 @@ pub struct FormerAuthority {
     /// The CA's certificate (DER).
     pub certificate: Vec<u8>,
     /// The successor's certificate (DER), signed by this CA. If this CA's key was lost, an earlier CA signed it. A
-    /// node that was away can follow these certificates to the present CA.
+    /// node that was away can follow these certificates to the current CA.
     pub bridge: Vec<u8>,
     /// Whether certificates from this CA are still accepted, because some members still use them.
     pub trusted: bool,

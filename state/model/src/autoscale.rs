@@ -30,8 +30,8 @@ pub struct Autoscale {
     pub min: u32,
     /// Maximum number of tasks.
     pub max: u32,
-    /// The target for the mean CPU use, as a percentage of each task's reservation. If there is no reservation,
-    /// the task's limit is used; if there is no limit either, one CPU.
+    /// The target for the mean CPU use, as a percentage of each task's reservation. Without a reservation, the
+    /// percentage refers to the task's limit. Without a limit either, it refers to one CPU.
     #[serde(rename = "CPUPercent")]
     pub cpu_percent: u32,
     /// The service scales down only after fewer tasks have been sufficient for this long.
@@ -103,10 +103,11 @@ impl Autoscale {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ScaleState {
-    /// When the cluster recorded that fewer tasks are sufficient. It records this after a quarter of the window.
-    /// `None` if all tasks are needed, or if nothing is recorded yet.
+    /// The time at which the cluster recorded that fewer tasks would be sufficient. The cluster records this after
+    /// a quarter of the window has passed. `None` if all tasks are needed, or if nothing is recorded yet.
     pub low_since: Option<Timestamp>,
-    /// The largest number of tasks that was needed since then.
+    /// The largest number of tasks that was needed since the cluster recorded that fewer tasks would be
+    /// sufficient.
     pub low_most: u32,
     /// When the number of tasks last changed.
     pub scaled_at: Option<Timestamp>,

@@ -86,8 +86,8 @@ impl ClusterSpec {
     }
 }
 
-/// Number of times each role's permanent join token has been replaced. The secrets themselves are never in the
-/// replicated state: managers derive them from the cluster secret and this number.
+/// Number of times each role's permanent join token has been replaced. The token secrets themselves are never in
+/// the replicated state: managers derive them from the cluster secret and this number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -164,13 +164,14 @@ pub struct Cluster {
     /// The epoch, which changes with each recovery of the cluster.
     #[serde(default)]
     pub epoch: Epoch,
-    /// Nodes that were excluded by a recovery, each with its last address, which is used to notify it.
+    /// The nodes that a recovery excluded, each with its last address. The address is used to tell the node that
+    /// it was excluded.
     #[serde(default)]
     pub left_out: BTreeMap<NodeId, String>,
     /// The key for secrets; `None` until the first secret is created.
     #[serde(default)]
     pub sealing_key: Option<SealingKey>,
-    /// The CAs before the present one.
+    /// The CAs before the current one.
     #[serde(default)]
     pub authority: Authority,
 }

@@ -35,7 +35,8 @@ pub fn directory(name: &str) -> String {
 pub struct CompanionSpec {
     /// Unique among the companions and sidecars of its task.
     pub name: Name,
-    /// Whether it has to succeed before the next container starts. Otherwise it runs like a sidecar.
+    /// Whether the container has to complete successfully before the next container starts. If false, it runs like
+    /// a sidecar.
     #[serde(default)]
     pub runs_first: bool,
     /// Name of the image.
@@ -49,16 +50,16 @@ pub struct CompanionSpec {
     /// Environment, by name. Templates are expanded.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
-    /// `user`, `uid`, `user:group` or `uid:gid`; that of the image when unset.
+    /// `user`, `uid`, `user:group` or `uid:gid`; the image's user when unset.
     #[serde(default)]
     pub user: Option<String>,
-    /// Working directory; that of the image when unset.
+    /// Working directory; the image's working directory when unset.
     #[serde(default)]
     pub workdir: Option<String>,
     /// Whether the root file system is read-only.
     #[serde(default)]
     pub read_only: bool,
-    /// Whether it has all capabilities and no system call filter. Its devices are those of the task.
+    /// Whether the container has all capabilities and no system call filter. It has the same devices as the task.
     #[serde(default)]
     pub privileged: bool,
     /// Capabilities in addition to the default ones.

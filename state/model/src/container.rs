@@ -25,7 +25,7 @@ const GATEWAY: &str = "host-gateway";
 
 /// A program in its own container.
 ///
-/// Command, user, directory and environment come from the image unless the program sets them.
+/// Command, user, directory and environment come from the image unless they are set in `program`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -52,20 +52,20 @@ pub struct ContainerSpec {
     pub new_privileges: bool,
     /// The system call filter; the default one when unset.
     pub seccomp: Option<Seccomp>,
-    /// Kernel parameters of its own namespaces, such as `kernel.shmmax`.
+    /// Kernel parameters of the container's own namespaces, such as `kernel.shmmax`.
     pub sysctls: BTreeMap<String, String>,
     /// Resource limits of each process, by name, such as `nofile`.
     pub ulimits: BTreeMap<String, Ulimit>,
-    /// Devices of the node that it can use.
+    /// Devices of the node that the container can use.
     pub devices: Vec<DeviceMapping>,
     /// Additional lines of `/etc/hosts`.
     pub hosts: Vec<HostEntry>,
-    /// Name resolution; the node's when unset.
+    /// DNS settings; the node's settings when unset.
     pub dns: Option<Dns>,
     /// Size of `/dev/shm`; 64 MiB when unset.
     #[serde(rename = "ShmSizeBytes")]
     pub shm_size: Option<Bytes>,
-    /// Its network; the node's when unset.
+    /// The container's network; the node's network when unset.
     pub network: Option<Network>,
     /// Whether the image's own health check is ignored.
     pub no_healthcheck: bool,
@@ -73,7 +73,7 @@ pub struct ContainerSpec {
     pub labels: BTreeMap<String, String>,
     /// Additional containers with their own settings.
     pub companions: Vec<CompanionSpec>,
-    /// Set if it is a standalone container.
+    /// Set only for a standalone container.
     pub standalone: Option<StandaloneSpec>,
 }
 

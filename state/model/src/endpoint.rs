@@ -13,7 +13,7 @@ use crate::word::UnknownWord;
 pub struct EndpointSpec {
     /// What the service's name resolves to in its networks.
     pub mode: EndpointMode,
-    /// How connections to its virtual address and to its ingress ports are distributed.
+    /// How connections to the service's virtual address and to its ingress ports are distributed.
     pub balance: Balance,
 }
 
@@ -49,9 +49,9 @@ pub enum Balance {
     /// Any ready task, at random.
     #[default]
     Random,
-    /// The same task for all connections from one address, whichever node they reach.
+    /// The same task for all connections from one address, regardless of the node at which they arrive.
     Client,
-    /// A task on the node that the connection has reached, if one is ready there.
+    /// A task on the node at which the connection arrived, if that node has a ready task.
     Near,
 }
 

@@ -22,8 +22,8 @@ const FOUNDER_BITS: u32 = 32;
 pub struct Epoch {
     /// Number of the epoch, from 1.
     pub number: u64,
-    /// A random value that the recovery chooses. If two survivors recover the same epoch separately, the marks
-    /// distinguish the two clusters.
+    /// A random value that the recovery chooses. If two survivors recover the same epoch separately, their
+    /// different marks distinguish the two clusters.
     pub mark: u64,
 }
 

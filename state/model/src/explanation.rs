@@ -19,21 +19,21 @@ pub struct Explanation {
     pub service_name: String,
     /// Why no node is suitable for one more task, in one line; empty if a node is suitable.
     pub refusal: String,
-    /// The services for which one more task would wait, regardless of free resources; may be empty.
+    /// The services that an additional task would have to wait for, regardless of free resources; may be empty.
     #[serde(default)]
     pub waits_for: String,
     /// Tasks that do not run, with the reason: those that wait, and those that are not restarted.
     pub waiting: Vec<Waiting>,
-    /// Tasks that can run on one node only, because the data of their volumes are there.
+    /// Tasks that can run on only one node, because that node holds their volume data.
     #[serde(default)]
     pub bound: Vec<Waiting>,
     /// Tasks that are assigned to a node but fail their probes, with the output of the probes.
     #[serde(default)]
     pub unready: Vec<Waiting>,
-    /// The tasks of lower priority that would be stopped for one more task; may be empty.
+    /// The tasks of lower priority that would be stopped to make room for one more task; may be empty.
     #[serde(default)]
     pub preemption: String,
-    /// The result for one more task on each node, the best node first.
+    /// How suitable each node is for one more task, with the best node first.
     pub nodes: Vec<NodeVerdict>,
 }
 
@@ -53,7 +53,7 @@ pub struct Waiting {
     pub until: Option<Timestamp>,
 }
 
-/// The result for one more task on one node.
+/// How suitable one node is for one more task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -76,11 +76,11 @@ pub struct NodeVerdict {
 pub struct Score {
     /// The score for each preference, in order of precedence.
     pub preferences: Vec<PreferenceScore>,
-    /// Whether five tasks of the service failed there within five minutes.
+    /// Whether five tasks of the service failed on the node within five minutes.
     pub last_choice: bool,
     /// Number of tasks of the service there.
     pub service_tasks: u32,
-    /// Number of tasks of all services there.
+    /// Number of tasks of all services on the node.
     pub tasks: u32,
     /// CPU that can still be reserved; only relevant for `binpack`.
     #[serde(rename = "FreeCPUMilli")]
@@ -95,13 +95,14 @@ pub struct Score {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct PreferenceScore {
-    /// `spread`: number of tasks of the service on the nodes with the same value (and the same values for the
-    /// preceding preferences). Fewer are better.
+    /// For `spread`: the number of the service's tasks on all nodes that have the same value as this node, both
+    /// for this preference and for the preceding ones. Fewer is better.
     pub tasks: u32,
     /// The preference, as it is written.
     #[cfg_attr(feature = "schema", schema(value_type = String))]
     pub preference: Preference,
-    /// `spread`: the node's value, empty if it has none. An affinity: its weight if the node meets it, otherwise
-    /// zero. `binpack`: how full the node is, as the sum of CPU and memory in thousandths.
+    /// For `spread`: the node's value, or empty if it has none. For an affinity: the weight if the node matches,
+    /// otherwise zero. For `binpack`: how full the node is, as the sum of its CPU and memory shares in
+    /// thousandths.
     pub value: String,
 }

@@ -15,7 +15,7 @@ use crate::units::Timestamp;
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct Forecast {
-    /// The revision on which it is based, for `if_revision`.
+    /// The revision on which the forecast is based, for `if_revision`.
     pub revision: Revision,
     /// Whether everything has settled by the end of the forecast. If not, the forecast stopped at a limit.
     pub finished: bool,
@@ -25,7 +25,7 @@ pub struct Forecast {
     pub services: Vec<ServiceForecast>,
     /// The steps in order.
     pub steps: Vec<Step>,
-    /// Number of further steps, which are only counted in `services`.
+    /// Number of steps that are omitted from `steps`. They are still counted in `services`.
     pub left_out: u64,
 }
 
@@ -50,8 +50,8 @@ impl Forecast {
 pub enum StepKind {
     /// A task is stopped to make room for one of higher priority.
     Preempt,
-    /// A task is stopped and not replaced. A successful task of a job is not reported as a step, but counted for
-    /// its run.
+    /// A task is stopped and not replaced. A job's task that succeeds is not reported as a step. It is counted in
+    /// the forecast of its run instead.
     Stop,
     /// A task starts.
     Start,
@@ -70,7 +70,8 @@ pub enum StepKind {
 pub struct Step {
     /// Time after the change.
     pub after_ms: u64,
-    /// The batch of its service's update, from 1; 0 if it is not part of an update.
+    /// The batch of the service's update that the step belongs to, starting at 1; 0 if the step is not part of an
+    /// update.
     pub batch: u32,
     /// Its kind.
     pub kind: StepKind,
@@ -88,7 +89,7 @@ pub struct Step {
     pub from: Option<Place>,
     /// The new node of the slot.
     pub to: Option<Place>,
-    /// Why the task waits, or which task it is stopped for; may be empty.
+    /// Why the task waits, or which other task it is stopped to make room for; may be empty.
     pub reason: String,
 }
 
@@ -118,11 +119,11 @@ pub struct ServiceForecast {
     pub turns_back: bool,
     /// The run of a job that begins with the change.
     pub run: Option<RunForecast>,
-    /// The next due time of a scheduled job to which the change refers.
+    /// The next due time, if the service is a scheduled job that the change refers to.
     pub next_run_at: Option<Timestamp>,
 }
 
-/// The forecast for a job's run, whose programs are assumed to succeed.
+/// The forecast for a run of a job. It assumes that the job's programs succeed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -135,7 +136,7 @@ pub struct RunForecast {
     pub reason: String,
     /// Number of slots that must succeed.
     pub completions: u32,
-    /// Number of slots that do succeed.
+    /// Number of slots that are forecast to succeed.
     pub succeeded: u32,
 }
 
@@ -155,7 +156,7 @@ pub struct Move {
     pub from: Place,
     /// The node for its replacement.
     pub to: Place,
-    /// The imbalance that the move reduces.
+    /// The size of the imbalance before the move, which reduces it.
     pub gain: u64,
     /// A description of that imbalance.
     pub reason: String,

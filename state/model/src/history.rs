@@ -14,7 +14,7 @@ pub const HISTORY_MAX: usize = 10;
 /// Maximum size of the texts in these specs in bytes. The newest two specs are always kept.
 pub const HISTORY_BYTES_MAX: usize = 1 << 20;
 
-/// The reason why a service got a spec.
+/// Why a spec became the service's current spec.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub enum Cause {

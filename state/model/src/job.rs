@@ -19,7 +19,8 @@ pub const JOB_DEADLINE_MAX_MS: u64 = 366 * 24 * 3600 * 1000;
 /// Size limit for the reason of a failed run in bytes.
 pub const RUN_REASON_MAX: usize = 8192;
 
-/// Settings of a job besides its number of completions. The restart policy sets attempts and back-off.
+/// Settings of a job other than its number of completions. The number of attempts and the back-off come from the
+/// restart policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
@@ -59,7 +60,7 @@ impl JobPolicy {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub enum RunPhase {
-    /// It has tasks, or its tasks wait for nodes.
+    /// The run has tasks, which may still be waiting for nodes.
     Active,
     /// Every slot succeeded.
     Complete,
@@ -122,7 +123,7 @@ pub struct Run {
     pub template_version: Version,
     /// Number of slots that have to succeed.
     pub completions: u32,
-    /// For a global job: the nodes that were suitable at its start, in order; each has one slot.
+    /// For a global job: the nodes that were suitable when the run started, in order. Each node has one slot.
     pub nodes: Vec<NodeId>,
     /// The numbers of the slots that succeeded, from 1.
     pub succeeded: Ranges,

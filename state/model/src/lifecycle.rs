@@ -26,7 +26,7 @@ pub const POST_FAILED: &str = "its post hook failed: ";
 /// Maximum number of sidecars in one task.
 pub const SIDECARS_MAX: usize = 8;
 
-/// A program that runs before or after the task's own, with the same user, directory and environment.
+/// A program that runs before or after the task's main program, with the same user, directory and environment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]

@@ -45,9 +45,11 @@ pub struct BindSource {
     pub path: String,
     /// Whether the program may only read it.
     pub read_only: bool,
-    /// How later mounts below it are shared between node and container; not at all when unset.
+    /// How mounts that are later made below this path are shared between the node and the container. They are not
+    /// shared when unset.
     pub propagation: Option<Propagation>,
-    /// Whether the node creates the directory if it is missing. If false, a missing path makes it reject the task.
+    /// Whether the node creates the directory if it is missing. If false, the task is rejected when the path is
+    /// missing.
     pub create: bool,
 }
 
@@ -56,7 +58,7 @@ pub struct BindSource {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Propagation {
-    /// None.
+    /// Mounts are not propagated.
     Rprivate,
     /// From the node to the container.
     Rslave,
@@ -90,20 +92,22 @@ pub struct VolumeSource {
     /// The id of the volume. The cluster sets it, and creates the volume if it does not exist.
     #[serde(rename = "VolumeID")]
     pub volume: Option<ObjectId>,
-    /// Its name. Without a name, each task has its own directory, which is removed with the task.
+    /// The volume's name. If the volume has no name, each task has its own directory, which is removed with the
+    /// task.
     pub name: String,
     /// Whether the program may only read it.
     pub read_only: bool,
     /// Whether a new volume stays empty. If false, it is filled with the image's files at the target path.
     pub no_copy: bool,
-    /// The directory or file of the volume that is mounted; the whole volume when unset. Templates are expanded.
+    /// The directory or file within the volume to mount; the whole volume when unset. Templates are expanded.
     pub subpath: Option<String>,
     /// Labels of the volume, if it is declared by this mount.
     pub labels: BTreeMap<String, String>,
-    /// Whether all users may write to the volume if it is empty. A missing subpath is then created.
+    /// Whether the volume is made writable for all users if it is empty. With this setting, a missing subpath is
+    /// also created.
     pub writable_by_all: bool,
-    /// For a volume without a name: mounts of a task with the same key share one directory. It starts empty, and
-    /// all users may write to it.
+    /// For a volume without a name: within a task, all mounts with the same key share one directory. That
+    /// directory starts empty, and all users may write to it.
     pub key: Option<Name>,
 }
 

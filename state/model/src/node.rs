@@ -86,14 +86,14 @@ impl FromStr for Availability {
     }
 }
 
-/// Whether the cluster can reach a node. The leader sets it from gossip, through Raft.
+/// Whether the cluster can reach a node. The leader derives this from gossip and commits it through Raft.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Reachability {
-    /// Not reached since it joined.
+    /// The node has not been reached since it joined.
     #[default]
     Unknown,
     /// Reachable.
@@ -127,7 +127,7 @@ pub struct NodeSpec {
     pub labels: BTreeMap<String, String>,
 }
 
-/// A node's own description, sent at its start.
+/// The description that a node sends of itself when it starts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
@@ -195,7 +195,7 @@ pub struct NodeStatus {
     pub since: Timestamp,
     /// `ip:port` at which peers last reached it. This is only a hint: a node is identified by its key pair.
     pub addr: String,
-    /// The process to which this status belongs.
+    /// The daemon process that this status refers to.
     pub incarnation: Incarnation,
 }
 
@@ -206,7 +206,7 @@ pub struct NodeStatus {
 pub struct Drain {
     /// When it was requested.
     pub since: Timestamp,
-    /// When tasks are stopped even if their replacements do not run yet.
+    /// The time after which tasks are stopped even if their replacements are not running yet.
     pub deadline: Option<Timestamp>,
 }
 
@@ -215,10 +215,11 @@ pub struct Drain {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct CertificateRecord {
-    /// The node's public key, which never changes. The other members refuse certificates for another key. `None`
-    /// until the node has shown its certificate to a leader that records keys.
+    /// The node's public key, which never changes. The other members refuse a certificate for this node that has a
+    /// different key. `None` until the node has shown its certificate to a leader that records keys.
     pub public_key: Option<PublicKey>,
-    /// The number of the CA that has signed its certificate, from 0. See [`crate::authority::Authority`].
+    /// The number of the CA that signed the node's certificate, starting at 0. See
+    /// [`crate::authority::Authority`].
     #[serde(default)]
     pub ca: u64,
 }

@@ -16,7 +16,7 @@ pub struct Place {
     pub id: NodeId,
     /// Its host name; empty if unknown.
     pub hostname: String,
-    /// Whether other nodes have the same host name, so that only the id identifies it.
+    /// Whether other nodes have the same host name, so that only the id identifies this node.
     #[serde(default)]
     pub hostname_shared: bool,
 }

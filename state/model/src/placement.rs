@@ -469,10 +469,11 @@ serde_as_text! { Constraint Preference }
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Placement {
-    /// The node must meet all of them.
+    /// A node must meet all of these constraints.
     #[cfg_attr(feature = "schema", schema(value_type = Vec<String>))]
     pub constraints: Vec<Constraint>,
-    /// In order of precedence; each one applies within the previous one.
+    /// The preferences in order of precedence. Each one only decides among nodes that the previous ones rank
+    /// equally.
     #[cfg_attr(feature = "schema", schema(value_type = Vec<String>))]
     pub preferences: Vec<Preference>,
     /// Maximum number of the service's tasks on one node; 0 is no limit.

@@ -59,7 +59,8 @@ impl FromStr for Protocol {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum PublishMode {
-    /// On the node of each task. The port is in use while the task may still have a process there.
+    /// On the node of each task. The port counts as in use for as long as the task may still have a process on
+    /// that node.
     #[default]
     Host,
     /// On all nodes. Traffic is forwarded to any ready task of the service.

@@ -55,7 +55,7 @@ pub struct Probe {
     /// Time limit of a probe. A probe that exceeds it fails, and its processes are killed.
     #[serde(default = "default_timeout")]
     pub timeout_ms: u64,
-    /// Number of consecutive failures, an interval apart, after which the task is unhealthy.
+    /// Number of consecutive failed probes, one interval apart, after which the task is unhealthy.
     #[serde(default = "default_retries")]
     pub retries: u32,
     /// Failures within this time after the start do not count.

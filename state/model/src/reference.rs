@@ -12,7 +12,7 @@ use crate::name::Name;
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ConfigReference {
-    /// The config. A declaration may give only the name.
+    /// The config's id. A declaration may omit it and give only the name.
     #[serde(rename = "ConfigID", default)]
     pub config: ObjectId,
     /// Its name when the service was created or updated; for display.
@@ -21,7 +21,7 @@ pub struct ConfigReference {
     /// begin with `/`.
     #[serde(default)]
     pub target: String,
-    /// Numeric owner. When unset, it is the task's user, or root in a container.
+    /// Numeric id of the owner. When unset, the owner is the task's user, or root in a container.
     pub uid: Option<u32>,
     /// Numeric group.
     pub gid: Option<u32>,
@@ -39,15 +39,15 @@ pub struct ConfigReference {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct SecretReference {
-    /// The secret. A declaration may give only the name.
+    /// The secret's id. A declaration may omit it and give only the name.
     #[serde(rename = "SecretID", default)]
     pub secret: ObjectId,
     /// Its name when the service was created or updated; for display.
     pub name: String,
-    /// File name below the task's directory for secrets. In a container, an absolute path is possible, too.
+    /// File name below the task's directory for secrets. In a container, it may also be an absolute path.
     #[serde(default)]
     pub target: String,
-    /// Numeric owner. When unset, it is the task's user, or root in a container.
+    /// Numeric id of the owner. When unset, the owner is the task's user, or root in a container.
     pub uid: Option<u32>,
     /// Numeric group.
     pub gid: Option<u32>,
@@ -65,7 +65,7 @@ pub struct SecretReference {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct NetworkReference {
-    /// The network. A declaration may give the name alone.
+    /// The network's id. A declaration may omit it and give only the name.
     #[serde(rename = "NetworkID", default)]
     pub network: ObjectId,
     /// Its name; for display.

@@ -164,7 +164,7 @@ impl RuntimeSpec {
 
 /// A program and its settings, for every runtime.
 ///
-/// Stored and shown in the API's schema as `ProcessSpec`, its name in version 0.1.0.
+/// In storage and in the API's schema, this type is called `ProcessSpec`, which was its name in version 0.1.0.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = ProcessSpec))]
 #[serde(rename = "ProcessSpec", rename_all = "PascalCase", default)]
@@ -189,7 +189,7 @@ pub struct Program {
     pub pre: Option<Hook>,
     /// Runs after the program has ended, regardless of the result.
     pub post: Option<Hook>,
-    /// Programs that run beside it.
+    /// Programs that run alongside the main program.
     pub sidecars: Vec<Sidecar>,
     /// Its mounts. Containers only.
     pub mounts: Vec<Mount>,

@@ -110,20 +110,20 @@ pub struct ServiceSpec {
     /// How tasks are replaced in a rollback.
     #[serde(default, rename = "RollbackConfig")]
     pub rollback: UpdatePolicy,
-    /// Minimum number of tasks that updates, drains, preemption and autoscaling keep running; `None` is no
+    /// Minimum number of tasks that updates, drains, preemption and autoscaling keep running; `None` means no
     /// minimum.
     #[serde(default)]
     pub min_available: Option<Share>,
     /// Settings for the runs of a job.
     #[serde(default)]
     pub job: JobPolicy,
-    /// Schedule of a job; `None` runs it once, when it is created.
+    /// Schedule of a job; with `None`, the job runs once, when it is created.
     #[serde(default)]
     pub schedule: Option<ScheduleSpec>,
-    /// Tasks start only while each of these services runs; a job among them must be complete.
+    /// Tasks start only while all of these services are running. If one of them is a job, it must be complete.
     #[serde(default)]
     pub depends_on: Vec<Name>,
-    /// Adjusts the number of tasks to their CPU use; `None` leaves it as declared.
+    /// Adjusts the number of tasks to their CPU use; with `None`, the declared number is used.
     #[serde(default)]
     pub autoscale: Option<Autoscale>,
     /// How clients reach the tasks.
@@ -317,7 +317,7 @@ pub struct Service {
     pub template_version: Version,
     /// The template, shared with its tasks.
     pub template: Arc<TaskTemplate>,
-    /// Set by `service rm`: its tasks are stopped, then it is deleted.
+    /// Set by `service rm`. The service's tasks are stopped, and then the service is deleted.
     pub removing: bool,
     /// The newest update; `None` before the first one.
     #[serde(default)]

@@ -14,14 +14,15 @@ use crate::id::NodeId;
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StandaloneSpec {
-    /// The node that has its files. The node sets this field when it creates the container.
+    /// The node that holds the container's files. That node sets this field when it creates the container.
     #[serde(rename = "NodeID")]
     pub node: NodeId,
     /// The standard input of its program.
     pub input: Input,
     /// Whether it is removed when its program ends.
     pub auto_remove: bool,
-    /// Notes of the client that created it. Only `swarm.options` has an effect: it holds settings for its node.
+    /// Annotations from the client that created the container. Only `swarm.options` has an effect: it holds
+    /// settings for the container's node.
     pub annotations: BTreeMap<String, String>,
 }
 
@@ -33,8 +34,8 @@ pub enum Input {
     /// It is empty.
     #[default]
     Closed,
-    /// Attached clients write to it, and it never ends.
+    /// Attached clients write to the input, and it is never closed.
     Open,
-    /// It is closed when the input of the first attached client ends, unless it is a terminal.
+    /// The input is closed when the first attached client ends its own input. A terminal is not closed.
     Once,
 }

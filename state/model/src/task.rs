@@ -60,12 +60,13 @@ pub struct TaskStatus {
     /// Process id on its node, while it runs.
     #[serde(rename = "PID")]
     pub pid: Option<u32>,
-    /// How the task ended. While its post hook still runs: how its program ended.
+    /// How the task ended. While the post hook is still running, this says how the main program ended.
     pub exit: Option<ExitStatus>,
     /// The results of its probes; `None` if it has none.
     #[serde(default)]
     pub health: Option<Health>,
-    /// All its published ports if its node chose the number of at least one; otherwise empty.
+    /// If the node chose the number of at least one published port, all published ports of the task. Empty
+    /// otherwise.
     #[serde(default)]
     pub ports: Vec<Port>,
 }
@@ -131,7 +132,7 @@ impl TaskStatus {
     }
 }
 
-/// Why a working task must stop.
+/// Why a task must stop although it has not failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub enum Eviction {
@@ -141,7 +142,7 @@ pub enum Eviction {
         #[serde(rename = "By")]
         by: TaskId,
     },
-    /// A user asked for a rebalance. Expires after [`REBALANCED_WITHIN`].
+    /// A user asked for a rebalance. The eviction expires after [`REBALANCED_WITHIN`].
     Rebalanced {
         /// When the user asked.
         #[serde(rename = "At")]
@@ -181,16 +182,17 @@ pub struct Task {
     pub desired: DesiredState,
     /// The observed status.
     pub status: TaskStatus,
-    /// It is not started before this time.
+    /// The task is not started before this time.
     pub not_before: Option<Timestamp>,
     /// The restarts of its slot.
     pub restart: RestartRecord,
-    /// Set if the task must stop although it works.
+    /// Set if the task must stop although it has not failed.
     pub eviction: Option<Eviction>,
     /// The newest update of its service at the time the task was created.
     #[serde(default)]
     pub update: Option<Revision>,
-    /// When the leader recorded that it runs. Only set if it has a health probe, or if its service was updated.
+    /// When the leader recorded that the task was running. Only set if the task has a health probe, or if its
+    /// service has been updated.
     #[serde(default)]
     pub ran_at: Option<Timestamp>,
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub enum DesiredState {
-    /// Prepared, but not started yet (a restart delay runs).
+    /// Prepared, but not started yet because a restart delay has not elapsed.
     Ready,
     /// Running.
     Running,

@@ -58,8 +58,8 @@ pub struct TaskTemplate {
     /// Time between marking a stopping task as not ready and sending its stop signal.
     #[serde(default)]
     pub drain_delay_ms: u64,
-    /// Published ports; two tasks on one node cannot publish the same port. Without a number, the node chooses
-    /// one.
+    /// Published ports; two tasks on one node cannot publish the same port. If a port has no number, the node
+    /// chooses one.
     #[serde(default)]
     pub ports: Vec<Port>,
     /// What happens when a config or secret that the service uses gets a new version.
@@ -76,10 +76,10 @@ pub struct TaskTemplate {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum OnChange {
-    /// They keep their version until the service is updated.
+    /// The tasks keep their version until the service is updated.
     #[default]
     None,
-    /// The service is updated to the new version by its usual rules.
+    /// The service is updated to the new version according to its update policy.
     Restart,
     /// The running tasks get the new version, and then a signal. The service always uses the newest versions.
     Signal,

@@ -25,7 +25,7 @@ pub enum FailureAction {
     Pause,
     /// The update continues.
     Continue,
-    /// The service returns to the last spec that ran. Only for updates.
+    /// The service returns to the last spec that ran. Not available for rollbacks.
     Rollback,
 }
 
@@ -99,12 +99,12 @@ pub struct UpdatePolicy {
     pub failure_action: Option<FailureAction>,
     /// Maximum share of failed slots, in thousandths.
     pub max_failure_permille: u16,
-    /// The order of replacement. `None` means start-first, or stop-first if the new task only fits in place of the
-    /// old one.
+    /// The order of replacement. `None` means start-first, except that stop-first is used if there is only room
+    /// for the new task once the old one is gone.
     pub order: Option<Order>,
     /// Time limit for a new task to reach Running. A task that exceeds it counts as failed.
     pub start_timeout_ms: u64,
-    /// Slots that are updated first; the others wait until the canary is promoted. Only for updates.
+    /// Slots that are updated first; the others wait until the canary is promoted. Not available for rollbacks.
     pub canary: Option<Share>,
     /// Whether a successful canary is promoted automatically.
     pub auto_promote: bool,

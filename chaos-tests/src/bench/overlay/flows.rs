@@ -69,7 +69,7 @@ pub(super) fn flow([a, b]: [&Host; 2], way: Way) -> Result<(f64, f64)> {
     Ok((gigabits / time.as_secs_f64(), all.as_secs_f64() / gigabits))
 }
 
-/// Measures round trips of 64 bytes to an echo server at `address`.
+/// The CPU time of a thread. `thread` is its directory in `/proc`.
 pub(super) fn echo(
     from: &Namespace,
     there: &Namespace,

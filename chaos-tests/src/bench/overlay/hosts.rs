@@ -28,7 +28,7 @@ pub(super) enum Way {
     Overlay = 77,
 }
 
-/// One of the hosts.
+/// One of the two hosts.
 #[derive(Debug)]
 pub(super) struct Host {
     number: u8,
@@ -81,7 +81,7 @@ impl Host {
         TaskId::from_raw(self.number.into())
     }
 
-    /// Sends a request to its data plane. Any reported problem is an error.
+    /// Sends a request to the host's data plane. Any reported problem is an error.
     pub(super) fn ask(&self, ask: &Request) -> Result<Response> {
         match self.client.ask(ask, PATIENCE)? {
             Response::Done(problems) if !problems.is_empty() => bail!("{}", problems.join("; ")),
@@ -89,7 +89,7 @@ impl Host {
         }
     }
 
-    /// The process of its data plane.
+    /// The process id of the host's data plane.
     pub(super) fn plane(&self) -> u32 {
         self.children[0].id()
     }
@@ -106,7 +106,8 @@ impl Host {
         }
     }
 
-    /// A topology with the tasks of both hosts, and `count` services with `each` tasks on the other host.
+    /// A topology with the tasks of both hosts, plus `count` services that have `each` tasks apiece on the other
+    /// host.
     pub(super) fn topology(&self, other: &Self, count: u32, each: u32) -> Topology {
         let address = |number: u32| Ipv4Addr::from(u32::from_be_bytes([10, 77, 64, 0]) + number);
         let service = |number: u32| {

@@ -19,12 +19,13 @@ use crate::real::Stopwatch;
 use crate::traffic::{can_run, look_up, question};
 
 const WAYS: [Way; 3] = [Way::Veth, Way::Vxlan, Way::Overlay];
-/// Maximum CPU time per gigabit for both hosts together: in seconds, and as a multiple of veth's CPU time.
+/// Two limits on the CPU time per gigabit for both hosts together: one in seconds, and one as a multiple of veth's
+/// CPU time.
 const CPU: f64 = 0.6;
 const CPU_RATIO: f64 = 6.0;
 /// Minimum speed of one connection, in gigabits per second.
 const SPEED: f64 = 3.0;
-/// Maximum round-trip time on top of that of veth.
+/// Maximum amount by which the round-trip time may exceed that of veth.
 const ROUND_TRIP: Duration = Duration::from_micros(80);
 const ANSWER: Duration = Duration::from_millis(1);
 /// The numbers of services and tasks, and the time limits for creating their rules and names.
@@ -77,7 +78,8 @@ pub(super) fn run(runs: usize, report: &mut Report) -> Result<()> {
         met: Some(own <= veth + ROUND_TRIP),
         ..Row::default()
     });
-    // Data planes on one machine slow down each other's changes: see `Watch::listen` in `node/network`.
+    // Remove the second data plane, since data planes on one machine slow down each other's changes. See
+    // `Watch::listen` in `node/network`.
     b.ask(&Request::Remove)?;
     balancing([a, b], runs, report)?;
     names(a, report)
@@ -87,7 +89,8 @@ fn micros(time: Duration) -> String {
     format!("{} µs", time.as_micros())
 }
 
-/// Loads many services, and then replaces their tasks one by one. Measures how long the daemon waits.
+/// Loads many services, and then replaces their tasks one by one. Measures how long the daemon would wait for the
+/// data plane to apply each change.
 fn balancing([a, b]: [&Host; 2], runs: usize, report: &mut Report) -> Result<()> {
     let (mut loads, mut changes) = (Samples::new(), Samples::new());
     let timed = |ask: Request| {

@@ -1,5 +1,5 @@
-//! `decoders`: feeds hostile bytes to every decoder, reproducibly by seed. Prints their cost, and saves the
-//! inputs that broke something.
+//! `decoders`: feeds hostile bytes to every decoder, reproducibly by seed. Prints the cost of each decoder, and
+//! saves the inputs that broke one.
 #![expect(clippy::print_stdout, reason = "this program prints its results")]
 
 use std::num::NonZeroU64;

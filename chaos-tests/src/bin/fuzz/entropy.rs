@@ -1,7 +1,9 @@
-//! Makes the randomness of this process reproducible. tokio's choice among ready branches and the order of hash
-//! maps depend on the system's `getrandom`, which std allows a program to replace.
+//! Makes the randomness of this process reproducible. Both the order of hash maps and tokio's choice among ready
+//! `select!` branches depend on the system's `getrandom`. The standard library allows a program to replace that
+//! function.
 //!
-//! Only this program replaces it. It communicates with nothing outside, so predictable random numbers are safe.
+//! Only this program replaces `getrandom`. The program does not communicate with the outside world, so predictable
+//! random numbers are safe.
 
 use std::ffi::{c_uint, c_void};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 static STATE: AtomicU64 = AtomicU64::new(0x5eed);
 
 /// Runs `act` in a thread of its own, so that its random numbers do not change those of the simulated run. This is
-/// used for the start of logging.
+/// used to initialise logging.
 ///
 /// # Errors
 /// When no thread can be started.

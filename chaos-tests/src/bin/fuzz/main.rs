@@ -140,7 +140,7 @@ fn show(report: &Report) {
     println!("{name} seed={seed} trace={hash:016x} simulated_ms={}", simulated.as_millis());
 }
 
-/// The log of the product, with simulated time.
+/// Sets up the product's logging, with timestamps in simulated time.
 fn log() -> anyhow::Result<()> {
     let Ok(filter) = std::env::var("SWARM_SIM_LOG") else { return Ok(()) };
     let filter: Targets = filter.parse().context("SWARM_SIM_LOG")?;

@@ -24,7 +24,7 @@ pub(crate) struct Runs<'a> {
     pub(crate) seeds: u64,
     /// The scenario; `None` for random faults.
     pub(crate) scenario: Option<&'a str>,
-    /// Whether to repeat each run in another environment, which must not change the result.
+    /// Whether to repeat each run in another environment, to check that the result stays the same.
     pub(crate) twice: bool,
 }
 

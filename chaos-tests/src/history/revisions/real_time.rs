@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::{F, Operation};
 
-/// Returns the highest answered revision at the start of each operation. `late` contains writes whose revision is
-/// only known from the log, so they do not count as answered.
+/// Returns, for each operation, the highest revision that any client had received when the operation began. `late`
+/// contains the writes whose revision is known only from the log. They do not count as answered.
 pub(super) fn check(operations: &[Operation], late: &BTreeSet<usize>) -> Result<Vec<u64>, String> {
     one_write_a_revision(operations)?;
-    // Time, whether it is an answer, and the operation. Within the same microsecond, requests come first, so that
-    // the operations count as concurrent.
+    // Each moment consists of a time, whether it is an answer, and the operation's index. Within the same
+    // microsecond, requests come first, so that the operations count as concurrent.
     let mut moments: Vec<(u64, bool, usize)> = Vec::with_capacity(operations.len() * 2);
     for (at, operation) in operations.iter().enumerate() {
         moments.push((operation.invoked, false, at));

@@ -32,7 +32,8 @@ pub(super) fn check(key: &str, operations: &[Floored<'_>]) -> Result<(), String>
                 return Err(format!("{key} held {held}: {operation}: {why}"));
             }
         }
-        // The replaced value cannot come back, since its write is either known or was used already.
+        // The replaced value cannot reappear: the write that produced it either has a known revision or was
+        // already taken out of `open`.
         holds = operation.value;
         held_since = Some(revision);
     }

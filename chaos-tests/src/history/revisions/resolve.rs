@@ -1,5 +1,5 @@
-//! Compares the writes of a history with the log: none may be missing, unknown, or applied twice. Assigns
-//! revisions to the writes without an answer.
+//! Compares the writes of a history with the log: no write may be missing from the log, unknown to the history, or
+//! applied twice. Assigns revisions to the writes without an answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 

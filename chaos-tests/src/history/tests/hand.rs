@@ -1,4 +1,4 @@
-//! Histories written by hand: all known kinds of wrong answers, and correct ones that look wrong.
+//! Explicitly written histories: all known kinds of wrong answers, and correct answers that look wrong.
 
 use super::notation::{history, log};
 use super::{blindly, by_log, by_revision};

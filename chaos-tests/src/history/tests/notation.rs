@@ -1,5 +1,6 @@
 //! A short notation for histories. `x w1 0-5 @3` writes 1 to x from 0 to 5 µs and is answered with revision 3.
-//! `x r1 6-8 @3` reads that value, and `r-` finds no register. `-?` has an unknown outcome, and `-!` failed.
+//! `x r1 6-8 @3` reads that value, and `r-` finds no register. An end time of `?` marks an unknown outcome, and
+//! `!` marks a failure.
 
 use crate::history::revisions::Written;
 use crate::history::{History, Kind, Record};

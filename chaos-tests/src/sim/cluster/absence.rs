@@ -1,5 +1,5 @@
-//! Changes to machines while they are off, or while their daemons run: addresses, certificates, and free disk
-//! space.
+//! Changes the addresses, certificates and free disk space of machines, either while they are off or while their
+//! daemons run.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use swarm_node::recovery::quarantine::OpenError;
 use super::{Cluster, Kill};
 
 impl Cluster {
-    /// Gives a machine another address. A running daemon continues with it, as if it had noticed the change of its
-    /// network interfaces.
+    /// Gives a machine another address. A running daemon continues with the new address, as if it had noticed the
+    /// change of its network interfaces.
     ///
     /// # Errors
     /// When there is no such machine, or its settings cannot be written.
@@ -27,7 +27,7 @@ impl Cluster {
         if let Ok(node) = self.node(number) {
             node.core().relocate(addr);
         }
-        // A real daemon would find the same address at its next start.
+        // Save the address, since a real daemon would detect it at its next start.
         let config = NodeConfig::load(&machine.dir)?;
         Ok(NodeConfig { advertise: addr, ..config }.save(&machine.dir)?)
     }
@@ -41,8 +41,8 @@ impl Cluster {
         self.world.note(&format!("n{number}: room for {free} bytes"));
         self.disk(number)?.set_free(Some(free));
         let Err(error) = self.boot(number).await else { return Ok(true) };
-        // Check the store's error directly: the source chain of an `OpenError` skips that error and has only its
-        // source.
+        // Check the store's error directly. The source chain of an `OpenError` omits the store's error and goes
+        // straight to its cause.
         let reason: &(dyn std::error::Error + 'static) = match error.downcast_ref() {
             Some(OpenError::Store(error)) => error,
             Some(_) | None => error.as_ref(),
@@ -52,7 +52,7 @@ impl Cluster {
         Ok(false)
     }
 
-    /// Passes each renewed certificate of the node to the network immediately.
+    /// Registers each renewed certificate of the node with the simulated network as soon as it is issued.
     pub(super) fn follow_certificate(&self, node: &Node) {
         let (network, core) = (self.network.clone(), node.core().clone());
         let clock = Arc::clone(&core.clock);

@@ -1,15 +1,16 @@
 //! Invariant M: the term and the log of a node never go back, not even after a power cut. The applied revision
 //! never goes back within an incarnation.
 //!
-//! A node may show a term or record shortly before writing it to its own disk. At that moment, the node has not
-//! told any other node about it, or a majority of the others has stored it. After a power cut, the node is
-//! therefore compared with its state a few polls earlier.
+//! A node's status may show a term or record shortly before the node writes it to its own disk. This is safe,
+//! because either no other node has been told about it yet, or a majority of the other nodes has already stored
+//! it. After a power cut, the node is therefore compared with its state a few polls earlier.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::Verdict;
 
-/// Number of polls after which the shown state must be on disk. That many polls take longer than two syncs.
+/// Number of polls after which a state that a node has shown must be on its disk. These polls together take longer
+/// than two syncs.
 const LOOKS_TO_DISK: usize = 3;
 
 /// The position of a node.

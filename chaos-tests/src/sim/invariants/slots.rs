@@ -1,14 +1,14 @@
-//! Invariant O: at most one task runs per slot on nodes that the leader reaches, except while the older task is
-//! being told to stop. A leader without a majority cannot stop tasks, so the invariant is not checked in that
-//! case.
+//! Invariant O: among the nodes that the leader can reach, at most one task runs per slot, except while the older
+//! task is being told to stop. A leader without a majority cannot stop tasks, so the invariant is not checked in
+//! that case.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::id::{ServiceId, TaskId};
 use swarm_model::slot::Slot;
 
-/// Maximum time for which two tasks of a slot may run: the delivery of the stop signal, the grace period, and the
-/// recovery of a lost session.
+/// Maximum time for which two tasks of a slot may run together. It covers the delivery of the stop signal, the
+/// grace period, and the recovery of a lost session.
 const OVERLAP_MAX_MS: u64 = 15_000;
 
 /// A running task on a machine that the leader reaches.

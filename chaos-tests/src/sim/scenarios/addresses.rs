@@ -13,9 +13,9 @@ use super::until_settled;
 use crate::sim::cluster::Kill;
 use crate::sim::run::Run;
 
-/// A node joins, and the others lose power before they have stored that the join is committed. They get new
-/// addresses, and start once while the new node is unreachable. They must still know its address at the next
-/// start, although their replicas do not list it.
+/// A node joins, and the others lose power before they have recorded that the join is committed. These other nodes
+/// get new addresses, and start once while the new node is unreachable. At their next start, they must still know
+/// the new node's address, although their replicas do not list that node.
 pub(super) fn newest_stays(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let moving = run.cluster.numbers();

@@ -23,17 +23,18 @@ use crate::sim::run::Run;
 
 /// Time limit for all nodes to have certificates of the new CA.
 const REPLACED_WITHIN: Duration = Duration::from_secs(60);
-/// How long an attacker with the first CA's key tries to reach a node that comes back.
+/// How long an attacker with the first CA's key tries to reach a node that has come back.
 const BOTHERED: Duration = Duration::from_secs(8);
-/// The days to which the clocks advance while the worker is away. The other nodes renew their certificates after
-/// the first step.
+/// The two steps, in days, to which the clocks advance while the worker is away. The other nodes renew their
+/// certificates after the first step.
 const ABSENCE: [i64; 2] = [60, 100];
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
-/// More than the interval at which running nodes check their certificates.
+/// Longer than the interval at which running nodes check their certificates.
 const RENEWED: Duration = Duration::from_secs(15);
 
-/// The leader dies while it hands out the new key, and while nodes report their new certificates. The second
-/// replacement begins during the first. A manager and a worker miss both. An attacker has the key of the first CA.
+/// The leader dies while it hands out the new key, and again while nodes report their new certificates. A second
+/// CA replacement begins during the first. A manager and a worker miss both replacements. An attacker has the key
+/// of the first CA.
 pub(super) fn replaced_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -92,9 +93,9 @@ pub(super) fn replaced_while_leaders_die(run: &mut Run) -> BoxFuture<'_, anyhow:
     .boxed()
 }
 
-/// Scenario 58 of the catalogue: the CA is replaced while the leader and another manager, perhaps with the worker,
-/// are cut off from the majority. The minority cannot replace the CA itself, and gets new certificates once the
-/// partition heals.
+/// Scenario 58 of the catalogue: the CA is replaced while the leader and another manager (and perhaps the worker)
+/// are cut off from the majority. The minority cannot replace the CA on its own, and gets new certificates once
+/// the partition heals.
 pub(super) fn replaced_during_a_partition(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 12).await?;
@@ -192,7 +193,7 @@ fn number(run: &Run) -> anyhow::Result<u64> {
     Ok(view.cluster.as_ref().context("the view has no cluster")?.authority.number)
 }
 
-/// Begins replacement `wanted`, unless that has happened.
+/// Begins the CA replacement with the number `wanted`, unless it has already begun.
 async fn begin(run: &mut Run, wanted: u64) -> anyhow::Result<()> {
     let mut last = None;
     for _ in 0..50 {
@@ -216,7 +217,7 @@ async fn until_replaced(run: &Run, absent: &[u32]) -> anyhow::Result<()> {
     wait_until(&run.cluster, what, REPLACED_WITHIN, || replaced(run, absent)).await
 }
 
-/// Whether all nodes but `absent` have certificates of the present CA, all managers have its key, and no earlier
+/// Whether all nodes but `absent` have certificates of the current CA, all managers have its key, and no earlier
 /// CA is valid.
 fn replaced(run: &Run, absent: &[u32]) -> Result<(), String> {
     let text = |error: anyhow::Error| error.to_string();

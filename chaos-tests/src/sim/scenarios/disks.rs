@@ -51,7 +51,7 @@ pub(super) fn failing(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
 }
 
 async fn until_ended(run: &mut Run, number: u32) -> anyhow::Result<()> {
-    // Workers write little. This change causes writes to every table.
+    // Workers write little to disk, so create a service, which causes writes to every table.
     let extra = run.chance.wide();
     create(run, &format!("extra-{extra:x}"), 5).await?;
     let node = run.cluster.node(number)?;

@@ -24,8 +24,8 @@ const TOLD_WITHIN: Duration = Duration::from_secs(30);
 /// Time for the other machines to receive the changes of a machine.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(30);
 
-/// The cluster was copied while it was stopped or running, and the copies ran as well. One of their disks replaces
-/// the disk of an original machine.
+/// The cluster was copied while it was stopped or running, and the copies ran as a separate cluster. The disk of
+/// one copy then replaces the disk of an original machine.
 pub(super) fn disk_of_a_clone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -58,7 +58,7 @@ pub(in crate::sim) async fn take_disk_of_a_clone(run: &mut Run) -> anyhow::Resul
     let mut copies = run.cluster.run_apart(copies, writes).await?;
     let victim = *run.chance.pick(&numbers).context("there is no machine")?;
     kill_replaceable(&mut run.cluster, victim).await?;
-    // The machine starts while the others run, or all start together.
+    // Either the machine starts while the others are running, or all machines start together.
     let mut starting = vec![victim];
     if run.chance.percent(50) {
         let rest: Vec<_> = others(run, &[victim]).into_iter().map(|it| (it, Kill::Power)).collect();
@@ -86,7 +86,8 @@ pub(super) fn one_against_one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>
         run.chance.shuffle(&mut numbers);
         let (foreign, original, late) = (numbers[0], numbers[1], numbers[2]);
         kill_replaceable(&mut run.cluster, foreign).await?;
-        // After a power cut, the node would not know which of its last records were committed.
+        // Only the process of `original` is killed: after a power cut, that node would not know which of its last
+        // records were committed.
         run.cluster.kill_together(&[(original, Kill::Process), (late, Kill::Power)]).await?;
         run.cluster.restore(
             foreign,
@@ -125,8 +126,9 @@ pub(super) fn majority_went_back(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
 }
 
 /// One voter gets an old copy of its disk and continues with voters that were off. Together they form a majority
-/// that lacks committed records. Then the other voters are restarted, or reconnected if they kept running. Those
-/// voters must report the lost records. No other writes may happen in the meantime.
+/// that lacks committed records. Then the remaining voters, which still have those records, are restarted (or
+/// reconnected if they kept running). They must report the lost records. No other writes may happen in the
+/// meantime.
 pub(in crate::sim) async fn majority_goes_back(run: &mut Run) -> anyhow::Result<()> {
     write(run, "before").await?;
     until_settled(run, 30).await?;
@@ -146,7 +148,7 @@ pub(in crate::sim) async fn majority_goes_back(run: &mut Run) -> anyhow::Result<
     for number in 0..run.chance.between(0, 20) {
         last = write(run, &format!("acknowledged-{number}")).await?;
     }
-    // Time for writing the commit position.
+    // Give the nodes time to write the commit position to disk.
     sleep(run.chance.millis(100, 2000)).await;
     let holders = others(run, &back);
     let runs_on = run.chance.percent(75);
@@ -194,8 +196,8 @@ async fn until_told(run: &mut Run, number: u32) -> anyhow::Result<Loss> {
     }
 }
 
-/// Restores all links. In most runs, the nodes' programs cannot compare their logs at first, as in version 0.1.0.
-/// Until they can, the only protection is that a node refuses to truncate committed records.
+/// Restores all links. In most runs, the nodes at first behave like version 0.1.0, which cannot compare logs.
+/// During that time, the only protection is that a node refuses to truncate committed records.
 async fn heal_beside_older_programs(run: &mut Run) -> anyhow::Result<()> {
     let older = run.chance.percent(70);
     let numbers = run.cluster.numbers();

@@ -30,7 +30,8 @@ pub(super) const PRIZES: [Method; 6] = [
     Method::Exec,
 ];
 
-/// The copy of a removed manager tries to come back as itself, as a member that is off, and as a new manager.
+/// A copy of a removed manager tries to rejoin under three identities: its own, that of a member that is off, and
+/// that of a new manager.
 pub(super) fn with_the_key_of_the_ca(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -104,7 +105,8 @@ pub(super) fn as_a_leading_worker(run: &mut Run) -> BoxFuture<'_, anyhow::Result
     .boxed()
 }
 
-/// Whether the call reached its handler. A refusal as malformed counts, since the call contains no request.
+/// Whether the call reached its handler. A call that is refused as malformed counts as served, since these calls
+/// have no valid request body.
 pub(super) fn is_served(answer: &Result<(), CallError>) -> bool {
     match answer {
         Ok(()) => true,

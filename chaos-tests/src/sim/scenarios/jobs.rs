@@ -108,8 +108,8 @@ pub(super) async fn until_complete(run: &Run, id: ServiceId, number: u64) -> any
 const DAY_MS: i64 = 24 * 3600 * 1000;
 const HOUR_MS: u64 = 3600 * 1000;
 
-/// Hourly jobs while there is no majority for a day. Each job makes up for missed runs according to its option.
-/// This happens only once, although the leader changes in the meantime.
+/// Hourly jobs in a cluster that has no majority for a day. Each job catches up on missed runs according to its
+/// catch-up policy. It does so only once, even though the leader changes in the meantime.
 pub(super) fn schedule_day_without_quorum(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         program(run, Duration::from_millis(200));
@@ -151,7 +151,7 @@ pub(super) fn schedule_day_without_quorum(run: &mut Run) -> BoxFuture<'_, anyhow
                 .iter()
                 .map(|id| {
                     let runs = || view.runs_of(*id);
-                    // A run is skipped if it is due while a missed run is being made up.
+                    // A run is skipped if it becomes due while the job is catching up on a missed run.
                     let over = |run: &JobRun| match run.phase {
                         RunPhase::Complete | RunPhase::Skipped { .. } => true,
                         RunPhase::Active

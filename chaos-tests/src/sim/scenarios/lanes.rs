@@ -16,7 +16,7 @@ use super::{goes_on, heal_and_settle, leader_of, new_leader, others, until_settl
 const LEAST_WRITES: u64 = 5;
 const CUT: &str = "with a lane cut";
 
-/// A node without gossip is reported as down. It keeps its vote, and the leader does not change.
+/// A node whose gossip lane is blocked is reported as down. It keeps its vote, and the leader does not change.
 pub(super) fn gossip(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -39,8 +39,8 @@ pub(super) fn gossip(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// A leader without a raft lane is replaced although the others see it as alive. Blocking a follower's raft lane
-/// has no effect.
+/// A leader whose raft lane is blocked is replaced, although the others see it as alive. Blocking a follower's
+/// raft lane has no effect.
 pub(super) fn raft(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);

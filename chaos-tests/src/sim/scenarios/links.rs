@@ -18,7 +18,7 @@ use super::{
 /// Minimum number of acknowledged writes during the fault, for the run to be meaningful.
 const LEAST_WRITES: u64 = 5;
 
-/// Runs clients for a while with links like `link`.
+/// Runs clients for a while, with every link behaving like `link`.
 async fn live_with(run: &mut Run, link: Link) -> anyhow::Result<()> {
     run.start_clients(4);
     sleep(run.chance.millis(500, 2000)).await;

@@ -50,7 +50,7 @@ pub(in crate::sim) async fn until_well(run: &mut Run) -> anyhow::Result<()> {
     loop {
         run.cluster.restart_on_request().await?;
         run.cluster.world.check()?;
-        // A node that has just started may still detect that its replica cannot be trusted.
+        // A node that has just started may yet detect that its replica cannot be trusted.
         let Err(wrong) = well(&run.cluster).and_then(|()| settled(&run.cluster)) else {
             return Ok(());
         };
@@ -136,8 +136,7 @@ pub(super) fn two_of_five(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     .boxed()
 }
 
-/// A damaged node cannot recover while the others have no majority without it. It recovers once they have a
-/// majority again.
+/// A damaged node cannot recover while the other nodes lack a majority. It recovers once they have one again.
 pub(super) fn without_a_majority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -163,7 +162,7 @@ pub(super) fn without_a_majority(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
     .boxed()
 }
 
-/// All tables are lost, but the identity remains. The node must not be taken for a new one.
+/// All tables are lost, but the identity remains. The node must not be mistaken for a new one.
 pub(super) fn emptied(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
@@ -185,9 +184,9 @@ pub(super) fn emptied(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
 pub(super) fn old_copy(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
-        // The copy is made while the node runs or while it is down. If the node is down, the other nodes learn of
-        // its next start. If the node is running, it must be a follower, because only the leader knows which
-        // records a follower had.
+        // The copy is made either while the node is down or while it runs. An old copy of a stopped node can be
+        // detected, because the other nodes learn of the node's next start. A running node has to be a follower
+        // for this test, because only the leader knows which records a follower had.
         let live = run.chance.percent(50);
         let leading = leader_of(run)?;
         let victim = if live { others(run, &[leading])[0] } else { victim(run)? };
@@ -285,7 +284,7 @@ pub(super) fn killed_at_each_step(run: &mut Run) -> BoxFuture<'_, anyhow::Result
     .boxed()
 }
 
-/// While a voter is down, all other voters that it knows are replaced and then killed.
+/// While a voter is down, all the other voters that it knows of are replaced and then killed.
 pub(super) fn voters_gone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let spec = ClusterSpec { max_voters: 3, ..ClusterSpec::default() };
@@ -299,7 +298,7 @@ pub(super) fn voters_gone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
         let back = going[0];
         for number in &going {
             run.cluster.kill(*number, Kill::Power).await?;
-            // The last one is not replaced, since no standby manager is left.
+            // The last voter to be killed is not replaced, since no standby manager is left.
             if *number != leading {
                 until_voters(run, |voters| !voters.contains(number)).await?;
             }

@@ -22,7 +22,8 @@ use crate::sim::run::Run;
 /// Maximum number of voters of a cluster.
 const MOST: u32 = 7;
 
-/// One manager becomes seven, three of them fail for a while, and then one remains, all under load.
+/// The cluster grows from one manager to seven, three of them fail for a while, and then it shrinks back to one,
+/// all under load.
 pub(super) fn one_seven_one(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(5);
@@ -87,12 +88,13 @@ pub(super) fn promoted_and_alone(run: &mut Run) -> BoxFuture<'_, anyhow::Result<
 }
 
 /// As many voters die as the cluster tolerates, including the leader. A manager then leaves while the dead voters
-/// are still recorded as ready. Dead nodes must get neither the leadership nor a majority of the votes.
+/// are still recorded as ready. A dead node must not be handed the leadership, and dead nodes must not end up as a
+/// majority of the voters.
 pub(super) fn leaves_after_deaths(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(3);
         let leading = leader_of(run)?;
-        // Among equal voters, the lowest ids keep their votes.
+        // Among otherwise equal voters, those with the lowest ids keep their votes.
         let mut rest = others(run, &[leading]);
         rest.sort_by_key(|number| run.cluster.id(*number).ok());
         let living = rest.split_off(rest.len() / 2 - 1);
@@ -112,7 +114,8 @@ pub(super) fn leaves_after_deaths(run: &mut Run) -> BoxFuture<'_, anyhow::Result
     .boxed()
 }
 
-/// Waits until the maximum number of voters for `managers` managers is reached, and then lets the load continue.
+/// Waits until the cluster has as many voters as are possible with `managers` managers, and then lets the load
+/// continue.
 async fn votes(run: &Run, managers: u32) -> anyhow::Result<()> {
     let wanted = if managers.is_multiple_of(2) { managers - 1 } else { managers };
     let limit = Duration::from_secs(30);

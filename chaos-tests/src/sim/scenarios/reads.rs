@@ -11,10 +11,11 @@ use tokio::time::sleep;
 use super::super::run::Run;
 use super::{create, leader_of, new_leader, others, until_settled};
 
-/// Longer than a leader remains leader without contact to the others.
+/// Longer than a leader can stay leader without contact with the other nodes.
 const UNTIL_DEPOSED: Duration = Duration::from_secs(3);
 
-/// First a follower misses a write, then a leader that still considers itself the leader.
+/// The disconnected node misses a write. It is a follower in the first round, and a leader that still believes
+/// that it leads in the second.
 pub(super) fn cut_off(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         let leader = leader_of(run)?;

@@ -17,11 +17,11 @@ use crate::sim::converge::settled;
 use crate::sim::faults::leader;
 use crate::sim::run::Run;
 
-/// Time for the kept nodes to follow the survivor, and for the excluded ones to learn of it.
+/// Time for the kept nodes to follow the survivor, and for the excluded ones to learn that they were excluded.
 const KNOWN_WITHIN: Duration = Duration::from_secs(70);
 
-/// Two of three managers are lost. The survivor and the workers continue without restarting a task. The lost ones
-/// are fenced, separately and together.
+/// Two of three managers are lost. The survivor and the workers continue without restarting a task. The lost
+/// managers are fenced, whether they return separately or together.
 pub(super) fn majority_lost(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         create(run, "web", 10).await?;
@@ -30,7 +30,8 @@ pub(super) fn majority_lost(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> 
         sleep(run.chance.millis(500, 4000)).await;
         run.stop_clients().await?;
         until_settled(run, 30).await?;
-        // Records that the survivor does not have yet would be lost, which is expected.
+        // Let the survivor catch up. Any records that it does not have yet would be lost, which is expected in a
+        // recovery.
         sleep(Duration::from_secs(3)).await;
         let mut managers: Vec<u32> = run.cluster.numbers().into_iter().take(3).collect();
         run.chance.shuffle(&mut managers);
@@ -96,7 +97,7 @@ async fn come_back(run: &mut Run, survivor: u32, lost: [u32; 2]) -> anyhow::Resu
             "n{number} participates although it is fenced"
         );
         run.cluster.world.count("check: fenced");
-        // The daemon of a fenced node stops its tasks. The simulation does it here.
+        // A real daemon stops its tasks when its node is fenced. The simulation stops them here with a power cut.
         run.cluster.kill(number, Kill::Power).await?;
     }
     Ok(())

@@ -16,7 +16,7 @@ use crate::sim::cluster::Kill;
 use crate::sim::converge::wait_until;
 use crate::sim::run::Run;
 
-/// Time for the members to meet the removed manager.
+/// Time for the members to come into contact with the removed manager.
 const MET_WITHIN: Duration = Duration::from_secs(70);
 
 /// No member follows the removed manager: neither one that missed the removal, nor one that joins later.

@@ -21,14 +21,14 @@ const MEMBERS_MAX: usize = 7;
 /// The directory for snapshots on every simulated disk, and the extension of an incomplete one.
 const SNAPSHOTS: &str = "/data/store/snapshots";
 const UNFINISHED: &str = "tmp";
-/// Number of kills during a snapshot. If none of them has interrupted the writing of the file, more follow, up to
-/// the maximum.
+/// Number of kills during a snapshot. If none of them has interrupted the writing of the file, more kills follow,
+/// up to `KILLS_MAX`.
 const KILLS: u32 = 5;
 const KILLS_MAX: u32 = 15;
 /// Number of changes to the disk while a snapshot is written: header, content, sync, rename and so on.
 const CHANGES: u32 = 6;
 
-/// Scenario 23 of the catalogue: a daemon without free memory is killed while it writes a snapshot.
+/// Scenario 23 of the catalogue: a daemon runs out of memory and is killed while it writes a snapshot.
 pub(super) fn cut_short(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(5);
@@ -79,7 +79,8 @@ pub(super) fn members_and_partitions(run: &mut Run) -> BoxFuture<'_, anyhow::Res
     async move {
         run.start_clients(5);
         for _ in 0..6 {
-            // New members contact the first machine, and the number of the last one must not be reused.
+            // Spare the first machine, which new members contact, and the last one, whose number must not be
+            // reused.
             let numbers = run.cluster.numbers();
             let middle: Vec<u32> = numbers[1..numbers.len() - 1].to_vec();
             let away = *run.chance.pick(&middle).context("there is no other node")?;

@@ -1,5 +1,5 @@
 //! Standby managers. One of them replaces a voter that has failed, preferably in the same zone, so that the voters
-//! stay spread. A standby also takes over a vote when a zone has no voter while another has several.
+//! stay spread. A standby also becomes a voter if its zone has no voter while another zone has several.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -84,8 +84,9 @@ async fn run_on(run: &Run, service: ServiceId, numbers: &[u32]) -> anyhow::Resul
     .await
 }
 
-/// A worker that becomes a manager takes the place of another node in the group. A node that leaves frees its
-/// place, and a node that was down for a long time returns without a place.
+/// The leader replicates to a group with a limited number of places. A worker that becomes a manager takes the
+/// place of another node in that group. A node that leaves frees its place, and a node that was down for a long
+/// time returns without a place.
 pub(super) fn places_change_hands(run: &mut Run) -> BoxFuture<'_, anyhow::Result<()>> {
     async move {
         run.start_clients(4);

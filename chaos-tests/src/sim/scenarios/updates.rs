@@ -54,7 +54,7 @@ pub(super) async fn change_leaders(run: &mut Run) -> anyhow::Result<()> {
         let Some(old) = leader(&run.cluster) else { continue };
         if run.chance.percent(50) {
             let node = run.cluster.node(old)?;
-            // The leader is checked at the end of the scenario.
+            // The result is ignored, since the leader is checked at the end of the scenario.
             drop(node.core().consensus.transfer_leadership(|_| true).await);
         } else {
             let kind = if run.chance.percent(50) { Kill::Process } else { Kill::Power };
@@ -190,7 +190,8 @@ pub(super) fn drained_while_paused(run: &mut Run) -> BoxFuture<'_, anyhow::Resul
         })
         .await?;
         drains::set(run, drained, Availability::Active).await?;
-        // While the update is paused, the tasks do not have the declared version.
+        // Go back to the first version, since the tasks do not match the declared version while the update is
+        // paused.
         let good = spec("first");
         agree(run, Op::UpdateService { id, version: None, spec: good, steered: true }).await?;
         run.settle().await

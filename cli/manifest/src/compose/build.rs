@@ -19,7 +19,8 @@ use super::section::Section;
 pub struct Build {
     /// The service that uses the image.
     pub service: Name,
-    /// Whether the image is built even without `--build`: the service names no image, or has `pull_policy: build`.
+    /// Whether the image is built even without `--build`, which is the case if the service names no image or has
+    /// `pull_policy: build`.
     pub is_needed: bool,
     /// The build context: a directory or a URL.
     pub context: PathBuf,
@@ -51,7 +52,8 @@ pub struct Build {
 }
 
 impl Scope<'_> {
-    /// The build of the service `field` of `file`, if it has one. `folder` is the project directory.
+    /// The build of the service that `field` declares in `file`, if the service has one. `folder` is the project
+    /// directory.
     pub(super) fn build(
         &self,
         field: &Field,

@@ -15,7 +15,7 @@ use super::place::{Fault, Notes};
 use super::section::Section;
 use crate::quantity;
 
-/// The CPU architectures of nodes, by Docker's platform names.
+/// Maps Docker's platform names to the CPU architectures that nodes report.
 const PROCESSORS: [(&str, &str); 6] = [
     ("amd64", "x86_64"),
     ("x86_64", "x86_64"),
@@ -158,7 +158,7 @@ pub(super) fn restart(
     }
 }
 
-/// Reads a condition of `deploy.restart_policy`. Many files use the values of `restart` there.
+/// Reads a condition of `deploy.restart_policy`. Many files put values of the `restart` key there.
 fn condition(text: &str) -> Result<RestartCondition, String> {
     match text {
         "always" | "unless-stopped" => Ok(RestartCondition::Any),
@@ -187,7 +187,7 @@ fn simple_restart(text: &str) -> Result<RestartPolicy, String> {
     Ok(RestartPolicy { condition, max_attempts, ..RestartPolicy::default() })
 }
 
-/// The rules of updates or rollbacks in `key`.
+/// Reads the update or rollback policy under `key`.
 pub(super) fn update(deploy: &Section<'_>, key: &str, notes: &mut Notes) -> UpdatePolicy {
     let (section, default) = (deploy.section(key, UPDATE, notes), UpdatePolicy::default());
     UpdatePolicy {

@@ -6,8 +6,8 @@ use super::variables::replace;
 /// A function that looks up the value of a variable.
 pub(super) type Values<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// The variables of a file in file order. A name without `=` takes its value from `values`. Values may use the
-/// variables above them.
+/// The variables of a file, in the order in which they appear. A name without `=` takes its value from `values`.
+/// Values may use the variables above them.
 ///
 /// # Errors
 /// The number of the invalid line, and the reason.
@@ -123,7 +123,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The text up to the closing quote, and the rest after that quote. The backslash of an escaped quote is dropped.
+/// Splits `text` at the closing quote, into the quoted text and the rest. The backslash of an escaped quote is
+/// dropped.
 fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
     let mut inside = String::new();
     let mut chars = text.char_indices();
@@ -141,7 +142,7 @@ fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
     None
 }
 
-/// Replaces shell escapes like `\n`. Others stay as they are.
+/// Replaces shell escapes like `\n`. Other backslash sequences are left unchanged.
 fn unescaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut chars = text.chars();
@@ -156,7 +157,7 @@ fn unescaped(text: &str) -> String {
             Some('t') => out.push('\t'),
             Some('\\') => out.push('\\'),
             Some('"') => out.push('"'),
-            // Variables are replaced afterwards.
+            // The dollar sign is doubled so that it survives the variable substitution that follows.
             Some('$') => out.push_str("$$"),
             other => out.extend(['\\'].into_iter().chain(other)),
         }

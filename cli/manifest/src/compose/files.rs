@@ -23,7 +23,7 @@ struct File {
     mode: u32,
 }
 
-/// The name of the object that an item of a service's `configs` or `secrets` uses.
+/// The name of the config or secret that an item of a service's `configs` or `secrets` refers to.
 pub(super) fn source(item: &Item) -> Option<&str> {
     item.field("source").unwrap_or(item).scalar()
 }

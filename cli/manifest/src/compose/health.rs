@@ -47,12 +47,12 @@ pub(super) fn health(service: &Section<'_>, notes: &mut Notes) -> Health {
     Health::Own(timing.probe(command))
 }
 
-/// The command of a test; `None` for `NONE`.
+/// The command in `healthcheck.test`; `None` for `NONE`.
 fn test(item: &Item) -> Result<Option<Vec<String>>, Fault> {
     let Value::List(_) = &item.value else { return Ok(Some(docker::health::shell(item.text()?))) };
     let words = item.texts()?;
     match words.as_slice() {
-        // Docker appends all strings to `sh -c`, so the shell gets the further ones as `$0`, `$1` and so on.
+        // Docker appends all strings to `sh -c`, so the strings after the script become `$0`, `$1` and so on.
         [kind, script, further @ ..] if kind == "CMD-SHELL" => {
             let mut command = docker::health::shell(script);
             command.extend(further.iter().map(|word| literal(word)));

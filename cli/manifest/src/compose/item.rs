@@ -33,7 +33,7 @@ pub(super) struct Field {
 }
 
 impl Item {
-    /// The tree of a file. `replace` returns the new text of a scalar that has variables.
+    /// Converts the parsed tree of a file. `replace` returns the new text of a scalar that contains variables.
     pub(super) fn new(
         node: tree::Node,
         file: &Place,

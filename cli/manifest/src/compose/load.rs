@@ -12,13 +12,13 @@ use super::place::{Fault, Notes, Place};
 use super::variables::{Variables, replace};
 use crate::yaml;
 
-/// The file with variables beside a Compose file.
+/// The file of variables in the same directory as a Compose file.
 const DOT_ENV: &str = ".env";
 /// The warning about unset variables.
 const UNSET: &str = "these variables are not set, and count as empty";
 /// Maximum length of a chain of files that include or extend each other.
 const DEPTH_MAX: usize = 16;
-/// The lists of objects that an included file adds.
+/// The top-level keys to which an included file adds its objects.
 const LISTS: [&str; 5] = ["services", "networks", "volumes", "configs", "secrets"];
 
 /// Reads files and records their errors.
@@ -27,7 +27,7 @@ pub(super) struct Loader<'a, 'n> {
     pub(super) notes: &'n mut Notes,
     /// Whether variables are replaced.
     pub(super) replaces: bool,
-    /// The files that others extend, by path. Their variables are replaced.
+    /// The files that other files extend, by path, with their variables already substituted.
     pub(super) extended: BTreeMap<PathBuf, Option<Item>>,
 }
 
@@ -41,7 +41,7 @@ struct Context<'a> {
     ancestors: Vec<PathBuf>,
 }
 
-/// The services of a file, which others extend.
+/// The services of a file that another file extends.
 struct Base {
     services: Item,
     folder: PathBuf,
@@ -49,7 +49,7 @@ struct Base {
 }
 
 impl<'a> Loader<'a, '_> {
-    /// The tree of several files, each merged into the earlier ones.
+    /// Loads several files into one tree, merging each file into the earlier ones.
     pub(super) fn project(
         &mut self,
         files: &[PathBuf],
@@ -196,7 +196,7 @@ impl<'a> Loader<'a, '_> {
         Some(all)
     }
 
-    /// Merges services into those that they extend.
+    /// Resolves `extends`: merges each service into the service that it extends.
     fn extend(&mut self, item: &mut Item, file: &Path, context: &Context<'a>) {
         let Some(services) = item.field("services").cloned() else { return };
         let extends = |field: &Field| field.item.field("extends").is_some();
@@ -222,7 +222,7 @@ impl<'a> Loader<'a, '_> {
         }
     }
 
-    /// The service `name` of a file, merged into the one that it extends. `ancestors` is the chain of services
+    /// The service `name` of a file, merged into the service that it extends. `ancestors` is the chain of services
     /// that extend this one.
     fn extended_service(
         &mut self,
@@ -256,7 +256,7 @@ impl<'a> Loader<'a, '_> {
         self.notes.kept(both)
     }
 
-    /// The services of a file that another one extends.
+    /// Loads the services of a file that another file extends.
     fn base(
         &mut self,
         file: &str,

@@ -11,7 +11,7 @@ use crate::quantity;
 const FILE_SIZE: Bytes = Bytes(10 << 20);
 const FILES: u32 = 3;
 
-/// Warns about `logging`, unless it asks for the rotation that the nodes apply.
+/// Warns about `logging`, unless it asks for the same log rotation that the nodes already use.
 pub(super) fn check(service: &Section<'_>, notes: &mut Notes) {
     let Some(item) = service.item("logging") else { return };
     if !item.is_default() && !is_honoured(item) {

@@ -1,5 +1,5 @@
-//! Merges Compose files by the rules of the specification: objects by key, lists by appending, and some keys by
-//! special rules.
+//! Merges Compose files as the Compose specification requires. Objects are merged by key, lists are appended, and
+//! some keys have special rules.
 
 use super::item::{Field, Item, Value};
 use super::place::Fault;
@@ -8,17 +8,17 @@ use crate::tree::Mark;
 /// How a value is merged into an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
-    /// Objects by key, lists by appending; other values are replaced.
+    /// Objects are merged by key, lists are appended, and other values are replaced.
     Usual,
     /// The earlier value is replaced.
     Replace,
-    /// An object, or a list of `NAME=VALUE`: by name.
+    /// The value is an object or a list of `NAME=VALUE`, and is merged by name.
     Pairs,
-    /// An object, or a list of names: by name.
+    /// The value is an object or a list of names, and is merged by name.
     Names,
-    /// A list, or a single item: by appending.
+    /// The value is a list or a single item, and is appended.
     Items,
-    /// An object whose short form is only the value of this key.
+    /// The value is an object. Its short form is a scalar, which stands for the value of the given key.
     Short(&'static str),
     /// Like `Usual`, but a different driver discards the earlier options.
     Logging,

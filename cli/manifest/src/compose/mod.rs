@@ -121,10 +121,10 @@ pub fn translate(request: &Request<'_>, host: &dyn Host) -> Result<Stack, Error>
     }
 }
 
-/// The content of all files as one Compose file. Variables are replaced only if `replaces` is set.
+/// Merges all files into the text of one Compose file. Variables are replaced only if `replaces` is set.
 ///
 /// # Errors
-/// All mistakes that prevent this, with their lines.
+/// All mistakes that prevent the merge, with their lines.
 pub fn merged(
     request: &Request<'_>,
     host: &dyn Host,
@@ -139,7 +139,7 @@ pub fn merged(
     }
 }
 
-/// An environment variable, or the name of the stack.
+/// Looks up a variable, whose value comes from the environment or is the name of the stack.
 fn own(stack: &Name, host: &dyn Host, name: &str) -> Option<String> {
     let value = host.variable(name);
     value.or_else(|| (name == "COMPOSE_PROJECT_NAME").then(|| stack.to_string()))

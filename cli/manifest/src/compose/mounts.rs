@@ -13,7 +13,7 @@ use crate::docker::parse_propagation;
 use crate::docker::templates::expanded;
 use crate::quantity;
 
-/// The socket of Docker, which many files mount.
+/// Docker's socket, which many Compose files mount.
 const SOCKET: &str = "/docker.sock";
 /// The socket on which a node serves Docker's API.
 const OWN_SOCKET: &str = "/var/lib/swarm/docker.sock";

@@ -20,7 +20,7 @@ use super::place::{Notes, Place};
 use super::section::Section;
 use super::variables::Variables;
 
-/// The network of services that name none.
+/// The network for services that do not name any network.
 pub(super) const DEFAULT: &str = "default";
 
 /// The prefix of a stack's names, and the source of its files and variables.
@@ -144,7 +144,8 @@ impl Scope<'_> {
         objects
     }
 
-    /// The network of services that name none, if the files do not declare it.
+    /// The network for services that do not name any network. It is used if the files do not declare it
+    /// themselves.
     fn default_network(&self) -> Result<Network, String> {
         let name = self.name(DEFAULT)?;
         let spec = NetworkSpec {
@@ -161,7 +162,7 @@ impl Scope<'_> {
         let section = Section::new(item, &format!("network {key}"), NETWORK, notes);
         let driver = section.text("driver", notes).unwrap_or_default();
         let (name, is_external) = self.identity(key, &section, notes)?;
-        // Files for Docker Swarm also declare these predefined networks as external.
+        // Files written for Docker Swarm also declare these predefined networks as external.
         match (name.as_str(), driver.as_str(), is_external) {
             ("host", _, true) | (_, "host", false) => {
                 return Some(Network::Own(container::Network::Host));

@@ -1,5 +1,5 @@
-//! Paths in Compose files. They are relative to the project directory. In a file that another one extends, they
-//! are relative to that file's directory.
+//! Paths in Compose files. They are relative to the project directory, except in a file that is loaded through
+//! `extends`, where they are relative to that file's directory.
 
 use std::path::{Component, Path, PathBuf};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 /// A line of a file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// The file, as the user or another file names it.
+    /// The file name, as given by the user or by the file that refers to it.
     pub file: Arc<str>,
     /// The line number, starting at 1; 0 means the whole file.
     pub line: usize,
@@ -67,9 +67,9 @@ impl fmt::Display for Fault {
 /// A warning about something that behaves differently from Docker or has no effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
-    /// The first line that it concerns.
+    /// The first line that the warning applies to.
     pub place: Place,
-    /// The other lines.
+    /// The other lines that it applies to.
     pub others: BTreeSet<Place>,
     /// What is different, and why.
     pub reason: String,

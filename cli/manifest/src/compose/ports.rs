@@ -17,7 +17,7 @@ const FORM: &str = "\"8080:80\", \"8080:80/udp\" or \"8080-8089:80-89\"";
 #[derive(Debug, PartialEq, Eq)]
 struct Published<'a> {
     address: &'a str,
-    /// The ports of the node; `None` for any free ones.
+    /// The ports on the node; `None` if any free ports may be used.
     published: Option<RangeInclusive<u16>>,
     target: RangeInclusive<u16>,
     protocol: Protocol,
@@ -44,7 +44,7 @@ pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> Vec<Port> {
     ports
 }
 
-/// The ports that the services of a stack publish, each with the first service that does.
+/// The ports that the services of a stack publish, each with the first service that publishes it.
 #[derive(Debug, Default)]
 pub(super) struct Taken<'a>(BTreeMap<HostPort, (&'a str, Port)>);
 

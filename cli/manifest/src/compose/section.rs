@@ -23,8 +23,8 @@ pub(super) struct Section<'a> {
     place: &'a Place,
     /// The declared object, like `service web`; empty at the top of a file.
     owner: String,
-    /// The path from the declared object to this one, like `deploy.resources`; empty for the declared object
-    /// itself.
+    /// The key path from the declared object to this nested one, like `deploy.resources`. It is empty for the
+    /// declared object itself.
     path: String,
 }
 
@@ -93,7 +93,7 @@ impl<'a> Section<'a> {
         self.item(key).map_or(self.place, |item| &item.place)
     }
 
-    /// The position of a key's name, which may precede the line of its value.
+    /// The position of a key's name, which may be on an earlier line than its value.
     pub(super) fn place_of_key(&self, key: &str) -> &'a Place {
         let field = self.fields.iter().find(|field| field.name == key);
         field.map_or(self.place, |field| &field.place)

@@ -23,7 +23,7 @@ use super::ports::ports;
 use super::section::Section;
 use crate::duration;
 
-/// Maps a part of a spec field's name to the Compose key that the field comes from.
+/// Maps substrings of spec field names to the Compose keys that those fields come from.
 const ORIGINS: [(&str, &str); 20] = [
     ("Mode", "deploy"),
     ("Config.", "deploy"),
@@ -152,8 +152,8 @@ impl Scope<'_> {
     }
 }
 
-/// Whether an image name lacks its registry, repository, tag or digest, as `app:${TAG}` does without `TAG`. The
-/// node checks the rest of the grammar, but cannot name the line.
+/// Whether an image name lacks its registry, repository, tag or digest, as `app:${TAG}` does if `TAG` is unset.
+/// The node checks the rest of the syntax, but cannot report a line number.
 fn has_empty_part(image: &str) -> bool {
     image
         .split(['/', '@'])

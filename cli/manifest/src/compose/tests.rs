@@ -124,7 +124,7 @@ const PROGRAM: &[(&str, &str, &str)] = &[
     ("attach: false\nexpose: [80]\nx-note: {a: b}", "@/Networks/0/Name", r#""shop_default""#),
 ];
 
-/// The same for the isolation of the container.
+/// Like `PROGRAM`, for the keys that isolate the container.
 const ISOLATION: &[(&str, &str, &str)] = &[
     ("cap_add: [cap_net_admin, SYS_TIME]", "%/CapabilityAdd", r#"["NET_ADMIN", "SYS_TIME"]"#),
     ("cap_drop: [ALL]", "%/CapabilityDrop", r#"["ALL"]"#),
@@ -151,7 +151,7 @@ const ISOLATION: &[(&str, &str, &str)] = &[
     ("healthcheck: {test: [NONE]}", "%/NoHealthcheck", "true"),
 ];
 
-/// The same for the tasks.
+/// Like `PROGRAM`, for the keys that control the tasks.
 const TASKS: &[(&str, &str, &str)] = &[
     ("healthcheck: {test: 'a || b'}", "/TaskTemplate/HealthCheck/Check/Command/2", r#""a || b""#),
     ("healthcheck: {test: [CMD, a]}", "/TaskTemplate/HealthCheck/IntervalMs", "30000"),

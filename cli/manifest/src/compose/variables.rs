@@ -1,5 +1,6 @@
-//! Variables in Compose files: `$NAME`, `${NAME}`, and with operators `${NAME:-default}`, `${NAME:?message}` and
-//! `${NAME:+other}`. Without the colon, an empty value counts as set. `$$` is a dollar sign.
+//! Variables in Compose files: `$NAME`, `${NAME}`, and the forms with operators: `${NAME:-default}`,
+//! `${NAME:?message}` and `${NAME:+other}`. If the colon is omitted, an empty variable counts as set. `$$` is a
+//! literal dollar sign.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ const DEPTH_MAX: usize = 32;
 /// The values of variables.
 #[derive(Clone)]
 pub(super) struct Variables<'a> {
-    /// The environment of the command. It takes precedence.
+    /// The environment of the command. It takes precedence over `files`.
     environment: &'a dyn Fn(&str) -> Option<String>,
     /// The variables from `.env` files.
     files: BTreeMap<String, String>,
@@ -143,7 +144,7 @@ fn name_at_start(text: &str) -> &str {
     &text[..end.unwrap_or(text.len())]
 }
 
-/// The position of the closing brace that matches the opening brace before `text`.
+/// The position of the matching closing brace. `text` starts just after the opening brace.
 fn closing(text: &str) -> Option<usize> {
     let mut open = 1_usize;
     text.bytes().position(|byte| {

@@ -2,7 +2,7 @@
 
 use super::item::{Item, Value};
 
-/// Words that YAML, or at least its older version, does not parse as strings.
+/// Words that are not parsed as strings when unquoted, at least in older versions of YAML.
 const SPECIAL: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
 /// Punctuation that is safe in an unquoted string.
 const PLAIN: &str = "_./:=@%+-";

@@ -46,8 +46,8 @@ pub fn shell(text: &str) -> Vec<String> {
     ["/bin/sh", "-c", &literal(text)].map(str::to_owned).to_vec()
 }
 
-/// The command of a test like `["CMD", "check", "--fast"]` or `["CMD-SHELL", "check && true"]`; `None` for no
-/// check at all.
+/// The command of a health check, given like `["CMD", "check", "--fast"]` or `["CMD-SHELL", "check && true"]`;
+/// `None` for no check at all.
 ///
 /// # Errors
 /// When the test has another form.

@@ -6,7 +6,7 @@ pub mod templates;
 
 use swarm_model::mount::Propagation;
 
-/// The warning for a port that is meant to be published on every node.
+/// The warning for a port that the user expects to be published on every node.
 pub const NOT_EVERYWHERE: &str =
     "the port is published on the nodes that run a task, not on every node";
 

@@ -63,7 +63,7 @@ impl Options {
             match (option, parse_propagation(option)) {
                 ("ro", _) => options.read_only = true,
                 ("nocopy", _) => options.no_copy = true,
-                // SELinux labels are not used, and consistency only concerns macOS.
+                // These options are ignored: SELinux labels are not used, and consistency only matters on macOS.
                 ("rw" | "z" | "Z" | "" | "consistent" | "cached" | "delegated", _) => {}
                 (_, Ok(found)) => options.propagation = Some(found),
                 (_, Err(_unknown)) => unknown.push(option),

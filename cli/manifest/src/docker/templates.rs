@@ -6,10 +6,11 @@ use swarm_model::template;
 /// The prefixes of Docker's templates.
 const OBJECTS: [&str; 3] = [".Service.", ".Node.", ".Task."];
 
-/// A text in which Docker Swarm's templates are expanded. Other braces reach the program unchanged.
+/// Converts a text in which Docker Swarm would expand templates. Braces that are not part of such a template reach
+/// the program unchanged.
 ///
 /// # Errors
-/// For a template with a field that does not exist here.
+/// When a template uses a field that swarm does not have.
 pub fn expanded(text: &str) -> Result<String, String> {
     if !text.contains("{{") {
         return Ok(text.to_owned());

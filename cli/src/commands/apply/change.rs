@@ -32,7 +32,7 @@ pub(crate) struct Change<'a> {
     pub(crate) guard: &'a Guard,
     pub(crate) format: &'a Format,
     pub(crate) wait: &'a WaitOptions,
-    /// Builds the command line that applies a plan made at this revision.
+    /// The function that builds the command line for applying a plan, given the revision of the plan.
     pub(crate) again: fn(Revision) -> String,
 }
 
@@ -73,7 +73,7 @@ impl Change<'_> {
         let progress = Progress::new(self.wait.quiet);
         let rest = "repeat the command to remove the other networks";
         let mut state = ending(&answer).join(", ");
-        // The images of the services stay the same.
+        // The retries omit `pull`, so that the services keep the images that they already have.
         let query: Vec<_> = self.query.iter().copied().filter(|(key, _)| *key != "pull").collect();
         let work = async {
             while !state.is_empty() {

@@ -1,4 +1,4 @@
-//! The files of `swarm apply`: one file in the native format, or any number of Kubernetes manifests.
+//! The files of `swarm apply`: either one file in the native format, or any number of Kubernetes manifests.
 
 use std::path::PathBuf;
 

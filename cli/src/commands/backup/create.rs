@@ -20,7 +20,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::format::Format;
 use crate::output::{inspect, line};
 
-/// Maximum time for a large state.
+/// Time limit for creating the backup. It allows for a large state.
 const DEADLINE: Duration = Duration::from_secs(300);
 /// File name extension of backups.
 const EXTENSION: &str = "swarmbak";
@@ -128,7 +128,8 @@ fn name(manifest: &Manifest, number: u32) -> String {
     format!("swarm-{}-{}{more}.{EXTENSION}", manifest.cluster_id.short(), manifest.revision)
 }
 
-/// Fails if the directory for the file `to` does not exist. A path that ends with a slash names a directory.
+/// Fails if the directory that would contain the file `to` does not exist. A path that ends with a slash names a
+/// directory.
 fn check_place(to: &Path) -> Result<(), Failure> {
     if to.as_os_str() == "-" {
         return Err(Failure::usage(
@@ -164,7 +165,7 @@ fn write(
         _ => Failure::failed(format!("cannot write {}: {error}", path.display())),
     };
     let mut options = fs::OpenOptions::new();
-    // An existing file is never used: others might be able to read it, or it could be a link.
+    // An existing file is never reused: other users might be able to read it, or it could be a link.
     let opened = options.write(true).create_new(true).mode(0o600).open(&beside);
     let mut file = opened.map_err(|error| failed(&beside, &error))?;
     let placed = (|| {

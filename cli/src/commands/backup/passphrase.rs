@@ -33,7 +33,7 @@ impl PassphraseFile {
     }
 }
 
-/// The passphrase, and the variants of it that version 0.1.0 may have read from the same file.
+/// The passphrase, plus the variants that version 0.1.0 may have read from the same file.
 pub(super) struct Passphrase {
     pub(super) words: String,
     former: Vec<String>,
@@ -41,8 +41,8 @@ pub(super) struct Passphrase {
 
 impl Passphrase {
     /// Version 0.1.0 treated a byte-order mark and a final `\r` as part of the passphrase, so the first line is
-    /// also tried exactly as the file has it. The passphrase is tried with a byte-order mark as well, since the
-    /// backup may have been created with a different passphrase file.
+    /// also tried exactly as it appears in the file. Another variant has a byte-order mark added, since the backup
+    /// may have been created with a different passphrase file.
     fn new(words: &str, bytes: &[u8]) -> Self {
         let read = std::str::from_utf8(bytes).ok().and_then(|text| text.lines().next());
         let marked = format!("{MARK}{words}");

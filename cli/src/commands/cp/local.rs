@@ -12,9 +12,9 @@ use crate::exit::Failure;
 pub(super) struct Source {
     /// The directory that contains it.
     pub(super) dir: OwnedFd,
-    /// Its path in that directory, after following links in the argument.
+    /// Its path in that directory, after any symbolic links in the argument have been resolved.
     pub(super) path: PathBuf,
-    /// Its name at the other end, which is the name in the argument.
+    /// Its name at the destination, which is the name that the user gave in the argument.
     pub(super) name: PathBuf,
 }
 
@@ -42,7 +42,7 @@ impl Source {
 pub(super) struct Target {
     /// The directory to write to.
     pub(super) dir: OwnedFd,
-    /// The new name in it; `.` keeps the original name.
+    /// The new name in that directory; `.` keeps the original name.
     pub(super) name: String,
 }
 

@@ -1,4 +1,4 @@
-//! The messages from the task's end of a copy.
+//! The messages that the task's side of a copy sends.
 
 use swarm_runtime::chunk::Ended;
 

@@ -166,7 +166,8 @@ async fn copy_to_task(session: Session, source: Option<Source>) -> Result<(), Fa
         while let Some(part) = packed_parts.recv().await {
             writer.send(&Chunk::Input(part)).await?;
         }
-        // If packing fails, `InputEnd` is not sent. This tells the other end that the archive is incomplete.
+        // If packing fails, `InputEnd` is not sent. Its absence tells the other end that the archive is
+        // incomplete.
         let packed = match packing {
             Some(packing) => packing.await.map_err(io::Error::other)?,
             None => Ok(LeftOut::default()),

@@ -63,7 +63,7 @@ impl DevCluster {
     /// Starts all nodes.
     ///
     /// # Errors
-    /// The reason why a node does not start. The nodes before it keep running.
+    /// The reason why a node does not start. The nodes that were started earlier keep running.
     pub(super) async fn start(&mut self, progress: &Progress) -> Result<(), Failure> {
         let count = self.addresses.len();
         for (number, address) in self.addresses.clone().into_iter().enumerate() {
@@ -214,7 +214,7 @@ impl DevCluster {
             }
         }
         if let Some(failure) = failed {
-            // The run directories are kept, since they show which tasks are left.
+            // The run directories are kept, since they show which tasks are still left over.
             let left = self.dir.keep();
             let message = format!("some tasks may still run, see {}: {failure}", left.display());
             return Err(Failure::failed(message));

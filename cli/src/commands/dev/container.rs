@@ -82,7 +82,7 @@ fn pack(scratch: &Path) -> io::Result<PathBuf> {
         fs::copy(from, to).map(drop)
     };
     put(Path::new("/proc/self/exe"), "swarm")?;
-    // The file also has paths that are not needed here and may not be UTF-8.
+    // The list of mappings is read as bytes, because it also has unrelated paths that may not be UTF-8.
     let maps = fs::read("/proc/self/maps")?;
     for library in libraries(&String::from_utf8_lossy(&maps)) {
         put(&library, &library.to_string_lossy())?;

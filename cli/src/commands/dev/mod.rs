@@ -57,7 +57,7 @@ impl Dev {
     /// Runs the cluster until Ctrl-C.
     ///
     /// # Errors
-    /// When the file is invalid, or a node does not start. Everything is removed then, too.
+    /// When the file is invalid, or a node does not start. The cluster is removed after an error, too.
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let end = ending()?;
         if self.hello {
@@ -96,7 +96,7 @@ fn ending() -> Result<impl Future<Output = ()>, Failure> {
     })
 }
 
-/// Whether SIGHUP is ignored, as under `nohup`. It is signal 1, the lowest bit of the mask.
+/// Whether SIGHUP is ignored, as under `nohup`. SIGHUP is signal 1, the lowest bit of the mask.
 fn outlives_terminal() -> bool {
     let status = std::fs::read("/proc/self/status").unwrap_or_default();
     let status = String::from_utf8_lossy(&status);
@@ -172,7 +172,7 @@ async fn show(
     ))
 }
 
-/// The command that scales the service up, unless it is scaled automatically or scheduled.
+/// The command that scales the service up; `None` if the service is autoscaled or runs on a schedule.
 fn twice_as_many(spec: &ServiceSpec) -> Option<String> {
     let ServiceMode::Replicated { replicas } = spec.mode else { return None };
     let by_hand = spec.autoscale.is_none() && spec.schedule.is_none();

@@ -50,7 +50,7 @@ impl Drain {
     /// Drains the node, and waits until its last task has ended.
     ///
     /// # Errors
-    /// The refusal of the node, or a time-out with the remaining tasks.
+    /// When the node refuses, or the timeout expires. The timeout message lists the remaining tasks.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let update = NodeUpdate {
             availability: Some(Availability::Drain),

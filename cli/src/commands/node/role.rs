@@ -58,7 +58,8 @@ pub(super) async fn set(client: &Client, to: Nodes, role: Role) -> Result<(), Fa
     .await
 }
 
-/// Moves the node that serves this command to the end of the list. Once demoted, it could not change the others.
+/// Moves the node that serves this command to the end of the list. Once that node is demoted, it can no longer
+/// change the other nodes.
 async fn own_last(client: &Client, nodes: Vec<String>) -> Vec<String> {
     let (mut others, mut own) = (Vec::new(), Vec::new());
     for node in nodes {

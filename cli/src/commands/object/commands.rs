@@ -1,6 +1,6 @@
 //! `swarm config`, `swarm secret`, and the commands of every other kind in the model's table of kinds.
 //!
-//! In the texts, KIND stands for the name of the kind. Volumes have their own commands, and networks have one
+//! In the help texts, KIND stands for the name of the kind. Volumes have their own commands, and networks have one
 //! additional command.
 
 use clap::builder::{Resettable, StyledStr};
@@ -64,7 +64,7 @@ impl Verb {
     }
 }
 
-/// The kinds without commands of their own.
+/// The kinds that use these generic commands because they have none of their own.
 fn kinds() -> impl Iterator<Item = Kind> {
     Kind::NAMED.iter().copied().filter(|kind| *kind != Kind::Volume)
 }

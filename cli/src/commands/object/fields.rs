@@ -41,7 +41,7 @@ pub(super) fn has_content<S: Declaration>() -> bool {
 }
 
 impl Fields {
-    /// Adds the options of a kind to its command `create`, or to `update`.
+    /// Adds the options of a kind to its `create` command if `is_new` is set, or else to its `update` command.
     pub(super) fn add_options<S: Declaration>(command: Command, is_new: bool) -> Command {
         let most = S::CONTENT_BYTES.end() / 1024;
         let file = Arg::new(CONTENT).value_name("FILE").required(is_new).help(if is_new {
@@ -147,7 +147,8 @@ fn long_name(field: &str) -> String {
     name
 }
 
-/// Numbers, lists and maps are JSON. A word, like the variant of an enum, needs no quotation marks.
+/// Parses an option's value. Numbers, lists and maps are written as JSON. A single word, such as an enum variant,
+/// needs no quotes.
 fn value(text: String) -> Value {
     serde_json::from_str(&text).unwrap_or(Value::String(text))
 }

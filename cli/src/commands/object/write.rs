@@ -99,7 +99,7 @@ mod tests {
     use crate::commands::fake_node::{self, FakeNode};
     use crate::exit::Exit;
 
-    /// A node with an object whose version is 7 before an update and `after` afterwards.
+    /// A fake node with an object whose version is 7 before an update. The update changes the version to `after`.
     fn node(after: u64) -> FakeNode {
         FakeNode::new(move |request| match request.split_once(' ') {
             Some(("GET", _)) => {

@@ -1,7 +1,7 @@
 //! Builds the command that applies a plan: the same arguments, minus `plan` and the plan-only options, plus the
 //! revision.
 //!
-//! This works on the arguments as text, so options of the planned command need no code here.
+//! The arguments are handled as text, so this module does not need to know the options of the planned command.
 
 use swarm_model::meta::Revision;
 
@@ -15,11 +15,13 @@ pub(super) fn own_words() -> Vec<String> {
     std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
-/// The command that applies the plan made by `words`. That command fails if the state changed after `revision`.
-/// The name of a new service may have been generated, so `name` is added unless the user gave one.
+/// The command that applies the plan that the command line `words` produced. It fails if the state changed after
+/// `revision`. The plan may have generated the name of a new service, so `name` is added unless the user gave a
+/// name.
 pub(super) fn command(words: &[String], revision: Revision, name: Option<&str>) -> String {
     let mut out = vec!["swarm".to_owned()];
-    // Counts `plan`, the noun and the verb. New options are inserted after the verb.
+    // Counts the subcommand words seen so far: `plan`, the noun and the verb. New options are inserted after the
+    // verb.
     let mut seen = 0;
     let mut words = words.iter();
     while let Some(word) = words.next() {
@@ -51,17 +53,19 @@ pub(super) fn command(words: &[String], revision: Revision, name: Option<&str>) 
     quoted.join(" ")
 }
 
-/// The command of this process without `plan`. That command fails if the state changed after `revision`.
+/// The command line of this process without `plan`, guarded so that it fails if the state changed after
+/// `revision`.
 pub(crate) fn planned(revision: Revision) -> String {
     command(&own_words(), revision, None)
 }
 
-/// The command of this process without `--dry-run`. That command fails if the state changed after `revision`.
+/// The command line of this process without `--dry-run`, guarded so that it fails if the state changed after
+/// `revision`.
 pub(crate) fn without_dry_run(revision: Revision) -> String {
     applied(&own_words(), revision)
 }
 
-/// The command `words` without `--dry-run`. That command fails if the state changed after `revision`.
+/// The command line `words` without `--dry-run`, guarded so that it fails if the state changed after `revision`.
 fn applied(words: &[String], revision: Revision) -> String {
     let mut out = vec!["swarm".to_owned()];
     let mut is_named = false;

@@ -111,7 +111,7 @@ pub(crate) struct PlanOf<T: Args> {
     show: PlanOptions,
 }
 
-// Options of a plan: where to read and how to print.
+// Options of a plan: where the state is read from, and how the plan is printed.
 #[derive(Debug, Clone, Args)]
 struct PlanOptions {
     /// table, json (one line) or a template like '{{.Revision}} {{.LastsMs}}'

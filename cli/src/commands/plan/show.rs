@@ -21,7 +21,7 @@ fn word(kind: StepKind) -> &'static str {
     }
 }
 
-/// The word for a step in a summary, after the number of tasks.
+/// Describes `count` steps of one kind for a summary: the number of tasks, followed by a word like `started`.
 fn counted(kind: StepKind, count: u64) -> String {
     let word = match kind {
         StepKind::Preempt => "preempted",

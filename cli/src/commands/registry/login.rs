@@ -80,8 +80,8 @@ impl Login {
     }
 }
 
-/// Asks the registry whether it accepts the login. If the registry does not answer, the login is accepted
-/// unchecked.
+/// Asks the registry whether it accepts the login. If the registry does not answer, the login is stored without a
+/// check.
 async fn check(client: &Client, registry: &str, login: &Credentials) -> Result<(), Failure> {
     let (username, password, identity_token) = match login.clone() {
         Credentials::Password { user, password } => (user, password, None),

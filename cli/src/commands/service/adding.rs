@@ -1,4 +1,5 @@
-//! Options that fill lists have two names: `--env` of `service create` is `--env-add` of `service update`.
+//! Options that fill lists have two names: for example, `--env` in `service create` is called `--env-add` in
+//! `service update`.
 
 use clap::error::Error;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};

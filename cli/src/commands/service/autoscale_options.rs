@@ -1,5 +1,5 @@
-//! `--autoscale` of `service create` and `service update`, and the check that a number of replicas is within its
-//! bounds.
+//! `--autoscale` of `service create` and `service update`, and the check that a number of replicas is within the
+//! autoscaling bounds.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const CPU_PERCENT: u32 = 70;
 enum Autoscaling {
     /// The number of tasks is set by users.
     Off,
-    /// The number of tasks follows their CPU use.
+    /// The number of tasks is adjusted to their CPU use.
     On(Given),
 }
 

@@ -144,7 +144,7 @@ fn command(text: &str) -> Result<Words, String> {
     words::split(text).map(Words)
 }
 
-/// Replaces the networks of the tasks, if others are given.
+/// Replaces the networks of the tasks, unless `networks` is empty.
 fn join(runtime: &mut RuntimeSpec, networks: Vec<Joined>) -> Result<(), Failure> {
     if networks.is_empty() {
         return Ok(());

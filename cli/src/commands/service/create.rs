@@ -286,7 +286,8 @@ mod tests {
         }
     }
 
-    /// A node that returns a warning for each change. The service has two replicas, and zero after a change.
+    /// A fake node that returns a warning for each change. Its service has two replicas at first, and none after a
+    /// change.
     fn warning_node() -> fake_node::FakeNode {
         let changed = AtomicBool::new(false);
         fake_node::FakeNode::new(move |request| match request.split_once(' ') {

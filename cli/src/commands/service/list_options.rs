@@ -1,4 +1,4 @@
-//! The options that fill lists, and those of `service update` that remove items from them.
+//! The options that add items to lists, and the options of `service update` that remove items from them.
 //!
 //! Options for containers and files are in modules of their own, which this one includes.
 
@@ -168,7 +168,7 @@ fn is_same_preference(one: &Preference, other: &Preference) -> bool {
     one == other
 }
 
-/// The constraint of a preference for nodes.
+/// The constraint within a placement preference, if the preference has one.
 fn rule_of(preference: &mut Preference) -> Option<&mut Constraint> {
     match preference {
         Preference::Affinity(Affinity { to: AffinityTarget::Node(rule), .. }) => Some(rule),
@@ -273,8 +273,8 @@ impl Lists {
 }
 
 /// Finds the port that a user means by `PORT[/PROTOCOL]`. As in Docker, PORT is matched against the published port
-/// first, then against the target port. If several ports have this target, the one whose published number is
-/// chosen by the nodes is returned.
+/// first, then against the target port. If several ports have this target, returns the one whose published port
+/// the nodes choose automatically.
 fn named(ports: &[Port], name: HostPort) -> Option<Port> {
     let fixed = ports.iter().find(|port| port.host() == name);
     let leads_there = |port: &&Port| (port.target, port.protocol) == (name.number, name.protocol);

@@ -1,5 +1,5 @@
-//! Finds the last lines of the combined output of many tasks. The API counts lines for each task separately,
-//! including tasks that ended long ago.
+//! Finds the last lines of the combined output of many tasks. The API cannot do this itself: it returns the last
+//! lines of each task separately, including tasks that ended long ago.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -46,8 +46,8 @@ impl LogTail {
         self.last
     }
 
-    /// Whether `entry` is too old to be shown. Used by the second request, which returns all lines again and then
-    /// new ones.
+    /// Whether `entry` is too old to be shown. This filters the second request (for `--follow`), which repeats the
+    /// lines of the first one before it sends new lines.
     pub(super) fn passes_over(&mut self, entry: &LogEntry) -> bool {
         let Some(seen) = self.tasks.get_mut(&entry.task) else { return false };
         // The API returns a fixed number of lines for each task, so a new line displaces an old one.

@@ -17,8 +17,8 @@ use crate::clock::{now, zone};
 use crate::exit::Failure;
 use crate::output::{self, escape};
 
-/// Maximum time for which a line is held back, so that earlier lines from slower services can be sorted in before
-/// it.
+/// Maximum time for which a line is held back, so that earlier lines from slower services can still be printed
+/// before it.
 const WINDOW: Duration = Duration::from_millis(300);
 
 /// Show the output of services or tasks
@@ -107,7 +107,7 @@ impl Logs {
             let mut entries = self.open(client, &now).await?;
             while let Some(entry) = entries.next().await.transpose()? {
                 match entry.error {
-                    // With `--follow`, the second request reports the error again.
+                    // With `--follow`, the error is skipped here, because the second request reports it again.
                     Some(_) if self.follow => {}
                     Some(_) => self.show(&entry)?,
                     None => last.push(entry),
@@ -148,7 +148,7 @@ impl Logs {
             });
             streams.push(entries.boxed());
         }
-        // Errors come first.
+        // Errors get the time zero, so they are sorted before all lines.
         let at = |entry: &Result<LogEntry, Failure>| {
             entry.as_ref().map(|entry| entry.at).unwrap_or_default()
         };
@@ -173,7 +173,7 @@ impl Logs {
         output::raw(&line)
     }
 
-    /// The missing lines, and the reason.
+    /// The message about missing lines, with the reason why they are missing.
     fn gap(&self, entry: &LogEntry, error: &str) -> String {
         let tasks = match entry.missing_tasks {
             1 => "1 task".to_owned(),
@@ -210,7 +210,8 @@ async fn lines(client: &Client, reference: &str, query: Query<'_>) -> Result<Lin
         Err(failure) if failure.is_not_found() => {
             let task = format!("/v1/tasks/{}/logs", encode(reference));
             let task = client.stream(&task, query).await;
-            // If neither exists, the message about the service is shown, since services are more common.
+            // If there is neither a service nor a task with this name, report the missing service, which is the
+            // more common case.
             task.map_err(|other| if other.is_not_found() { failure } else { other })
         }
         other => other,

@@ -121,7 +121,7 @@ fn published(ports: &[Port], chosen: &[Port]) -> Vec<String> {
     ports.iter().map(text).collect()
 }
 
-/// The text after the number of succeeded tasks in a job's newest run.
+/// The text that describes a job's newest run. It is shown after the number of succeeded tasks.
 fn state_of_job(run: Option<&RunEntry>, next: Option<Timestamp>) -> impl Iterator<Item = String> {
     let next = next.map(|at| {
         let span = duration::in_words(at.since(now())).to_lowercase();

@@ -40,8 +40,8 @@ fn hostname(text: &str) -> Result<String, String> {
     check_hostname(text).map(|()| text.to_owned()).map_err(|error| error.reason)
 }
 
-/// An option that is accepted for Docker scripts but has no effect. In Docker, it sends the registry login to the
-/// nodes.
+/// An option that is accepted for compatibility with Docker scripts but has no effect. In Docker, it sends the
+/// registry login to the nodes.
 pub(crate) fn with_registry_auth() -> Arg {
     Arg::new("with_registry_auth")
         .long("with-registry-auth")

@@ -38,7 +38,8 @@ fn defaults() -> &'static Value {
     })
 }
 
-/// Removes the fields that are equal in `other`, and objects that become empty.
+/// Removes the fields of `value` that have the same value in `other`, and any objects that become empty as a
+/// result.
 fn subtract(value: &mut Value, other: &Value) {
     let Value::Object(fields) = value else { return };
     fields.retain(|field, value| {

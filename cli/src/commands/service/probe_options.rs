@@ -149,7 +149,8 @@ impl Given {
         let interval_ms = millis(interval).unwrap_or(old.interval_ms);
         *probe = Some(Probe {
             interval_ms,
-            // If only a shorter interval was given, the timeout is shortened to match it.
+            // If the user shortened the interval but gave no timeout, the timeout is shortened to match the
+            // interval.
             timeout_ms: millis(timeout).unwrap_or(old.timeout_ms.min(interval_ms)),
             retries: retries.unwrap_or(old.retries),
             start_period_ms: millis(start_period).unwrap_or(old.start_period_ms),

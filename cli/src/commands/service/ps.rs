@@ -82,7 +82,7 @@ pub(super) fn conflict_lines(entry: &ServiceEntry) -> impl Iterator<Item = Strin
     })
 }
 
-/// The progress of an update that is in progress, paused, or was rolled back.
+/// The progress of an update that is running, is paused, or was rolled back.
 pub(super) fn update_line(entry: &ServiceEntry) -> Option<String> {
     let (status, counts) = (entry.update_status.as_ref()?, entry.service_status);
     let state = match status.state.as_str() {

@@ -74,7 +74,7 @@ impl Scale {
             let number = numbers.next().unwrap_or_default();
             let (entry, spec) = scaled(client, &service, number).await?;
             if spec == *entry.service.spec && !guard.is_set() {
-                // Writing an unchanged spec would resume a paused update.
+                // The spec is not written, since writing an unchanged spec would resume a paused update.
                 output::line(spec.name.as_str())?;
                 let id = entry.service.id.to_string();
                 return match self.wait.detach {
@@ -88,7 +88,7 @@ impl Scale {
     }
 }
 
-/// Reads a service. Returns it with its spec for the new number of replicas.
+/// Reads a service. Returns the service and a copy of its spec with the new number of replicas.
 ///
 /// # Errors
 /// When the service does not exist or has no replicas to scale.

@@ -74,8 +74,8 @@ pub(crate) struct ChangeOptions {
     command: Vec<String>,
 }
 
-/// Removes the default from the help of an option shared with `create`. In an update, omitting an option keeps the
-/// current value.
+/// Removes the default value from the help text of an option that is shared with `create`. In an update, omitting
+/// an option keeps the current value.
 fn keeps_value(option: Arg) -> Arg {
     let help = option.get_help().map(ToString::to_string).unwrap_or_default();
     match help.split_once(" [default: ") {
@@ -123,7 +123,8 @@ impl ChangeOptions {
         let reference = self.service.clone();
         let mut spec = self.changed(old)?;
         files.apply(client, spec.task_template.runtime.program_mut()).await?;
-        // Writing an unchanged spec resumes a paused update, so it is allowed while an update is paused.
+        // Writing an unchanged spec resumes a paused update, so such a write is allowed while an update is paused
+        // or in progress.
         let paused = entry.service.update.as_ref().is_some_and(UpdateState::is_open);
         if spec == **old && !paused {
             return Err(Failure::usage(format!(
@@ -184,7 +185,7 @@ pub(super) fn set_replicas(spec: &mut ServiceSpec, number: u32) -> Result<(), Fa
 }
 
 /// Writes the new spec of `entry`, prints the name, and waits. Fails if the service was changed meanwhile. Sets
-/// the guard to the new revision, regardless of the result of the wait.
+/// the guard to the new revision even if the wait fails.
 ///
 /// # Errors
 /// When the node refuses, or the timeout expires.
@@ -230,8 +231,8 @@ fn was_steered(before: &Service, now: &Service) -> bool {
     state(before) != state(now)
 }
 
-/// Writes the new spec of `entry`. Progress of its update or of autoscaling in the meantime does not count as a
-/// conflict: the change is reapplied to the new state.
+/// Writes the new spec of `entry`. It is not a conflict if the service's update or autoscaling has advanced in the
+/// meantime: in that case, the change is reapplied to the new state.
 async fn post(
     client: &Client,
     entry: &ServiceEntry,
@@ -328,7 +329,8 @@ mod tests {
         };
         let update = options("update");
         for option in options("create") {
-            // Name, mode and runtime cannot be changed. Variables from a file are removed one by one.
+            // Name, mode and runtime cannot be changed. `--env-file` has no `-rm` option, since its variables are
+            // removed one by one.
             let is_fixed = ["name", "mode", "runtime"].contains(&option.as_str());
             let can = |how: &str| update.contains(&format!("{option}{how}"));
             // `--mount-rm` removes all kinds of mounts.

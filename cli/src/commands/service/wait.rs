@@ -1,5 +1,5 @@
-//! Waits until a service runs. The node decides whether the service runs. This module prints the node's reports,
-//! and ends on Ctrl-C or after a timeout.
+//! Waits until a service runs. The node decides when that is the case. This module only prints the node's reports,
+//! and stops waiting on Ctrl-C or after a timeout.
 
 use std::time::Duration;
 
@@ -47,12 +47,12 @@ impl Expect {
     /// Waits until the service runs, regardless of its updates.
     pub(super) const RUNNING: Self = Self { since: None, back: false };
 
-    /// Waits for the update that the change to `version` started, if any.
+    /// Waits for the update, if any, that was started by the change with this `version`.
     pub(super) fn update(version: Version) -> Self {
         Self { since: Some(version), back: false }
     }
 
-    /// Waits for the rollback that the change to `version` started.
+    /// Waits for the rollback that was started by the change with this `version`.
     pub(super) fn rollback(version: Version) -> Self {
         Self { since: Some(version), back: true }
     }
@@ -76,7 +76,7 @@ pub(crate) async fn wait_until_running(
     wait_for_update(client, global, service, options, Expect::RUNNING).await
 }
 
-/// The same as [`wait_until_running`], and also waits for the end of the update.
+/// Like [`wait_until_running`], but also waits for the update to end.
 ///
 /// # Errors
 /// The same as for [`wait_until_running`], and when the update is paused or rolled back.

@@ -20,7 +20,7 @@ use crate::output::progress::{Group, Progress};
 pub(crate) struct Awaited {
     pub(crate) id: String,
     pub(crate) name: String,
-    /// The version that an update leads to; `None` when nothing was updated.
+    /// The version that the service is being updated to; `None` if it is not being updated.
     pub(crate) update: Option<Version>,
     /// The services that it depends on.
     pub(crate) needs: Vec<String>,

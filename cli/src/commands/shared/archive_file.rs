@@ -1,4 +1,4 @@
-//! `--output FILE` of commands that write an archive: the file appears when it is complete.
+//! `--output FILE` of commands that write an archive: the file only appears once it is complete.
 
 use std::fs;
 use std::io::{self, IsTerminal as _};
@@ -23,7 +23,7 @@ pub(crate) type Output<'a> = &'a mut (dyn AsyncWrite + Unpin + Send);
 enum Place {
     /// To the file itself: a device, a pipe, or a file that another program has open, such as `/dev/stdout`.
     Itself,
-    /// To a new file next to this path. The new file then replaces it.
+    /// To a temporary file next to this path. Once complete, the temporary file is renamed to this path.
     Beside(PathBuf),
 }
 
@@ -53,8 +53,8 @@ pub(crate) async fn write(
             return Err(Failure::usage(message));
         }
         Some(Place::Itself) => {
-            // Appending keeps what other programs write to the same file. Devices and pipes ignore the append
-            // flag.
+            // Appending preserves whatever other programs write to the same file. Devices and pipes ignore the
+            // append flag.
             let mut open = File::options().append(true).open(file).await.map_err(failed)?;
             return fill(&mut open).await;
         }

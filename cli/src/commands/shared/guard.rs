@@ -30,7 +30,7 @@ impl Guard {
         self.if_revision.is_some()
     }
 
-    /// After this command has made a change, expects the revision of that change for the next one.
+    /// Advances the guard after this command has made a change: the next change expects the revision of `written`.
     pub(crate) fn follow(&mut self, written: &Written) {
         self.if_revision.iter_mut().for_each(|seen| *seen = written.revision.to_string());
     }

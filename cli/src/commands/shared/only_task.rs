@@ -40,7 +40,7 @@ async fn of_service(client: &Client, name: &str, unknown: Failure) -> Result<Str
         matches!(entry.task.status.state, ObservedState::Starting | ObservedState::Running)
     };
     let mut running: Vec<_> = tasks.iter().filter(runs).collect();
-    // During an update, the former task may still be stopping.
+    // During an update, the old task may still be stopping.
     if running.iter().any(|entry| entry.task.is_active()) {
         running.retain(|entry| entry.task.is_active());
     }
@@ -69,8 +69,8 @@ mod tests {
     use super::*;
     use crate::commands::fake_node::{self, FakeNode};
 
-    /// Runs `swarm exec web` for a service with these tasks, each given as its slot, its state and whether it is
-    /// desired. Returns the failure and the requested changes.
+    /// Runs `swarm exec web` for a service with these tasks. Each task is given as its slot, its state, and
+    /// whether it should be running. Returns the failure and the requested changes.
     async fn exec(tasks: &[(u32, &str, bool)]) -> (Failure, Vec<String>) {
         let task = |(slot, state, is_desired): &(u32, &str, bool)| {
             let mut task = fake_node::task(*slot, state);

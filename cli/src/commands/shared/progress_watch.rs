@@ -111,7 +111,7 @@ impl Watch {
         let query: Vec<_> = self.query.iter().map(|(key, value)| (*key, value.as_str())).collect();
         let mut lines = match client.stream(&target, &query).await {
             Err(failure) if failure.is_not_found() => {
-                // An older node knows the service, but does not have this API route.
+                // If the service itself is found, the daemon is an older version that lacks the progress route.
                 let _known: IgnoredAny = client.get(&self.path, &[]).await?;
                 return Err(Failure::failed(format!(
                     "the change was made, but the daemon of this node is older than this program and does not \
@@ -133,7 +133,7 @@ impl Watch {
 
     fn show(&mut self, entry: &ProgressEntry) {
         self.is_job = entry.state == ProgressState::Running;
-        // The message of a failure already contains the reason.
+        // Skip reasons that are already part of the message, as they are in the message of a failure.
         let reasons = entry.reasons.iter().map(|reason| &reason.message);
         for reason in reasons.filter(|reason| !entry.message.contains(*reason)) {
             self.progress.say(reason);

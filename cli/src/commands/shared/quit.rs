@@ -5,7 +5,7 @@ use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Waits for these signals. Once this value has been created, they no longer end the process.
+/// Waits for these signals. Once this value has been created, the signals no longer terminate the process.
 #[derive(Debug)]
 pub(crate) struct Quit(Vec<(u8, Signal)>);
 

@@ -80,8 +80,8 @@ impl Row for TaskRow {
     }
 }
 
-/// The rows sorted by service and slot. The newest task of a slot comes first, the older ones are indented below
-/// it.
+/// The rows, sorted by service and slot. The newest task of a slot comes first, and the older ones are indented
+/// below it.
 pub(crate) fn rows(mut tasks: Vec<TaskEntry>) -> Vec<TaskRow> {
     let place = |entry: &TaskEntry| (entry.service_name.clone(), slot_order(entry));
     tasks.sort_by(|a, b| {
@@ -101,7 +101,7 @@ pub(crate) fn rows(mut tasks: Vec<TaskEntry>) -> Vec<TaskRow> {
     rows
 }
 
-/// Sorts slots by number or node. Those of a job's newest run come first.
+/// The sort key of a slot: its number or its node. The slots of a job's newest run come first.
 fn slot_order(entry: &TaskEntry) -> (u64, u32, String) {
     match entry.task.slot {
         Slot::Replica(number) => (0, number, String::new()),
@@ -176,8 +176,8 @@ fn error_text(entry: &TaskEntry) -> String {
     }
 }
 
-/// For a task that has not ended: the progress of fetching its image, a note that its pre hook still runs, or the
-/// result of its probes.
+/// Details about a task that has not ended: the progress of its image pull, a note that its pre hook is still
+/// running, or the result of its probes.
 fn detail_text(entry: &TaskEntry) -> Cow<'static, str> {
     let status = &entry.task.status;
     if status.state == ObservedState::Preparing && status.message.starts_with(PULLS) {

@@ -1,6 +1,7 @@
 //! `swarm stack`: the services of Compose files.
 //!
-//! `swarm_manifest::compose` translates the files. The node compares and changes the result, as for `swarm apply`.
+//! `swarm_manifest::compose` translates the files. As with `swarm apply`, the node compares the result with the
+//! cluster and makes the changes.
 
 mod builds;
 mod config;

@@ -20,7 +20,7 @@ const DEFAULTS: [(&str, &str); 4] = [
     ("docker-compose.yaml", "docker-compose.override.yaml"),
 ];
 
-// The files of a stack, and what is chosen from them.
+// The options that select the files of a stack and the parts of them to use.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Sources {
     /// Compose file; - is stdin. Further files are merged into the first [default: compose.yaml in this directory]

@@ -36,7 +36,7 @@ const FIRST: Release = Release(0, 4);
 pub(super) struct Rollout<'a> {
     client: &'a Client,
     binaries: Vec<Binary>,
-    /// Time that each node has to rejoin the cluster.
+    /// Time limit for each node to rejoin the cluster.
     within: Duration,
     /// The nodes that run the new program.
     done: BTreeSet<NodeId>,
@@ -84,7 +84,7 @@ impl<'a> Rollout<'a> {
         Ok(())
     }
 
-    /// Fails if some node can run none of the programs. This is checked before anything changes.
+    /// Fails if there is a node that cannot run any of the programs. This is checked before anything changes.
     fn check_architectures(&self, nodes: &[NodeEntry]) -> Result<(), Failure> {
         let lacks = |node: &&NodeEntry| {
             Binary::choose(&self.binaries, &node.node.description.arch).is_none()
@@ -105,7 +105,7 @@ impl<'a> Rollout<'a> {
         }
     }
 
-    /// All nodes. This node's own daemon may be restarting.
+    /// Lists all nodes. Tolerates a restart of the local daemon.
     async fn nodes(&self) -> Result<Vec<NodeEntry>, Failure> {
         self.patiently(async || self.client.get("/v1/nodes", &[]).await).await
     }
@@ -223,7 +223,8 @@ impl<'a> Rollout<'a> {
                 Ok(Err(reason)) => last = Some(reason),
                 Err(failure) => last = Some(failure.message),
             }
-            // A daemon of an older version does not support this request.
+            // An older daemon cannot answer this request, so check the version that the cluster has recorded for
+            // the node instead.
             if let Some(UpgradeState::Running { version }) = &begun
                 && *version != node.node.description.version
                 && self.reports(node.node.id, version).await
@@ -235,7 +236,7 @@ impl<'a> Rollout<'a> {
         Err(Failure::new(Exit::TimedOut, format!("its upgrade has not ended yet{why}")))
     }
 
-    /// Whether the cluster has recorded this version of the node.
+    /// Whether the cluster has recorded that the node runs this version.
     async fn reports(&self, id: NodeId, version: &str) -> bool {
         let nodes: Result<Vec<NodeEntry>, _> = self.client.get("/v1/nodes", &[]).await;
         let is_it = |it: &NodeEntry| it.node.id == id && it.node.description.version == version;
@@ -277,7 +278,7 @@ fn route(node: &NodeEntry) -> String {
     format!("/v1/nodes/{}/upgrade", node.node.id)
 }
 
-/// The state that a node reported; `None` if the connection was lost before that.
+/// The state that a node reported; `None` if the connection was lost before the node reported it.
 fn state(ended: &Ended) -> Option<UpgradeState> {
     serde_json::from_str(&ended.message).ok().filter(|_state| ended.code == 0)
 }

@@ -20,7 +20,7 @@ use crate::interrupt;
 use crate::output::line;
 use crate::output::progress::Progress;
 
-/// Printed after Ctrl-C: what continues without this command.
+/// The message that is printed after Ctrl-C. It says what continues without this command.
 const REST: &str = "the upgrade continues without this command: `swarm version` shows how it ended";
 /// Printed after Ctrl-C with `--all`.
 const REST_OF_ALL: &str = "the current node's upgrade continues, and the remaining nodes are \
@@ -61,7 +61,7 @@ pub(crate) struct Upgrade {
 }
 
 impl Upgrade {
-    /// Whether this process performs the upgrade. Without --finish, the command starts such a process and waits
+    /// Whether this process performs the upgrade. Without `--finish`, the command starts such a process and waits
     /// for it.
     pub(crate) fn is_worker(&self) -> bool {
         self.finish
@@ -85,7 +85,7 @@ impl Upgrade {
         let data_dir = global.data_dir()?;
         let binary = match &self.binaries[..] {
             [] => {
-                // Fails if the process already leads a session, which is fine.
+                // Fails if the process is already a session leader, which is fine.
                 let _led = rustix::process::setsid();
                 return conclude(&upgrade::run(&data_dir).await?);
             }

@@ -54,7 +54,7 @@ impl Import {
             signal = quit.asked() => Err(Failure::new(Exit::Program(128 + signal), "")),
         };
         // If the import failed, for example because the node is unknown, the new volume is removed again. After a
-        // lost connection it is kept, since it may have data.
+        // lost connection, the volume is kept, since it may contain data.
         if is_new && sent.as_ref().is_err_and(|failure| failure.exit != Exit::Unreachable) {
             let path = object::path(Kind::Volume, &volume);
             tokio::select! {
@@ -71,7 +71,7 @@ impl Import {
         let name = self.volume.as_str();
         let found: Result<Entry, _> = client.get(&object::path(Kind::Volume, name), &[]).await;
         match found {
-            // The API also matches id prefixes, so the name may have matched another volume.
+            // The API also matches id prefixes, so the name may have matched the id of another volume.
             Ok(found) if found.spec.name != self.volume && found.id.to_string() != name => Ok(None),
             Ok(found) => Ok(Some(found.id.to_string())),
             Err(failure) if failure.is_not_found() => Ok(None),

@@ -33,7 +33,8 @@ impl Prune {
     /// Removes the volumes and shows them.
     ///
     /// # Errors
-    /// When the user does not confirm, or a volume came into use meanwhile. The others are removed.
+    /// When the user does not confirm, or a volume has come into use in the meantime. The other volumes are
+    /// removed.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let is_unused =
             |volume: &Entry| volume.status.services.is_empty() && !volume.status.removing;

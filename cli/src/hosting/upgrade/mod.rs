@@ -1,8 +1,8 @@
 //! Replaces the program of this machine's node, and restores the old one if the node does not rejoin its cluster.
 //!
-//! `start` begins an upgrade, at the request of a user or of `remote`, which receives the program from a manager.
-//! `probe` checks both programs, `programs` manages their files, `record` stores the progress, and `daemon`
-//! restarts the node. `trial` performs the steps in a separate process that outlives the command.
+//! `start` begins an upgrade, at the request of either a user or `remote`. `remote` receives the program from a
+//! manager. `probe` checks both programs, `programs` manages their files, `record` stores the progress, and
+//! `daemon` restarts the node. `trial` performs the steps in a separate process that outlives the command.
 
 mod daemon;
 mod probe;

@@ -1,5 +1,5 @@
-//! The files of an upgrade, all in one directory: the program, the old program and, until the replacement, the
-//! new program.
+//! The files of an upgrade, all in one directory: the current program, the old program, and the new program until
+//! it replaces the current one.
 //!
 //! The program's path always leads to a complete program, even after a power cut.
 
@@ -22,7 +22,8 @@ pub(crate) struct Programs {
     older: PathBuf,
     /// The next program, until it replaces the current one.
     pub(crate) new: PathBuf,
-    /// A copy of the program that performs the upgrade, if that is neither the old nor the new program.
+    /// A copy of the program that performs the upgrade, needed if that program is neither the old nor the new
+    /// program.
     pub(crate) helper: PathBuf,
     /// A program that is being received from a manager.
     pub(crate) received: PathBuf,
@@ -36,13 +37,13 @@ impl Programs {
             name.push(end);
             PathBuf::from(name)
         };
-        // Users often call their own downloads PROGRAM.new, so this name is not used.
+        // Users often call their own downloads PROGRAM.new, so that name is avoided.
         let (old, new, helper) = (beside(".old"), beside(".upgrading"), beside(".helper"));
         let (older, received) = (beside(".older"), beside(".received"));
         Self { program: program.to_owned(), old, older, new, helper, received }
     }
 
-    /// Copies the next program, and the one at `running`, into the directory of the program.
+    /// Copies the new program `next` and the running program `running` into the directory of the program.
     ///
     /// # Errors
     /// Disk errors. A failure leaves the program unchanged.
@@ -54,7 +55,8 @@ impl Programs {
         copied
     }
 
-    /// Saves the program at `running` as `old`, which is where every version looks for it during a rollback.
+    /// Saves the program at `running` as `old`, which is where all versions of swarm look for it during a
+    /// rollback.
     fn keep(&self, running: &Path) -> io::Result<()> {
         if is_same(running, &self.old) {
             return Ok(());
@@ -123,7 +125,8 @@ pub(super) fn is_same(one: &Path, other: &Path) -> bool {
     }
 }
 
-/// Gives a program a second name. A hard link needs no space, but some file systems only support a copy.
+/// Gives a program a second name. Uses a hard link, which needs no space, or a copy if the file system has no hard
+/// links.
 fn link(from: &Path, to: &Path) -> io::Result<()> {
     remove(to)?;
     fs::hard_link(from, to).or_else(|_unsupported| copy(from, to))

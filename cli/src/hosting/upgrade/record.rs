@@ -13,14 +13,14 @@ use crate::exit::Failure;
 const RECORD: &str = "upgrade.json";
 const LOCK: &str = "upgrade.lock";
 
-/// An upgrade of one node. Programs of other versions read it, too: new fields need a default.
+/// An upgrade of one node. Other versions of swarm also read this record, so new fields need a default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     /// The file that is replaced.
     pub(crate) program: PathBuf,
     /// The program that performs the upgrade. It is known to work on this machine, unlike the new program.
     pub(crate) helper: PathBuf,
-    /// The version before.
+    /// The version before the upgrade.
     pub(crate) from: String,
     /// The new version.
     pub(crate) to: String,
@@ -95,7 +95,8 @@ pub(crate) struct Lock(File);
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // A child process that is being started may have inherited the file, and the lock with it.
+        // Unlock explicitly: a child process that is being started may have inherited the file, and the lock with
+        // it.
         flock(&self.0, FlockOperation::Unlock).ok();
     }
 }

@@ -1,4 +1,5 @@
-//! Begins an upgrade of this machine's node: for a user of the machine, or for a manager that sent the program.
+//! Begins an upgrade of this machine's node, at the request of either a local user or a manager that sent the
+//! program.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,7 +14,8 @@ use super::trial::{Request, begin};
 use crate::client::{Client, Endpoint};
 use crate::exit::{Exit, Failure};
 
-/// Time allowed for an upgrade on top of the node's time to rejoin. systemd may wait 90 s for a daemon to stop.
+/// Extra time for an upgrade, in addition to the time that the node has to rejoin. It is needed because systemd
+/// may wait 90 s for a daemon to stop.
 pub(crate) const LEEWAY: Duration = Duration::from_secs(120);
 
 /// The versions of an upgrade that has begun.
@@ -72,7 +74,7 @@ pub(crate) async fn start(
         within,
         request,
     };
-    // Copying the programs blocks the thread, which a daemon must not do.
+    // Copying the programs is blocking work, which must not run on the daemon's async threads.
     let begun = tokio::task::spawn_blocking(move || begin(asked)).await;
     begun.map_err(|error| Failure::failed(error.to_string()))??;
     Ok(Begun { from: info.version, to })
@@ -87,7 +89,8 @@ pub(crate) fn danger(status: &ClusterStatus, is_voter: bool) -> Option<String> {
         );
     }
     let majority = voters / 2 + 1;
-    // With one or two voters, every restart interrupts the cluster, so a restart is always allowed.
+    // With one or two voters, any restart of a voter interrupts the cluster. Waiting would not help, so the
+    // restart is allowed.
     let is_needed = is_voter && voters > 2 && reachable <= majority;
     is_needed.then(|| {
         format!(
@@ -134,7 +137,7 @@ mod tests {
         check(true, 3, 5, Some("needs 3"));
         check(false, 2, 3, None);
         check(false, 1, 3, Some("no majority"));
-        // If this were refused, these clusters could never be upgraded.
+        // Clusters with one or two voters could never be upgraded if the restart were refused.
         check(true, 1, 1, None);
         check(true, 2, 2, None);
     }

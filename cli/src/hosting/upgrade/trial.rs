@@ -60,8 +60,8 @@ pub(super) fn begin(asked: Request) -> Result<(), Failure> {
         Failure::failed(format!("cannot copy the programs into {}: {error}", dir.display()))
     };
     files.prepare(&asked.next, &asked.running).map_err(failed)?;
-    // This program performs the upgrade, since it is known to work here. The daemon's program may be too old for
-    // that.
+    // The program of this process performs the upgrade, since it is known to work on this machine. The daemon's
+    // program may be too old to perform upgrades.
     let own = Path::new("/proc/self/exe");
     let (helper, copied) = match is_same(own, &asked.running) {
         true => (files.old.clone(), Ok(())),
@@ -89,8 +89,8 @@ fn busy() -> Failure {
     Failure::new(Exit::Conflict, "another upgrade of this node is in progress")
 }
 
-/// Starts the process that performs the upgrade. It outlives the caller, and systemd starts it again after a power
-/// cut.
+/// Starts the process that performs the upgrade. That process outlives the caller, and systemd restarts it after a
+/// power cut.
 fn start(record: &Record, data_dir: &Path) -> Result<(), Failure> {
     if systemd::has_unit(data_dir) {
         return systemd::install_upgrade(&record.helper, data_dir);
@@ -149,8 +149,8 @@ pub(crate) async fn run(data_dir: &Path) -> Result<Record, Failure> {
     let cleaned = match (&record.step, saved) {
         (Step::Done, _) => files.commit(),
         (_, Ok(())) => files.abandon(),
-        // The record could not be saved, so the rollback may be repeated. `old` has to remain the program that now
-        // runs.
+        // The record could not be saved, so the rollback may be repeated. `old` therefore has to keep the program
+        // that is running now.
         (_, Err(_)) => programs::remove(&files.helper),
     };
     if let Err(error) = cleaned {
@@ -194,7 +194,8 @@ async fn restore(files: &Programs, data_dir: &Path) -> Result<(), String> {
     files.restore().map_err(|error| error.to_string())?;
     let restarted = daemon::restart(&files.program, data_dir).await;
     let mut daemon = restarted.map_err(|failure| failure.message)?;
-    // Wait for the daemon, so that the user's next command works. If it is too slow, it is left running.
+    // Wait for the daemon, so that the user's next command works. If the daemon takes too long, it is left
+    // running.
     if let Err(failure) = launch::wait_until_serving(&mut daemon, data_dir).await {
         tracing::warn!(error = failure.message, "the old program is not serving requests yet");
     }
@@ -235,7 +236,7 @@ async fn rejoin(
 }
 
 /// Whether the daemon runs the new program and the cluster has recorded its version. Only the needed fields of the
-/// answers are read, since they may come from another version.
+/// answers are read, since the daemon may be a different version.
 async fn is_back(client: &Client, record: &Record) -> bool {
     let Ok(info) = client.get::<Value>("/v1/info", &[("stale", "true")]).await else {
         return false;

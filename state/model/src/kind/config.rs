@@ -26,7 +26,7 @@ pub const TEMPLATE_LABEL: &str = "swarm.template-driver";
 /// The only value of [`TEMPLATE_LABEL`], as in Docker.
 pub const TEMPLATE_DRIVER: &str = "golang";
 
-/// Bytes that are base64 in JSON. Cheap to clone; the debug form does not show them.
+/// Bytes that are encoded as base64 in JSON. Cheap to clone. The debug output does not show them.
 #[derive(Clone, PartialEq, Eq, Default)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(value_type = String, format = Byte))]
 pub struct Data(Arc<[u8]>);

@@ -35,12 +35,12 @@ pub enum Overlap {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum CatchUp {
-    /// The newest one, unless another run is due now.
+    /// The newest missed run is started, unless another run is due now.
     #[default]
     Last,
     /// Runs that are more than a minute late are not started.
     None,
-    /// The newest hundred, in order: one after the other, unless runs may overlap.
+    /// The newest hundred missed runs are started in order. They run one after the other, unless runs may overlap.
     All,
 }
 
@@ -127,6 +127,6 @@ impl ScheduleSpec {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ScheduleState {
-    /// All due times up to this moment were handled.
+    /// All due times up to this moment have been handled.
     pub cursor: Timestamp,
 }

@@ -40,7 +40,8 @@ fn is_stdin(path: &Path) -> bool {
 }
 
 impl Request {
-    /// The build of an unnamed image that has only the files of `dir`. It serves as a named context.
+    /// A build request for an unnamed image that contains only the files of `dir`. That image serves as a named
+    /// context.
     pub(super) fn of_files(dir: PathBuf, platform: Option<String>) -> Self {
         let text = Some("FROM scratch\nCOPY . /\n".to_owned());
         let options =
@@ -84,7 +85,7 @@ impl Request {
         built
     }
 
-    /// Reads the Dockerfile and the rules for ignored files. Returns the writer of the context.
+    /// Reads the Dockerfile and the rules for ignored files. Returns the function that writes the build context.
     fn read_directory(&mut self) -> Result<Producer, Failure> {
         let dir = self.context.clone();
         if !dir.is_dir() {
@@ -120,8 +121,8 @@ impl Request {
         Ok(Box::new(move |out| pack_context(&dir, &ignore, out).map_err(failure)))
     }
 
-    /// Like `read_directory`, for stdin. The input is an archive that contains the Dockerfile, or only a
-    /// Dockerfile.
+    /// Like `read_directory`, for stdin. The input is either an archive that contains the Dockerfile, or the
+    /// Dockerfile itself.
     fn read_stdin(&mut self) -> Result<Producer, Failure> {
         let mut start = Vec::new();
         io::stdin().take(TEXT_MAX as u64 + 1).read_to_end(&mut start)?;

@@ -1,4 +1,5 @@
-//! `swarm registry serve`: a registry for the images of a node. It only translates requests into those of the API.
+//! `swarm registry serve`: a registry for the images of a node. It only translates registry requests into requests
+//! to the node's API.
 
 mod reply;
 mod request;
@@ -32,7 +33,7 @@ const CONNECTIONS_MAX: usize = 128;
 const HEAD_PATIENCE: Duration = Duration::from_secs(20);
 /// Pause after a failed `accept`, which usually means that no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Minimum length of a password. Login attempts are not rate-limited.
+/// Minimum length of a password. A long password is needed because login attempts are not rate-limited.
 const PASSWORD_LEAST: usize = 16;
 
 /// Serve the images of this node as a registry, until Ctrl-C

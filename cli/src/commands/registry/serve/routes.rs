@@ -123,7 +123,8 @@ impl Registry<'_> {
         Ok(reply(StatusCode::OK, &[(DIGEST, &id), ("content-type", kind)], bytes))
     }
 
-    /// Stores a manifest. With a tag, the image gets two names: with and without the registry's address `host`.
+    /// Stores a manifest. If the manifest is pushed with a tag, the image gets two names: one with the registry's
+    /// address `host`, and one without it.
     async fn push(
         &self,
         host: &str,
@@ -175,7 +176,7 @@ fn upload(repository: &str, id: &str, size: u64) -> Reply {
     )
 }
 
-/// The answer after content with the digest `found` was stored below `path`.
+/// The response to a request that stored content with the digest `found` under `path`.
 fn created(path: &str, named: Option<Digest>, found: Digest) -> Result<Reply, Refusal> {
     if named.is_some_and(|named| named != found) {
         return Err(invalid("DIGEST_INVALID", format!("the content has the digest {found}")));
