@@ -59,9 +59,9 @@ pub enum Membership {
     /// never have joined. It is only allowed to take part in consensus, so that a replica that was offline can
     /// catch up.
     Unlisted,
-    /// The same as `Unlisted`, but the local node was offline, and no manager in its member list has accepted the
-    /// local node's certificate yet. The cluster's CA may have been replaced meanwhile, so the caller may be using
-    /// a stolen key. The caller has no rights.
+    /// The same as `Unlisted`, but the local node was offline, and a majority of the managers has not accepted its
+    /// certificate yet. The cluster's CA may have been replaced meanwhile, so the caller may be using a stolen key.
+    /// The caller has no rights.
     Unconfirmed,
     /// The local replica is still empty, so the role in the peer's certificate applies.
     Unknown,

@@ -125,8 +125,8 @@ impl ChangeOptions {
         files.apply(client, spec.task_template.runtime.program_mut()).await?;
         // Writing an unchanged spec resumes a paused update, so such a write is allowed while an update is paused
         // or in progress.
-        let paused = entry.service.update.as_ref().is_some_and(UpdateState::is_open);
-        if spec == **old && !paused {
+        let is_open = entry.service.update.as_ref().is_some_and(UpdateState::is_open);
+        if spec == **old && !is_open {
             return Err(Failure::usage(format!(
                 "nothing to change: service {reference} already has these settings; --force \
                  replaces its tasks, `swarm service update --help` shows all options"
