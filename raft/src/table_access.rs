@@ -22,8 +22,8 @@ pub(crate) async fn wait_for_room(error: &io::Error) {
     tokio::time::sleep(ROOM_RETRY).await;
 }
 
-/// Every user of the tables holds a clone. openraft drops its parts one after the other, and the tables are free
-/// after the last one.
+/// Every user of the tables holds a clone. openraft drops its components one by one, and the tables are free once
+/// the last clone is dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct User(#[expect(dead_code, reason = "dropping is its use")] Arc<DropGuard>);
 

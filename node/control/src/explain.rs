@@ -23,7 +23,7 @@ pub fn explain(view: &View, service: ServiceId, now: Timestamp) -> Option<Explan
     explain_with(view, service, now, &Platforms::default())
 }
 
-/// The same, with the platforms of the service's images.
+/// Like [`explain`], but also takes the platforms of the service's images into account.
 pub fn explain_with(
     view: &View,
     service: ServiceId,

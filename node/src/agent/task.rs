@@ -308,7 +308,8 @@ impl TaskActor {
         let started = tokio::select! {
             biased;
             started = &mut start => started,
-            // Starts without a hook complete within moments.
+            // Only a start with a hook needs to be interrupted. Without a hook, the start completes within
+            // moments.
             () = self.wait_for(DesiredState::Shutdown), if has_hook => {
                 return self.stop_start(start).await;
             }

@@ -21,11 +21,11 @@ fn key(port: &Port) -> Key {
     (port.protocol, port.published)
 }
 
-/// The containers that a port leads to. If none is ready, all are used, because one of them may still answer.
+/// The containers that a port forwards to. If none is ready, all are used, because one of them may still answer.
 #[derive(Default)]
 struct Targets {
-    /// Whether the port number was declared. If it was not, another program may take the port, and the task then
-    /// gets a new one.
+    /// Whether the port number was declared. An undeclared number is not reserved: if another program takes the
+    /// port, the task gets a new one.
     is_reserved: bool,
     balance: Balance,
     /// The addresses of the node at which the port answers; all of them if this is empty.

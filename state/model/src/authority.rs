@@ -24,7 +24,7 @@ pub struct FormerAuthority {
     /// The CA's certificate (DER).
     pub certificate: Vec<u8>,
     /// The successor's certificate (DER), signed by this CA. If this CA's key was lost, an earlier CA signed it. A
-    /// node that was away can follow these certificates to the present CA.
+    /// node that was away can follow these certificates to the current CA.
     pub bridge: Vec<u8>,
     /// Whether certificates from this CA are still accepted, because some members still use them.
     pub trusted: bool,
@@ -46,7 +46,8 @@ pub struct NewAuthority {
 }
 
 impl Authority {
-    /// Whether certificates of earlier CAs are still accepted, because a replacement has not ended.
+    /// Whether certificates of earlier CAs are still accepted, because the replacement of a CA is still in
+    /// progress.
     pub fn is_being_replaced(&self) -> bool {
         self.former.iter().any(|former| former.trusted)
     }

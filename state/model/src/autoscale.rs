@@ -1,4 +1,4 @@
-//! Autoscaling: the number of a service's tasks follows from their CPU use.
+//! Autoscaling: adjusts the number of a service's tasks to their CPU use.
 //!
 //! Plain data and its validation; the leader makes the decisions. The progress of a decision is in the replicated
 //! state, so that the next leader continues it.
@@ -11,13 +11,13 @@ use crate::slot::REPLICAS_MAX;
 use crate::spec_error::SpecError;
 use crate::units::Timestamp;
 
-/// Default window: fewer tasks must be sufficient for this time before any are stopped.
+/// The default window. A service scales down only after fewer tasks would have been sufficient for this long.
 pub const DEFAULT_WINDOW_MS: u64 = 300_000;
 /// The longest window.
 pub const WINDOW_MAX_MS: u64 = 24 * 3600 * 1000;
 /// The highest CPU target, in percent.
 pub const CPU_PERCENT_MAX: u32 = 1000;
-/// The fraction of the window (1/4) for which fewer tasks must be sufficient before the state records the dip.
+/// A dip in load is recorded in the state only after it has lasted for the window divided by this number.
 /// Recording every short dip would fill the log.
 const UNRECORDED_PART: u32 = 4;
 
@@ -30,8 +30,8 @@ pub struct Autoscale {
     pub min: u32,
     /// Maximum number of tasks.
     pub max: u32,
-    /// The target for the mean CPU use, as a percentage of each task's reservation. If there is no reservation,
-    /// the task's limit is used; if there is no limit either, one CPU.
+    /// The target for the mean CPU use, as a percentage of each task's reservation. Without a reservation, the
+    /// percentage refers to the task's limit. Without a limit either, it refers to one CPU.
     #[serde(rename = "CPUPercent")]
     pub cpu_percent: u32,
     /// The service scales down only after fewer tasks have been sufficient for this long.
@@ -81,18 +81,18 @@ impl Autoscale {
         replicas.max(self.min).min(self.max)
     }
 
-    /// How long fewer tasks must be sufficient before any are stopped.
+    /// How long the load must stay low before any tasks are stopped.
     pub fn window(&self) -> Duration {
         Duration::from_millis(self.window_ms)
     }
 
-    /// How long fewer tasks must be sufficient before the state records it.
+    /// How long the load must stay low before the state records the dip.
     pub fn unrecorded(&self) -> Duration {
         self.window() / UNRECORDED_PART
     }
 
-    /// When surplus tasks are stopped, unless they are needed again before then. `low_since` is the field of
-    /// [`ScaleState`].
+    /// The time at which surplus tasks will be stopped, unless they are needed again before then. `low_since` is
+    /// the field of [`ScaleState`].
     pub fn shrinks_at(&self, low_since: Timestamp) -> Timestamp {
         low_since.after(self.window() - self.unrecorded())
     }
@@ -103,10 +103,11 @@ impl Autoscale {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "PascalCase")]
 pub struct ScaleState {
-    /// When the cluster recorded that fewer tasks are sufficient. It records this after a quarter of the window.
-    /// `None` if all tasks are needed, or if nothing is recorded yet.
+    /// The time at which the cluster recorded that fewer tasks would be sufficient. The cluster records this after
+    /// a quarter of the window has passed. `None` if all tasks are needed, or if nothing is recorded yet.
     pub low_since: Option<Timestamp>,
-    /// The largest number of tasks that was needed since then.
+    /// The largest number of tasks that was needed since the cluster recorded that fewer tasks would be
+    /// sufficient.
     pub low_most: u32,
     /// When the number of tasks last changed.
     pub scaled_at: Option<Timestamp>,

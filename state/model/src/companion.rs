@@ -1,7 +1,7 @@
 //! Companions: additional containers of a task, each with its own image, environment, user and mounts.
 //!
-//! Their mounts, configs and secrets are in the lists of the task's program, so that the cluster tracks them in
-//! one place. A target below [`directory`] belongs to that companion alone.
+//! The mounts, configs and secrets of companions are listed with those of the task's main program, so that the
+//! cluster tracks them in one place. A target below a companion's [`directory`] belongs to that companion alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +19,8 @@ use crate::template;
 pub const COMPANIONS_MAX: usize = 16;
 /// The prefix of the targets that belong to companions.
 pub const COMPANIONS: &str = "/.swarm/containers/";
-/// A config or secret with a target like `/.swarm/env/NAME` is also the environment variable `NAME`, and replaces
-/// `$(NAME)` in the command and the other variables. The value is therefore never written to a disk.
+/// A config or secret with a target like `/.swarm/env/NAME` also sets the environment variable `NAME`. Its value
+/// replaces `$(NAME)` in the command and the other variables. The value is therefore never written to a disk.
 pub const VARIABLES: &str = "/.swarm/env/";
 
 /// The prefix of the targets that belong to the companion `name`, without a trailing slash.
@@ -35,7 +35,8 @@ pub fn directory(name: &str) -> String {
 pub struct CompanionSpec {
     /// Unique among the companions and sidecars of its task.
     pub name: Name,
-    /// Whether it has to succeed before the next container starts. Otherwise it runs like a sidecar.
+    /// Whether the container has to complete successfully before the next container starts. If false, it runs like
+    /// a sidecar.
     #[serde(default)]
     pub runs_first: bool,
     /// Name of the image.
@@ -49,16 +50,16 @@ pub struct CompanionSpec {
     /// Environment, by name. Templates are expanded.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
-    /// `user`, `uid`, `user:group` or `uid:gid`; that of the image when unset.
+    /// `user`, `uid`, `user:group` or `uid:gid`; the image's user when unset.
     #[serde(default)]
     pub user: Option<String>,
-    /// Working directory; that of the image when unset.
+    /// Working directory; the image's working directory when unset.
     #[serde(default)]
     pub workdir: Option<String>,
     /// Whether the root file system is read-only.
     #[serde(default)]
     pub read_only: bool,
-    /// Whether it has all capabilities and no system call filter. Its devices are those of the task.
+    /// Whether the container has all capabilities and no system call filter. It has the same devices as the task.
     #[serde(default)]
     pub privileged: bool,
     /// Capabilities in addition to the default ones.

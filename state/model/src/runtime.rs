@@ -94,7 +94,8 @@ impl RuntimeSpec {
         }
     }
 
-    /// The image in lists: its name without the digest, or the program of the host.
+    /// The image as shown in lists: its name without the digest. For a program of the host, this is the program
+    /// itself.
     pub fn image(&self) -> String {
         match self {
             Self::Process(program) => {
@@ -163,7 +164,7 @@ impl RuntimeSpec {
 
 /// A program and its settings, for every runtime.
 ///
-/// Stored and shown in the API's schema as `ProcessSpec`, its name in version 0.1.0.
+/// In storage and in the API's schema, this type is called `ProcessSpec`, which was its name in version 0.1.0.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = ProcessSpec))]
 #[serde(rename = "ProcessSpec", rename_all = "PascalCase", default)]
@@ -188,7 +189,7 @@ pub struct Program {
     pub pre: Option<Hook>,
     /// Runs after the program has ended, regardless of the result.
     pub post: Option<Hook>,
-    /// Programs that run beside it.
+    /// Programs that run alongside the main program.
     pub sidecars: Vec<Sidecar>,
     /// Its mounts. Containers only.
     pub mounts: Vec<Mount>,

@@ -110,20 +110,20 @@ pub struct ServiceSpec {
     /// How tasks are replaced in a rollback.
     #[serde(default, rename = "RollbackConfig")]
     pub rollback: UpdatePolicy,
-    /// Minimum number of tasks that updates, drains, preemption and autoscaling keep running; `None` is no
+    /// Minimum number of tasks that updates, drains, preemption and autoscaling keep running; `None` means no
     /// minimum.
     #[serde(default)]
     pub min_available: Option<Share>,
     /// Settings for the runs of a job.
     #[serde(default)]
     pub job: JobPolicy,
-    /// Schedule of a job; `None` runs it once, when it is created.
+    /// Schedule of a job; with `None`, the job runs once, when it is created.
     #[serde(default)]
     pub schedule: Option<ScheduleSpec>,
-    /// Tasks start only while each of these services runs; a job among them must be complete.
+    /// Tasks start only while all of these services are running. If one of them is a job, it must be complete.
     #[serde(default)]
     pub depends_on: Vec<Name>,
-    /// Adjusts the number of tasks to their CPU use; `None` leaves it as declared.
+    /// Adjusts the number of tasks to their CPU use; with `None`, the declared number is used.
     #[serde(default)]
     pub autoscale: Option<Autoscale>,
     /// How clients reach the tasks.
@@ -317,7 +317,7 @@ pub struct Service {
     pub template_version: Version,
     /// The template, shared with its tasks.
     pub template: Arc<TaskTemplate>,
-    /// Set by `service rm`: its tasks are stopped, then it is deleted.
+    /// Set by `service rm`. The service's tasks are stopped, and then the service is deleted.
     pub removing: bool,
     /// The newest update; `None` before the first one.
     #[serde(default)]
@@ -334,8 +334,8 @@ pub struct Service {
 }
 
 impl Service {
-    /// The restart policy of its tasks. A successful task of a job is never restarted, unless it is a standalone
-    /// container.
+    /// The restart policy of its tasks. A successful task of a job is never restarted, unless the job is a
+    /// standalone container.
     pub fn restart_policy(&self) -> RestartPolicy {
         let given = self.template.restart_policy;
         let ends = self.spec.mode.is_job() && self.template.standalone().is_none();
@@ -356,7 +356,7 @@ impl Service {
         }
     }
 
-    /// The order in which a slot's task is replaced; `None`: it depends on the free resources.
+    /// The order in which a slot's task is replaced. `None` means that the order depends on the free resources.
     pub fn update_order(&self) -> Option<Order> {
         let writes = || self.template.runtime.program().written_volumes().next().is_some();
         self.update_policy().order.or_else(|| writes().then_some(Order::StopFirst))

@@ -25,7 +25,7 @@ pub enum FailureAction {
     Pause,
     /// The update continues.
     Continue,
-    /// The service returns to the last spec that ran. Only for updates.
+    /// The service returns to the last spec that ran. Not available for rollbacks.
     Rollback,
 }
 
@@ -101,12 +101,12 @@ pub struct UpdatePolicy {
     pub failure_action: Option<FailureAction>,
     /// Maximum share of failed slots, in thousandths.
     pub max_failure_permille: u16,
-    /// The order of replacement. `None` means start-first, or stop-first if the new task only fits in place of the
-    /// old one.
+    /// The order of replacement. `None` means start-first, except that stop-first is used if there is only room
+    /// for the new task once the old one is gone.
     pub order: Option<Order>,
     /// Time limit for a new task to reach Running. A task that exceeds it counts as failed.
     pub start_timeout_ms: u64,
-    /// Slots that are updated first; the others wait until the canary is promoted. Only for updates.
+    /// Slots that are updated first; the others wait until the canary is promoted. Not available for rollbacks.
     pub canary: Option<Share>,
     /// Whether a successful canary is promoted automatically.
     pub auto_promote: bool,
@@ -243,7 +243,7 @@ pub struct UpdateState {
 }
 
 impl UpdateState {
-    /// Whether it is not completed: new tasks belong to it.
+    /// Whether it has not completed yet. While it is open, new tasks belong to it.
     pub fn is_open(&self) -> bool {
         match self.phase {
             UpdatePhase::Rolling | UpdatePhase::Paused => true,
@@ -256,7 +256,7 @@ impl UpdateState {
         self.phase == UpdatePhase::Rolling && self.canary == Some(Canary::Waiting)
     }
 
-    /// Whether it waits for a user's decision. Until then, some tasks have the previous version.
+    /// Whether it waits for a user's decision. Until the user decides, some tasks keep the previous version.
     pub fn awaits_user(&self) -> bool {
         self.phase == UpdatePhase::Paused || self.awaits_promotion()
     }

@@ -130,7 +130,7 @@ fn published(ports: &[Port], chosen: &[Port], options: &StandaloneOptions) -> Ve
     ports.iter().flat_map(at_addresses).collect()
 }
 
-/// The text after the number of succeeded tasks in a job's newest run.
+/// The text that describes a job's newest run. It is shown after the number of succeeded tasks.
 fn state_of_job(run: Option<&RunEntry>, next: Option<Timestamp>) -> impl Iterator<Item = String> {
     let next = next.map(|at| {
         let span = duration::in_words(at.since(now())).to_lowercase();

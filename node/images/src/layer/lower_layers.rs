@@ -1,4 +1,4 @@
-//! The content below a layer: the lower layers merged, as overlayfs shows them.
+//! The merged content of the layers below a given layer, as overlayfs shows it.
 
 use std::ffi::OsStr;
 use std::os::fd::OwnedFd;

@@ -27,7 +27,7 @@ const HIDDEN_IN_PROC: [&str; 10] = [
     "timer_stats",
 ];
 const HIDDEN_IN_SYS: [&str; 2] = ["firmware", "devices/virtual/powercap"];
-/// The directory of CPUs. Each has counters that reveal the load of other containers.
+/// The directory of CPUs. Each CPU has counters that reveal the load of other containers.
 const PROCESSORS: &str = "devices/system/cpu";
 const THROTTLE: &str = "thermal_throttle";
 /// The mount point of cgroups on the host.
