@@ -32,7 +32,7 @@ pub fn listen_label(port: &Port) -> String {
 /// Whether a program of this version honours chosen addresses.
 pub fn is_known_by(version: &str) -> bool {
     let mut numbers = version.split(['.', '-']).map(|number| number.parse().unwrap_or(0));
-    version == env!("CARGO_PKG_VERSION") || SINCE.map(|_| numbers.next().unwrap_or(0)) >= SINCE
+    SINCE.map(|_| numbers.next().unwrap_or(0)) >= SINCE
 }
 
 fn address_in(keys: &BTreeMap<String, String>, network: &str) -> Option<Ipv4Addr> {
@@ -102,7 +102,7 @@ mod tests {
         for version in [env!("CARGO_PKG_VERSION"), "0.5.3", "0.5.10", "0.6.0", "1.0.0-rc.1"] {
             assert!(is_known_by(version), "{version}");
         }
-        for version in ["", "0.4.9", "0.5.0", "0.5.1"] {
+        for version in ["", "0.4.9", "0.5.0", "0.5.2"] {
             assert!(!is_known_by(version), "{version}");
         }
     }

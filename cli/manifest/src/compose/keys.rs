@@ -326,7 +326,9 @@ pub(super) const NETWORK: &[Key] = &[
     ("enable_ipv4", Same),
     (
         "enable_ipv6",
-        Differs("IPv6 works inside the network and at published ports; the outside is reached with IPv4"),
+        Differs(
+            "IPv6 works inside the network and at published ports; the outside is reached with IPv4",
+        ),
     ),
     ("external", Same),
     ("internal", Same),
