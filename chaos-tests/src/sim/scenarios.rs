@@ -73,7 +73,7 @@ const COMPACTING_FIVE: Shape = shape(5, 0, 100);
 const CROWDED: Shape = Shape { max_learners: 2, ..shape(3, 5, 100) };
 
 /// All scenarios.
-pub const ALL: [Scenario; 66] = [
+pub const ALL: [Scenario; 67] = [
     Scenario {
         name: "leader-killed-placing-200-tasks",
         shape: THREE_AND_TWO,
