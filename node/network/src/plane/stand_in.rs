@@ -9,8 +9,9 @@ use std::os::fd::AsFd as _;
 use swarm_model::id::{ObjectId, TaskId};
 use swarm_model::subnet::Subnet;
 
-use super::interface::{INSIDE, route_to, set_routes_inside, task_device};
+use super::interface::{INSIDE, route_to, set_routes_inside};
 use super::network::MTU;
+use crate::device::task_device;
 use crate::kernel::{Links, Namespace, VethPair, disable_ipv6, in_new_namespace, within};
 
 /// A namespace that is connected like a container, but has no process and no IPv6. The kernel removes it with its
@@ -40,7 +41,7 @@ impl StandIn {
             links.set_up("lo")?;
             addresses.values().try_for_each(|address| links.add_address(INSIDE, *address))?;
             links.set_up(INSIDE)?;
-            set_routes_inside(&mut links, addresses, subnets)?;
+            set_routes_inside(&mut links, addresses, subnets, &[])?;
             File::open("/proc/thread-self/ns/net")
         })?;
         outside.set_up(&device)?;
