@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use swarm_model::endpoint::Balance;
-use swarm_model::id::{NodeId, ObjectId};
+use swarm_model::id::NodeId;
 use swarm_model::port::{Port, Protocol, PublishMode};
 use swarm_model::service::Service;
 use swarm_model::task::Task;
@@ -58,9 +58,11 @@ pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
     };
     let with_ipv6 = super::ipv6::of(view).map(|ipv6| ipv6.networks).unwrap_or_default();
     for task in view.tasks.values().filter(|task| task.holds_node() && !task.ports().is_empty()) {
-        // The task's default route has the same source, so UDP replies come from the address that was asked.
-        let rank = |(id, _): &(ObjectId, _)| (!with_ipv6.contains(id), *id);
-        let Some((_, address)) = addresses(view, task).min_by_key(rank) else { continue };
+        // Networks with IPv6 come first. TCP then takes the task's first network, like `{{.Task.Address}}`.
+        let tcp = addresses(view, task).min_by_key(|(id, _)| !with_ipv6.contains(id));
+        // UDP takes the source of the task's default route, so replies come from the address that was asked.
+        let udp = addresses(view, task).min_by_key(|(id, _)| (!with_ipv6.contains(id), *id));
+        let (Some((_, tcp)), Some((_, udp))) = (tcp, udp) else { continue };
         let Ok(options) = StandaloneOptions::for_ports(&task.template) else { continue };
         // The ports that a node has chosen are at the positions of the declared ones.
         for (at, port) in task.ports().iter().enumerate().filter(|(_, port)| !port.is_free()) {
@@ -76,6 +78,7 @@ pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
                 targets.is_reserved |= task.template.ports.contains(port);
                 let declared = task.template.ports.get(at).unwrap_or(port);
                 targets.addresses.extend(options.addresses(declared));
+                let address = if port.protocol == Protocol::Tcp { tcp } else { udp };
                 let target = SocketAddrV4::new(address, port.target);
                 targets.all.push(target);
                 targets.ready.extend(is_ready.then_some(target));
@@ -100,7 +103,7 @@ mod tests {
     use std::sync::Arc;
 
     use swarm_model::address::Holder;
-    use swarm_model::id::{ServiceId, TaskId};
+    use swarm_model::id::{ObjectId, ServiceId, TaskId};
     use swarm_model::meta::{Meta, Version};
     use swarm_model::reference::NetworkReference;
     use swarm_model::service::{ServiceMode, ServiceSpec};
@@ -188,6 +191,19 @@ mod tests {
         service.removing = true;
         view.put_service(service);
         assert_eq!(leads(&view, HERE), [(81, vec![21])]);
+    }
+
+    #[test]
+    fn tcp_leads_to_the_first_network_and_udp_to_the_source_of_the_default_route() {
+        let (mut view, mut both) = (View::default(), template(80, PublishMode::Ingress));
+        let (network, name) = (ObjectId::from_raw(6), "bank".to_owned());
+        let second = NetworkReference { network, name, aliases: Vec::new() };
+        both.runtime.program_mut().networks.push(second);
+        let mode = PublishMode::Ingress;
+        both.ports.push(Port { protocol: Protocol::Udp, target: 80, published: 81, mode });
+        add(&mut view, 1, &both, &[(HERE, &both)]);
+        view.set_address(network, Holder::Task(TaskId::from_raw(11)), Some([10, 1, 0, 99].into()));
+        assert_eq!(leads(&view, HERE), [(80, vec![11]), (81, vec![99])]);
     }
 
     #[test]

@@ -108,8 +108,10 @@ fn route(
 /// The same published ports as on a node with root, but only those for TCP.
 fn published(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> BTreeMap<u16, Route> {
     let running = view.tasks.values().filter(|task| task.status.runs());
-    let holders: BTreeMap<Ipv4Addr, &Task> =
-        running.filter_map(|task| Some((addresses(view, task).next()?.1, &**task))).collect();
+    let mut holders: BTreeMap<Ipv4Addr, &Task> = BTreeMap::new();
+    for task in running {
+        holders.extend(addresses(view, task).map(|(_, address)| (address, &**task)));
+    }
     let mut routes = BTreeMap::new();
     for port in published_ports(view, own, heard) {
         let target = |at: &SocketAddrV4| {
