@@ -3,7 +3,7 @@
 //! Each direction ends on its own, so half-closed connections work. Every other end is passed on as a reset, so a
 //! program never mistakes truncated data for complete data. Each direction buffers one message.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::future::try_join;
 use rustix::net::sockopt::{set_socket_keepalive, set_socket_linger, set_tcp_keepidle};
 use swarm_net::transport::{MessageReceiver, MessageSender, MessageStream};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
@@ -44,7 +44,9 @@ impl Connection {
 
     /// Relays between two connections of this node.
     pub(super) async fn relay_to(mut self, mut other: Self) {
-        if copy_bidirectional(&mut self.0, &mut other.0).await.is_ok() {
+        let ((from_self, to_self), (from_other, to_other)) = (self.0.split(), other.0.split());
+        let both = try_join(copy(from_self, to_other), copy(from_other, to_self));
+        if both.await.is_ok() {
             self.close();
             other.close();
         }
@@ -59,6 +61,28 @@ impl Connection {
         if both.await.is_ok() {
             self.close();
         }
+    }
+}
+
+/// Waits until the socket has failed, and leaves the error for the next read. After a program has closed its
+/// socket, only the reset that answers a keep-alive probe shows that it no longer reads.
+async fn failure(socket: &WriteHalf<'_>) {
+    socket.ready(Interest::ERROR).await.ok();
+}
+
+/// Copies one direction between two sockets. Ends without an error if `to` fails while idle, because an answer may
+/// still wait in that socket.
+async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
+    let mut part = vec![0; DATA_MAX];
+    loop {
+        let count = tokio::select! {
+            read = from.read(&mut part) => read?,
+            () = failure(&to) => return Ok(()),
+        };
+        if count == 0 {
+            return to.shutdown().await;
+        }
+        to.write_all(&part[..count]).await?;
     }
 }
 
@@ -94,7 +118,11 @@ async fn deliver(
     was_reset: &AtomicBool,
 ) -> Result<(), Broken> {
     loop {
-        match from.recv().await.ok().flatten().as_ref().and_then(Message::decode) {
+        let received = tokio::select! {
+            received = from.recv() => received,
+            () = failure(&to) => return Ok(()),
+        };
+        match received.ok().flatten().as_ref().and_then(Message::decode) {
             Some(Message::Data(data)) => {
                 if let Err(error) = to.write_all(&data).await {
                     // The kernel reports a reset only once. Later reads look like the end of the data.
@@ -166,6 +194,20 @@ mod tests {
             drop(Connection::new(server));
             let (read, ()) = join(client.read(&mut [0]), proxies).await;
             assert_eq!(read.map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_silent_client_does_not_keep_the_connection_to_a_server_that_is_gone() {
+        for is_local in [false, true] {
+            let (mut client, mut server, proxies) = connected(is_local).await;
+            let end = async {
+                server.shutdown().await.unwrap();
+                assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
+                // This reset stands for the answer to a keep-alive probe.
+                drop(Connection::new(server));
+            };
+            tokio::time::timeout(Duration::from_secs(10), join(end, proxies)).await.unwrap();
         }
     }
 
