@@ -211,6 +211,11 @@ impl HostIpv6 {
         self.table.forget();
     }
 
+    /// Whether the host is set up for ports.
+    pub(super) fn is_publishing(&self) -> bool {
+        self.prefix.is_some()
+    }
+
     /// Whether a port waits for another program to release it.
     pub(super) fn is_waiting(&self) -> bool {
         !self.taken.is_empty()

@@ -26,6 +26,9 @@ use crate::topology::Topology;
 
 /// Delay before failed steps are retried.
 const RETRY: Duration = Duration::from_secs(2);
+/// Interval at which the host's IPv6 settings are checked while it publishes ports. Writing 0 to
+/// `net.ipv6.conf.all.forwarding` clears `force_forwarding`, and causes no event if the value was 0 already.
+const IPV6_CHECK: Duration = Duration::from_secs(10);
 /// If this many tasks start or end at once, rewriting the host's tables is cheaper than watching them.
 const MANY: usize = 1000;
 
@@ -131,7 +134,8 @@ impl Reconciler {
             if is_changed || has_failed || state.has_problems() {
                 self.apply(&mut state);
             }
-            timeout = state.has_problems().then_some(RETRY);
+            let check = state.network.host_ipv6().is_publishing().then_some(IPV6_CHECK);
+            timeout = state.has_problems().then_some(RETRY).or(check);
         }
     }
 
