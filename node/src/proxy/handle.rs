@@ -22,9 +22,9 @@ pub(super) type Variables = BTreeMap<String, String>;
 pub struct Proxy {
     /// Connections of local programs to services.
     pub(super) internal: Arc<Semaphore>,
-    /// Connections to published ports. They have their own limit, so the outside cannot block the tasks.
+    /// Connections to published ports. They have their own limit, so the outside cannot block the endpoints.
     pub(super) published: Arc<Semaphore>,
-    /// Connections from other nodes.
+    /// Connections from other nodes, including those that entered there at published ports.
     pub(super) served: Arc<Semaphore>,
     pub(super) opening: Arc<Semaphore>,
     /// The variables of the tasks whose endpoints are open.
