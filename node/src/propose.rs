@@ -178,7 +178,7 @@ async fn remote(core: &Core, leader: NodeId, forward: &Forward, left: Duration) 
     let format = frame::format(&body).unwrap_or(Format::NEWEST);
     // An older leader could not even decode the request.
     let refusal = unreadable(&core.consensus.view(), core.id, format, forward)
-        .or_else(|| misread(&core.consensus.view(), core.id, &forward.op));
+        .or_else(|| misread(&core.consensus.view(), &forward.op));
     if let Some(reason) = refusal {
         return Attempt::Failed(ProposeError::Unreadable { reason });
     }

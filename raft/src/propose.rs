@@ -63,7 +63,7 @@ impl Consensus {
         let format = codec::format_of_command(&bytes).unwrap_or(Format::NEWEST);
         let own = self.node_id();
         let refusal = readers::unreadable(&self.view(), own, format, command);
-        if let Some(reason) = refusal.or_else(|| readers::misread(&self.view(), own, &command.op)) {
+        if let Some(reason) = refusal.or_else(|| readers::misread(&self.view(), &command.op)) {
             return Err(Error::Unreadable { reason });
         }
         let encoded = Encoded::new(&bytes);

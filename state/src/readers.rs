@@ -33,9 +33,9 @@ pub fn unreadable<T: Serialize>(
     Some(upgrade_first(view, node, &part))
 }
 
-/// Why `op` must not be proposed: it chooses addresses, and a member would ignore that choice. The replica of that
-/// member would then differ from the others.
-pub fn misread(view: &View, own: NodeId, op: &Op) -> Option<String> {
+/// Why `op` must not be proposed: it chooses addresses, and the state machine would ignore that choice, because a
+/// member is too old. The record of this node counts too.
+pub fn misread(view: &View, op: &Op) -> Option<String> {
     let edit_chooses = |edit: &Edit| match edit {
         Edit::CreateService { spec, .. } | Edit::UpdateService { spec, .. } => {
             spec.chooses_addresses()
@@ -50,8 +50,8 @@ pub fn misread(view: &View, own: NodeId, op: &Op) -> Option<String> {
         Op::EditAll { edits } => edits.iter().any(edit_chooses),
         _ => false,
     };
-    let mut others = chooses.then(|| view.nodes.values().filter(|node| node.id != own))?;
-    let old = others.find(|node| !chosen::is_known_by(&node.description.version))?;
+    let mut members = chooses.then(|| view.nodes.values())?;
+    let old = members.find(|node| !chosen::is_known_by(&node.description.version))?;
     Some(upgrade_first(view, old, "chosen addresses"))
 }
 
@@ -125,9 +125,7 @@ mod tests {
     fn a_member_that_would_ignore_a_chosen_address_has_to_be_upgraded() {
         let mut all = sample::ops().into_iter();
         let mut op = all.find(|op| matches!(op, Op::CreateService { .. })).expect("is a sample");
-        let reason = |op: &Op, version| {
-            misread(cluster(&["0.1.0", version]).view(), NodeId::from_raw(1), op)
-        };
+        let reason = |op: &Op, version| misread(cluster(&["0.5.3", version]).view(), op);
         assert_eq!(reason(&op, "0.5.1"), None);
         if let Op::CreateService { spec, .. } = &mut op {
             spec.labels.insert(chosen::address_key("shop"), "10.0.0.2".to_owned());

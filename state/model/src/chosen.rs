@@ -10,6 +10,7 @@ use crate::port::Port;
 use crate::service::ServiceSpec;
 use crate::standalone::StandaloneSpec;
 use crate::task_template::TaskTemplate;
+use crate::view::View;
 
 /// Followed by the name of a network, this is the key of the address in that network. It is a label of a service,
 /// and an annotation of a standalone container.
@@ -37,6 +38,14 @@ pub fn is_known_by(version: &str) -> bool {
 
 fn address_in(keys: &BTreeMap<String, String>, network: &str) -> Option<Ipv4Addr> {
     keys.get(&address_key(network))?.parse().ok()
+}
+
+impl View {
+    /// Whether all members know chosen addresses. Until then, the state machine ignores them as older programs do,
+    /// because an older leader may have stored such labels.
+    pub fn honours_chosen(&self) -> bool {
+        self.nodes.values().all(|node| is_known_by(&node.description.version))
+    }
 }
 
 impl StandaloneSpec {

@@ -11,6 +11,7 @@ use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::{ObjectId, ServiceId};
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::spec_error::SpecError;
+use swarm_model::subnet::Subnet;
 use swarm_model::task::Task;
 use swarm_model::task_template::TaskTemplate;
 
@@ -51,9 +52,18 @@ fn name_in(template: &TaskTemplate, network: ObjectId) -> Option<&str> {
     joined.map(|it| it.name.as_str())
 }
 
+/// Whether `address` is the first or the last one of `subnet`, which has to contain it.
+fn is_reserved(subnet: Subnet, address: Ipv4Addr) -> bool {
+    let offset = u64::from(u32::from(address) - u32::from(subnet.first()));
+    offset == 0 || offset == subnet.size() - 1
+}
+
 impl Change<'_> {
     /// Refuses chosen addresses that are invalid, outside of their subnet, or in use.
     pub(super) fn check_chosen(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), SpecError> {
+        if !spec.chooses_addresses() || !self.view.honours_chosen() {
+            return Ok(());
+        }
         let template = &spec.task_template;
         template.listen_addresses().map_err(|reason| SpecError::new("Ports", reason))?;
         let old = self.view.services.get(&id);
@@ -88,8 +98,7 @@ impl Change<'_> {
         if !subnet.contains(address) {
             return Err(format!("{address} is outside of {subnet}, the subnet of network {name}"));
         }
-        let offset = u64::from(u32::from(address) - u32::from(subnet.first()));
-        if offset == 0 || offset == subnet.size() - 1 {
+        if is_reserved(subnet, address) {
             return Err(format!("{address} is reserved: it is the first or last one of {subnet}"));
         }
         let is_service = spec.task_template.standalone().is_none();
@@ -103,6 +112,12 @@ impl Change<'_> {
                 Err(format!("{address} is already in use by {}", self.describe(holder)))
             }
         }
+    }
+
+    /// Whether a stored choice takes effect. An older version may have stored it without any check.
+    pub(super) fn is_honoured(&self, network: ObjectId, address: Ipv4Addr) -> bool {
+        let is_usable = |subnet: Subnet| subnet.contains(address) && !is_reserved(subnet, address);
+        self.view.subnet(network).is_some_and(is_usable) && self.view.honours_chosen()
     }
 
     fn describe(&self, holder: Holder) -> String {
@@ -177,6 +192,7 @@ impl Change<'_> {
         };
         for joined in &service.template.runtime.program().networks {
             let (network, address) = (joined.network, service.spec.chosen_address(&joined.name));
+            let address = address.filter(|it| self.is_honoured(network, *it));
             let address = address.filter(|it| self.opponent(chooser, network, *it).is_none());
             let Some(address) = address else { continue };
             let yields =

@@ -129,7 +129,8 @@ impl Change<'_> {
             return self.forget_task_addresses(task);
         }
         for joined in &task.template.runtime.program().networks {
-            match task.template.standalone().and_then(|it| it.chosen_address(&joined.name)) {
+            let chosen = task.template.standalone().and_then(|it| it.chosen_address(&joined.name));
+            match chosen.filter(|it| self.is_honoured(joined.network, *it)) {
                 Some(address) => self.give_chosen(task, joined.network, address),
                 None => self.give(joined.network, Holder::Task(task.id)),
             }

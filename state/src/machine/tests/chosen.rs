@@ -21,7 +21,16 @@ fn with_network() -> Log {
     let (name, subnet) = ("shop".parse().unwrap(), "172.30.0.0/29".parse().ok());
     let spec = Box::new(NetworkSpec { name, labels, driver, subnet, internal }.into());
     log.apply(Op::CreateObject { id: NETWORK, spec, key: None }).expect("is new");
+    set_version(&mut log, env!("CARGO_PKG_VERSION"));
     log
+}
+
+/// Records the version of the only node.
+fn set_version(log: &mut Log, version: &str) {
+    let NewNode { id, mut description, addr, .. } = new_node(1, Role::Manager);
+    version.clone_into(&mut description.version);
+    let incarnation = log.machine.view().nodes[&id].status.incarnation;
+    log.apply(Op::DescribeNode { id, incarnation, description, addr }).expect("is a member");
 }
 
 /// A service in that network, which may choose an address.
@@ -124,6 +133,17 @@ fn containers_share_a_chosen_address_but_only_one_of_them_runs() {
     end(&mut log, 50, ObservedState::Shutdown);
     end(&mut log, 51, ObservedState::Complete);
     assert_eq!(start(&mut log, 21, 60), Ok(Some(1)));
+}
+
+#[test]
+fn choices_are_ignored_while_a_member_is_too_old() {
+    let mut log = with_network();
+    set_version(&mut log, "0.5.2");
+    add(&mut log, member(20, Some("172.30.0.5"))).expect("is not checked");
+    add(&mut log, member(21, Some("no address"))).expect("is not checked");
+    add(&mut log, container(22, Some("172.30.0.6"))).expect("is not checked");
+    assert_eq!([20, 21, 22].map(|id| virtual_address(&log, id)), [1, 2, 3].map(Some));
+    assert_eq!(start(&mut log, 22, 50), Ok(Some(4)));
 }
 
 #[test]
