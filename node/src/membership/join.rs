@@ -100,8 +100,7 @@ pub async fn serve(core: Arc<Core>, from: SocketAddr, body: Bytes) -> Result<Byt
     })?;
     check_clock(core.clock.now(), request.now)?;
     let view = core.consensus.view();
-    let has_chosen = view.services.values().any(|service| service.spec.chooses_addresses());
-    check_program(&request.description.version, has_chosen)?;
+    check_program(&request.description.version, view.honours_chosen())?;
     let cluster = view.cluster.as_deref().ok_or_else(|| {
         refuse(RefusalCode::Unavailable, "the cluster is still being set up: try again")
     })?;
@@ -170,9 +169,12 @@ fn check_clock(ours: Timestamp, theirs: Timestamp) -> Result<(), Refusal> {
 }
 
 /// Refuses a program that cannot read the cluster's state. Such a program would stop at the first command that it
-/// cannot read. If the state `has_chosen` addresses, the program also has to know these.
-fn check_program(version: &str, has_chosen: bool) -> Result<(), Refusal> {
-    let would_ignore = has_chosen && !swarm_model::chosen::is_known_by(version);
+/// cannot read.
+///
+/// If the cluster honours chosen addresses, the program has to know them even if no service has one now: a new
+/// member replays the log, which may hold removed services and refused commands.
+fn check_program(version: &str, honours_chosen: bool) -> Result<(), Refusal> {
+    let would_ignore = honours_chosen && !swarm_model::chosen::is_known_by(version);
     if Format::of_program(version) == Format::NEWEST && !would_ignore {
         return Ok(());
     }
