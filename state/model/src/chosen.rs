@@ -81,12 +81,14 @@ impl ServiceSpec {
 
 impl TaskTemplate {
     /// The published ports that answer only at some addresses of their node. A port occurs once for each address.
+    /// The labels of a standalone container are ignored, because they include those of its image.
     ///
     /// # Errors
     /// When a label is invalid, or its port cannot be bound. The message is for users.
     pub fn listen_addresses(&self) -> Result<Vec<(Port, Ipv4Addr)>, String> {
         let mut all = Vec::new();
-        let Some(container) = self.runtime.container() else { return Ok(all) };
+        let container = self.runtime.container().filter(|it| it.standalone.is_none());
+        let Some(container) = container else { return Ok(all) };
         for port in &self.ports {
             let label = listen_label(port);
             let Some(texts) = container.labels.get(&label) else { continue };
@@ -105,6 +107,24 @@ impl TaskTemplate {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::container::ContainerSpec;
+    use crate::port::{Protocol, PublishMode};
+    use crate::runtime::RuntimeSpec;
+
+    #[test]
+    fn labels_do_not_bind_the_ports_of_a_standalone_container() {
+        let mode = PublishMode::Host;
+        let port = Port { protocol: Protocol::Tcp, target: 80, published: 8080, mode };
+        let read = |standalone| {
+            let labels = [(listen_label(&port), "no address".to_owned())].into();
+            let container = ContainerSpec { labels, standalone, ..ContainerSpec::default() };
+            let runtime = RuntimeSpec::Container(Box::new(container));
+            TaskTemplate { runtime, ports: vec![port], ..TaskTemplate::default() }
+                .listen_addresses()
+        };
+        assert!(read(None).is_err());
+        assert_eq!(read(Some(StandaloneSpec::default())), Ok(Vec::new()));
+    }
 
     #[test]
     fn only_this_and_later_versions_know_chosen_addresses() {
