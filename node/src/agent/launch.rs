@@ -115,6 +115,8 @@ fn environment(
     if let Some(run) = assignment.slot.run() {
         env.insert("SWARM_TASK_RUN".to_owned(), run.to_string());
     }
+    // A standalone container has the variables of its image here, and an image must not choose the MAC address.
+    env.remove(swarm_runtime::MAC_VARIABLE);
     if let Some(mac) =
         assignment.template.standalone().and_then(|it| it.annotations.get(MAC_ADDRESS))
     {

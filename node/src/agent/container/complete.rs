@@ -11,7 +11,7 @@ use swarm_model::runtime::Signal;
 use super::supply::Image;
 use super::volumes::FreshVolumes;
 use crate::agent::probe::Probes;
-use swarm_runtime::{Container, Launch, Mount, Source};
+use swarm_runtime::{Container, Launch, MAC_VARIABLE, Mount, Source};
 
 /// A task whose image is available.
 #[derive(Debug)]
@@ -94,7 +94,8 @@ pub(super) fn command(
     command.first().is_some_and(|program| !program.is_empty()).then_some(command)
 }
 
-/// The variables of the image and the service. Those of the service take precedence.
+/// The variables of the image and the service. Those of the service take precedence. An image cannot choose the
+/// MAC address.
 pub(super) fn environment(
     image: &ImageConfig,
     asked: Vec<(String, String)>,
@@ -102,7 +103,7 @@ pub(super) fn environment(
     let is_own = |name: &str| asked.iter().any(|(own, _)| own == name);
     let pairs = image.env.iter().filter_map(|pair| pair.split_once('='));
     let mut env: Vec<_> = pairs
-        .filter(|(name, _)| !name.is_empty() && !is_own(name))
+        .filter(|(name, _)| !name.is_empty() && *name != MAC_VARIABLE && !is_own(name))
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect();
     env.extend(asked);
@@ -175,6 +176,13 @@ mod tests {
     fn launch(command: &str) -> Launch {
         let container = Some(Container::new(Vec::<&str>::new()));
         Launch { container, ..Launch::new(TaskId::from_raw(1), words(command)) }
+    }
+
+    #[test]
+    fn an_image_cannot_choose_the_mac_address() {
+        let env = vec![format!("{MAC_VARIABLE}=02:00:00:00:00:01"), "A=1".to_owned()];
+        let made = environment(&ImageConfig { env, ..ImageConfig::default() }, Vec::new());
+        assert_eq!(made, [("A".to_owned(), "1".to_owned())]);
     }
 
     #[test]
