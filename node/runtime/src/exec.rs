@@ -34,7 +34,7 @@ pub enum Errand {
     Copy(Transfer),
 }
 
-/// The way into a task for a session other than an action in the task's own container.
+/// The target of a session that [`TaskRuntime::enter`](crate::TaskRuntime::enter) opens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Entrance {
     /// The input and output of the task's program. Dropping the session does not end the program.

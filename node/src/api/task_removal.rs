@@ -76,5 +76,6 @@ fn why_needed(view: &View, task: &Task) -> Option<&'static str> {
     let is_open = run.index_of(task.slot).is_some_and(|index| !run.succeeded.contains(index));
     let mut slot = view.tasks_in(task.service, task.slot);
     let is_replaced = slot.any(|it| it.meta.created_at > task.meta.created_at);
-    (is_open && !is_replaced).then_some("it counts the attempts of its slot until it is replaced")
+    (is_open && !is_replaced)
+        .then_some("the job counts attempts with it until a new task replaces it")
 }

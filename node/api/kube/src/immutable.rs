@@ -8,7 +8,7 @@ use crate::{data, record};
 
 const REASON: &str = "field is immutable: delete the object, and create it again";
 
-/// The immutable fields of a kind. Those that were empty can still be set, except the selector.
+/// The immutable fields of a kind. An empty field can still be set, unless it is the selector.
 fn fields(kind: &str) -> &'static [&'static str] {
     match kind {
         "Deployment" | "ReplicaSet" | "DaemonSet" | "Job" => &["selector"],
