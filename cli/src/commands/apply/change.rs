@@ -83,7 +83,7 @@ impl Change<'_> {
             return Ok(());
         }
         let message = format!(
-            "the daemon runs version {version}, which ignores the addresses of services and ports: upgrade it first"
+            "the daemon runs version {version}, which ignores chosen addresses of services and ports: upgrade it"
         );
         Err(Failure::new(Exit::Failed, message))
     }

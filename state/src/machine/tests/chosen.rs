@@ -29,7 +29,7 @@ fn with_network() -> Log {
 fn set_version(log: &mut Log, version: &str) {
     let NewNode { id, mut description, addr, .. } = new_node(1, Role::Manager);
     version.clone_into(&mut description.version);
-    let incarnation = log.machine.view().nodes[&id].status.incarnation;
+    let incarnation = log.machine.view().nodes.get(&id).expect("is a member").status.incarnation;
     log.apply(Op::DescribeNode { id, incarnation, description, addr }).expect("is a member");
 }
 
