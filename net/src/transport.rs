@@ -60,8 +60,8 @@ pub enum Membership {
     /// catch up.
     Unlisted,
     /// The same as `Unlisted`, but the local node was offline, and a majority of the managers has not accepted its
-    /// certificate yet. The cluster's CA may have been replaced meanwhile, so the caller may be using a stolen key.
-    /// The caller has no rights.
+    /// certificate yet. The cluster's CA may have been replaced meanwhile, so the caller may be using a stolen
+    /// key. The caller has no rights.
     Unconfirmed,
     /// The local replica is still empty, so the role in the peer's certificate applies.
     Unknown,

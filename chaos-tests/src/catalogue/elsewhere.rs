@@ -269,7 +269,7 @@ pub(super) const ALL: [Scenario; 30] = [
                 "a_flood_of_reports_waits_in_its_stream_and_does_not_delay_other_agents",
             ),
             Place::Test(
-                "node/src/dispatch/pace.rs",
+                "node/src/dispatch/rate_limit.rs",
                 "a_burst_passes_and_a_flood_is_slowed_to_the_rate",
             ),
         ],

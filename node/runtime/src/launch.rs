@@ -73,8 +73,8 @@ pub struct Launch {
     pub stop_grace: Duration,
     /// How much of its output is kept.
     pub log: LogLimits,
-    /// The standard input of a container's program. A standalone container has it in [`Kept`](crate::Kept)
-    /// instead.
+    /// The standard input of a container's program. A standalone container has it in
+    /// [`StandaloneState`](crate::StandaloneState) instead.
     pub input: Input,
     /// The container's settings; `None` for a program of the host. In a container, all other fields apply inside
     /// it: users, programs and directories are looked up in the image. Configs with a relative path are placed
