@@ -112,7 +112,7 @@ pub(super) async fn exec(
     params(("ref" = String, Path,
             description = "id, unique prefix of the id, or name like web.1"),
         ("stale" = Option<bool>, Query)),
-    responses((status = 101, description = "the connection carries chunks from now on"),
+    responses((status = 101, description = "the connection is upgraded, and carries chunks"),
         (status = "default", description = "failed", body = ErrorBody)))]
 pub(super) async fn attach_to_task(
     State(api): State<Api>,

@@ -106,7 +106,7 @@ mod tests {
         check(
             &["443:443", "8080:80"],
             Some("the kernel is old"),
-            &["because the kernel is old: here the program"],
+            &["because the kernel is old: on this node, the program"],
         );
         check(&["443:443"], Some("the kernel is old"), &[]);
         check(&["0:80"], None, &[]);

@@ -346,7 +346,7 @@ mod tests {
         let empty = Simulated(MemDisk::new(3));
         assert!(matches!(open(dir, false, &empty), Err(OpenError::Gone { .. })));
         let (_, quarantine) = open(dir, true, &empty).expect("an empty replica");
-        assert!(quarantine.expect("noted").reason.contains("gone"));
+        assert!(quarantine.expect("noted").reason.contains("missing"));
         // The replica was lost again after the readmission.
         let grounds = Readmission { term: Term(3), record: Revision(9) };
         grant(dir, "gone", grounds).expect("written");

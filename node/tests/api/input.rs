@@ -70,7 +70,7 @@ async fn invalid_bodies_are_refused_with_the_reason() {
     let message = refusal("/v1/configs/create", json!({"Name": "a", "Data": "%"})).await;
     assert!(message.contains("request's body"), "{message}");
     let reply = it.client.delete("/v1/configs/a?force=1").await;
-    assert!(reply.message().contains("\"force\" is not known"), "{reply:?}");
+    assert!(reply.message().contains("\"force\" is not supported"), "{reply:?}");
     let reply = it.client.get("/v1/configs?filters=%7B%22color%22:[%22red%22]%7D").await;
     assert_eq!(reply.status, 400);
     assert!(reply.message().contains("id, label, name, names"), "{reply:?}");
