@@ -43,7 +43,8 @@ pub(super) struct HostIpv6 {
     device: String,
     /// The ports that should answer, and whether other programs must not take them.
     wanted: BTreeMap<Port, bool>,
-    reserved: BTreeMap<Port, Reservation>,
+    /// The ports that were free. Those that other programs may take have no reservation.
+    reserved: BTreeMap<Port, Option<Reservation>>,
     /// The ports that other programs have, with the names of these programs.
     taken: BTreeMap<Port, String>,
     /// The UDP ports for which the conntrack entries are right.
@@ -143,16 +144,19 @@ impl HostIpv6 {
         Ok(())
     }
 
-    /// Reserves the wanted ports that are free, and releases all others.
+    /// Reserves the wanted ports that are free, and releases all others. The node chooses some ports itself, and
+    /// only tests them for IPv4. These are tested here, but not kept.
     fn reserve(&mut self) {
-        self.reserved.retain(|port, _| self.wanted.get(port) == Some(&true));
+        self.reserved.retain(|port, held| self.wanted.get(port) == Some(&held.is_some()));
         let mut before = std::mem::take(&mut self.taken);
         for (&port, is_reserved) in &self.wanted {
-            if !is_reserved || self.reserved.contains_key(&port) {
+            if self.reserved.contains_key(&port) {
                 continue;
             }
             match Reservation::new(Family::Ipv6, port.0, port.1) {
-                Ok(reservation) => drop(self.reserved.insert(port, reservation)),
+                Ok(reservation) => {
+                    drop(self.reserved.insert(port, is_reserved.then_some(reservation)))
+                }
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
                     // Searching for the program is expensive, so reuse the last result.
                     let search = || holder(Family::Ipv6, port.0, port.1).map(|(name, _)| name);

@@ -92,6 +92,9 @@ fn a_port_leads_to_tasks_on_all_hosts_which_see_the_ipv6_client() {
     assert_eq!(at_far.accept().unwrap().1.ip(), DOOR);
     let refusal = connect(&host, Ipv6Addr::LOCALHOST, 81).unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::ConnectionRefused);
+    let own = host.socket("[::1]:0");
+    own.connect("[::1]:81").and_then(|()| own.send(b"?")).unwrap();
+    assert_eq!(own.recv(&mut [0]).unwrap_err().kind(), ErrorKind::PermissionDenied);
 
     // The connection continues when other data planes take over.
     for host in [&mut *a, &mut *b] {
@@ -216,4 +219,36 @@ fn ipv6_ports_of_other_programs_are_left_alone_and_nothing_remains() {
     plan.set([a, b], &[1]);
     assert_eq!(traces(), before);
     assert_eq!(connect(client, DOOR, 81).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+}
+
+#[test]
+fn a_port_without_a_reservation_is_not_taken_from_an_ipv6_program() {
+    if !is_able() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let Site { hosts: [a, b], client, .. } = &mut site(home.path());
+    let program = Place::named(&a.name).run(|| TcpListener::bind((DOOR, 81)).unwrap());
+    let mut chosen = topology(&Plan::new(), a, b, &[1]);
+    chosen.ports.iter_mut().for_each(|port| port.is_reserved = false);
+    a.set(chosen);
+    assert_eq!(a.status().problems.len(), 1);
+    reaches(client, &program);
+    Place::named(&a.name).socket("[::]:81");
+}
+
+#[test]
+fn ipv6_forwarding_returns_after_a_reload_of_the_sysctls() {
+    if !is_able() || !can_force() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let Site { hosts: [a, b], client, .. } = &mut site(home.path());
+    set([a, b], &[1]);
+    let server = listen(&Place::container(a, task(SHOP, 2)));
+    reaches(client, &server);
+    // The value is 0 already, so the kernel reports no change. The client repeats its first packet.
+    let reload = "echo 0 >/proc/sys/net/ipv6/conf/all/forwarding";
+    assert_eq!(prints(&Place::named(&a.name), reload), "");
+    reaches(client, &server);
 }

@@ -32,7 +32,8 @@ pub(in crate::plane) fn outside_ipv6(
     ];
     let inward = [&is_published[..], &is_routable(), &redirect].concat();
     // Otherwise, the socket that reserves a UDP port would take these packets, and their sender would wait.
-    let others = refuse(&[&any(Field::State, NEW)[..], &is_published].concat(), Reply::Unreachable);
+    // UDP sockets ignore "address unreachable".
+    let others = refuse(&[&any(Field::State, NEW)[..], &is_published].concat(), Reply::Prohibited);
     let drop = |interface, condition: &[Expression]| {
         [&only(interface, device)[..], condition, &[Expression::Drop]].concat()
     };
