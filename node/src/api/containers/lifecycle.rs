@@ -57,7 +57,13 @@ pub(in crate::api) async fn start(
     }
     let ports = if is_active { Ok(()) } else { target.check_ports().await };
     let refusal = match ports.and_then(|()| target.check_peers()) {
-        Ok(()) => Box::pin(target.launch(&write, stop)).await?,
+        Ok(()) => match Box::pin(target.launch(&write, stop)).await {
+            // The cluster refuses the start if a chosen address is in use.
+            Err(error) if !is_active && error.status == StatusCode::BAD_REQUEST => {
+                Some(error.message.trim_start_matches("invalid service: Networks: ").to_owned())
+            }
+            other => other?,
+        },
         Err(obstacle) => Some(obstacle.message),
     };
     let Some(reason) = refusal else { return changed(true) };

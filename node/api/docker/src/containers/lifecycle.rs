@@ -24,12 +24,11 @@ const EXIT_WORDS: [(&str, &str); 2] = [
 /// Posts an action to the native API. Responds with 304 if nothing has changed.
 async fn act(call: &Call, container: &str, action: &str, query: Pairs<'_>) -> Result<Reply, Error> {
     let done = call.node.post::<bool>(&route(container, action), query, &()).await;
-    let is_changed =
-        done.map_err(missing(container)).map_err(super::reworded).map_err(|mut error| {
-            let words = EXIT_WORDS.iter().find(|(own, _)| error.message.contains(own));
-            error.message.extend(words.map(|(_, words)| format!(" ({words})")));
-            error
-        })?;
+    let is_changed = done.map_err(missing(container)).map_err(|mut error| {
+        let words = EXIT_WORDS.iter().find(|(own, _)| error.message.contains(own));
+        error.message.extend(words.map(|(_, words)| format!(" ({words})")));
+        error
+    })?;
     Ok(reply::empty(if is_changed { StatusCode::NO_CONTENT } else { StatusCode::NOT_MODIFIED }))
 }
 
