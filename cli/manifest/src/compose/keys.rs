@@ -140,7 +140,7 @@ pub(super) const SERVICE: &[Key] = &[
     (
         "stdin_open",
         Differs(
-            "the standard input stays open, but no client can attach to it; `swarm exec -it` starts a shell",
+            "the standard input stays open, but only the API attaches to it; `swarm exec -it` starts a shell",
         ),
     ),
     ("stop_grace_period", Same),

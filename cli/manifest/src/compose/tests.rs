@@ -238,7 +238,7 @@ fn deploy_has_the_fields_of_docker_swarm() {
 
 #[test]
 fn chosen_addresses_and_an_open_input_reach_the_spec() {
-    check("stdin_open: true", "@/Labels", &json!({"swarm.stdin": "open"}), &[]);
+    check("stdin_open: true", "%/Labels", &json!({"swarm.stdin": "open"}), &[]);
     let keys = "ports: ['127.0.0.1:80:81', '127.0.0.2:80:81', '90:91']";
     check(keys, "%/Labels", &json!({"swarm.listen.80:81/tcp": "127.0.0.1,127.0.0.2"}), &[]);
     let file = |address: &str, network: &str| {
