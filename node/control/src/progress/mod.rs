@@ -17,7 +17,7 @@ pub use drain::drain;
 pub use report::{Cause, Ended, Ending, Expect, Phase, Progress, Reason, Seen, Unread};
 pub use run::tally;
 
-use swarm_model::service::Service;
+use swarm_model::service::{Service, ServiceMode};
 use swarm_model::units::Timestamp;
 use swarm_model::view::View;
 
@@ -25,7 +25,7 @@ use self::convergence::{Verdict, judge, settles_in};
 use self::reasons::{downloads, ended, held_back};
 use self::update::{UpdateProgress, is_replaced, update_progress};
 use crate::counts::{Counts, counts};
-use crate::holds::is_overdue;
+use crate::holds::{is_overdue, waits_for_nodes};
 use crate::summary::{Summaries, TaskSummary};
 
 /// Reports the progress of `service`, for a caller that waits for `expect`.
@@ -95,6 +95,12 @@ fn of_service(
             return progress;
         }
     }
+    if lacks_nodes(service, counts, tasks) {
+        let message = format!(
+            "no node is suitable for the new version of {name}; the old tasks run until there is one"
+        );
+        return updating(Phase::Ended(Ending::Rejected), message, counts);
+    }
     let mut progress = of_tasks(service, verdict);
     said.append(&mut progress.reasons);
     progress.reasons = said;
@@ -103,6 +109,14 @@ fn of_service(
         progress.look_again = settles_in(service, expect, seen);
     }
     progress
+}
+
+/// Whether a global service that waits for nodes has none for its new version, and keeps its old tasks meanwhile.
+fn lacks_nodes(service: &Service, counts: Counts, tasks: &[TaskSummary]) -> bool {
+    service.spec.mode == (ServiceMode::Global {})
+        && waits_for_nodes(service)
+        && counts.desired == 0
+        && tasks.iter().any(|it| !it.current && it.task.is_active())
 }
 
 /// The progress of a service if no update affects the result.

@@ -10,6 +10,7 @@ use swarm_model::update::{FailureAction, UpdatePhase};
 
 use super::scheduled::scheduled;
 use crate::holds::is_overdue;
+use crate::progress::{Ending, Expect, Phase, Seen, progress};
 use crate::schedule::next_run;
 use crate::testing::{Cluster, OFFERED_MEMORY, job, program, spec, template};
 
@@ -147,6 +148,23 @@ fn a_global_service_is_updated_on_a_tainted_node_when_the_taint_is_removed() {
         cluster.settle();
         assert_eq!(programs(&cluster, web), vec!["new"; nodes]);
     }
+}
+
+#[test]
+fn a_global_service_without_a_suitable_node_reports_it_and_continues_later() {
+    let mut cluster = Cluster::new(1);
+    let (web, node) = (workload(&mut cluster, None), cluster.nodes[0]);
+    let mut new = template("new");
+    new.placement.constraints.push("node.labels.disk==ssd".parse().expect("is valid"));
+    roll_out(&mut cluster, web, new);
+    assert_eq!(programs(&cluster, web), ["old"]);
+    let (view, mut seen) = (cluster.view(), Seen::default());
+    let expect = Expect { since: None, back: false, monitor: Duration::ZERO };
+    let told = progress(view, &view.services[&web], expect, &mut seen, cluster.now);
+    assert_eq!(told.phase, Phase::Ended(Ending::Rejected));
+    cluster.update_node(node, |spec| drop(spec.labels.insert("disk".into(), "ssd".into())));
+    cluster.settle();
+    assert_eq!(programs(&cluster, web), ["new"]);
 }
 
 #[test]
