@@ -53,7 +53,7 @@ async fn a_program_in_a_companion_has_the_isolation_of_that_companion() {
     };
     let task = begin(&*bench.runtime, launch).await.task;
     let same = format!(
-        "cd /dev/shm; while [ ! -e walls ]; do :; done; ({WALLS}) | diff walls - 2>&1 && id -u"
+        "cd /dev/shm; while [ ! -e walls ]; do :; done; ({WALLS}) >again; diff walls again 2>&1 && id -u"
     );
     assert_eq!(inside(&bench, task, "side", &same).await, Ok((0, "33\n".to_owned())));
     assert_eq!(told(&bench, task, "id -u").await.1, "0\n");
