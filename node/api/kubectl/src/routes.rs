@@ -19,7 +19,8 @@ use crate::{
 
 /// The answer to `kubectl debug POD`.
 const NO_DEBUG: &str = "containers cannot be added to a running pod: use `kubectl exec -it POD -c CONTAINER`, or \
-    debug a copy of the pod with `kubectl debug POD -it --copy-to NAME --container FIRST --image IMAGE -- sh`";
+    debug a copy of the pod with `kubectl debug POD -it --copy-to NAME --container FIRST --image IMAGE \
+    --share-processes=false -- sh`";
 
 /// Answers a request. A change holds `write_lock` while it runs.
 pub(crate) fn answer(
