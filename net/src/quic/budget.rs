@@ -13,7 +13,11 @@ use super::limits;
 /// Limits the received bytes that are being processed, for one member on one lane or for one unauthenticated
 /// caller.
 #[derive(Debug, Clone)]
-pub(crate) struct Budget(Arc<Semaphore>);
+pub(crate) struct Budget {
+    kib: Arc<Semaphore>,
+    /// The number of streams for which the windows of all its connections may still grow.
+    room: Arc<Semaphore>,
+}
 
 /// A part of a budget, released when dropped.
 pub(crate) type Share = OwnedSemaphorePermit;
@@ -21,7 +25,13 @@ pub(crate) type Share = OwnedSemaphorePermit;
 impl Budget {
     /// A budget of `bytes`. A member's budget must be at least the maximum frame size.
     pub(crate) fn new(bytes: usize) -> Self {
-        Self(Arc::new(Semaphore::new(kib(bytes))))
+        let room = Arc::new(Semaphore::new(limits::PROXY_STREAMS as usize));
+        Self { kib: Arc::new(Semaphore::new(kib(bytes))), room }
+    }
+
+    /// Room for one more stream in the window of a connection; `None` if the budget has no more.
+    pub(crate) fn room(&self) -> Option<Share> {
+        self.room.clone().try_acquire_owned().ok()
     }
 
     /// Waits until `length` bytes fit. `None` for small messages, which are not counted.
@@ -30,7 +40,7 @@ impl Budget {
             return None;
         }
         let kib = u32::try_from(kib(length)).unwrap_or(u32::MAX);
-        self.0.clone().acquire_many_owned(kib).await.ok()
+        self.kib.clone().acquire_many_owned(kib).await.ok()
     }
 }
 
@@ -43,6 +53,16 @@ mod tests {
     use super::*;
     use crate::frame::MAX_FRAME;
     use futures::FutureExt;
+
+    #[test]
+    fn all_connections_of_a_member_share_the_room_for_streams() {
+        let budget = Budget::new(limits::MEMBER_BYTES);
+        let other = budget.clone();
+        let held: Option<Vec<_>> = (0..limits::PROXY_STREAMS).map(|_| budget.room()).collect();
+        assert!(held.is_some() && other.room().is_none());
+        drop(held);
+        assert!(other.room().is_some());
+    }
 
     #[test]
     fn messages_beyond_the_budget_wait_and_small_ones_never_do() {

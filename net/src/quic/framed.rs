@@ -4,6 +4,7 @@
 //! grows with the received bytes, not with the announced length.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::FutureExt as _;
@@ -12,6 +13,7 @@ use quinn::{ReadError, RecvStream, SendStream, VarInt, WriteError};
 use tokio::time::{Instant, timeout_at};
 
 use super::budget::{Budget, Share};
+use super::window::{Accepted, Window};
 use super::{codes, limits};
 use crate::frame::FrameError;
 use crate::rpc::wire::{self, ANSWER_HEAD, MESSAGE_HEAD, REQUEST_HEAD, RequestHead, Status};
@@ -40,6 +42,9 @@ pub(crate) struct FrameReader {
     share: Option<Share>,
     /// The deadline for the message that is being read; its budget share is already reserved.
     due: Option<Instant>,
+    /// The connection's window, if it has to grow for this stream. A handler accepts a stream by reading from it.
+    window: Option<Arc<Window>>,
+    accepted: Option<Accepted>,
 }
 
 impl FrameWriter {
@@ -111,14 +116,23 @@ impl Drop for FrameWriter {
 
 impl FrameReader {
     pub(crate) fn new(stream: RecvStream) -> Self {
-        let (budget, share) = (None, None);
-        Self { stream, chunks: VecDeque::new(), buffered: 0, budget, share, due: None }
+        let (budget, share, window, accepted) = (None, None, None, None);
+        Self {
+            stream,
+            chunks: VecDeque::new(),
+            buffered: 0,
+            budget,
+            share,
+            due: None,
+            window,
+            accepted,
+        }
     }
 
     /// A reader for frames that this node did not request. A frame counts against the budget until the next one is
     /// read or the reader is dropped.
-    pub(crate) fn within(stream: RecvStream, budget: Budget) -> Self {
-        Self { budget: Some(budget), ..Self::new(stream) }
+    pub(crate) fn within(stream: RecvStream, budget: Budget, window: Option<Arc<Window>>) -> Self {
+        Self { budget: Some(budget), window, ..Self::new(stream) }
     }
 
     async fn admit(&mut self, length: usize) {
@@ -144,6 +158,9 @@ impl FrameReader {
 
     /// Reads one message of a stream; `None` at the stream's end. Cancel-safe.
     pub(crate) async fn message(&mut self) -> Result<Option<Bytes>, CallError> {
+        if let Some(window) = self.window.take() {
+            self.accepted = Some(window.accept());
+        }
         // The header stays buffered until the whole message has arrived, so that a dropped future loses nothing.
         if self.due.is_none() {
             self.share = None;

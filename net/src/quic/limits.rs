@@ -20,7 +20,7 @@ const MEMBER_STREAMS: u32 = 32;
 /// Concurrent streams of a member on the rpc lane, where each waiting API client of the node uses one.
 const RPC_STREAMS: u32 = 1024;
 /// Concurrent streams of a member on the proxy lane, where each TCP connection uses one.
-const PROXY_STREAMS: u32 = 1024;
+pub(crate) const PROXY_STREAMS: u32 = 1024;
 /// Bytes of requests and messages of one member on one lane that are being read or processed.
 pub(crate) const MEMBER_BYTES: usize = 8 << 20;
 /// The same limit for one connection without a certificate.
@@ -119,13 +119,10 @@ pub(crate) const fn streams(lane: Lane) -> u32 {
     }
 }
 
-/// Bytes an admitted peer may send on one connection of `lane` before they are read.
-pub(crate) const fn window(lane: Lane) -> u32 {
-    match lane {
-        // Programs that do not read must not block the other streams, so there is room for all streams.
-        Lane::Proxy => PROXY_STREAMS * STREAM_WINDOW + CONNECTION_WINDOW,
-        Lane::Join | Lane::Rpc | Lane::Raft | Lane::Gossip | Lane::Bulk => CONNECTION_WINDOW,
-    }
+/// The window of a connection on which `streams` streams can stall without blocking the others. quinn announces
+/// free room only in steps of an eighth of the window, so each stream needs more than [`STREAM_WINDOW`].
+pub(crate) const fn window_for(streams: u32) -> u32 {
+    CONNECTION_WINDOW + streams * (STREAM_WINDOW / 4 * 5)
 }
 
 fn common(silence: Duration) -> TransportConfig {
@@ -155,8 +152,10 @@ pub(crate) fn accepting() -> Arc<TransportConfig> {
 pub(crate) fn dialing(lane: Lane) -> Arc<TransportConfig> {
     let (silence, keep_alive) = silence(lane);
     let mut config = common(silence);
+    // The peer can only send on streams that this node has opened.
+    let window = if lane == Lane::Proxy { window_for(PROXY_STREAMS) } else { CONNECTION_WINDOW };
     config
-        .receive_window(VarInt::from_u32(window(lane)))
+        .receive_window(VarInt::from_u32(window))
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .max_concurrent_uni_streams(VarInt::from_u32(1))
         // `None` would also disable sending. The peer sends its own datagrams on its own connection.

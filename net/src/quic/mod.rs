@@ -27,6 +27,7 @@ mod shared;
 mod tests;
 mod tls;
 mod trust;
+mod window;
 
 use std::fmt;
 use std::net::SocketAddr;

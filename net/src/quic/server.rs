@@ -13,6 +13,7 @@ use super::framed::FrameReader;
 use super::hello::Hello;
 use super::serve::{current_peer, serve_stream};
 use super::shared::Shared;
+use super::window::Window;
 use super::{codes, epochs, limits};
 use crate::frame;
 use crate::rpc::Lane;
@@ -120,7 +121,7 @@ async fn serve(
     budget: Budget,
 ) {
     if guest != Guest::Stranger {
-        connection.set_receive_window(VarInt::from_u32(limits::window(lane)));
+        connection.set_receive_window(VarInt::from_u32(limits::CONNECTION_WINDOW));
         connection.set_max_concurrent_bi_streams(VarInt::from_u32(limits::streams(lane)));
     }
     let epoch = shared.members.epoch();
@@ -130,12 +131,13 @@ async fn serve(
         return;
     }
     drop(first_stream);
+    let window = (lane == Lane::Proxy).then(|| Window::new(connection.clone(), budget.clone()));
     loop {
         tokio::select! {
             () = shared.closing.cancelled() => return,
             stream = connection.accept_bi() => {
                 let Ok((to, from)) = stream else { return };
-                let reader = FrameReader::within(from, budget.clone());
+                let reader = FrameReader::within(from, budget.clone(), window.clone());
                 let caller = (connection.clone(), lane, guest);
                 let serving = serve_stream(shared.clone(), caller, to, reader);
                 shared.tasks.spawn("stream", serving);

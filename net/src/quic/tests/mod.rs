@@ -114,3 +114,27 @@ async fn pair() -> Pair {
 }
 
 conformance!(false, pair);
+
+#[tokio::test]
+async fn stalled_streams_of_the_proxy_do_not_block_the_others() {
+    let (left, right) = two();
+    let open = async || {
+        left.mesh
+            .open(right.id, crate::rpc::Method::Proxy, "hello".into(), DAY)
+            .await
+            .expect("open")
+    };
+    let all = async {
+        let mut stalled = Vec::new();
+        // The echo stops after 256 KiB, so the rest stays unread. Together, that is more than the first window.
+        for _stream in 0..28 {
+            let mut stream = open().await;
+            for _message in 0..56 {
+                stream.send(vec![0; 8 << 10].into()).await.expect("open");
+            }
+            stalled.push(stream);
+        }
+        assert_eq!(open().await.recv().await, Ok(Some("hello".into())));
+    };
+    tokio::time::timeout(Duration::from_secs(120), all).await.expect("no stream is blocked");
+}
