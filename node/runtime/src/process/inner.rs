@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 
 use super::config::ProcessConfig;
 use super::processes;
+use super::recent_sockets::RecentSockets;
 use super::record::RunDir;
 use super::zygote::Zygote;
 use crate::cgroup::Cgroups;
@@ -29,6 +30,7 @@ pub(super) struct Inner {
     /// Supervisors that are children of this process and must be reaped.
     pub(super) children: Mutex<BTreeMap<TaskId, Pid>>,
     pub(super) zygote: Zygote,
+    pub(super) sockets: RecentSockets,
 }
 
 impl Inner {

@@ -13,6 +13,7 @@ use swarm_model::id::TaskId;
 
 use super::process_table::ProcessTable;
 use super::processes::Stat;
+use super::recent_sockets::Sockets;
 use super::record::StartRecord;
 use super::{Inner, usage};
 use crate::Failure;
@@ -64,12 +65,22 @@ pub(super) fn find(
     let processes = || processes(&start, &launch.group, task);
     // The task's network is the network of its main program. Other networks that its processes create are ignored.
     let pid = processes().next().unwrap_or_default();
+    let recent = inner.sockets.get(task, port).filter(|_| hidden == Hidden::HoldsNone);
+    if let Some(recent) = recent.filter(|it| held(processes(), &it.inodes, hidden) == it.inodes) {
+        return Ok(Place { pid, at: recent.at });
+    }
     let tables = ["tcp", "tcp6"].map(|table| format!("/proc/{pid}/net/{table}"));
     let all: Vec<Listener> = tables.iter().flat_map(|table| listeners(table)).collect();
     let there = all.iter().filter(|it| it.at.port() == real).map(|it| it.inode).collect();
     let own = held(processes(), &there, hidden);
     if !own.is_empty() {
-        return Ok(Place { pid, at: ways(&all, &own, real) });
+        let at = ways(&all, &own, real);
+        // Another program can start to listen beside an IPv6 socket, and then gets the connections for IPv4.
+        let is_exclusive = all.iter().all(|it| !own.contains(&it.inode) || it.at.is_ipv4());
+        if is_exclusive && hidden == Hidden::HoldsNone {
+            inner.sockets.insert(task, port, Sockets { inodes: own, at: at.clone() });
+        }
+        return Ok(Place { pid, at });
     }
     let others = all.iter().map(|it| it.inode).collect();
     let own = held(processes(), &others, Hidden::HoldsNone);

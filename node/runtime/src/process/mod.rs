@@ -34,6 +34,7 @@ mod prober;
 mod process_table;
 mod processes;
 mod pump;
+mod recent_sockets;
 mod record;
 mod relay;
 mod renew;
@@ -94,7 +95,8 @@ impl ProcessRuntime {
     pub fn new(config: ProcessConfig) -> Self {
         let (cgroups, binary, children, zygote) = Default::default();
         let (starts, looks) = (Semaphore::new(CONCURRENT_STARTS), Semaphore::new(1));
-        let inner = Inner { config, cgroups, starts, looks, binary, children, zygote };
+        let sockets = recent_sockets::RecentSockets::default();
+        let inner = Inner { config, cgroups, starts, looks, binary, children, zygote, sockets };
         Self { inner: Arc::new(inner) }
     }
 
