@@ -60,7 +60,7 @@ async fn start(cluster: &mut Cluster, network: Option<String>, words: &[&str]) -
 /// Creates a service in the network `shop` whose tasks listen on `port` at `address`.
 async fn create(dir: &Path, options: &str, address: &str, port: &str) -> Result<()> {
     let line = format!(
-        "service create {options} --network shop --health-tcp {port} --health-interval 100ms \
+        "service create {options} --network shop --health-tcp {port} --health-start-interval 200ms \
          --monitor 0s --runtime process -- /usr/bin/perl -e"
     );
     let words: Vec<&str> = line.split(' ').chain([SERVER, address, port]).collect();
@@ -137,7 +137,10 @@ async fn programs_reach_each_other_without_root_and_without_a_leader() -> Result
     both_answer(published).await?;
 
     // A task that stops gets no new connections, so none fails.
-    let update = run(&dir, "service update --force --update-order start-first api");
+    let update = run(
+        &dir,
+        "service update --force --update-order start-first --update-monitor 0s --monitor 0s api",
+    );
     let mut update = std::pin::pin!(update);
     loop {
         tokio::select! {

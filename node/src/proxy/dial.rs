@@ -31,13 +31,18 @@ enum Miss {
 }
 
 /// Tries `targets` in turn, then relays until the connection ends. If no task accepts, the client gets a reset.
-pub(super) async fn forward(core: &Core, client: Connection, targets: Vec<Target>) {
+pub(super) async fn forward(
+    core: &Core,
+    client: Connection,
+    targets: Vec<Target>,
+    is_outside: bool,
+) {
     let (mut unreachable, mut tries) = (BTreeSet::new(), 0..TRIES_MAX);
     for Target { task, node, port, only_if_ready } in targets {
         if unreachable.contains(&node) || tries.next().is_none() {
             continue;
         }
-        let ask = Ask { task, port, only_if_ready };
+        let ask = Ask { task, port, only_if_ready, is_outside };
         let miss = match node == core.id {
             true => match serve::connect(core, node, ask).await {
                 Ok(server) => return client.relay_to(server).await,

@@ -6,26 +6,44 @@ use std::sync::Arc;
 use swarm_model::id::TaskId;
 use tokio::sync::{Semaphore, watch};
 
-/// Maximum number of connections of each kind: to endpoints, to published ports, and from other nodes.
-const CONNECTIONS_MAX: usize = 1024;
-/// Each kind may have one connection for this many of the daemon's file descriptors. A connection needs up to two,
-/// so more than half of the descriptors remain for the rest of the daemon.
-const DESCRIPTORS_PER_CONNECTION: u64 = 16;
+/// Maximum number of connections of each kind in [`Limits`]. The connections that enter at one node fit
+/// into the streams of one mesh connection.
+const CONNECTIONS_MAX: usize = 512;
+/// Each limit permits one connection for this many of the daemon's file descriptors. With the listening sockets,
+/// the proxy uses at most half of the descriptors.
+const DESCRIPTORS_PER_CONNECTION: usize = 16;
+/// The proxy may have one listening socket for this many of the daemon's file descriptors.
+const DESCRIPTORS_PER_LISTENER: usize = 8;
+/// The number of descriptors that is assumed if the daemon has more, or no limit.
+const DESCRIPTORS_MAX: usize = 1 << 17;
 /// Maximum number of connections to local tasks that are being opened. Each needs a thread for a moment.
 const OPENING_MAX: usize = 32;
 
 /// Environment variables.
 pub(super) type Variables = BTreeMap<String, String>;
 
+/// Separate limits for the connections of tasks and those of outside clients, so the outside cannot block tasks.
+#[derive(Debug, Clone)]
+pub(super) struct Limits {
+    tasks: Arc<Semaphore>,
+    outside: Arc<Semaphore>,
+}
+
+impl Limits {
+    pub(super) fn of(&self, is_outside: bool) -> &Arc<Semaphore> {
+        if is_outside { &self.outside } else { &self.tasks }
+    }
+}
+
 /// A handle of a node's proxy. It permits no connections until the proxy runs.
 #[derive(Debug, Clone)]
 pub struct Proxy {
-    /// Connections of local programs to services.
-    pub(super) internal: Arc<Semaphore>,
-    /// Connections to published ports. They have their own limit, so the outside cannot block the endpoints.
-    pub(super) published: Arc<Semaphore>,
-    /// Connections from other nodes, including those that entered there at published ports.
-    pub(super) served: Arc<Semaphore>,
+    /// Connections that enter at this node.
+    pub(super) entering: Limits,
+    /// Connections from other nodes.
+    pub(super) served: Limits,
+    /// Listening sockets.
+    pub(super) listeners: Arc<Semaphore>,
     pub(super) opening: Arc<Semaphore>,
     /// The variables of the tasks whose endpoints are open.
     pub(super) variables: watch::Sender<BTreeMap<TaskId, Variables>>,
@@ -35,9 +53,9 @@ impl Default for Proxy {
     fn default() -> Self {
         let permits = |count| Arc::new(Semaphore::new(count));
         Self {
-            internal: permits(0),
-            published: permits(0),
-            served: permits(0),
+            entering: Limits { tasks: permits(0), outside: permits(0) },
+            served: Limits { tasks: permits(0), outside: permits(0) },
+            listeners: permits(0),
             opening: permits(OPENING_MAX),
             variables: watch::Sender::default(),
         }
@@ -47,11 +65,14 @@ impl Default for Proxy {
 impl Proxy {
     /// Permits connections. Call it once, with the daemon's limit of open files, if it has one.
     pub(super) fn open(&self, descriptors: Option<u64>) {
-        let share =
-            descriptors.and_then(|it| usize::try_from(it / DESCRIPTORS_PER_CONNECTION).ok());
-        for kind in [&self.internal, &self.published, &self.served] {
-            kind.add_permits(share.unwrap_or(usize::MAX).min(CONNECTIONS_MAX));
+        let descriptors = descriptors.and_then(|count| usize::try_from(count).ok());
+        let descriptors = descriptors.unwrap_or(usize::MAX).min(DESCRIPTORS_MAX);
+        let connections = CONNECTIONS_MAX.min(descriptors / DESCRIPTORS_PER_CONNECTION);
+        for Limits { tasks, outside } in [&self.entering, &self.served] {
+            tasks.add_permits(connections);
+            outside.add_permits(connections);
         }
+        self.listeners.add_permits(descriptors / DESCRIPTORS_PER_LISTENER);
     }
 
     /// Waits until the endpoints of `task` are open, and returns the variables with their addresses.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::dial;
 use super::relay::Connection;
@@ -24,19 +24,13 @@ const RELIEF: usize = 16;
 const BACKLOG: i32 = 1024;
 
 /// Listening sockets. They close when the value is dropped.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Listeners {
-    limit: Arc<Semaphore>,
     open: BTreeMap<SocketAddrV4, watch::Sender<Route>>,
     failed: BTreeMap<SocketAddrV4, io::ErrorKind>,
 }
 
 impl Listeners {
-    /// An empty set. Each of its connections needs a permit of `limit`.
-    pub(super) fn new(limit: &Arc<Semaphore>) -> Self {
-        Self { limit: limit.clone(), open: BTreeMap::new(), failed: BTreeMap::new() }
-    }
-
     /// Listens at exactly the addresses in `wanted`, as far as `bind` succeeds.
     pub(super) fn set(
         &mut self,
@@ -55,10 +49,13 @@ impl Listeners {
                 });
                 continue;
             }
-            match bind(at).and_then(register) {
-                Ok(listener) => {
+            let permit = core.proxy.listeners.clone().try_acquire_owned();
+            let full =
+                |_none| io::Error::other("too many sockets for the daemon's limit of open files");
+            match permit.map_err(full).and_then(|permit| Ok((register(bind(at)?)?, permit))) {
+                Ok((listener, permit)) => {
                     let (sender, route) = watch::channel(route);
-                    let accepting = accept(core.clone(), listener, route, self.limit.clone());
+                    let accepting = accept(core.clone(), listener, route, permit);
                     core.tasks.spawn("proxy listener", accepting);
                     self.open.insert(at, sender);
                 }
@@ -89,7 +86,7 @@ async fn accept(
     core: Arc<Core>,
     listener: TcpListener,
     mut route: watch::Receiver<Route>,
-    limit: Arc<Semaphore>,
+    _permit: OwnedSemaphorePermit,
 ) {
     let (stop, mut was_full) = (core.tasks.token(), false);
     loop {
@@ -103,6 +100,8 @@ async fn accept(
             continue;
         };
         let client = Connection::new(socket);
+        let is_outside = route.borrow().is_outside(from.ip());
+        let limit = core.proxy.entering.of(is_outside);
         let Ok(permit) = limit.clone().try_acquire_owned() else {
             if !std::mem::replace(&mut was_full, true) {
                 tracing::warn!(at = ?listener.local_addr().ok(), "the proxy has too many connections");
@@ -113,7 +112,7 @@ async fn accept(
         let targets = route.borrow().order(core.id, from.ip(), core.draw());
         let (shared, stop) = (core.clone(), stop.clone());
         core.tasks.spawn("proxy connection", async move {
-            stop.run_until_cancelled(dial::forward(&shared, client, targets)).await;
+            stop.run_until_cancelled(dial::forward(&shared, client, targets, is_outside)).await;
             drop(permit);
         });
     }

@@ -72,7 +72,7 @@ async fn follow(core: &Arc<Core>, listen: SocketAddr) {
     core.proxy.open(getrlimit(Resource::Nofile).current);
     let mut sockets = match is_root {
         true => Sockets::Root(StandIns::default()),
-        false => Sockets::Rootless(Rootless::new(core, listen.ip())),
+        false => Sockets::Rootless(Rootless::new(listen.ip())),
     };
     let mut retry = RETRY;
     loop {

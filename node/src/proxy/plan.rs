@@ -8,6 +8,7 @@ use swarm_model::id::{NodeId, ObjectId, TaskId};
 use swarm_model::ingress::INGRESS;
 use swarm_model::port::Protocol;
 use swarm_model::service::Service;
+use swarm_model::subnet::Subnet;
 use swarm_model::task::Task;
 use swarm_model::view::View;
 
@@ -102,6 +103,8 @@ fn route(
     Route {
         balance: services.first().map(|it| it.spec.endpoint.balance).unwrap_or_default(),
         targets: tasks.into_iter().filter_map(target).collect(),
+        // Only programs of this machine reach an endpoint.
+        inside: vec![Subnet::around(Ipv4Addr::LOCALHOST, 8)],
     }
 }
 
@@ -125,7 +128,10 @@ fn published(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> BTreeMap<u16
         // The agent checks that a chosen port is free until the task starts.
         let is_due = port.is_reserved || !targets.is_empty();
         if port.protocol == Protocol::Tcp && port.addresses.is_empty() && is_due {
-            routes.insert(port.published, Route { balance: port.balance, targets });
+            routes.insert(
+                port.published,
+                Route { balance: port.balance, targets, inside: Vec::new() },
+            );
         }
     }
     routes

@@ -37,11 +37,11 @@ pub(super) struct Rootless {
 }
 
 impl Rootless {
-    pub(super) fn new(core: &Core, listen: IpAddr) -> Self {
+    pub(super) fn new(listen: IpAddr) -> Self {
         Self {
             listen,
-            services: Listeners::new(&core.proxy.internal),
-            published: Listeners::new(&core.proxy.published),
+            services: Listeners::default(),
+            published: Listeners::default(),
             written: None,
             write_failed: false,
             reported: String::new(),
@@ -50,11 +50,15 @@ impl Rootless {
 
     /// Adapts everything to `view`. Returns whether the call has to be repeated even if the view stays the same.
     pub(super) async fn apply(&mut self, core: &Arc<Core>, view: &View) -> bool {
-        let Plan { services, published, tasks } = plan::of(view, core.id, &core.heard());
+        let Plan { services, published, mut tasks } = plan::of(view, core.id, &core.heard());
         // The addresses of the machine can change at any time.
         let has_ports = !published.is_empty();
-        self.services.set(core, services, TcpListener::bind);
         self.publish(core, published).await;
+        self.services.set(core, services, TcpListener::bind);
+        // Another program may listen at an address that the proxy could not open, so tasks must not learn it.
+        for endpoints in tasks.values_mut() {
+            endpoints.0.retain(|_name, at| !self.services.failed().contains_key(at));
+        }
         self.write(core, &tasks).await;
         let variables = |(task, endpoints): (&TaskId, &Endpoints)| {
             let mut variables = endpoints.variables();

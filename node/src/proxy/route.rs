@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use swarm_model::endpoint::Balance;
 use swarm_model::id::{NodeId, TaskId};
+use swarm_model::subnet::Subnet;
 
 use super::loopback::hash;
 
@@ -22,9 +23,15 @@ pub(super) struct Target {
 pub(super) struct Route {
     pub(super) balance: Balance,
     pub(super) targets: Vec<Target>,
+    /// The subnets of the clients that are tasks. Other clients come from the outside.
+    pub(super) inside: Vec<Subnet>,
 }
 
 impl Route {
+    pub(super) fn is_outside(&self, client: IpAddr) -> bool {
+        !matches!(client, IpAddr::V4(ip) if self.inside.iter().any(|subnet| subnet.contains(ip)))
+    }
+
     /// The targets in the order in which node `own` tries them for a connection from `client`. `random` is new
     /// for each connection.
     pub(super) fn order(&self, own: NodeId, client: IpAddr, random: u128) -> Vec<Target> {

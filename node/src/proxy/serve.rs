@@ -30,7 +30,7 @@ pub(crate) async fn serve(
     mut stream: MessageStream,
 ) {
     let Ok(ask) = frame::decode::<Ask>(&hello) else { return };
-    let permit = core.proxy.served.try_acquire();
+    let permit = core.proxy.served.of(ask.is_outside).try_acquire();
     let work = async {
         let connected = match &permit {
             Ok(_permit) => connect(&core, caller, ask).await,

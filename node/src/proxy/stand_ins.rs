@@ -57,6 +57,7 @@ impl StandIns {
             return true;
         }
         for (task, Wanted { node, addresses, ports }) in wanted {
+            let inside: Vec<_> = addresses.keys().filter_map(|id| view.subnet(*id)).collect();
             if !self.open.contains_key(&task) {
                 self.attach(core, view, task, addresses).await;
             }
@@ -66,7 +67,7 @@ impl StandIns {
                 let targets = vec![Target { task, node, port, only_if_ready: false }];
                 (
                     SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port),
-                    Route { targets, ..Route::default() },
+                    Route { targets, inside: inside.clone(), ..Route::default() },
                 )
             };
             listeners.set(core, ports.into_iter().map(route).collect(), |at| stand_in.listen(at));
@@ -86,8 +87,7 @@ impl StandIns {
         match core.work.run(move || StandIn::attach(&namespace, task, &addresses, &subnets)).await {
             Ok(stand_in) => {
                 self.failed.remove(&task);
-                // A stand-in gets the connections to published ports, too.
-                self.open.insert(task, (stand_in, Listeners::new(&core.proxy.internal)));
+                self.open.insert(task, (stand_in, Listeners::default()));
             }
             Err(error) => {
                 if self.failed.insert(task) {

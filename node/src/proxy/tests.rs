@@ -169,7 +169,12 @@ fn stopping_tasks_and_unreachable_nodes_get_no_connections() {
     let plan = plan::of(&view, HERE, &BTreeSet::from([THERE]));
     assert_eq!(tasks(&plan.services[&endpoint(&plan, "api", 9000)].targets), [12]);
 
-    let ask = |task| Ask { task: TaskId::from_raw(task), port: 9000, only_if_ready: true };
+    let ask = |task| Ask {
+        task: TaskId::from_raw(task),
+        port: 9000,
+        only_if_ready: true,
+        is_outside: false,
+    };
     assert!(!permission::is_welcome(&view, ask(11), None));
     assert!(permission::is_welcome(&view, Ask { only_if_ready: false, ..ask(11) }, None));
     assert!(permission::is_welcome(&view, ask(12), None));
@@ -196,7 +201,8 @@ fn every_node_opens_ingress_ports_and_only_the_own_node_host_ports() {
 fn a_node_reaches_only_declared_ports_of_its_networks_and_ingress_ports() {
     let mut view = cluster();
     let check = |view: &View, caller, task, port| {
-        let ask = Ask { task: TaskId::from_raw(task), port, only_if_ready: false };
+        let ask =
+            Ask { task: TaskId::from_raw(task), port, only_if_ready: false, is_outside: false };
         permission::check(view, THERE, caller, ask).map(|address| address.octets()[3])
     };
     assert_eq!(check(&view, HERE, 12, 9000), Ok(12));
@@ -219,7 +225,7 @@ fn each_way_of_balancing_orders_the_tasks() {
     let plan = plan_of(&cluster(), HERE);
     let targets = &plan.services[&endpoint(&plan, "api", 9000)].targets;
     let firsts = |balance, own, client: &dyn Fn(u8) -> IpAddr| {
-        let route = Route { balance, targets: targets.clone() };
+        let route = Route { balance, targets: targets.clone(), inside: Vec::new() };
         let first = |turn: u8| route.order(own, client(turn), turn.into())[0].task.raw();
         (0..60).map(first).collect::<BTreeSet<_>>()
     };
@@ -229,6 +235,13 @@ fn each_way_of_balancing_orders_the_tasks() {
     assert_eq!(firsts(Balance::Client, HERE, &one).len(), 1);
     assert_eq!(firsts(Balance::Client, HERE, &one), firsts(Balance::Client, THERE, &one));
     assert_eq!(firsts(Balance::Client, HERE, &many), [11, 12, 13].into());
+}
+
+#[test]
+fn only_clients_of_published_ports_count_as_outside() {
+    let (plan, client) = (plan_of(&cluster(), HERE), Ipv4Addr::LOCALHOST.into());
+    assert!(plan.published[&8080].is_outside(client));
+    assert!(!plan.services[&endpoint(&plan, "front", 80)].is_outside(client));
 }
 
 #[test]

@@ -22,6 +22,8 @@ pub(super) struct Ask {
     pub(super) port: u16,
     /// Whether the request is refused if the task is not ready, or is about to stop.
     pub(super) only_if_ready: bool,
+    /// Whether the client came through a published port. This selects a limit, and grants nothing.
+    pub(super) is_outside: bool,
 }
 
 /// A message after the hello: one byte for the kind, and the content.
@@ -63,7 +65,8 @@ impl Message {
 /// The hello, for the fuzz driver.
 pub(crate) const ASK: Target =
     Target::new("node.proxy-ask", swarm_net::fuzz::message::<Ask>, || {
-        let ask = Ask { task: TaskId::from_raw(3), port: 8080, only_if_ready: true };
+        let ask =
+            Ask { task: TaskId::from_raw(3), port: 8080, only_if_ready: true, is_outside: false };
         vec![frame::encode(&ask).to_vec()]
     });
 
