@@ -10,6 +10,7 @@ use crate::port::Port;
 use crate::service::ServiceSpec;
 use crate::standalone::StandaloneSpec;
 use crate::task_template::TaskTemplate;
+use crate::view::View;
 
 /// Followed by the name of a network, this is the key of the address in that network. It is a label of a service,
 /// and an annotation of a standalone container.
@@ -37,6 +38,14 @@ pub fn is_known_by(version: &str) -> bool {
 
 fn address_in(keys: &BTreeMap<String, String>, network: &str) -> Option<Ipv4Addr> {
     keys.get(&address_key(network))?.parse().ok()
+}
+
+impl View {
+    /// Whether all members know chosen addresses. Until then, the state machine ignores them as older programs do,
+    /// because an older leader may have stored such labels.
+    pub fn honours_chosen(&self) -> bool {
+        self.nodes.values().all(|node| is_known_by(&node.description.version))
+    }
 }
 
 impl StandaloneSpec {
@@ -72,12 +81,14 @@ impl ServiceSpec {
 
 impl TaskTemplate {
     /// The published ports that answer only at some addresses of their node. A port occurs once for each address.
+    /// The labels of a standalone container are ignored, because they include those of its image.
     ///
     /// # Errors
     /// When a label is invalid, or its port cannot be bound. The message is for users.
     pub fn listen_addresses(&self) -> Result<Vec<(Port, Ipv4Addr)>, String> {
         let mut all = Vec::new();
-        let Some(container) = self.runtime.container() else { return Ok(all) };
+        let container = self.runtime.container().filter(|it| it.standalone.is_none());
+        let Some(container) = container else { return Ok(all) };
         for port in &self.ports {
             let label = listen_label(port);
             let Some(texts) = container.labels.get(&label) else { continue };
@@ -96,6 +107,24 @@ impl TaskTemplate {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::container::ContainerSpec;
+    use crate::port::{Protocol, PublishMode};
+    use crate::runtime::RuntimeSpec;
+
+    #[test]
+    fn labels_do_not_bind_the_ports_of_a_standalone_container() {
+        let mode = PublishMode::Host;
+        let port = Port { protocol: Protocol::Tcp, target: 80, published: 8080, mode };
+        let read = |standalone| {
+            let labels = [(listen_label(&port), "no address".to_owned())].into();
+            let container = ContainerSpec { labels, standalone, ..ContainerSpec::default() };
+            let runtime = RuntimeSpec::Container(Box::new(container));
+            TaskTemplate { runtime, ports: vec![port], ..TaskTemplate::default() }
+                .listen_addresses()
+        };
+        assert!(read(None).is_err());
+        assert_eq!(read(Some(StandaloneSpec::default())), Ok(Vec::new()));
+    }
 
     #[test]
     fn only_this_and_later_versions_know_chosen_addresses() {
