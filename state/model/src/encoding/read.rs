@@ -108,7 +108,7 @@ impl<'de> Reader<'de> {
                 Known::First(count)
             }
         };
-        visitor.visit_seq(NodeNames {
+        visitor.visit_seq(Positions {
             reader: self,
             owner,
             fields: fields.iter().enumerate(),
@@ -309,14 +309,14 @@ enum Known {
 }
 
 /// The fields of a struct by position; missing ones get their default.
-struct NodeNames<'r, 'de> {
+struct Positions<'r, 'de> {
     reader: &'r mut Reader<'de>,
     owner: Owner,
     fields: std::iter::Enumerate<std::slice::Iter<'static, &'static str>>,
     known: Known,
 }
 
-impl<'de> SeqAccess<'de> for NodeNames<'_, 'de> {
+impl<'de> SeqAccess<'de> for Positions<'_, 'de> {
     type Error = Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(

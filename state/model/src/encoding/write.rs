@@ -33,7 +33,7 @@ struct Writer {
 /// How the fields of a struct are identified.
 enum Layout {
     /// By position.
-    NodeNames,
+    Positions,
     /// By position. The field count precedes the fields, at this byte offset.
     Counted(usize),
     /// By name.
@@ -76,7 +76,7 @@ impl Writer {
     fn fields(&mut self, owner: Owner) -> Fields<'_> {
         let outer = self.named;
         let layout = match self.format {
-            Format::First | Format::Second => Layout::NodeNames,
+            Format::First | Format::Second => Layout::Positions,
             Format::Third | Format::Fourth | Format::Fifth | Format::Sixth => {
                 self.named |= is_declaration(owner.0);
                 if self.named {
@@ -334,7 +334,7 @@ impl Fields<'_> {
             };
         }
         match self.layout {
-            Layout::NodeNames => value.serialize(writer),
+            Layout::Positions => value.serialize(writer),
             Layout::Counted(at) => {
                 // One byte is enough: no struct has 251 fields.
                 writer.bytes[at] += 1;
