@@ -470,7 +470,7 @@ mod tests {
         let big = sample::service(ServiceMode::Replicated { replicas: 3 });
         assert_eq!(
             (bytes(&plain), bytes(&big)),
-            ([97, 144, 138, 138, 138, 138], [411, 411, 1327, 1327, 1327, 1327])
+            ([97, 144, 138, 138, 138, 138, 138], [411, 411, 1327, 1327, 1327, 1327, 1327])
         );
     }
 

@@ -41,8 +41,8 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 /// fails if too many other managers are down.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    swarm upgrade ./swarm-0.5.3\n  \
-    swarm upgrade --all swarm-0.5.3-x86_64 swarm-0.5.3-arm64\n  \
+    swarm upgrade ./swarm-0.6.0\n  \
+    swarm upgrade --all swarm-0.6.0-x86_64 swarm-0.6.0-arm64\n  \
     swarm upgrade /usr/local/bin/swarm.old     # back to the version before")]
 pub(crate) struct Upgrade {
     /// File of the new program; with --all, one file for each architecture

@@ -17,10 +17,13 @@ pub enum Format {
     Fifth,
     /// Version byte: 6 in commands, 7 in snapshots, 6 in messages.
     Sixth,
+    /// Version byte: 7 in commands, 8 in snapshots, 7 in messages.
+    Seventh,
 }
 
 /// The formats from the third onwards, newest first, each with the first release that can read it.
-const SINCE: [(Release, Format); 4] = [
+const SINCE: [(Release, Format); 5] = [
+    (Release(0, 6), Format::Seventh),
     (Release(0, 5), Format::Sixth),
     (Release(0, 4), Format::Fifth),
     (Release(0, 3), Format::Fourth),
@@ -29,10 +32,17 @@ const SINCE: [(Release, Format); 4] = [
 
 impl Format {
     /// All formats, oldest first.
-    pub const ALL: [Self; 6] =
-        [Self::First, Self::Second, Self::Third, Self::Fourth, Self::Fifth, Self::Sixth];
+    pub const ALL: [Self; 7] = [
+        Self::First,
+        Self::Second,
+        Self::Third,
+        Self::Fourth,
+        Self::Fifth,
+        Self::Sixth,
+        Self::Seventh,
+    ];
     /// The newest format, which can express every value.
-    pub const NEWEST: Self = Self::Sixth;
+    pub const NEWEST: Self = Self::Seventh;
 
     /// The version byte of this format. `first` is the version byte of the first format.
     pub const fn version(self, first: u8) -> u8 {
@@ -65,7 +75,8 @@ mod tests {
         assert_eq!(Format::of_program("0.3.9"), Format::Fourth);
 
         assert_eq!(Format::of_program("0.4.2"), Format::Fifth);
-        for new in ["0.5.0", "0.10.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
+        assert_eq!(Format::of_program("0.5.2"), Format::Sixth);
+        for new in ["0.6.0", "0.10.0-rc.1", "1.0.0", env!("CARGO_PKG_VERSION")] {
             assert_eq!(Format::of_program(new), Format::NEWEST, "{new}");
         }
     }

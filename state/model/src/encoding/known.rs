@@ -65,6 +65,10 @@ mod tests {
         assert_eq!(since(("ClusterSpec", ""), "WorkerChanges"), Some(Format::Third));
         assert_eq!(since(("TaskTemplate", ""), "OnChange"), Some(Format::Fourth));
         assert_eq!(since(("TaskTemplate", ""), "ReloadSignal"), Some(Format::Fifth));
+        assert_eq!(since(("ServiceSpec", ""), "EndpointSpec"), Some(Format::Sixth));
+        // Types with the same name share a line. These are the `Head` of gossip and the `Hello` of networks.
+        assert_eq!(since(("Head", ""), "life"), Some(Format::Sixth));
+        assert_eq!(since(("Hello", ""), "ticket"), Some(Format::Sixth));
         assert_eq!(since(("Command", ""), "colour"), Some(Format::NEWEST));
         assert_eq!(since(("Op", "UpdateService"), "steered"), Some(Format::Second));
         assert_eq!(since(("ServiceMode", "Global"), "colour"), Some(Format::NEWEST));
@@ -74,6 +78,7 @@ mod tests {
         assert_eq!(variant_since("RuntimeSpec", "Container"), Format::Third);
         assert_eq!(variant_since("Op", "EditAll"), Format::Fourth);
         assert_eq!(variant_since("Op", "ReplaceCa"), Format::Fifth);
+        assert_eq!(variant_since("ObjectSpec", "Balancer"), Format::Sixth);
         assert_eq!(variant_since("Op", "Paint"), Format::NEWEST);
         assert_eq!(variant_since("Result", "Ok"), Format::First);
     }

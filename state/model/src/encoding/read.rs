@@ -91,7 +91,7 @@ impl<'de> Reader<'de> {
     ) -> Result<V::Value, Error> {
         let known = match self.format {
             Format::First | Format::Second => Known::Listed(known::fields(owner)),
-            Format::Third | Format::Fourth | Format::Fifth | Format::Sixth => {
+            Format::Third | Format::Fourth | Format::Fifth | Format::Sixth | Format::Seventh => {
                 let outer = self.named;
                 self.named |= is_declaration(owner.0);
                 if self.named {

@@ -77,7 +77,7 @@ impl Writer {
         let outer = self.named;
         let layout = match self.format {
             Format::First | Format::Second => Layout::Positions,
-            Format::Third | Format::Fourth | Format::Fifth | Format::Sixth => {
+            Format::Third | Format::Fourth | Format::Fifth | Format::Sixth | Format::Seventh => {
                 self.named |= is_declaration(owner.0);
                 if self.named {
                     Layout::Named
