@@ -21,7 +21,7 @@ use swarm_net::rpc::{Method, Refusal, RefusalCode};
 use swarm_net::transport::{CallError, Peer};
 use swarm_raft::Error;
 use swarm_state::mistake::{Mistake, plant, planted};
-use swarm_state::readers::{misread, unreadable};
+use swarm_state::readers::unreadable;
 use tokio::time::Instant;
 
 pub(crate) use crate::api::backend::PATIENCE;
@@ -177,9 +177,7 @@ async fn remote(core: &Core, leader: NodeId, forward: &Forward, left: Duration) 
     let body = frame::encode(forward);
     let format = frame::format(&body).unwrap_or(Format::NEWEST);
     // An older leader could not even decode the request.
-    let refusal = unreadable(&core.consensus.view(), core.id, format, forward)
-        .or_else(|| misread(&core.consensus.view(), &forward.op));
-    if let Some(reason) = refusal {
+    if let Some(reason) = unreadable(&core.consensus.view(), core.id, format, forward) {
         return Attempt::Failed(ProposeError::Unreadable { reason });
     }
     let until = Instant::now() + left.min(ATTEMPT);

@@ -74,13 +74,13 @@ impl StandaloneOptions {
         }
     }
 
-    /// The settings for the ports of any task. Services name the addresses of their ports in labels.
+    /// The settings for the ports of any task. Services name the addresses of their ports in their template.
     ///
     /// # Errors
     /// When they cannot be read. No port may be published in that case.
     pub fn for_ports(template: &TaskTemplate) -> Result<Self, String> {
         let mut options = Self::read(template.standalone())?;
-        options.bound.extend(template.listen_addresses()?);
+        options.bound.extend(template.listen_addresses.iter().map(|it| (it.port(), it.address)));
         Ok(options)
     }
 

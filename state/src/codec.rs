@@ -445,6 +445,31 @@ mod tests {
         }
     }
 
+    /// Checks that each of the `edits` is written in `format`, as the matching line of `golden`.
+    fn check_golden_edits(edits: &str, format: Format, golden: &str) {
+        let mut text = String::new();
+        for edit in serde_json::from_str::<Vec<Edit>>(edits).expect("are edits") {
+            let command = sample::command(Op::EditAll { edits: vec![edit] });
+            let written = encode_command(&command).expect("small");
+            assert_eq!(format_of_command(&written), Some(format), "{command:?}");
+            assert_eq!(decode_command(&written).ok(), Some(command));
+            text += &(hex(&written) + "\n");
+        }
+        assert_eq!(text, golden);
+    }
+
+    #[test]
+    fn networks_and_their_services_keep_their_golden_bytes() {
+        let edits = include_str!("../golden/networks-6.json");
+        check_golden_edits(edits, Format::Sixth, include_str!("../golden/networks-6.hex"));
+    }
+
+    #[test]
+    fn chosen_addresses_and_holds_keep_their_golden_bytes() {
+        let edits = include_str!("../golden/settings-7.json");
+        check_golden_edits(edits, Format::Seventh, include_str!("../golden/settings-7.hex"));
+    }
+
     #[test]
     fn every_command_reads_back_from_the_newest_format() {
         for op in sample::ops() {

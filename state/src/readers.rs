@@ -3,9 +3,6 @@
 use std::time::Duration;
 
 use serde::Serialize;
-use swarm_model::chosen;
-use swarm_model::command::Op;
-use swarm_model::edit::Edit;
 use swarm_model::encoding::{Format, beyond};
 use swarm_model::id::NodeId;
 use swarm_model::node::Node;
@@ -30,39 +27,13 @@ pub fn unreadable<T: Serialize>(
         (node.id != own && reads < format).then(|| beyond(reads, value)).flatten()
     };
     let (node, part) = view.nodes.values().find_map(|node| Some((node, beyond_it(node)?)))?;
-    Some(upgrade_first(view, node, &part))
-}
-
-/// Why `op` must not be proposed: it chooses addresses, and the state machine would ignore that choice, because a
-/// member is too old. The record of this node counts too.
-pub fn misread(view: &View, op: &Op) -> Option<String> {
-    let edit_chooses = |edit: &Edit| match edit {
-        Edit::CreateService { spec, .. } | Edit::UpdateService { spec, .. } => {
-            spec.chooses_addresses()
-        }
-        Edit::CreateObject { .. }
-        | Edit::UpdateObject { .. }
-        | Edit::RemoveObject { .. }
-        | Edit::RemoveService { .. } => false,
-    };
-    let chooses = match op {
-        Op::CreateService { spec, .. } | Op::UpdateService { spec, .. } => spec.chooses_addresses(),
-        Op::EditAll { edits } => edits.iter().any(edit_chooses),
-        _ => false,
-    };
-    let mut members = chooses.then(|| view.nodes.values())?;
-    let old = members.find(|node| !chosen::is_known_by(&node.description.version))?;
-    Some(upgrade_first(view, old, "chosen addresses"))
-}
-
-fn upgrade_first(view: &View, node: &Node, part: &str) -> String {
     let (hostname, version) = (&node.description.hostname, &node.description.version);
     let same = view.nodes.values().filter(|other| other.description.hostname == *hostname);
     let name = if same.count() == 1 { hostname.clone() } else { node.id.to_string() };
-    format!(
+    Some(format!(
         "upgrade {name} first: it runs version {version}, which cannot read {part}; if the node is lost for good, \
          remove it with `swarm node rm {name}`"
-    )
+    ))
 }
 
 /// Whether every member but this node, `own`, can read `value`, including members that are down.
@@ -78,9 +49,11 @@ mod tests {
     use super::*;
     use swarm_model::cluster::{ClusterSpec, WorkerChanges};
     use swarm_model::command::{Command, Op};
+    use swarm_model::edit::Edit;
     use swarm_model::fuzz::sample;
     use swarm_model::meta::{Revision, Term};
 
+    use crate::codec;
     use crate::machine::Machine;
 
     /// Nodes 1, 2, … with these versions, all called `edge-1`.
@@ -122,16 +95,29 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_would_ignore_a_chosen_address_has_to_be_upgraded() {
-        let mut all = sample::ops().into_iter();
-        let mut op = all.find(|op| matches!(op, Op::CreateService { .. })).expect("is a sample");
-        let reason = |op: &Op, version| misread(cluster(&["0.5.3", version]).view(), op);
-        assert_eq!(reason(&op, "0.5.1"), None);
-        if let Op::CreateService { spec, .. } = &mut op {
-            spec.labels.insert(chosen::address_key("shop"), "10.0.0.2".to_owned());
+    fn each_field_of_the_seventh_format_is_refused_with_an_older_member() {
+        let own = NodeId::from_raw(1);
+        let edits = include_str!("../golden/settings-7.json");
+        let edits: [Edit; 6] = serde_json::from_str(edits).expect("are edits");
+        let parts = [
+            "NetworkReference.Address",
+            "TaskTemplate.ListenAddresses",
+            "UpdatePolicy.Hold",
+            "UpdatePolicy.Hold",
+            "UpdatePolicy.WaitForNodes",
+            "JobPolicy.Suspend",
+        ];
+        for (part, edit) in parts.into_iter().zip(edits) {
+            let command = sample::command(Op::EditAll { edits: vec![edit] });
+            let bytes = codec::encode_command(&command).expect("small");
+            assert_eq!(codec::format_of_command(&bytes), Some(Format::Seventh), "{part}");
+            let refused = |other| {
+                unreadable(cluster(&["0.6.0", other]).view(), own, Format::Seventh, &command)
+            };
+            let reason = refused("0.5.2").expect(part);
+            assert!(reason.contains(&format!("0.5.2, which cannot read {part};")), "{reason}");
+            assert_eq!(refused(env!("CARGO_PKG_VERSION")), None);
         }
-        assert!(reason(&op, "0.5.1").is_some_and(|it| it.contains("runs version 0.5.1")));
-        assert_eq!(reason(&op, env!("CARGO_PKG_VERSION")), None);
     }
 
     #[test]

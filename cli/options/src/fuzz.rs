@@ -83,7 +83,7 @@ pub const TARGETS: &[Target] = &[
     Target::new(
         "cli.network",
         |bytes| text(bytes, network),
-        || samples(&["host", "none", "shop", "name=shop,alias=db,alias=sql"]),
+        || samples(&["host", "none", "shop", "name=shop,alias=db,alias=sql", "a,ip=10.0.0.1"]),
     ),
     Target::new(
         "cli.moment",

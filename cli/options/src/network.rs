@@ -1,4 +1,4 @@
-//! The networks of a service: `host`, `none`, or networks of the cluster with aliases for the service.
+//! The networks of a service: `host`, `none`, or networks of the cluster with aliases and an address.
 
 use swarm_model::container::Network;
 use swarm_model::id::ObjectId;
@@ -13,10 +13,10 @@ pub enum Joined {
     Cluster(NetworkReference),
 }
 
-/// Reads `host`, `none`, `NAME`, or `name=NAME,alias=NAME`.
+/// Reads `host`, `none`, `NAME`, or `name=NAME,alias=NAME,ip=ADDRESS`.
 ///
 /// # Errors
-/// When a field is unknown or a name is invalid.
+/// When a field is unknown or a value is invalid.
 pub fn parse(text: &str) -> Result<Joined, String> {
     match text {
         "host" => Ok(Joined::Own(Network::Host)),
@@ -30,7 +30,7 @@ pub fn parse(text: &str) -> Result<Joined, String> {
 /// # Errors
 /// The same as for [`parse`].
 pub fn reference(text: &str) -> Result<NetworkReference, String> {
-    let (mut name, mut aliases) = (None, Vec::new());
+    let (mut name, mut aliases, mut address) = (None, Vec::new(), None);
     for part in text.split(',') {
         match part.split_once('=') {
             None if name.is_none() => name = Some(part.to_owned()),
@@ -38,15 +38,19 @@ pub fn reference(text: &str) -> Result<NetworkReference, String> {
             Some(("alias", value)) => {
                 aliases.push(value.parse().map_err(|error| format!("alias {value}: {error}"))?);
             }
+            Some(("ip", value)) if address.is_none() => {
+                let invalid = |_text| format!("\"{value}\" is not an IPv4 address");
+                address = Some(value.parse().map_err(invalid)?);
+            }
             _ => {
                 return Err(format!(
-                    "\"{part}\" is unknown: write it like name=shop,alias=database"
+                    "\"{part}\" is unknown: write it like name=shop,alias=database,ip=10.9.0.7"
                 ));
             }
         }
     }
     let name = name.filter(|name| !name.is_empty()).ok_or("the network name is missing")?;
-    Ok(NetworkReference { network: ObjectId::default(), name, aliases })
+    Ok(NetworkReference { network: ObjectId::default(), name, aliases, address })
 }
 
 #[cfg(test)]
@@ -58,12 +62,19 @@ mod tests {
         assert_eq!(parse("host"), Ok(Joined::Own(Network::Host)));
         let shop = |aliases: &[&str]| {
             let aliases = aliases.iter().map(|alias| alias.parse().expect("is a name")).collect();
-            NetworkReference { network: ObjectId::default(), name: "shop".to_owned(), aliases }
+            NetworkReference {
+                network: ObjectId::default(),
+                name: "shop".to_owned(),
+                aliases,
+                address: None,
+            }
         };
         assert_eq!(reference("shop"), Ok(shop(&[])));
         assert_eq!(reference("shop,alias=db"), Ok(shop(&["db"])));
         assert_eq!(reference("name=shop,alias=db,alias=sql"), Ok(shop(&["db", "sql"])));
-        for text in ["", "name=", "shop,db", "shop,ip=10.0.0.1", "alias=db", "shop,alias=-"] {
+        let address = Some([10, 0, 0, 1].into());
+        assert_eq!(reference("shop,ip=10.0.0.1"), Ok(NetworkReference { address, ..shop(&[]) }));
+        for text in ["", "name=", "shop,db", "shop,ip=10.0.0", "alias=db", "shop,alias=-"] {
             assert!(reference(text).is_err(), "{text}");
         }
     }

@@ -1,6 +1,6 @@
-//! Labels of a service that make its update or its runs wait.
+//! Settings of a service that make its update or its runs wait.
 //!
-//! They are part of the spec, so one atomic change can set a label together with a new template.
+//! They are part of the spec, so one atomic change can set one of them together with a new template.
 
 use std::time::Duration;
 
@@ -8,19 +8,14 @@ use swarm_model::service::Service;
 use swarm_model::slot::Slot;
 use swarm_model::task::Task;
 use swarm_model::units::Timestamp;
-use swarm_model::update::UpdateKind;
-
-/// With a number, the slots up to that number keep their version. With any other value, all slots do.
-const HOLD: &str = "swarm.update.hold";
-/// The start time-out of an update only begins when the new task has a node.
-const WAIT_FOR_NODES: &str = "swarm.update.wait-for-nodes";
-/// A schedule starts no runs. A job without a schedule stops its tasks, and keeps the progress of its run.
-const SUSPEND: &str = "swarm.job.suspend";
+use swarm_model::update::{Hold, UpdateKind};
 
 /// The highest slot number that updates of `service` leave out; `None` if they change all slots.
 pub(crate) fn held_slots(service: &Service) -> Option<u32> {
-    let value = service.spec.labels.get(HOLD)?;
-    Some(value.parse().unwrap_or(u32::MAX)).filter(|it| *it > 0)
+    service.spec.update.hold.map(|hold| match hold {
+        Hold::All => u32::MAX,
+        Hold::UpTo(highest) => highest,
+    })
 }
 
 /// Whether updates of `service` leave out `slot`.
@@ -28,14 +23,14 @@ pub(crate) fn is_held(service: &Service, slot: Slot) -> bool {
     held_slots(service).is_some_and(|highest| slot.number() <= highest)
 }
 
-/// Whether the active update of `service` cannot complete because of its label.
+/// Whether the active update of `service` cannot complete because of its hold.
 pub(crate) fn holds_update(service: &Service) -> bool {
     service.is_rolling() && held_slots(service).is_some()
 }
 
 /// Whether the update of `service` waits for nodes without a time limit. A rollback never does.
 pub(crate) fn waits_for_nodes(service: &Service) -> bool {
-    service.spec.labels.contains_key(WAIT_FOR_NODES)
+    service.spec.update.wait_for_nodes
         && service.update.as_ref().is_some_and(|it| it.kind == UpdateKind::Update)
 }
 
@@ -57,7 +52,7 @@ pub fn is_overdue(service: &Service, task: &Task) -> bool {
 
 /// Whether the job `service` is suspended.
 pub(crate) fn is_suspended(service: &Service) -> bool {
-    service.spec.labels.contains_key(SUSPEND)
+    service.spec.job.suspend
 }
 
 /// Whether the active runs of `service` get no tasks. A suspended schedule lets its active runs finish.

@@ -421,6 +421,7 @@ mod tests {
             network: ObjectId::from_raw(1),
             name: "shop".to_owned(),
             aliases: Vec::new(),
+            address: None,
         };
         let joined = Program { networks: vec![shop], ..Program::default() };
         assert_eq!(name(Program::default()), None);

@@ -99,8 +99,8 @@ pub async fn serve(core: Arc<Core>, from: SocketAddr, body: Bytes) -> Result<Byt
         refuse(RefusalCode::Unavailable, "the leader has no CA key yet: try again shortly")
     })?;
     check_clock(core.clock.now(), request.now)?;
+    check_program(&request.description.version)?;
     let view = core.consensus.view();
-    check_program(&request.description.version, view.honours_chosen())?;
     let cluster = view.cluster.as_deref().ok_or_else(|| {
         refuse(RefusalCode::Unavailable, "the cluster is still being set up: try again")
     })?;
@@ -170,12 +170,8 @@ fn check_clock(ours: Timestamp, theirs: Timestamp) -> Result<(), Refusal> {
 
 /// Refuses a program that cannot read the cluster's state. Such a program would stop at the first command that it
 /// cannot read.
-///
-/// If the cluster honours chosen addresses, the program has to know them even if no service has one now: a new
-/// member replays the log, which may hold removed services and refused commands.
-fn check_program(version: &str, honours_chosen: bool) -> Result<(), Refusal> {
-    let would_ignore = honours_chosen && !swarm_model::chosen::is_known_by(version);
-    if Format::of_program(version) == Format::NEWEST && !would_ignore {
+fn check_program(version: &str) -> Result<(), Refusal> {
+    if Format::of_program(version) == Format::NEWEST {
         return Ok(());
     }
     let message = format!(
@@ -281,10 +277,10 @@ mod tests {
 
     #[test]
     fn a_program_that_cannot_read_the_state_is_told_to_upgrade() {
-        let refused = check_program("0.1.0", false).expect_err("the program is too old");
+        let refused = check_program("0.1.0").expect_err("the program is too old");
         assert!(refused.message.contains("runs swarm 0.1.0"), "{refused:?}");
-        assert_eq!(check_program(env!("CARGO_PKG_VERSION"), true), Ok(()));
-        assert!(check_program("0.5.1", false).is_ok() && check_program("0.5.1", true).is_err());
+        assert_eq!(check_program(env!("CARGO_PKG_VERSION")), Ok(()));
+        assert!(check_program("0.5.2").is_err());
     }
 
     #[test]

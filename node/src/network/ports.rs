@@ -122,7 +122,7 @@ mod tests {
         let mut template = TaskTemplate::clone(&testing::task(1, "web").template);
         let (name, aliases) = ("shop".to_owned(), Vec::new());
         template.runtime.program_mut().networks =
-            vec![NetworkReference { network: NETWORK, name, aliases }];
+            vec![NetworkReference { network: NETWORK, name, aliases, address: None }];
         template.ports = vec![Port { protocol: Protocol::Tcp, target: 80, published, mode }];
         template
     }
@@ -197,7 +197,7 @@ mod tests {
     fn tcp_leads_to_the_first_network_and_udp_to_the_source_of_the_default_route() {
         let (mut view, mut both) = (View::default(), template(80, PublishMode::Ingress));
         let (network, name) = (ObjectId::from_raw(6), "bank".to_owned());
-        let second = NetworkReference { network, name, aliases: Vec::new() };
+        let second = NetworkReference { network, name, aliases: Vec::new(), address: None };
         both.runtime.program_mut().networks.push(second);
         let mode = PublishMode::Ingress;
         both.ports.push(Port { protocol: Protocol::Udp, target: 80, published: 81, mode });

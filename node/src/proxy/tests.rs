@@ -39,8 +39,12 @@ fn port(published: u16, target: u16, mode: PublishMode) -> Port {
 
 fn spec(name: &str, network: ObjectId, label: Option<&str>, ports: &[Port]) -> ServiceSpec {
     let mut template = TaskTemplate::clone(&testing::task(1, name).template);
-    template.runtime.program_mut().networks =
-        vec![NetworkReference { network, name: network.to_string(), aliases: Vec::new() }];
+    template.runtime.program_mut().networks = vec![NetworkReference {
+        network,
+        name: network.to_string(),
+        aliases: Vec::new(),
+        address: None,
+    }];
     template.ports = ports.to_vec();
     let mut spec = ServiceSpec::new(name.parse().unwrap(), ServiceMode::Global {}, template);
     spec.labels.extend(label.map(|ports| (PORTS_LABEL.to_owned(), ports.to_owned())));

@@ -38,7 +38,7 @@ impl TaskTemplate {
             networks.retain(|it| it.name != INGRESS);
         } else if networks.is_empty() {
             let (network, name) = (ObjectId::default(), INGRESS.to_owned());
-            networks.push(NetworkReference { network, name, aliases: Vec::new() });
+            networks.push(NetworkReference { network, name, aliases: Vec::new(), address: None });
         }
     }
 
@@ -87,6 +87,7 @@ mod tests {
                 network: ObjectId::from_raw(7),
                 name: (*name).to_owned(),
                 aliases: Vec::new(),
+                address: None,
             })
             .collect();
         container

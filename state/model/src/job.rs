@@ -30,11 +30,15 @@ pub struct JobPolicy {
     /// Number of ended runs that are kept. Skipped runs have a separate limit of the same size. The newest run is
     /// always kept.
     pub keep_runs: u32,
+    /// Whether the job is suspended. A schedule then starts no runs. A job without a schedule stops its tasks, and
+    /// keeps the progress of its run.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub suspend: bool,
 }
 
 impl Default for JobPolicy {
     fn default() -> Self {
-        Self { deadline_ms: None, keep_runs: 10 }
+        Self { deadline_ms: None, keep_runs: 10, suspend: false }
     }
 }
 

@@ -1,5 +1,7 @@
 //! References from programs to configs, secrets and networks.
 
+use core::net::Ipv4Addr;
+
 use serde::{Deserialize, Serialize};
 
 use crate::id::ObjectId;
@@ -73,6 +75,11 @@ pub struct NetworkReference {
     /// Other names of the service in this network.
     #[serde(default)]
     pub aliases: Vec<Name>,
+    /// The chosen address in this network: the virtual address of a service, or the address of a standalone
+    /// container. With `None`, the cluster assigns one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<String>))]
+    pub address: Option<Ipv4Addr>,
 }
 
 /// Maximum number of networks of one task.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::container::ContainerSpec;
 use crate::labels::weight;
+use crate::listen::ListenAddress;
 use crate::mount::Mount;
 use crate::placement::Placement;
 use crate::port::{self, PORTS_MAX, Port};
@@ -69,6 +70,10 @@ pub struct TaskTemplate {
     /// SIGHUP.
     #[serde(default)]
     pub reload_signal: Option<Signal>,
+    /// The addresses of the node at which ports in host mode answer. A port without an entry answers at all
+    /// addresses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub listen_addresses: Vec<ListenAddress>,
 }
 
 /// The effect of a new version of a config or secret on the running tasks that use it.
@@ -114,6 +119,7 @@ impl Default for TaskTemplate {
             ports: Vec::new(),
             on_change: OnChange::default(),
             reload_signal: None,
+            listen_addresses: Vec::new(),
         }
     }
 }
@@ -149,6 +155,7 @@ impl TaskTemplate {
         let others = configs.chain(placement).chain(preferences).chain(probes);
         texts.map(|text| text.len() + 1).sum::<usize>()
             + weight(&process.env)
+            + 64 * self.listen_addresses.len()
             + others.chain(mounts).chain(container).sum::<usize>()
     }
 
@@ -192,6 +199,7 @@ impl TaskTemplate {
             }
         }
         self.validate_ports()?;
+        self.validate_listen_addresses()?;
         let has_companions = self.runtime.container().is_some_and(|it| !it.companions.is_empty());
         if has_companions && self.on_change == OnChange::Signal {
             let reason = "running companions do not get new files: use restart";

@@ -110,6 +110,23 @@ pub struct UpdatePolicy {
     pub canary: Option<Share>,
     /// Whether a successful canary is promoted automatically.
     pub auto_promote: bool,
+    /// Slots that keep their version for as long as this is set, also in later updates. Not available for
+    /// rollbacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Hold>,
+    /// Whether an update waits without a time limit while a new task has no node. Not available for rollbacks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub wait_for_nodes: bool,
+}
+
+/// The slots that updates leave out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub enum Hold {
+    /// All slots.
+    All,
+    /// The slots from 1 up to this number.
+    UpTo(u32),
 }
 
 impl Default for UpdatePolicy {
@@ -124,6 +141,8 @@ impl Default for UpdatePolicy {
             start_timeout_ms: 300_000,
             canary: None,
             auto_promote: false,
+            hold: None,
+            wait_for_nodes: false,
         }
     }
 }
@@ -154,6 +173,10 @@ impl UpdatePolicy {
             let reason = "only an update with a canary is promoted: set Canary, too";
             return Err(SpecError::new(&format!("{field}.AutoPromote"), reason));
         }
+        if self.hold == Some(Hold::UpTo(0)) {
+            let reason = "must be above 0: leave it out for an update of all slots";
+            return Err(SpecError::new(&format!("{field}.Hold.UpTo"), reason));
+        }
         for (name, given, least) in times {
             if !(least..=UPDATE_TIME_MAX_MS).contains(&given) {
                 let reason =
@@ -176,6 +199,11 @@ impl UpdatePolicy {
         if self.canary.is_some() {
             let reason = "only updates have a canary, not rollbacks";
             return Err(SpecError::new(&format!("{field}.Canary"), reason));
+        }
+        if self.hold.is_some() || self.wait_for_nodes {
+            let name = if self.hold.is_some() { "Hold" } else { "WaitForNodes" };
+            let reason = "only updates have this, not rollbacks";
+            return Err(SpecError::new(&format!("{field}.{name}"), reason));
         }
         self.validate(field)
     }

@@ -9,6 +9,7 @@ use core::net::Ipv4Addr;
 use swarm_model::address::Holder;
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::id::{ObjectId, ServiceId};
+use swarm_model::runtime::NetworkReference;
 use swarm_model::service::{Service, ServiceSpec};
 use swarm_model::spec_error::SpecError;
 use swarm_model::subnet::Subnet;
@@ -46,10 +47,9 @@ enum Response {
     Refuses,
 }
 
-/// The name by which `template` refers to a network; `None` if it is not in that network.
-fn name_in(template: &TaskTemplate, network: ObjectId) -> Option<&str> {
-    let joined = template.runtime.program().networks.iter().find(|it| it.network == network);
-    joined.map(|it| it.name.as_str())
+/// The reference of `template` to a network; `None` if it is not in that network.
+fn reference(template: &TaskTemplate, network: ObjectId) -> Option<&NetworkReference> {
+    template.runtime.program().networks.iter().find(|it| it.network == network)
 }
 
 /// Whether `address` is the first or the last one of `subnet`, which has to contain it.
@@ -59,13 +59,9 @@ fn is_reserved(subnet: Subnet, address: Ipv4Addr) -> bool {
 }
 
 impl Change<'_> {
-    /// Refuses chosen addresses that are invalid, outside of their subnet, or in use.
+    /// Refuses chosen addresses that are outside of their subnet, reserved, or in use.
     pub(super) fn check_chosen(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), SpecError> {
-        if !spec.chooses_addresses() || !self.view.honours_chosen() {
-            return Ok(());
-        }
         let template = &spec.task_template;
-        template.listen_addresses().map_err(|reason| SpecError::new("Ports", reason))?;
         let old = self.view.services.get(&id);
         let starts = old.is_some_and(|old| old.template.force_update != template.force_update);
         let chooser = match template.standalone() {
@@ -73,8 +69,8 @@ impl Change<'_> {
             Some(_) if starts || self.is_started(id) => Chooser::Running(id),
             Some(_) => Chooser::Stopped(id),
         };
-        for (name, text) in spec.chosen_addresses() {
-            let checked = self.check_address(chooser, spec, name, text);
+        for joined in &template.runtime.program().networks {
+            let checked = self.check_address(chooser, spec, joined);
             checked.map_err(|reason| SpecError::new("Networks", reason))?;
         }
         Ok(())
@@ -84,16 +80,12 @@ impl Change<'_> {
         &self,
         chooser: Chooser,
         spec: &ServiceSpec,
-        name: &str,
-        text: &str,
+        joined: &NetworkReference,
     ) -> Result<(), String> {
-        let address: Ipv4Addr =
-            text.parse().map_err(|_text| format!("\"{text}\" is not an IPv4 address"))?;
-        let joined =
-            spec.task_template.runtime.program().networks.iter().find(|it| it.name == name);
-        let found = joined.and_then(|it| Some((it.network, self.view.subnet(it.network)?)));
-        let (network, subnet) = found.ok_or_else(|| {
-            format!("{address} is chosen in network {name}, which it does not join")
+        let Some(address) = joined.address else { return Ok(()) };
+        let (network, name) = (joined.network, &joined.name);
+        let subnet = self.view.subnet(network).ok_or_else(|| {
+            format!("{address} is chosen in network {name}, which does not exist yet")
         })?;
         if !subnet.contains(address) {
             return Err(format!("{address} is outside of {subnet}, the subnet of network {name}"));
@@ -112,12 +104,6 @@ impl Change<'_> {
                 Err(format!("{address} is already in use by {}", self.describe(holder)))
             }
         }
-    }
-
-    /// Whether a stored choice takes effect. An older version may have stored it without any check.
-    pub(super) fn is_honoured(&self, network: ObjectId, address: Ipv4Addr) -> bool {
-        let is_usable = |subnet: Subnet| subnet.contains(address) && !is_reserved(subnet, address);
-        self.view.subnet(network).is_some_and(is_usable) && self.view.honours_chosen()
     }
 
     fn describe(&self, holder: Holder) -> String {
@@ -165,8 +151,8 @@ impl Change<'_> {
         chooser: Chooser,
         (network, address): (ObjectId, Ipv4Addr),
     ) -> Response {
-        let Some(name) = name_in(&other.template, network) else { return Response::Yields };
-        if other.spec.chosen_address(name) == Some(address) {
+        let Some(joined) = reference(&other.template, network) else { return Response::Yields };
+        if joined.address == Some(address) {
             let shares = match chooser {
                 Chooser::Service(_) => false,
                 Chooser::Stopped(_) => true,
@@ -177,7 +163,7 @@ impl Change<'_> {
         }
         // No client knows an address that this command has assigned, so the order of a stack does not matter.
         let before =
-            other.previous_spec.as_ref().and_then(|it| name_in(&it.task_template, network));
+            other.previous_spec.as_ref().and_then(|it| reference(&it.task_template, network));
         let is_new = other.meta.version == self.at.into() && before.is_none();
         let is_unused = is_new || other.spec.endpoint.mode == EndpointMode::Dnsrr;
         if is_unused { Response::Yields } else { Response::Refuses }
@@ -191,10 +177,11 @@ impl Change<'_> {
             Some(_) => Chooser::Stopped(service.id),
         };
         for joined in &service.template.runtime.program().networks {
-            let (network, address) = (joined.network, service.spec.chosen_address(&joined.name));
-            let address = address.filter(|it| self.is_honoured(network, *it));
-            let address = address.filter(|it| self.opponent(chooser, network, *it).is_none());
-            let Some(address) = address else { continue };
+            let network = joined.network;
+            let Some(address) = joined.address else { continue };
+            if self.opponent(chooser, network, address).is_some() {
+                continue;
+            }
             let yields =
                 |it: &Holder| self.response(*it, chooser, (network, address)) == Response::Yields;
             let displaced: Vec<_> = self.view.holders(network, address).filter(yields).collect();

@@ -129,8 +129,8 @@ impl Change<'_> {
             return self.forget_task_addresses(task);
         }
         for joined in &task.template.runtime.program().networks {
-            let chosen = task.template.standalone().and_then(|it| it.chosen_address(&joined.name));
-            match chosen.filter(|it| self.is_honoured(joined.network, *it)) {
+            // The address that a service chooses is its virtual one, not that of its tasks.
+            match joined.address.filter(|_| task.template.standalone().is_some()) {
                 Some(address) => self.give_chosen(task, joined.network, address),
                 None => self.give(joined.network, Holder::Task(task.id)),
             }

@@ -86,7 +86,12 @@ pub(super) fn addresses_under_faults(run: &mut Run) -> BoxFuture<'_, anyhow::Res
             let spec =
                 NetworkSpec { name: name.parse()?, subnet, ..swarm_model::ingress::network() };
             agree(run, Op::create_object(network, spec.into())).await?;
-            networks.push(NetworkReference { network, name: name.to_owned(), aliases: Vec::new() });
+            networks.push(NetworkReference {
+                network,
+                name: name.to_owned(),
+                aliases: Vec::new(),
+                address: None,
+            });
         }
         let (world, seed) = (run.cluster.world.clone(), run.cluster.seed());
         let chance = Chance::new(seed, "networks");

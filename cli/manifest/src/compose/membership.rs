@@ -1,9 +1,7 @@
 //! The networks that a service joins, and its aliases in them.
 
-use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use swarm_model::chosen::address_key;
 use swarm_model::container;
 use swarm_model::id::ObjectId;
 use swarm_model::name::Name;
@@ -20,8 +18,8 @@ use super::section::Section;
 pub(super) enum Joined {
     /// The node's network, or no network.
     Own(container::Network),
-    /// Networks of the cluster, and the service labels that choose its addresses in them.
-    Cluster(Vec<NetworkReference>, BTreeMap<String, String>),
+    /// Networks of the cluster.
+    Cluster(Vec<NetworkReference>),
 }
 
 /// The networks of the service `key`. `links` holds the aliases that other services use for it.
@@ -56,15 +54,15 @@ pub(super) fn joined(
     let mut given = notes.kept(given.map_err(|it| service.fault(&it.place, &it.reason)));
     let default = [(DEFAULT.to_owned(), service.place(), None)];
     let given = given.take().filter(|given| !given.is_empty()).unwrap_or(default.into());
-    let (mut joined, mut labels, count) = (Vec::new(), BTreeMap::new(), given.len());
+    let (mut joined, count) = (Vec::new(), given.len());
     for (name, place, item) in given {
         let network = network_named(&name, objects, place).map_err(|it| it.within("networks"));
         let network = network.map_err(|fault| service.fault(&fault.place, &fault.reason));
-        let mut aliases = aliases.clone();
+        let (mut aliases, mut address) = (aliases.clone(), None);
         if let Some(item) = item {
             let section = service.entry("networks", item, MEMBERSHIP, notes);
             aliases.extend(own_aliases(&section, notes));
-            labels.extend(address_label(&section, network.as_ref().ok().copied(), notes));
+            address = own_address(&section, network.as_ref().ok().copied(), notes);
         }
         match notes.kept(network) {
             Some(Network::Own(own)) if count == 1 => return Joined::Own(*own),
@@ -82,12 +80,12 @@ pub(super) fn joined(
                     is_new
                 });
                 let (network, name) = (ObjectId::default(), network.name.to_string());
-                joined.push(NetworkReference { network, name, aliases });
+                joined.push(NetworkReference { network, name, aliases, address });
             }
             None => {}
         }
     }
-    Joined::Cluster(joined, labels)
+    Joined::Cluster(joined)
 }
 
 fn own_aliases(section: &Section<'_>, notes: &mut Notes) -> Vec<Name> {
@@ -96,12 +94,12 @@ fn own_aliases(section: &Section<'_>, notes: &mut Notes) -> Vec<Name> {
     all.unwrap_or_default()
 }
 
-/// The label for `ipv4_address`. The cluster checks the address as well, but cannot name the line.
-fn address_label(
+/// The value of `ipv4_address`. The cluster checks the address as well, but cannot name the line.
+fn own_address(
     section: &Section<'_>,
     network: Option<&Network>,
     notes: &mut Notes,
-) -> Option<(String, String)> {
+) -> Option<Ipv4Addr> {
     let network = network?;
     section.parsed("ipv4_address", notes, |text| {
         let address: Ipv4Addr =
@@ -114,7 +112,7 @@ fn address_label(
             Some(Some(subnet)) if !subnet.contains(address) => {
                 Err(format!("{address} is outside of {subnet}, the subnet of the network"))
             }
-            Some(Some(_)) | None => Ok((address_key(network.name.as_str()), address.to_string())),
+            Some(Some(_)) | None => Ok(address),
         }
     })
 }

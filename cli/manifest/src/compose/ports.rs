@@ -1,10 +1,10 @@
 //! The published ports of a service.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
-use swarm_model::chosen::listen_label;
+use swarm_model::listen::ListenAddress;
 use swarm_model::port::{ANY, HostPort, Port, Protocol, PublishMode};
 
 use super::diagnostic::{Fault, Notes};
@@ -33,12 +33,9 @@ impl Published<'_> {
     }
 }
 
-/// The ports of a service, and the container labels that bind some of them to addresses. Duplicates are dropped.
-pub(super) fn ports(
-    service: &Section<'_>,
-    notes: &mut Notes,
-) -> (Vec<Port>, BTreeMap<String, String>) {
-    let (mut ports, mut bound) = (Vec::new(), BTreeMap::<_, BTreeSet<String>>::new());
+/// The ports of a service, and the addresses to which some of them are bound. Duplicates are dropped.
+pub(super) fn ports(service: &Section<'_>, notes: &mut Notes) -> (Vec<Port>, Vec<ListenAddress>) {
+    let (mut ports, mut bound) = (Vec::new(), Vec::new());
     for item in service.item("ports").map(Item::items).unwrap_or_default() {
         let found = match &item.value {
             Value::Fields(_) => long(&service.entry("ports", item, PORT, notes), item, notes),
@@ -52,13 +49,11 @@ pub(super) fn ports(
             if !ports.contains(&port) {
                 ports.push(port);
             }
-            if let Some(address) = address {
-                bound.entry(listen_label(&port)).or_default().insert(address.to_string());
-            }
+            let listen = address.map(|address| ListenAddress::new(port, address));
+            bound.extend(listen.filter(|it| !bound.contains(it)));
         }
     }
-    let labels = bound.into_iter().map(|(label, all)| (label, Vec::from_iter(all).join(",")));
-    (ports, labels.collect())
+    (ports, bound)
 }
 
 /// The ports that the services of a stack publish, each with the first service that publishes it.

@@ -1,7 +1,5 @@
 //! Translates a service of a Compose file.
 
-use std::collections::BTreeMap;
-
 use swarm_model::endpoint::EndpointMode;
 use swarm_model::name::Name;
 use swarm_model::runtime::RuntimeSpec;
@@ -66,13 +64,11 @@ impl Scope<'_> {
         let named = |name: &str| self.name(name).map_err(|it| section.fault(&field.place, &it));
         let name = notes.kept(named(key))?;
         let image = self.image(key, &section, notes)?;
-        let (template, addresses) =
-            self.template(key, image, &section, &deploy, (objects, others), notes);
+        let template = self.template(key, image, &section, &deploy, (objects, others), notes);
         let is_awaited = others.awaited.contains(key);
         let mode = deploy::mode(&section, &deploy, is_awaited, notes);
         let mut spec = ServiceSpec::new(name, mode, template);
         spec.labels = self.labels(deploy.labels("labels", notes));
-        spec.labels.extend(addresses);
         let needs = others.needs.get(key).into_iter().flatten();
         let needs: Result<Vec<Name>, _> = needs.map(|name| named(name)).collect();
         spec.depends_on = notes.kept(needs)?;
@@ -111,7 +107,7 @@ impl Scope<'_> {
         image
     }
 
-    /// The template of a service, and the labels with its chosen addresses.
+    /// The template of a service.
     fn template(
         &self,
         key: &str,
@@ -120,7 +116,7 @@ impl Scope<'_> {
         deploy: &Section<'_>,
         (objects, others): (&Objects, &Dependencies<'_>),
         notes: &mut Notes,
-    ) -> (TaskTemplate, BTreeMap<String, String>) {
+    ) -> TaskTemplate {
         let mut container = container(image, service, self.host, notes);
         container.program.env = self.environment(service, notes);
         if service.flag("stdin_open", notes) {
@@ -130,7 +126,7 @@ impl Scope<'_> {
         container.program.configs = files::configs(service, objects, notes);
         container.program.secrets = files::secrets(service, objects, notes);
         let links = others.links.get(key).map_or(&[][..], Vec::as_slice);
-        let ((mut ports, listen_labels), mut addresses) = (ports(service, notes), BTreeMap::new());
+        let (mut ports, mut listen_addresses) = ports(service, notes);
         match joined(key, service, links, objects, notes) {
             Joined::Own(network) => {
                 container.network = Some(network);
@@ -138,12 +134,10 @@ impl Scope<'_> {
                     let reason = "ports has no effect: the service has no network of its own";
                     notes.warn(service.place_of("ports"), reason);
                     ports.clear();
+                    listen_addresses.clear();
                 }
             }
-            Joined::Cluster(networks, labels) => {
-                (container.program.networks, addresses) = (networks, labels);
-                container.labels.extend(listen_labels);
-            }
+            Joined::Cluster(networks) => container.program.networks = networks,
         }
         let mut template = TaskTemplate::default();
         match health(service, notes) {
@@ -160,7 +154,8 @@ impl Scope<'_> {
         let grace = service.parsed("stop_grace_period", notes, duration::parse);
         template.stop_grace_ms = grace.map_or(template.stop_grace_ms, duration::millis);
         template.ports = ports;
-        (template, addresses)
+        template.listen_addresses = listen_addresses;
+        template
     }
 }
 

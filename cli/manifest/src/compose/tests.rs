@@ -240,7 +240,8 @@ fn deploy_has_the_fields_of_docker_swarm() {
 fn chosen_addresses_and_an_open_input_reach_the_spec() {
     check("stdin_open: true", "@/Labels", &json!({"swarm.stdin": "open"}), &[]);
     let keys = "ports: ['127.0.0.1:80:81', '127.0.0.2:80:81', '90:91']";
-    check(keys, "%/Labels", &json!({"swarm.listen.80:81/tcp": "127.0.0.1,127.0.0.2"}), &[]);
+    let at = |it| json!({"Protocol": "tcp", "TargetPort": 81, "PublishedPort": 80, "Address": it});
+    check(keys, "/TaskTemplate/ListenAddresses", &json!([at("127.0.0.1"), at("127.0.0.2")]), &[]);
     let file = |address: &str, network: &str| {
         format!(
             "services:\n  web: {{image: a, networks: {{n: {{ipv4_address: {address}}}}}}}\nnetworks: {{n: {network}}}"
@@ -248,7 +249,8 @@ fn chosen_addresses_and_an_open_input_reach_the_spec() {
     };
     let network = "{ipam: {config: [{subnet: 10.9.0.0/24}]}}";
     let stack = stack_of(&[("c.yaml", &file("10.9.0.7", network))], &[]);
-    assert_eq!(stack.services[0].chosen_address("shop_n"), Some([10, 9, 0, 7].into()));
+    let joined = &stack.services[0].task_template.runtime.program().networks;
+    assert_eq!(joined[0].address, Some([10, 9, 0, 7].into()));
     refused(&[("c.yaml", &file("10.8.0.7", network))], &["line 2", "outside of 10.9.0.0/24"]);
     refused(&[("c.yaml", &file("ten", network))], &["line 2", "not an IPv4 address"]);
     refused(&[("c.yaml", &file("10.9.0.7", "{}"))], &["line 2", "needs a subnet"]);

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use swarm_model::chosen;
 use swarm_model::meta::Revision;
-use swarm_model::service::ServiceSpec;
 use swarm_node::api::json;
 use swarm_node::api::types::{ApplyAnswer, ApplyRequest, ObjectChange};
 use tokio::time::{sleep, timeout};
@@ -44,7 +42,6 @@ impl Change<'_> {
     /// # Errors
     /// When the node refuses, or the timeout expires.
     pub(crate) async fn make(&self, client: &Client, global: &Global) -> Result<(), Failure> {
-        self.check_version(client).await?;
         let query = self.guard.query(self.query);
         let object: Value = client.post("/v1/apply", &query, self.request).await?;
         let answer = understood(object.clone())?;
@@ -69,23 +66,6 @@ impl Change<'_> {
         }
         wait_for_all(client, global, &self.awaited(&answer), self.wait).await?;
         self.complete(client, answer).await
-    }
-
-    /// Refuses to send chosen addresses to an older daemon. It would ignore them, and publish a port at all its
-    /// addresses instead of only at `127.0.0.1`.
-    async fn check_version(&self, client: &Client) -> Result<(), Failure> {
-        if !self.request.services.iter().any(ServiceSpec::chooses_addresses) {
-            return Ok(());
-        }
-        let daemon: Value = client.get("/v1/version", &[]).await?;
-        let version = daemon["Version"].as_str().unwrap_or_default();
-        if chosen::is_known_by(version) {
-            return Ok(());
-        }
-        let message = format!(
-            "the daemon runs version {version}, which ignores chosen addresses of services and ports: upgrade it"
-        );
-        Err(Failure::new(Exit::Failed, message))
     }
 
     /// Waits for the removal of all objects that are still in use by stopping tasks.

@@ -170,17 +170,6 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn chosen_addresses_are_not_sent_to_an_older_daemon() {
-        let (node, file) = (FakeNode::new(|_request| json!({"Version": "0.5.2"})), file());
-        let text = std::fs::read_to_string(file.path()).expect("was written");
-        let text = text.replace("web,", "web, Labels: {swarm.address.shop: \"10.9.0.7\"},");
-        std::fs::write(file.path(), text).expect("written");
-        let refused = node.run(&format!("apply {}", file.path().display())).await;
-        assert!(format!("{refused:?}").contains("runs version 0.5.2"), "{refused:?}");
-        assert!(node.changes().is_empty());
-    }
-
-    #[tokio::test]
     async fn services_that_depend_on_a_failed_one_are_not_waited_for() {
         let node = FakeNode::new(|request| {
             let object = |name: &str| {

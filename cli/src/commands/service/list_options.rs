@@ -227,6 +227,7 @@ impl Removed {
         let listed = template.ports.clone();
         let is_named = |port: &Port, name: &HostPort| named(&listed, *name) == Some(*port);
         remove("port", &mut template.ports, &self.publish_rm, is_named);
+        template.prune_listen_addresses();
         let Placement { constraints, preferences, .. } = &mut template.placement;
         remove("constraint", constraints, &self.constraint_rm, is_same_rule);
         let kind = "placement preference";

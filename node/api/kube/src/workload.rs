@@ -50,13 +50,13 @@ pub(crate) fn service(world: &World<'_>, root: &Cursor<'_>) -> Vec<Native> {
         service.job.deadline_ms = deadline.millis();
         if let Some(job) = &job {
             limits(job, &mut service);
-            holds::of_job(root, job, &mut service.labels);
+            service.job.suspend = holds::is_suspended(root, job);
         }
     } else {
         deadline.given().inspect(|it| it.refuse("not supported: only jobs have a deadline"));
         check_selector(root);
         service.update = strategy::policy(root, mode);
-        holds::of_rollout(root, &mut service.labels);
+        holds::of_rollout(root, &mut service.update);
         scaling::autoscale(world, root, &mut service);
         scaling::budget(world, root, &mut service);
     }

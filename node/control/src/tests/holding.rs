@@ -1,4 +1,4 @@
-//! Labels that make updates and runs wait.
+//! Settings that make updates and runs wait.
 
 use std::time::Duration;
 
@@ -6,31 +6,29 @@ use swarm_model::id::{NodeId, ServiceId};
 use swarm_model::job::RunPhase;
 use swarm_model::schedule::{CatchUp, Overlap};
 use swarm_model::task_template::TaskTemplate;
-use swarm_model::update::{FailureAction, UpdatePhase};
+use swarm_model::update::{FailureAction, Hold, UpdatePhase};
 
 use super::scheduled::scheduled;
 use crate::holds::is_overdue;
 use crate::schedule::next_run;
 use crate::testing::{Cluster, OFFERED_MEMORY, job, program, spec, template};
 
-const HOLD: &str = "swarm.update.hold";
-const SUSPEND: &str = "swarm.job.suspend";
-
 /// A running service with the update rules of a Kubernetes workload.
 fn workload(cluster: &mut Cluster, replicas: Option<u32>) -> ServiceId {
     let mut spec = spec("web", replicas, template("old"));
     spec.update.failure_action = Some(FailureAction::Pause);
-    spec.labels.insert("swarm.update.wait-for-nodes".to_owned(), String::new());
+    spec.update.wait_for_nodes = true;
     let web = cluster.create(spec);
     cluster.settle();
     web
 }
 
-fn label(cluster: &mut Cluster, id: ServiceId, key: &str, value: Option<&str>) {
-    cluster.update(id, |spec| {
-        spec.labels.remove(key);
-        spec.labels.extend(value.map(|it| (key.to_owned(), it.to_owned())));
-    });
+fn hold(cluster: &mut Cluster, id: ServiceId, hold: Option<Hold>) {
+    cluster.update(id, |spec| spec.update.hold = hold);
+}
+
+fn suspend(cluster: &mut Cluster, id: ServiceId, suspend: bool) {
+    cluster.update(id, |spec| spec.job.suspend = suspend);
 }
 
 fn roll_out(cluster: &mut Cluster, id: ServiceId, template: TaskTemplate) {
@@ -63,13 +61,13 @@ fn has_overdue_task(cluster: &Cluster, id: ServiceId) -> bool {
 fn a_held_update_replaces_nothing_and_new_slots_get_the_old_version() {
     let mut cluster = Cluster::new(2);
     let web = workload(&mut cluster, Some(2));
-    label(&mut cluster, web, HOLD, Some("all"));
+    hold(&mut cluster, web, Some(Hold::All));
     roll_out(&mut cluster, web, template("skipped"));
     roll_out(&mut cluster, web, template("new"));
     cluster.scale(web, 3);
     cluster.settle();
     assert_eq!(programs(&cluster, web), ["old"; 3]);
-    label(&mut cluster, web, HOLD, None);
+    hold(&mut cluster, web, None);
     cluster.settle();
     assert_eq!(programs(&cluster, web), ["new"; 3]);
     assert_eq!(phase(&cluster, web), Some(UpdatePhase::Completed));
@@ -79,10 +77,10 @@ fn a_held_update_replaces_nothing_and_new_slots_get_the_old_version() {
 fn a_hold_with_a_number_keeps_only_the_lower_slots() {
     let mut cluster = Cluster::new(2);
     let web = workload(&mut cluster, Some(3));
-    label(&mut cluster, web, HOLD, Some("2"));
+    hold(&mut cluster, web, Some(Hold::UpTo(2)));
     roll_out(&mut cluster, web, template("new"));
     assert_eq!(programs(&cluster, web), ["old", "old", "new"]);
-    label(&mut cluster, web, HOLD, Some("1"));
+    hold(&mut cluster, web, Some(Hold::UpTo(1)));
     cluster.settle();
     assert_eq!(programs(&cluster, web), ["old", "new", "new"]);
 }
@@ -159,11 +157,11 @@ fn a_suspended_schedule_starts_nothing_and_catches_up_afterwards() {
         cluster.view().runs_of(id).count()
     };
     assert_eq!(runs_after_hours(&mut cluster, 1), 1);
-    label(&mut cluster, id, SUSPEND, Some(""));
+    suspend(&mut cluster, id, true);
     assert_eq!(runs_after_hours(&mut cluster, 5), 1);
     assert_eq!(cluster.running(id).len(), 1, "the active run continues");
     assert_eq!(next_run(&cluster.view().services[&id], cluster.now), None);
-    label(&mut cluster, id, SUSPEND, None);
+    suspend(&mut cluster, id, false);
     assert_eq!(runs_after_hours(&mut cluster, 0), 2);
 }
 
@@ -172,10 +170,10 @@ fn a_suspended_job_stops_its_tasks_and_continues_the_same_run() {
     let mut cluster = Cluster::new(1);
     let id = cluster.create(job("batch", 3, 2, "ok"));
     cluster.settle();
-    label(&mut cluster, id, SUSPEND, Some(""));
+    suspend(&mut cluster, id, true);
     cluster.settle();
     assert_eq!(cluster.active(id).len(), 0);
-    label(&mut cluster, id, SUSPEND, None);
+    suspend(&mut cluster, id, false);
     cluster.settle();
     assert_eq!(cluster.running(id).len(), 2);
     let run = cluster.run(id);

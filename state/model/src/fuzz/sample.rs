@@ -207,7 +207,7 @@ pub fn service(mode: ServiceMode) -> ServiceSpec {
 pub fn job() -> ServiceSpec {
     let mode = ServiceMode::ReplicatedJob { completions: 3, max_concurrent: 2 };
     let name = "batch".parse().expect("is a name");
-    let job = JobPolicy { deadline_ms: Some(60_000), keep_runs: 5 };
+    let job = JobPolicy { deadline_ms: Some(60_000), keep_runs: 5, suspend: false };
     let update = UpdatePolicy::default();
     let schedule = ScheduleSpec {
         cron: "*/5 9-17 1,15 * mon-fri".parse().expect("is a schedule"),

@@ -1,7 +1,6 @@
 //! Addresses that users choose.
 
 use swarm_model::address::Holder;
-use swarm_model::chosen::address_key;
 use swarm_model::container::ContainerSpec;
 use swarm_model::edit::Edit;
 use swarm_model::endpoint::EndpointMode;
@@ -21,31 +20,22 @@ fn with_network() -> Log {
     let (name, subnet) = ("shop".parse().unwrap(), "172.30.0.0/29".parse().ok());
     let spec = Box::new(NetworkSpec { name, labels, driver, subnet, internal }.into());
     log.apply(Op::CreateObject { id: NETWORK, spec, key: None }).expect("is new");
-    set_version(&mut log, env!("CARGO_PKG_VERSION"));
     log
-}
-
-/// Records the version of the only node.
-fn set_version(log: &mut Log, version: &str) {
-    let NewNode { id, mut description, addr, .. } = new_node(1, Role::Manager);
-    version.clone_into(&mut description.version);
-    let incarnation = log.machine.view().nodes.get(&id).expect("is a member").status.incarnation;
-    log.apply(Op::DescribeNode { id, incarnation, description, addr }).expect("is a member");
 }
 
 /// A service in that network, which may choose an address.
 fn member(id: u128, address: Option<&str>) -> (ServiceId, Box<ServiceSpec>) {
     let mut spec = spec(&format!("s{id}"), 1);
-    let joined = NetworkReference { network: NETWORK, name: "shop".to_owned(), aliases: vec![] };
+    let (name, address) = ("shop".to_owned(), address.map(|it| it.parse().unwrap()));
+    let joined = NetworkReference { network: NETWORK, name, aliases: vec![], address };
     spec.task_template.runtime.program_mut().networks = vec![joined];
-    spec.labels.extend(address.map(|it| (address_key("shop"), it.to_owned())));
     (ServiceId::from_raw(id), spec)
 }
 
 /// The same as a standalone container.
 fn container(id: u128, address: Option<&str>) -> (ServiceId, Box<ServiceSpec>) {
     let ((id, member), mut spec) = (member(id, address), job(1, 0));
-    let standalone = Some(StandaloneSpec { annotations: member.labels, ..Default::default() });
+    let standalone = Some(StandaloneSpec::default());
     let mut container =
         ContainerSpec { image: "app:1".to_owned(), standalone, ..ContainerSpec::default() };
     container.program.networks.clone_from(&member.task_template.runtime.program().networks);
@@ -90,7 +80,6 @@ fn an_address_has_to_be_in_the_subnet_and_free() {
     add(&mut log, member(20, None)).expect("is valid");
     add(&mut log, member(21, Some("172.30.0.5"))).expect("is free");
     for (address, reason) in [
-        ("172.30.0", "not an IPv4 address"),
         ("172.30.0.9", "outside of 172.30.0.0/29"),
         ("172.30.0.0", "is reserved"),
         ("172.30.0.7", "is reserved"),
@@ -133,17 +122,6 @@ fn containers_share_a_chosen_address_but_only_one_of_them_runs() {
     end(&mut log, 50, ObservedState::Shutdown);
     end(&mut log, 51, ObservedState::Complete);
     assert_eq!(start(&mut log, 21, 60), Ok(Some(1)));
-}
-
-#[test]
-fn choices_are_ignored_while_a_member_is_too_old() {
-    let mut log = with_network();
-    set_version(&mut log, "0.5.2");
-    add(&mut log, member(20, Some("172.30.0.5"))).expect("is not checked");
-    add(&mut log, member(21, Some("no address"))).expect("is not checked");
-    add(&mut log, container(22, Some("172.30.0.6"))).expect("is not checked");
-    assert_eq!([20, 21, 22].map(|id| virtual_address(&log, id)), [1, 2, 3].map(Some));
-    assert_eq!(start(&mut log, 22, 50), Ok(Some(4)));
 }
 
 #[test]

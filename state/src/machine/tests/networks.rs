@@ -38,7 +38,12 @@ fn addresses_are_given_in_turn_and_a_full_network_has_none() {
     };
     let add = |log: &mut Log, id: u128| {
         let mut spec = spec(&format!("s{id}"), 1);
-        let shop = NetworkReference { network, name: "shop".to_owned(), aliases: Vec::new() };
+        let shop = NetworkReference {
+            network,
+            name: "shop".to_owned(),
+            aliases: Vec::new(),
+            address: None,
+        };
         spec.task_template.runtime.program_mut().networks = vec![shop];
         log.apply(Op::CreateService { id: ServiceId::from_raw(id), spec }).expect("is new");
         last(log, id)

@@ -98,7 +98,7 @@ fn a_running_container_joins_and_leaves_networks_as_the_same_task() {
         let (id, (labels, driver, subnet, internal)) = (ObjectId::from_raw(id), Default::default());
         let spec = NetworkSpec { name: name.parse().unwrap(), labels, driver, subnet, internal };
         log.apply(Op::CreateObject { id, spec: Box::new(spec.into()), key: None }).expect("is new");
-        NetworkReference { network: id, name: name.to_owned(), aliases: Vec::new() }
+        NetworkReference { network: id, name: name.to_owned(), aliases: Vec::new(), address: None }
     });
     let join = |log: &mut Log, networks: &[&NetworkReference]| {
         let networks = networks.iter().copied().cloned().collect();

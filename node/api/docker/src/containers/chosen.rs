@@ -1,10 +1,9 @@
 //! The addresses that a container chooses with `--ip`, `--ip6` and `--mac-address`. Pure.
 //!
-//! They are stored as annotations. The cluster checks that an IPv4 address is in the subnet and free.
+//! The MAC address is stored as an annotation. The cluster checks that an IPv4 address is in the subnet and free.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use swarm_model::chosen::address_key;
 use swarm_model::standalone::StandaloneSpec;
 use swarm_node::standalone_options::MAC_ADDRESS;
 
@@ -15,16 +14,15 @@ use crate::objects::Object;
 /// Why a container cannot have both.
 pub(super) const MAC_WITH_IPV6: &str = "in networks with IPv6, the cluster chooses the MAC address";
 
-/// Stores the address that is `wanted` in `network`, or that there is none.
+/// The IPv4 address that is `wanted` in `network`, if any.
 ///
 /// # Errors
 /// When an address is malformed.
-pub(super) fn set_address(
-    spec: &mut StandaloneSpec,
+pub(super) fn address(
     network: &Object,
     wanted: &Chosen,
     warnings: &mut Vec<String>,
-) -> Result<(), Error> {
+) -> Result<Option<Ipv4Addr>, Error> {
     let mut address = parse::<Ipv4Addr>(&wanted.ipv4, "IPv4")?;
     if let Some(ipv6) = parse::<Ipv6Addr>(&wanted.ipv6, "IPv6")? {
         // An IPv6 address ends with the IPv4 address of the container, so choosing one of them chooses both.
@@ -42,10 +40,7 @@ pub(super) fn set_address(
             Some(reason) => warnings.push(format!("the address {ipv6} has no effect: {reason}")),
         }
     }
-    let key = address_key(network.name());
-    spec.annotations.remove(&key);
-    spec.annotations.extend(address.map(|address| (key, address.to_string())));
-    Ok(())
+    Ok(address)
 }
 
 fn parse<T: std::str::FromStr>(text: &str, kind: &str) -> Result<Option<T>, Error> {
@@ -90,10 +85,10 @@ mod tests {
         let network = json!({"ID": "1", "Meta": meta, "Spec": {"Name": "a"}, "IPv6Subnet": "fd00::a00:0/120"});
         let network: Object = serde_json::from_value(network).expect("is a network");
         let chosen = |ipv4: &str, ipv6: &str| {
-            let (mut spec, mut warnings) = (StandaloneSpec::default(), Vec::new());
+            let mut warnings = Vec::new();
             let wanted = Chosen { ipv4: ipv4.to_owned(), ipv6: ipv6.to_owned() };
-            set_address(&mut spec, &network, &wanted, &mut warnings).ok()?;
-            Some((spec.chosen_address("a").map(|it| it.octets()[3]), warnings.len()))
+            let address = address(&network, &wanted, &mut warnings).ok()?;
+            Some((address.map(|it| it.octets()[3]), warnings.len()))
         };
         assert_eq!(chosen("", ""), Some((None, 0)));
         assert_eq!(chosen("", "fd00::a00:9"), Some((Some(9), 0)));

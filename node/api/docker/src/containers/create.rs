@@ -116,10 +116,11 @@ pub(super) fn add_volumes<'a>(
     }
 }
 
-/// A reference to a network with the aliases of `endpoint`.
+/// A reference to a network with the aliases and the address of `endpoint`.
 pub(super) fn network_reference(
     object: &Object,
     endpoint: &Endpoint,
+    warnings: &mut Vec<String>,
 ) -> Result<NetworkReference, Error> {
     let (network, name) = (object.id.parse().unwrap_or_default(), object.name().to_owned());
     let mut aliases = Vec::new();
@@ -130,7 +131,8 @@ pub(super) fn network_reference(
             aliases.push(alias);
         }
     }
-    Ok(NetworkReference { network, name, aliases })
+    let address = chosen::address(object, &endpoint.chosen, warnings)?;
+    Ok(NetworkReference { network, name, aliases, address })
 }
 
 /// Attaches a container to its networks.
@@ -172,8 +174,7 @@ async fn connect(
         .collect::<Vec<_>>()
     {
         let network = networks::find_object(node, network).await?;
-        let member = network_reference(&network, endpoint)?;
-        chosen::set_address(standalone, &network, &endpoint.chosen, warnings)?;
+        let member = network_reference(&network, endpoint, warnings)?;
         if network.ipv6_subnet.is_some() && standalone.annotations.remove(MAC_ADDRESS).is_some() {
             warnings.push(format!("the MAC address has no effect: {}", chosen::MAC_WITH_IPV6));
         }

@@ -139,11 +139,12 @@ pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
     let options = StandaloneOptions::of(&entry.task_template);
     let links: Vec<_> =
         options.links.iter().map(|(alias, link)| format!("{}:{alias}", link.name)).collect();
+    let joined = &container.program.networks;
     let endpoint = |name: &str, id: String, aliases: Value| {
         // Docker shows the links of its own networks only in `HostConfig`.
         let has_links = !links.is_empty() && ![BRIDGE, "host", "none"].contains(&name);
         let address = entry.addresses.get(name).map(ToString::to_string).unwrap_or_default();
-        let chosen = container.standalone.as_ref().and_then(|it| it.chosen_address(name));
+        let chosen = joined.iter().find(|it| it.name == name).and_then(|it| it.address);
         let endpoint = json!({
             "NetworkID": id,
             "EndpointID": "",
@@ -155,7 +156,6 @@ pub(crate) fn networks(entry: &ContainerEntry) -> BTreeMap<String, Value> {
         });
         (name.to_owned(), endpoint)
     };
-    let joined = &container.program.networks;
     match container.network {
         Some(Network::None) if options.sharing.network.is_some() => BTreeMap::new(),
         Some(Network::None) => [endpoint("none", "none".to_owned(), Value::Null)].into(),

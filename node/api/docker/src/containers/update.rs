@@ -160,21 +160,12 @@ async fn link(
     Ok(())
 }
 
-/// Stores the addresses that a container chooses in `network`. It has just joined or left that network.
-async fn choose(
-    node: &Node,
-    draft: &mut Draft,
-    network: &Object,
-    wanted: &Endpoint,
-) -> Result<(), Error> {
+/// Stores the MAC address that a container chooses. It has just joined or left a network.
+async fn choose_mac(node: &Node, draft: &mut Draft, wanted: &Endpoint) -> Result<(), Error> {
     let RuntimeSpec::Container(container) = &mut draft.spec.task_template.runtime else {
         return Ok(());
     };
-    let (standalone, mut warnings) = (container.standalone.get_or_insert_default(), Vec::new());
-    chosen::set_address(standalone, network, &wanted.chosen, &mut warnings)?;
-    if let Some(warning) = warnings.pop() {
-        return Err(Error::invalid(warning));
-    }
+    let standalone = container.standalone.get_or_insert_default();
     if chosen::set_mac(standalone, &wanted.mac_address)? && draft.is_active {
         return Err(Error::conflict("a running container keeps its MAC address: stop it first"));
     }
@@ -194,11 +185,7 @@ async fn choose(
 
 /// Connects a container to a network, or disconnects it.
 pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Result<Reply, Error> {
-    let Parsed { value: wanted, warnings } = call.body::<Connection>().await?;
-    // The response has no field for warnings, so a warning becomes an error.
-    if let Some(warning) = warnings.into_iter().next() {
-        return Err(Error::invalid(warning));
-    }
+    let Parsed { value: wanted, mut warnings } = call.body::<Connection>().await?;
     let object = match networks::find_object(&call.node, network).await {
         Err(error) if error.is_not_found() && ["host", "none"].contains(&network) => {
             return Err(Error::invalid(format!(
@@ -207,7 +194,11 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
         }
         other => other?,
     };
-    let member = create::network_reference(&object, &wanted.endpoint_config)?;
+    let member = create::network_reference(&object, &wanted.endpoint_config, &mut warnings)?;
+    // The response has no field for warnings, so a warning becomes an error.
+    if let Some(warning) = warnings.into_iter().next() {
+        return Err(Error::invalid(warning));
+    }
     let mut draft = Draft::of(&call.node, &wanted.container).await?;
     if StandaloneOptions::of(&draft.spec.task_template).sharing.network.is_some() {
         let name = &wanted.container;
@@ -243,7 +234,7 @@ pub(crate) async fn connect(call: &mut Call, network: &str, joins: bool) -> Resu
         }
     }
     let endpoint = if joins { wanted.endpoint_config } else { Endpoint::default() };
-    choose(&call.node, &mut draft, &object, &endpoint).await?;
+    choose_mac(&call.node, &mut draft, &endpoint).await?;
     draft.store(&call.node).await?;
     Ok(reply::empty(StatusCode::OK))
 }

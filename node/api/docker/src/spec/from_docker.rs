@@ -104,6 +104,7 @@ pub(crate) fn changed(
         let current = (&shown.endpoint_spec.ports[..], &before.task_template.ports[..]);
         let new = |port: &Port| published(port, &mut client.warnings);
         spec.task_template.ports = merge_list(current, &wanted.endpoint_spec.ports, new)?;
+        spec.task_template.prune_listen_addresses();
     }
     let mut template = wanted.task_template;
     template.networks.extend(wanted.networks);
@@ -228,7 +229,10 @@ fn join(
         let (network, name) = known.cloned().ok_or_else(unknown)?;
         // Names that are not valid here cannot be looked up in Docker either.
         let aliases = aliases.iter().filter_map(|alias| alias.parse().ok()).collect();
-        joined.push(NetworkReference { network, name, aliases });
+        // Docker's form has no field for a chosen address, so the service keeps the one it has.
+        let before = template.runtime.program().networks.iter().find(|it| it.network == network);
+        let address = before.and_then(|it| it.address);
+        joined.push(NetworkReference { network, name, aliases, address });
     }
     match &mut template.runtime {
         RuntimeSpec::Process(program) => program.networks = joined,

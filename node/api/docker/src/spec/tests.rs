@@ -221,7 +221,12 @@ fn networks_are_joined_by_name_and_kept_by_id() {
     assert_eq!(container.network, Some(Network::Host));
     let by_name = r#"{"Name":"web","Networks":[{"Target":"shop"}]}"#;
     let (spec, _) = created(by_name);
-    let joined = NetworkReference { network: id, name: "shop".to_owned(), aliases: Vec::new() };
+    let joined = NetworkReference {
+        network: id,
+        name: "shop".to_owned(),
+        aliases: Vec::new(),
+        address: None,
+    };
     assert_eq!(spec.task_template.runtime.program().networks, [joined]);
     let (spec, warnings) = created(r#"{"Name":"web","EndpointSpec":{"Mode":"dnsrr"}}"#);
     assert_eq!((spec.endpoint.mode, warnings), (EndpointMode::Dnsrr, vec![]));

@@ -29,7 +29,12 @@ impl Pod<'_> {
             container.network = Some(Network::Host);
         } else {
             let (network, name, aliases) = (ObjectId::default(), NETWORK.to_owned(), Vec::new());
-            container.program.networks.push(NetworkReference { network, name, aliases });
+            container.program.networks.push(NetworkReference {
+                network,
+                name,
+                aliases,
+                address: None,
+            });
             let given = self
                 .spec
                 .get("hostname")

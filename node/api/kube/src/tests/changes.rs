@@ -1,5 +1,7 @@
 //! Changes of existing objects: immutable fields, pauses, and objects that depend on others.
 
+use swarm_model::update::Hold;
+
 use super::{apply, balancer, change, object, request, service, web};
 use crate::{Request, State};
 
@@ -73,7 +75,7 @@ fn a_workload_whose_service_was_removed_may_return_with_another_selector() {
 #[test]
 fn a_new_paused_deployment_has_no_service_until_it_is_resumed() {
     let (paused, mut state) = (with_spec(&web("", ""), "paused: true"), State::default());
-    let hold = |state: &State| state.services[0].labels.get("swarm.update.hold").cloned();
+    let hold = |state: &State| state.services[0].update.hold;
     assert_eq!(apply(&mut state, &paused).warnings[0].path, "spec.paused");
     apply(&mut state, &object("ConfigMap", "other", ""));
     assert!(state.services.is_empty());
@@ -81,15 +83,15 @@ fn a_new_paused_deployment_has_no_service_until_it_is_resumed() {
     assert_eq!(hold(&state), None);
     let template = state.services[0].task_template.clone();
     apply(&mut state, &paused);
-    assert_eq!(hold(&state).as_deref(), Some("all"));
+    assert_eq!(hold(&state), Some(Hold::All));
     assert_eq!(state.services[0].task_template, template);
 }
 
 #[test]
-fn partitions_and_suspensions_become_labels() {
+fn partitions_and_suspensions_reach_the_spec() {
     let partition = "updateStrategy: {rollingUpdate: {partition: 2}}";
     let set = with_spec(&web("", ""), partition).replace("Deployment", "StatefulSet");
-    assert_eq!(service(&set).labels["swarm.update.hold"], "2");
+    assert_eq!(service(&set).update.hold, Some(Hold::UpTo(2)));
     let job = |fields| batch("Job", "a", &format!("{POD}, {fields}"));
     for (text, want) in [
         (job("suspend: true"), true),
@@ -98,7 +100,7 @@ fn partitions_and_suspensions_become_labels() {
         (cron_job("suspend: true"), true),
         (cron_job(""), false),
     ] {
-        assert_eq!(service(&text).labels.contains_key("swarm.job.suspend"), want, "{text}");
+        assert_eq!(service(&text).job.suspend, want, "{text}");
     }
     assert!(refusal("", &job("suspend: true, activeDeadlineSeconds: 9")).contains("spec.suspend"));
     assert!(refusal("", &set.replace("StatefulSet", "DaemonSet")).contains("only a StatefulSet"));

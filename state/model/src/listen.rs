@@ -1,0 +1,131 @@
+//! The addresses of its node at which a port in host mode answers.
+
+use core::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::port::{Port, Protocol, PublishMode};
+use crate::spec_error::SpecError;
+use crate::task_template::TaskTemplate;
+
+/// An address at which a published port answers. The port is named by its protocol and its numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "PascalCase")]
+pub struct ListenAddress {
+    /// The protocol of the port.
+    #[serde(default)]
+    pub protocol: Protocol,
+    /// The port on which the program listens.
+    #[serde(rename = "TargetPort")]
+    pub target: u16,
+    /// The port on the node; 0 if the node chooses it.
+    #[serde(default, rename = "PublishedPort")]
+    pub published: u16,
+    /// An IPv4 address of the node.
+    #[cfg_attr(feature = "schema", schema(value_type = String))]
+    pub address: Ipv4Addr,
+}
+
+impl ListenAddress {
+    /// Makes `port` answer at `address`.
+    pub fn new(port: Port, address: Ipv4Addr) -> Self {
+        Self { protocol: port.protocol, target: port.target, published: port.published, address }
+    }
+
+    /// The port that answers at this address.
+    pub fn port(self) -> Port {
+        let Self { protocol, target, published, address: _ } = self;
+        Port { protocol, target, published, mode: PublishMode::Host }
+    }
+}
+
+impl TaskTemplate {
+    /// Removes the listen addresses of ports that are no longer published. Those of a port that has only changed
+    /// its mode stay, so that the change is refused instead of opening the port at all addresses.
+    pub fn prune_listen_addresses(&mut self) {
+        let ports = &self.ports;
+        self.listen_addresses
+            .retain(|it| ports.iter().any(|port| ListenAddress::new(*port, it.address) == *it));
+    }
+
+    /// Checks the listen addresses.
+    ///
+    /// # Errors
+    /// When one of them would have no effect. Its port would then answer at all addresses.
+    pub(crate) fn validate_listen_addresses(&self) -> Result<(), SpecError> {
+        let can_bind = self
+            .runtime
+            .container()
+            .is_some_and(|it| it.standalone.is_none() && !it.program.networks.is_empty());
+        for (at, listen) in self.listen_addresses.iter().enumerate() {
+            let reason = if !can_bind {
+                "needs a service whose containers are in a network of the cluster"
+            } else if !self.ports.contains(&listen.port()) {
+                "needs a port in host mode with these numbers"
+            } else if listen.address.is_unspecified() {
+                "names no address: leave it out, and the port answers at all addresses"
+            } else if self.listen_addresses[..at].contains(listen) {
+                "is given twice"
+            } else {
+                continue;
+            };
+            let ListenAddress { protocol, target, published, address } = listen;
+            let reason = format!("{address}:{published}:{target}/{protocol} {reason}");
+            return Err(SpecError::new("TaskTemplate.ListenAddresses", reason));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::container::ContainerSpec;
+    use crate::id::ObjectId;
+    use crate::runtime::{NetworkReference, RuntimeSpec};
+
+    const WEB: Port =
+        Port { protocol: Protocol::Tcp, target: 80, published: 8080, mode: PublishMode::Host };
+
+    /// A container in a network, whose port answers only at 127.0.0.1.
+    fn bound() -> TaskTemplate {
+        let mut container = ContainerSpec { image: "app:1".to_owned(), ..ContainerSpec::default() };
+        let (network, name) = (ObjectId::from_raw(7), "shop".to_owned());
+        container.program.networks =
+            vec![NetworkReference { network, name, aliases: Vec::new(), address: None }];
+        TaskTemplate {
+            runtime: RuntimeSpec::Container(Box::new(container)),
+            ports: vec![WEB],
+            listen_addresses: vec![ListenAddress::new(WEB, Ipv4Addr::LOCALHOST)],
+            ..TaskTemplate::default()
+        }
+    }
+
+    #[test]
+    fn a_listen_address_without_an_effect_is_refused() {
+        let check = |change: fn(&mut TaskTemplate), reason: &str| {
+            let mut template = bound();
+            change(&mut template);
+            let error = template.validate().expect_err(reason);
+            assert!(error.reason.contains(reason), "{error:?}");
+        };
+        assert_eq!(bound().validate(), Ok(()));
+        check(|it| it.runtime.program_mut().networks.clear(), "in a network");
+        check(|it| it.ports[0].target = 81, "needs a port in host mode");
+        check(|it| it.ports[0].mode = PublishMode::Ingress, "needs a port in host mode");
+        check(|it| it.listen_addresses[0].address = Ipv4Addr::UNSPECIFIED, "names no address");
+        check(|it| it.listen_addresses.extend_from_within(..), "twice");
+    }
+
+    #[test]
+    fn listen_addresses_are_only_removed_with_their_port() {
+        let mut template = bound();
+        template.ports[0].mode = PublishMode::Ingress;
+        template.prune_listen_addresses();
+        assert_eq!(template.listen_addresses, bound().listen_addresses);
+        template.ports.clear();
+        template.prune_listen_addresses();
+        assert_eq!(template.listen_addresses, []);
+    }
+}
