@@ -169,7 +169,7 @@ impl Change<'_> {
         if is_unused { Response::Yields } else { Response::Refuses }
     }
 
-    /// Reserves the addresses that `service` has chosen.
+    /// Reserves the addresses that `service` has chosen, and releases shared ones that it no longer chooses.
     pub(super) fn reserve_chosen(&mut self, service: &Service) {
         let chooser = match service.template.standalone() {
             _ if service.removing => return,
@@ -178,7 +178,10 @@ impl Change<'_> {
         };
         for joined in &service.template.runtime.program().networks {
             let network = joined.network;
-            let Some(address) = joined.address else { continue };
+            let Some(address) = joined.address else {
+                self.release_shared(network, Holder::Service(service.id));
+                continue;
+            };
             if self.opponent(chooser, network, address).is_some() {
                 continue;
             }
@@ -190,6 +193,14 @@ impl Change<'_> {
                 self.view.set_address(network, holder, None);
                 self.give(network, holder);
             }
+        }
+    }
+
+    /// Releases the address of `holder` if another holder has it too. It must not become a virtual address.
+    fn release_shared(&mut self, network: ObjectId, holder: Holder) {
+        let address = self.view.addresses.get(&(network, holder));
+        if address.is_some_and(|it| self.view.holders(network, *it).any(|other| other != holder)) {
+            self.view.set_address(network, holder, None);
         }
     }
 

@@ -125,6 +125,17 @@ fn containers_share_a_chosen_address_but_only_one_of_them_runs() {
 }
 
 #[test]
+fn a_container_that_drops_its_choice_gets_a_virtual_address_of_its_own() {
+    let mut log = with_network();
+    add(&mut log, container(20, Some("172.30.0.5"))).expect("is free");
+    add(&mut log, container(21, Some("172.30.0.5"))).expect("is shared");
+    let (id, mut spec) = container(21, None);
+    spec.endpoint.mode = EndpointMode::Vip;
+    log.apply(Op::UpdateService { id, version: None, spec, steered: true }).expect("is valid");
+    assert_eq!([20, 21].map(|id| virtual_address(&log, id)), [Some(5), Some(1)]);
+}
+
+#[test]
 fn the_order_of_the_services_in_a_stack_does_not_matter() {
     let mut log = with_network();
     let services = [member(20, None), member(21, Some("172.30.0.1"))];
