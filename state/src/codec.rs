@@ -505,7 +505,7 @@ mod tests {
         assert!(matches!(decode_command(&[]), Err(CodecError::Empty)));
         assert!(matches!(
             decode_command(&[9, 1]),
-            Err(CodecError::UnknownFormat { found: 9, known: 6 })
+            Err(CodecError::UnknownFormat { found: 9, known: 7 })
         ));
         assert!(matches!(decode_command(&good[..5]), Err(CodecError::Malformed(_))));
         let long = [good, vec![0]].concat();

@@ -40,7 +40,8 @@ pub(super) struct ContainerOptions {
     #[arg(long, value_name = "true|false", num_args = 0..=1)]
     #[arg(require_equals = true, default_missing_value = "true")]
     privileged: Option<bool>,
-    /// Network of the tasks: host, none, or networks of the cluster; ip=ADDRESS chooses the virtual address; may be repeated [default: host]
+    /// Network of the tasks: host, none, or networks of the cluster; ip=ADDRESS chooses the virtual address; may
+    /// be repeated [default: host]
     #[arg(long = "network", value_name = "NAME|name=NAME,alias=NAME", value_parser = network::parse)]
     networks: Vec<Joined>,
     /// Size of /dev/shm [default: 64m]
