@@ -69,9 +69,9 @@ async fn announce_data_of_hooks(core: &Core) {
     }
 }
 
-/// The failed tasks on `node` that have a `--pre` hook, each paired with those of its volumes that have no
-/// recorded data on any node. A volume with recorded data is skipped: a second record could place the slot on the
-/// node with the hook's files instead of the node with imported files.
+/// Pairs each failed task on `node` that has a `--pre` hook with its unrecorded volumes. A volume is skipped if
+/// any node already has recorded data for it, for example from an import. A second record could make the scheduler
+/// choose this node, which has only the hook's files.
 fn unrecorded_after_hooks(view: &View, node: NodeId) -> BTreeSet<(TaskId, ObjectId)> {
     let hooked = view.services.values().filter(|it| it.template.runtime.program().pre.is_some());
     let tasks = hooked.flat_map(|service| view.tasks_of(service.id));

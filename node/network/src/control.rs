@@ -24,7 +24,8 @@ use crate::{Change, device};
 const SOCKET: &str = "socket";
 /// The longest message: the topology of tens of thousands of tasks.
 const MESSAGE_MAX: u32 = 64 << 20;
-/// How often a task waits for the socket. With the time for the answer, that is within the 10 s of a task's start.
+/// Maximum number of pauses while a task waits for the socket. The pauses and the wait for the answer fit into the
+/// 10 s limit for a task's start.
 const PAUSES_MAX: u32 = 150;
 /// Why a node cannot run the containers of networks with IPv6.
 pub(crate) const NO_IPV6: &str =
@@ -232,7 +233,8 @@ impl Client {
         self.ask_when_up(&request, TIMEOUT, pause_before_connect).map(drop)
     }
 
-    /// Removes the interface of `task`, if it exists. If the data plane does not do that, this process does.
+    /// Removes the interface of `task`, if it exists. Asks the data plane first. If that fails, this process
+    /// removes the interface itself.
     ///
     /// # Errors
     /// When the kernel refuses it.
@@ -281,7 +283,7 @@ pub(crate) fn read<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T
     if length > MESSAGE_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    // Small messages need one call, and a wrong length reserves little memory.
+    // Reserve at most 1 MiB: a small message needs only one read, and a wrong length cannot waste much memory.
     let mut body = Vec::with_capacity(usize::try_from(length.min(1 << 20)).unwrap_or_default());
     stream.take(length.into()).read_to_end(&mut body)?;
     Ok(serde_json::from_slice(&body)?)

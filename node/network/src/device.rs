@@ -1,4 +1,5 @@
-//! The end of a task's link in the containers' network: its name, and its removal without a data plane.
+//! The router-side end of a task's veth pair, in the containers' network: its name, and how to remove it without a
+//! data plane.
 
 use std::io;
 
@@ -6,7 +7,7 @@ use swarm_model::id::TaskId;
 
 use crate::kernel::{Links, Namespace, within};
 
-/// The names of containers' networks, and of the host's links to them, begin with this.
+/// The name prefix of the containers' network namespaces, and of the host's links to them.
 pub(crate) const PREFIX: &str = "swarm-";
 
 /// The name of the other end of a container's interface. Names of interfaces have at most 15 characters.

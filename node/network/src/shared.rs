@@ -39,7 +39,7 @@ fn resolvers(topology: &Topology) -> impl Iterator<Item = (Ipv4Addr, Vec<IpAddr>
 }
 
 impl Shared {
-    /// Replaces the topology, whose names are `zone`. Routes and rules for it must exist already.
+    /// Replaces the topology. `zone` has its DNS names. The routes and rules for the topology must exist already.
     pub(crate) fn set(&self, topology: &Topology, zone: Zone) {
         let networks = topology.networks.values().map(|it| (it.name.clone(), it.subnet));
         let current = Current {

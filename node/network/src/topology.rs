@@ -26,7 +26,7 @@ pub struct Topology {
     pub peers: BTreeMap<NodeId, SocketAddr>,
     /// The published ports of this node. Each pair of protocol and port occurs once.
     pub ports: Vec<PublishedPort>,
-    /// Ports of virtual addresses that lead to other ports. `published` is the port of the address.
+    /// Port mappings at virtual addresses. `published` is the port at the virtual address.
     pub forwards: Vec<(Ipv4Addr, PublishedPort)>,
     /// Ports that containers cannot reach.
     pub closed: Closed,
@@ -72,7 +72,8 @@ impl Topology {
         Self { networks, tasks, remote, ports, forwards, ..Self::default() }
     }
 
-    /// Whether a published port leads to a task with IPv6. A port that is bound to IPv4 addresses does not.
+    /// Whether a published port leads to a task with IPv6. Always false for a port that is bound to IPv4
+    /// addresses.
     pub(crate) fn leads_to_ipv6(&self, port: &PublishedPort) -> bool {
         let networks = self.ipv6.iter().flat_map(|ipv6| &ipv6.networks);
         let mut subnets = networks.filter_map(|id| Some(self.networks.get(id)?.subnet));
@@ -130,7 +131,8 @@ pub struct Network {
 pub struct Service {
     /// Its name.
     pub name: String,
-    /// Its virtual address, which leads to its ready tasks; `None` if its name has the addresses of the tasks.
+    /// Its virtual address, which leads to its ready tasks; `None` if its name resolves to the addresses of the
+    /// tasks.
     pub address: Option<Ipv4Addr>,
     /// Its other names in this network.
     #[serde(default)]

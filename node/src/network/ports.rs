@@ -60,7 +60,8 @@ pub(crate) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Vec<Publ
     for task in view.tasks.values().filter(|task| task.holds_node() && !task.ports().is_empty()) {
         // Networks with IPv6 come first. TCP then takes the task's first network, like `{{.Task.Address}}`.
         let tcp = addresses(view, task).min_by_key(|(id, _)| !with_ipv6.contains(id));
-        // UDP takes the source of the task's default route, so replies come from the address that was asked.
+        // UDP uses the source address of the task's default route, so replies come from the address that the
+        // request was sent to.
         let udp = addresses(view, task).min_by_key(|(id, _)| (!with_ipv6.contains(id), *id));
         let (Some((_, tcp)), Some((_, udp))) = (tcp, udp) else { continue };
         let Ok(options) = StandaloneOptions::for_ports(&task.template) else { continue };

@@ -40,7 +40,7 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
         let addresses: BTreeMap<_, _> = addresses(view, task).collect();
         match task.node {
             _ if addresses.is_empty() => {}
-            // A task on a node without root has a stand-in on this node.
+            // A task on a node without root counts as local, because this node's proxy listens at its addresses.
             Some(node) if node == own || is_proxied(view, task) => {
                 drop(topology.tasks.insert(task.id, local(view, task, addresses)))
             }
@@ -56,7 +56,8 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Topology
     topology
 }
 
-/// Whether an earlier task of the same standalone container still has the chosen address of `task`.
+/// Whether `task` has to wait for its fixed address (`--ip`), because an earlier task of the same standalone
+/// container still holds that address.
 fn waits(view: &View, task: &Task) -> bool {
     let age = |task: &Task| (task.slot.run(), task.meta.created_at, task.id);
     let is_earlier = |holder| match holder {

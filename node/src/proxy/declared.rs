@@ -39,7 +39,7 @@ fn labelled(spec: &ServiceSpec) -> Option<BTreeSet<u16>> {
     (ports.len() <= LABEL_PORTS_MAX).then_some(ports)
 }
 
-/// The declared ports of the tasks of `service` that have `template`.
+/// The ports that `service` declares for tasks with this `template`.
 pub(super) fn ports(service: &Service, template: &TaskTemplate) -> BTreeSet<u16> {
     let published = template.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
     let labelled = labelled(&service.spec).unwrap_or_default();
@@ -52,7 +52,7 @@ pub(super) fn task_ports(view: &View, task: &Task) -> BTreeSet<u16> {
     service.map(|service| ports(service, &task.template)).unwrap_or_default()
 }
 
-/// Why a host program in networks cannot run on a node without root; `None` if it can.
+/// Why a host program that is attached to networks cannot run on a node without root; `None` if it can.
 pub(crate) fn obstacle(template: &TaskTemplate) -> Option<String> {
     let fix = format!("place the task elsewhere with engine.labels.{ROOTLESS_LABEL}!=true");
     if template.runtime.has_own_network() {

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use swarm_model::id::TaskId;
 use tokio::sync::{Semaphore, watch};
 
-/// Maximum number of connections of each kind in [`Limits`]. The connections that enter at one node fit
-/// into the streams of one mesh connection.
+/// Maximum number of connections of each kind in [`Limits`]. It is low enough that one mesh connection has a
+/// stream for every connection that enters at a node.
 const CONNECTIONS_MAX: usize = 512;
-/// Each limit permits one connection for this many of the daemon's file descriptors. With the listening sockets,
-/// the proxy uses at most half of the descriptors.
+/// Each connection limit is the daemon's file descriptor limit divided by this number. Including its listening
+/// sockets, the proxy uses at most half of the descriptors.
 const DESCRIPTORS_PER_CONNECTION: usize = 16;
-/// The proxy may have one listening socket for this many of the daemon's file descriptors.
+/// The limit of listening sockets is the daemon's file descriptor limit divided by this number.
 const DESCRIPTORS_PER_LISTENER: usize = 8;
-/// The number of descriptors that is assumed if the daemon has more, or no limit.
+/// The cap on the file descriptor limit in these calculations. It also applies if the daemon has no limit.
 const DESCRIPTORS_MAX: usize = 1 << 17;
 /// Maximum number of connections to local tasks that are being opened. Each needs a thread for a moment.
 const OPENING_MAX: usize = 32;

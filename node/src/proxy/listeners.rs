@@ -18,7 +18,7 @@ use crate::core::Core;
 
 /// Pause after a failed `accept`, for example while the daemon has no free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The warning about too many connections is repeated only after this many permits were free again.
+/// After a warning about too many connections, this many permits must become free before the warning is repeated.
 const RELIEF: usize = 16;
 /// Number of connections that the kernel queues for a socket.
 const BACKLOG: i32 = 1024;
@@ -31,7 +31,7 @@ pub(super) struct Listeners {
 }
 
 impl Listeners {
-    /// Listens at exactly the addresses in `wanted`, as far as `bind` succeeds.
+    /// Listens at each address in `wanted` that can be bound, and closes all other sockets.
     pub(super) fn set(
         &mut self,
         core: &Arc<Core>,
@@ -42,7 +42,7 @@ impl Listeners {
         let failed_before = std::mem::take(&mut self.failed);
         for (at, route) in wanted {
             if let Some(current) = self.open.get(&at) {
-                // Only the end of the channel has to wake the listener.
+                // Replace the route without waking the listener. It only has to wake when the channel closes.
                 current.send_if_modified(|current| {
                     *current = route;
                     false

@@ -45,7 +45,7 @@ const GATHER: Duration = Duration::from_millis(20);
 const RETRY: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 
-/// The sockets of a node depend on its privileges.
+/// The proxy's sockets, which differ between nodes with and without root.
 enum Sockets {
     Root(StandIns),
     Rootless(Rootless),

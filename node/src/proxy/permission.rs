@@ -28,7 +28,8 @@ pub(super) enum Denial {
     Outsider,
 }
 
-/// Checks a request of node `caller` on node `own`. Returns the task's address in the network that permits it.
+/// Checks a request that node `caller` has sent to node `own`. Returns the task's address in the network through
+/// which the caller may reach it.
 pub(super) fn check(
     view: &View,
     own: NodeId,

@@ -36,7 +36,7 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Plan {
         for (network, _address) in addresses(view, task) {
             let endpoints = plan.tasks.entry(task.id).or_default();
             for ((name, port), (at, services)) in names.get(&network).into_iter().flatten() {
-                // If several networks of the task have the name, the first one counts.
+                // If the name exists in several of the task's networks, the first network wins.
                 endpoints.0.entry((name.clone(), *port)).or_insert(*at);
                 let route = || route(view, (network, *port), services, own, heard);
                 plan.services.entry(*at).or_insert_with(route);
@@ -49,7 +49,8 @@ pub(super) fn of(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> Plan {
 /// The address and the services of each name and port in a network. Several services can share an alias.
 type Names<'a> = BTreeMap<(String, u16), (SocketAddrV4, Vec<&'a Service>)>;
 
-/// The names of all networks, so that an address does not depend on the tasks that run on this node.
+/// The service names in every network. All networks are included, so that an address does not depend on the tasks
+/// that run on this node.
 fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names<'_>> {
     let mut services: Vec<&Service> = view.services.values().map(|it| &**it).collect();
     // If two hashes collide, the older service keeps its address.
@@ -80,7 +81,7 @@ fn names(view: &View, own: NodeId) -> BTreeMap<ObjectId, Names<'_>> {
 }
 
 /// The route to a port of `services` in a network. If the replica knows no ready task, all running tasks are
-/// asked: without a leader, the replica does not learn that a task has become ready.
+/// tried. This is needed because, without a leader, the replica does not learn that a task has become ready.
 fn route(
     view: &View,
     (network, port): (ObjectId, u16),
@@ -125,7 +126,8 @@ fn published(view: &View, own: NodeId, heard: &BTreeSet<NodeId>) -> BTreeMap<u16
             Some(Target { task: task.id, node: task.node?, port: at.port(), only_if_ready })
         };
         let targets: Vec<Target> = port.targets.iter().filter_map(target).collect();
-        // The agent checks that a chosen port is free until the task starts.
+        // Open a port whose number the node chose only once it has a target. Until the task starts, the agent
+        // checks that the port is free.
         let is_due = port.is_reserved || !targets.is_empty();
         if port.protocol == Protocol::Tcp && port.addresses.is_empty() && is_due {
             routes.insert(

@@ -1,7 +1,7 @@
 //! Copies the data of a TCP connection to a mesh stream or to another connection, and back.
 //!
-//! Each direction ends on its own, so half-closed connections work. Every other end is passed on as a reset, so a
-//! program never mistakes truncated data for complete data. Each direction buffers one message.
+//! Each direction ends on its own, so half-closed connections work. Anything but an orderly close is passed on as
+//! a reset, so a program never mistakes truncated data for complete data. Each direction buffers one message.
 
 use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +20,7 @@ use super::wire::{DATA_MAX, Message};
 /// Idle time after which the kernel checks whether the other end still exists.
 const KEEP_ALIVE: Duration = Duration::from_secs(60);
 
-/// A TCP connection that is reset unless it ends in order, even if the daemon is killed.
+/// A TCP connection that is reset unless it is closed cleanly. The reset is sent even if the daemon is killed.
 #[derive(Debug)]
 pub(super) struct Connection(TcpStream);
 
@@ -64,8 +64,9 @@ impl Connection {
     }
 }
 
-/// Waits until the socket has failed, and leaves the error for the next read. After a program has closed its
-/// socket, only the reset that answers a keep-alive probe shows that it no longer reads.
+/// Waits until the socket has failed, and leaves the error for the next read. A program that has closed its socket
+/// looks like one that has only stopped sending. The difference shows when a keep-alive probe is answered with a
+/// reset.
 async fn failure(socket: &WriteHalf<'_>) {
     socket.ready(Interest::ERROR).await.ok();
 }
@@ -204,7 +205,7 @@ mod tests {
             let end = async {
                 server.shutdown().await.unwrap();
                 assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
-                // This reset stands for the answer to a keep-alive probe.
+                // This reset simulates the answer to a keep-alive probe.
                 drop(Connection::new(server));
             };
             tokio::time::timeout(Duration::from_secs(10), join(end, proxies)).await.unwrap();

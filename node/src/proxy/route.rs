@@ -37,7 +37,7 @@ impl Route {
     pub(super) fn order(&self, own: NodeId, client: IpAddr, random: u128) -> Vec<Target> {
         let key = match self.balance {
             Balance::Random | Balance::Near => random.to_string(),
-            // All programs of a node have the same address, so the node counts as their client.
+            // All local programs connect from a loopback address, so they are balanced as one client: the node.
             Balance::Client if client.is_loopback() => own.to_string(),
             Balance::Client => client.to_string(),
         };

@@ -1,7 +1,8 @@
-//! On a node with root: a stand-in for each task that runs on a node without root.
+//! Stand-ins: a node with root has a local network namespace for each task that runs on a node without root.
 //!
-//! Such a node exchanges no packets. The data plane treats its tasks as local, and the proxy listens at their
-//! addresses. Names, virtual addresses, published ports and isolation therefore need no special rules.
+//! A node without root cannot exchange IP packets. The local data plane therefore treats that node's tasks as
+//! local, and the proxy listens at their addresses. Names, virtual addresses, published ports and isolation
+//! therefore need no special rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};

@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 pub enum Reach {
     /// Run an additional program.
     Exec(ExecAsk),
-    /// Run a program in another container of the task, or attach to its own program.
+    /// Run a program in another container of the task, or attach to the task's main program.
     Enter(EnterAsk),
     /// Copy files from or to the task's working directory.
     Files(FilesAsk),

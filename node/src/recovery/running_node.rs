@@ -27,9 +27,8 @@ fn unfit(reason: impl Into<String>) -> ProposeError {
     ProposeError::Forbidden { reason: reason.into() }
 }
 
-/// Whether this node can be used for a recovery. This checks the quarantine marker on disk. The published
-/// quarantine reason would be misleading, because a node that is only waiting for its lost majority also publishes
-/// one.
+/// Whether this node can be used for a recovery. This checks the quarantine marker on disk, not the published
+/// quarantine reason. A healthy node also publishes such a reason while it waits for a lost majority.
 async fn fit(core: &Core) -> Result<(), ProposeError> {
     if let Some(reason) = &core.fence {
         return Err(unfit(reason));

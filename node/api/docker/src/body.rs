@@ -85,8 +85,9 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Parsed<T>, Error
     }
 }
 
-/// Capitalises fields, each given by the JSON pointer of its object and its name. Docker ignores the case of
-/// fields, so some clients write `name` for `Name`. Returns whether anything has changed.
+/// Capitalises the names of some fields. Each is given as the JSON pointer of its object, and the field's name.
+/// Docker ignores the case of fields, so some clients write `name` for `Name`. Returns whether anything has
+/// changed.
 fn capitalise(whole: &mut Value, fields: Vec<(String, String)>) -> bool {
     let mut is_changed = false;
     for (object, mut name) in fields {

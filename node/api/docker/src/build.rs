@@ -119,7 +119,7 @@ fn options(query: &Query) -> Result<BuildOptions, Error> {
     let text = |name| query.text(name).map(str::to_owned);
     Ok(BuildOptions {
         tags: query.texts("t").into_iter().map(str::to_owned).collect(),
-        // docker-py sends the content of a Dockerfile outside of the context as a second value.
+        // If the Dockerfile is outside of the context, docker-py sends its content as a second value.
         file: query.texts("dockerfile").first().copied().unwrap_or_default().to_owned(),
         target: text("target"),
         args: args.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(),

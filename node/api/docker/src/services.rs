@@ -114,8 +114,8 @@ async fn requested(
     Ok((spec, client.warnings))
 }
 
-/// Gives a service that sets network parameters a network, since it would otherwise share that of its node.
-/// Returns the warning about it.
+/// If a service sets network parameters, attaches it to a network, because it would otherwise share its node's
+/// network. Returns a warning about this.
 async fn isolate(node: &Node, spec: &mut ServiceSpec) -> Result<Option<String>, Error> {
     let template = &mut spec.task_template;
     let has_network = !spec.networks.is_empty()

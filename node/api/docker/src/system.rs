@@ -101,7 +101,7 @@ pub(crate) async fn info(call: &Call) -> Result<Reply, Error> {
     let node = &call.node;
     let info: Info = node.get("/v1/info", &[]).await?;
     let nodes: Vec<NodeEntry> = node.get("/v1/nodes", &[]).await?;
-    // The list of nodes has brought the replica up to date, if there is a quorum.
+    // If there is a quorum, listing the nodes has already brought the replica up to date.
     let stored = Stored::read(node, true).await?;
     let swarm = match stored.is_inactive(node).await? {
         true => no_swarm(),

@@ -1,4 +1,4 @@
-//! PersistentVolumeClaims: volumes, or the directories of PersistentVolumes.
+//! Translates PersistentVolumeClaims into volumes, or into the directories of PersistentVolumes.
 
 use std::collections::BTreeMap;
 

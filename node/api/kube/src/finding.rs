@@ -19,10 +19,11 @@ pub struct Finding {
     pub is_refusal: bool,
 }
 
-/// The end of the reason if an object needs another one that does not exist.
+/// The suffix of the error text for a reference to an object that does not exist.
 pub(crate) const MISSING: &str = "apply it first, or in the same command";
 
-/// The reason if the ConfigMap or Secret `title` lacks a key. Like a missing object, the key may still come.
+/// The error text for a key that is missing from the ConfigMap or Secret `title`. Like a missing object, the key
+/// may be added later.
 pub(crate) fn missing_key(title: &str, key: &str) -> String {
     format!("needs the key {key} of {title}: {MISSING}")
 }

@@ -11,10 +11,10 @@ use swarm_model::template::plain;
 use crate::names::hash;
 use crate::quantity::thousandths;
 
-/// The label of a container with the hash of its pod template, a dot, and the digest of its [`Settings`].
+/// A container label. Its value is the hash of the pod template, a dot, and the digest of its [`Settings`].
 const LABEL: &str = "io.kubernetes.pod.template";
 
-/// The settings of a task whose native changes are shown in its pod template.
+/// The task settings that are shown in the pod template if a native command changes them.
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
     /// Without the digest that the cluster has added to its tag.
@@ -103,7 +103,7 @@ pub(crate) fn template_hash(template: &Json) -> String {
     short(&canonical(template, false))
 }
 
-/// A text that is the same for values that only differ in empty fields and in the order of fields.
+/// A canonical text for a value. It ignores empty fields and the order of fields.
 pub(crate) fn canonical(value: &Json, is_quantity: bool) -> String {
     let parts: Vec<String> = match value {
         Json::Object(fields) => {

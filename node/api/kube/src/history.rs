@@ -1,7 +1,7 @@
 //! The revisions of a workload: its pod templates, numbered as `kubectl rollout history` shows them.
 //!
-//! The record has the newest template from a manifest. A second config has the earlier ones, from the first change
-//! on. If `swarm service` has changed the template since, the result counts as one more revision.
+//! The record has the newest template from a manifest. Once the template has changed, a second config holds the
+//! earlier ones. If `swarm service` has changed the template since, the result counts as one more revision.
 
 use serde_json::{Value as Json, json};
 use swarm_model::config::ConfigSpec;

@@ -9,7 +9,7 @@ pub(crate) fn is_paused(root: &Cursor<'_>) -> bool {
     root.key().kind == "Deployment" && root.get("spec.paused").is_true()
 }
 
-/// Sets what the updates of a workload wait for.
+/// Sets the conditions that hold back a workload's updates: no suitable node, a pause, or a partition.
 pub(crate) fn of_rollout(root: &Cursor<'_>, policy: &mut UpdatePolicy) {
     policy.wait_for_nodes = true;
     if is_paused(root) {
@@ -18,7 +18,7 @@ pub(crate) fn of_rollout(root: &Cursor<'_>, policy: &mut UpdatePolicy) {
     for strategy in ["spec.strategy", "spec.updateStrategy"] {
         let partition = root.get(strategy).get("rollingUpdate.partition");
         match partition.count().filter(|it| *it > 0) {
-            // Pod N is in slot N + 1, so the pods below the partition are in the slots up to it.
+            // Pod N is in slot N + 1, so the pods below the partition are in slots 1 to `count`.
             Some(count) if root.key().kind == "StatefulSet" => {
                 policy.hold = Some(Hold::UpTo(count));
             }

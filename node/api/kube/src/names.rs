@@ -11,7 +11,7 @@ pub const RECORD_LABEL: &str = "kubernetes.io/record";
 pub(crate) const WAITING_LABEL: &str = "kubernetes.io/waiting";
 /// The annotation with the number of a Deployment's revision. It is derived, and never recorded.
 pub const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
-/// The label of a container with the namespace of its pod.
+/// The container label that holds the pod's namespace.
 pub(crate) const NAMESPACE_LABEL: &str = "io.kubernetes.pod.namespace";
 /// The network of all pods. Its name is the domain of the names in it.
 pub(crate) const NETWORK: &str = "cluster.local";
@@ -66,7 +66,7 @@ impl Key {
     }
 }
 
-/// The label of a container whose pod has a port with this name. The value is the number of the port.
+/// The key of the container label for a named port of the pod. The label's value is the port number.
 pub(crate) fn port_label(name: &str) -> String {
     format!("io.kubernetes.pod.port.{name}")
 }

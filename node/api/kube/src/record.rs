@@ -40,8 +40,8 @@ impl Recorded {
     }
 }
 
-/// An object as JSON, with the types that Kubernetes gives its fields. A Secret has its values, but its
-/// annotations do not.
+/// An object as JSON, with the types that Kubernetes gives its fields. A Secret keeps its values, but copies of
+/// them in its annotations are removed.
 pub fn typed(object: &Object) -> Json {
     let findings = Default::default();
     let root = Cursor::root(object, &findings);
@@ -79,7 +79,7 @@ pub(crate) fn of(object: &Object) -> ConfigSpec {
     ConfigSpec { name: key.record(), labels, data: json.to_string().into_bytes().into() }
 }
 
-/// The records that wait for missing objects, by name, as they are stored when the wait is over.
+/// The records that wait for missing objects, by name. Each is in the form that is stored once the wait is over.
 pub(crate) fn after_wait(objects: &[ObjectSpec]) -> BTreeMap<Name, ConfigSpec> {
     let configs = objects.iter().filter_map(ConfigSpec::of);
     let mut records = BTreeMap::new();
@@ -102,7 +102,8 @@ fn forget_revision(object: &mut Json) {
     }
 }
 
-/// Parts of the names of annotations in which tools keep a copy of an object, or the command that changed it.
+/// Substrings of annotation names. Tools use such annotations for a copy of the object, or for the command that
+/// changed it.
 const COPIES: [&str; 3] = ["original", "applied", "change-cause"];
 
 /// The fields of a Secret that have values.

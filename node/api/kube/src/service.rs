@@ -1,4 +1,4 @@
-//! Services: balancers over the pods with certain labels.
+//! Translates Services into balancers, which select pods by their labels.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,7 +18,7 @@ use crate::world::{WORKLOADS, World, pod_labels, template};
 /// The range from which node ports are allocated.
 const NODE_PORTS: Range<u16> = 30000..32768;
 
-/// The selector of a Service that has none. No pod has this label, because it is not a valid one in Kubernetes.
+/// The label that a Service without a selector selects. It is invalid in Kubernetes, so no pod has it.
 const NO_PODS: &str = "io.kubernetes.service:no-selector";
 
 /// The balancer of a Service. `chosen` has the node ports that were chosen for other Services.

@@ -57,7 +57,7 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
         let mut record = given.get(key).map(|object| record::of(object));
         let waits = waiting.contains(&key.title()) || is_created_paused(&root, live);
         if record.is_none() && !waits {
-            // The last missing object has come, so the whole record takes effect now, with its number of pods.
+            // All missing objects now exist, so the whole record takes effect, including its number of pods.
             record = after_wait.remove(&key.record());
         }
         if waits {
@@ -101,7 +101,8 @@ pub fn translate(request: &Request, state: &State) -> Result<Changes, Vec<Findin
     if refusals.is_empty() { Ok(Changes { warnings, ..changes }) } else { Err(refusals) }
 }
 
-/// The objects that exist after the request. Reports changes of immutable fields to `before`.
+/// The objects that exist after the request. Each change of an immutable field is added to the findings of
+/// `before`.
 fn staying<'a>(
     before: &World<'a>,
     given: &BTreeMap<&Key, &'a Object>,
@@ -185,7 +186,7 @@ fn uses_new_secret(natives: &[Native], given: &BTreeMap<&Key, &Object>) -> bool 
     secrets.any(|secret| used.iter().any(|it| it.name == secret.id().1.as_str()))
 }
 
-/// The refusals and warnings about the files, and those about recorded objects that the request has caused.
+/// The refusals and warnings about the files, and any new ones that the request causes for recorded objects.
 fn new_findings(before: Vec<Finding>, after: Vec<Finding>) -> Vec<Finding> {
     let (known, mut found): (BTreeSet<_>, BTreeSet<_>) =
         before.into_iter().partition(|it| it.file.is_empty());

@@ -1,4 +1,4 @@
-//! Deployments, StatefulSets, DaemonSets, Pods and jobs: services.
+//! Translates Deployments, StatefulSets, DaemonSets, Pods and jobs into services.
 
 use swarm_model::restart::RestartCondition;
 use swarm_model::schedule::{CatchUp, Overlap, ScheduleSpec};

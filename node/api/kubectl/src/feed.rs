@@ -32,7 +32,7 @@ pub(crate) struct Change {
     pub(crate) new: Option<Arc<Item>>,
     /// The `resourceVersion` for clients. It is above the revision of the previous step.
     pub(crate) version: u64,
-    /// The revisions at which its step begins and ends.
+    /// The revisions of the feed before and after the step that contains this change.
     previous: u64,
     revision: u64,
 }
@@ -105,8 +105,8 @@ impl Feed {
         (self.oldest..=self.revision()).contains(&revision).then(|| self.changes.range(first..))
     }
 
-    /// The objects as they were at a revision, in the order of their keys; `None` if that is not known. It needs
-    /// no copies of earlier lists, because it undoes the later changes.
+    /// The objects as they were at a revision, in the order of their keys; `None` if that is not known. The list
+    /// is rebuilt by undoing the later changes, so no copies of earlier lists are kept.
     pub(crate) fn items_at(&self, revision: u64) -> Option<Vec<Arc<Item>>> {
         let later: Vec<&Change> = self.since(revision)?.collect();
         if later.first().is_some_and(|it| it.previous < revision) {
@@ -171,7 +171,7 @@ fn changes(before: &[Arc<Item>], after: &[Arc<Item>], previous: u64, revision: u
     let mut all = Vec::new();
     for new in after {
         let old = gone.remove(&*new.uid);
-        // The version of a derived object is the highest one of its parts. It does not rise when a part is
+        // The version of a derived object is the highest version among its parts. It does not rise when a part is
         // removed, but clients ignore a change without a new version.
         let has_risen = new.version > previous;
         let is_same = |old: &Arc<Item>| {

@@ -151,7 +151,7 @@ fn merged(shape: Shape, old: &Value, applied: &Value) -> Value {
             }
         }
         (Shape::List(list), Value::Array(items), Value::Array(old)) => {
-            // The applied items get the applied order. Each other item stays behind its predecessor.
+            // The applied items get the applied order. Every other item stays after the item that preceded it.
             let mut followers: BTreeMap<String, Vec<Value>> =
                 items.iter().map(|it| (key(list, it), Vec::new())).collect();
             let mut predecessor = String::new();
@@ -189,8 +189,8 @@ fn pruned(shape: Shape, value: &Value, path: &[String], gone: &Set, kept: &Set) 
     (!is_emptied || kept.contains(path)).then_some(new)
 }
 
-/// Takes back the defaults that a client has only echoed. Where `new` equals the `shown` object, the result is as
-/// in the `declared` one.
+/// Removes the defaults that a client has only echoed. Each part of `new` that equals the same part of `shown` is
+/// replaced by that part of `declared`.
 pub(crate) fn without_defaults(new: &Value, shown: &Value, declared: &Value) -> Value {
     restored(Shape::of(new), new, shown, Some(declared)).unwrap_or_default()
 }

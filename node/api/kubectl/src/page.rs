@@ -1,7 +1,7 @@
 //! The part of a list that a request asks for: `limit`, `continue`, and an exact `resourceVersion`. No I/O.
 //!
-//! All pages of a list show the revision of the first one. The token has that revision and the last object, so the
-//! node keeps nothing for a client.
+//! All pages of a list show the revision of the first one. The `continue` token contains that revision and the key
+//! of the last object, so the node keeps no state for a client.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;

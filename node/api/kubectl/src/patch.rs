@@ -18,7 +18,7 @@ const MERGED: [(&str, &[&str]); 10] = [
 const ORDER: &str = "$setElementOrder/";
 /// Maximum number of operations in a JSON patch, as in Kubernetes.
 const OPERATIONS_MAX: usize = 10_000;
-/// Maximum size of all values that a JSON patch adds, moves and copies, in about bytes.
+/// Maximum size of all values that a JSON patch adds, moves and copies, in bytes (estimated).
 const WEIGHT_MAX: usize = 3 << 20;
 /// Maximum depth of the result of a JSON patch.
 const DEPTH_MAX: usize = 64;
@@ -115,7 +115,7 @@ pub(crate) fn operations(value: &mut Value, patch: &Value) -> Result<(), String>
             _ => return Err(format!("the operation {op:?} is unknown")),
         };
         let new = new.ok_or_else(fails)?;
-        // Repeated copies could exhaust the memory, and repeated moves the stack.
+        // Repeated copies could exhaust the memory, and repeated moves could overflow the stack.
         let levels = DEPTH_MAX.checked_sub(path.matches('/').count());
         let rest = levels.and_then(|it| left.checked_sub(weight(&new, it)?));
         left = rest.ok_or("the result of the JSON patch is too large or too deeply nested")?;

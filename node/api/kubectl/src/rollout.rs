@@ -17,7 +17,8 @@ pub(crate) struct Rollout {
     revisions: Vec<Revision>,
     /// By the template versions of the tasks.
     of_tasks: BTreeMap<Version, Revision>,
-    /// When the service first had a template, by its hash, as far as the history of the service reaches back.
+    /// The time at which the service first used each template, by template hash. It covers only what the service's
+    /// history still has.
     created: BTreeMap<String, Timestamp>,
 }
 

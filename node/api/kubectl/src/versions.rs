@@ -36,8 +36,8 @@ pub(crate) fn stored(object: Value) -> Value {
     convert(object, SECOND)
 }
 
-/// The stored form of `new`, which replaces the stored object `old`. The fields that the version of `new` does not
-/// have are kept.
+/// The stored form of `new`, which replaces the stored object `old`. Fields of `old` are kept if the API version
+/// of `new` does not have them.
 pub(crate) fn replacing(old: &Value, new: Value) -> Value {
     if new["apiVersion"] != FIRST || !new["spec"].is_object() {
         return new;

@@ -78,7 +78,8 @@ pub(crate) fn start(
         deadline: Instant::now() + Duration::from_secs(seconds.into()),
         is_over: false,
     };
-    // A client that has the present version of its only object has missed nothing, however old that version is.
+    // If a client watches a single object and has its current version, the client has missed nothing, however old
+    // that version is.
     let is_known = |it: &Arc<Item>| it.version == since && watch.allows(it);
     if call.is("sendInitialEvents") || since == 0 && call.get("sendInitialEvents").is_empty() {
         watch.pending = items.iter().cloned().map(Change::initial).collect();

@@ -60,7 +60,8 @@ pub(crate) async fn answer(call: &Call, mut target: Target) -> Result<Reply, Err
         };
         match done {
             Ok(reply) => return Ok(reply),
-            // An outdated snapshot is refused with its revision, so that message never repeats.
+            // Retry unless the same message comes twice. The error for an outdated snapshot names its revision, so
+            // a repeated message has another cause.
             Err(Failure::Conflict(error)) if conflict.as_ref() != Some(&error.message) => {
                 conflict = Some(error.message);
             }

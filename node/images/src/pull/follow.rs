@@ -1,4 +1,4 @@
-//! Reads a blob while it arrives, so that a layer can be unpacked and sent to other nodes before their download is
+//! Reads a blob while it arrives, so that a layer can be unpacked and sent to other nodes before its download is
 //! complete.
 
 use std::fs::File;

@@ -157,7 +157,7 @@ fn name(message: &[u8], mut at: usize) -> Option<(String, usize)> {
 pub(super) fn refused(message: &[u8]) -> Option<Vec<u8>> {
     const NOT_IMPLEMENTED: u8 = 4;
     let mut answer = message.get(..HEADER)?.to_vec();
-    // Two servers that answer responses would never stop.
+    // Never answer a response: two servers that did so would loop forever.
     if answer[2] & RESPONSE != 0 {
         return None;
     }

@@ -17,5 +17,6 @@ use std::net::Ipv4Addr;
 pub(crate) use resolve::Zone;
 pub(crate) use server::Server;
 
-/// The address of the DNS server in each container, as in Docker: settings of proxies contain it.
+/// The address of the DNS server in each container, as in Docker. Configurations of proxies often hard-code this
+/// address.
 pub const DNS_SERVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);

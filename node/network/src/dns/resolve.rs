@@ -78,8 +78,8 @@ impl Zone {
 
     /// The answer for the container at `asker`.
     ///
-    /// Other servers are not asked for a container that cannot connect to the outside, because its queries could
-    /// carry data there.
+    /// If a container cannot connect to the outside, its queries are not forwarded upstream, because they could
+    /// leak data.
     pub(super) fn answer(&self, asker: Ipv4Addr, question: &Question) -> Source {
         let Some(member) = self.members.get(&asker) else { return Source::Unknown };
         let ipv6 = self.prefix.and_then(|prefix| prefix.ipv4(reversed_ipv6(&question.name)?));

@@ -70,7 +70,7 @@ impl Server {
     fn serve_datagrams(self: &Arc<Self>) {
         let mut buffer = vec![0; QUESTION_MAX];
         loop {
-            // Errors belong to earlier answers whose client is gone.
+            // Ignore errors: they report earlier answers to clients that are gone.
             let Ok((length, SocketAddr::V4(client))) = self.datagrams.recv_from(&mut buffer) else {
                 continue;
             };

@@ -5,7 +5,8 @@ use ring::hkdf::{HKDF_SHA256, Prk, Salt};
 
 /// The HKDF context, for domain separation.
 const CONTEXT: &[u8] = b"swarm frames of containers, version 1";
-/// The number of counters with the same key. TLS 1.3 allows 2^24.5 larger records with AES-GCM (RFC 8446, 5.5).
+/// The number of frames per key. With AES-GCM, TLS 1.3 allows 2^24.5 records per key, and its records are larger
+/// (RFC 8446, 5.5).
 pub(super) const EPOCH: u64 = 1 << 24;
 
 /// Derives the keys, and remembers the newest one.

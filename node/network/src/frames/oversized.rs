@@ -96,7 +96,7 @@ fn fragments(
     let content = &whole[start..];
     let count = content.len().div_ceil(each);
     let fragment = |(number, part): (usize, &[u8])| {
-        // Options only concern routers.
+        // Leave out the IP options, which only concern routers.
         let mut fragment = [&[0x45], &whole[1..HEADER], part].concat();
         let length = u16::try_from(fragment.len()).unwrap_or_default();
         let passed = u16::try_from(number * each / 8).unwrap_or_default();

@@ -81,7 +81,7 @@ impl Offload {
         is_valid.then_some((offload, packet))
     }
 
-    /// Whether this packet is a TCP segment with data, and these are its headers and the place of its checksum.
+    /// Whether the packet is a TCP segment with data, and matches this header length and checksum position.
     fn fit_segment(self, packet: &[u8]) -> bool {
         let start = usize::from(self.sum_start);
         let data = packet.get(start + 12).map_or(0, |byte| usize::from(byte >> 4) * 4);

@@ -76,7 +76,7 @@ impl fmt::Debug for Ticket {
 }
 
 impl Ticket {
-    /// The keys for the frames of a sender with this start.
+    /// The keys for frames from the process that `sender` identifies.
     fn keys(&self, sender: Start) -> Keys {
         Keys::new(&self.secret, &sender.0, self.cipher.algorithm())
     }
@@ -144,7 +144,7 @@ pub(crate) struct Opener {
 }
 
 impl Opener {
-    /// `sender` is the start of the sending process.
+    /// `sender` identifies the sending process.
     pub(crate) fn new(ticket: &Ticket, sender: Start) -> Self {
         let state = Mutex::new((ticket.keys(sender), Window::default()));
         Self { count: AtomicU64::new(0), state }

@@ -41,8 +41,9 @@ impl Connections {
         Ok(Self(Netlink::firewall()?, family))
     }
 
-    /// Deletes the entries of a kind whose reply source `is_stale` selects. This takes milliseconds even without
-    /// entries, because the kernel searches one hash table for all network namespaces.
+    /// Deletes the entries of the given kind for which `is_stale` returns true. It is called with the source of
+    /// the reply direction. This takes milliseconds even without entries, because the kernel searches one hash
+    /// table for all network namespaces.
     pub(crate) fn forget(
         &mut self,
         flows: Flows,

@@ -20,7 +20,7 @@ fn discover(socket: &UdpSocket, ipv4: i32, ipv6: i32) -> io::Result<()> {
     if is_ipv4 {
         return done;
     }
-    // A socket for IPv6 only refuses the other option.
+    // Ignore the first result: an IPv6-only socket refuses the IPv4 option.
     set(socket, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER, ipv6)
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn ipv6_setting(interface: &str, name: &str) -> Option<String> {
     Some(value.ok()?.trim().to_owned())
 }
 
-/// The names of the interfaces that have such settings.
+/// The names of the interfaces that have IPv6 settings, except `lo`.
 pub(crate) fn ipv6_interfaces() -> io::Result<Vec<String>> {
     let names =
         fs::read_dir(SETTINGS)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
@@ -129,7 +129,8 @@ impl Links {
         unless_missing(self.change_ipv6_route((DELETE_ROUTE, 0), route, MAIN))
     }
 
-    /// Like [`Self::add_policy_route`] for IPv6. The next hop becomes the end of a link-local address.
+    /// Like [`Self::add_policy_route`] for IPv6. The next hop is a link-local address that ends with the IPv4 next
+    /// hop.
     pub(crate) fn add_ipv6_policy_route(&mut self, policy: &PolicyRoute<'_>) -> io::Result<()> {
         let (hop, route) = default_route(policy);
         self.add_ipv6_neighbour(policy.interface, hop, policy.ethernet)?;

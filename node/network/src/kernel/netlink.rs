@@ -152,7 +152,7 @@ impl Netlink {
         loop {
             let (length, _) = recv(&self.socket, &mut *answer, RecvFlags::empty())?;
             for message in messages(&answer[..length.min(answer.len())]) {
-                // Earlier ones belong to a transaction that had several errors.
+                // Errors with earlier sequence numbers belong to a transaction that had several errors.
                 if message.kind == ERROR && message.sequence >= first {
                     match message.error() {
                         Some(error) => return Err(error),

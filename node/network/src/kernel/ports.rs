@@ -53,7 +53,7 @@ pub(crate) fn holder(family: Family, protocol: Protocol, port: u16) -> Option<(S
         Protocol::Tcp => ["tcp", "tcp6"],
         Protocol::Udp => ["udp", "udp6"],
     };
-    // An IPv6 socket can also have a port of IPv4.
+    // An IPv6 socket can also occupy the IPv4 port.
     let tables = tables.into_iter().skip(usize::from(family == Family::Ipv6));
     let read = |table| fs::read_to_string(format!("/proc/thread-self/net/{table}"));
     let read = tables.filter_map(|table| read(table).ok());

@@ -163,7 +163,8 @@ impl Links {
         self.add_rule(Family::Ipv4, mark)
     }
 
-    /// Adds the rule of a policy route. It comes last, and so shows that the policy route is complete.
+    /// Adds the rule of a policy route. The rule is added last, so its presence shows that the policy route is
+    /// complete.
     pub(super) fn add_rule(&mut self, family: Family, mark: u32) -> io::Result<()> {
         unless_existing(self.change_rule(NEW_RULE, (family, FIRST), 0, MAIN))?;
         unless_existing(self.change_rule(NEW_RULE, (family, OTHERS), mark, mark))

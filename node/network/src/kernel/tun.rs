@@ -1,8 +1,8 @@
 //! TUN and TAP devices: interfaces whose packets a program reads and writes.
 //!
 //! The device gives whole TCP segments of up to 64 KiB with a header that says how to cut them, and accepts them
-//! in the same form. This saves most of the cost of small packets. Packets of TAP devices have Ethernet addresses,
-//! by which the kernel names the next hop.
+//! in the same form. This saves most of the cost of small packets. Packets of TAP devices also have an Ethernet
+//! header, whose destination identifies the next hop.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, Read as _, Write as _};
@@ -56,8 +56,8 @@ impl Tap {
         Ok(Self(file))
     }
 
-    /// Waits for a packet. Returns the address of its next hop, the header as a TUN device gives it, and the
-    /// packet; `None` if it is not IP.
+    /// Waits for a packet. Returns the address of its next hop, the virtio header in the form that a TUN device
+    /// uses, and the packet; `None` if it is not IP.
     pub(crate) fn read<'a>(&self, buffer: &'a mut [u8]) -> io::Result<Option<TapPacket<'a>>> {
         let length = (&self.0).read(buffer)?;
         Ok(without_link(&buffer[..length]))

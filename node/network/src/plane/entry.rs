@@ -24,8 +24,9 @@ const ZONE: u32 = 0xffff;
 
 /// The numbers of the other nodes, each with a zone of its own. Only this node uses them.
 ///
-/// Open connections depend on the numbers, so they follow from the ids alone and survive a restart. If several
-/// nodes prefer one zone, the smallest id gets it, and the others get zones that no node prefers.
+/// Open connections depend on these numbers. The numbers are therefore derived from the node ids alone, and
+/// survive a restart. If several nodes prefer one zone, the smallest id gets it, and the others get zones that no
+/// node prefers.
 pub(super) fn numbers<T>(nodes: &BTreeMap<NodeId, T>) -> BTreeMap<NodeId, u32> {
     let mut zones = BTreeSet::from([0]);
     let all = nodes.keys().map(|node| (*node, preferred(*node)));

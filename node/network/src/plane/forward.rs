@@ -138,7 +138,7 @@ impl Forwarder {
         let (limit, is_certain) = peer.limit();
         let most = limit - OVERHEAD - OFFLOAD_LENGTH;
         let oversized = (packet.len() > most && is_certain).then(|| {
-            // The counter of frames differs for each packet.
+            // The frame counter differs for each packet, so it serves as the fragment id.
             let [.., a, b, c, d] = peer.counter.load(Ordering::Relaxed).to_be_bytes();
             oversized(header, packet, most, u32::from_be_bytes([a, b, c, d]))
         });

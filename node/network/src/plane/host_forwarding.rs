@@ -1,8 +1,8 @@
 //! Lets the host forward packets to and from containers, and no others.
 //!
-//! The host's own switch (`net.ipv4.ip_forward`) stays as it is. Interfaces that do not forward get the value
-//! [`OWN`], which the kernel treats like 1. A rule drops their packets, unless they are for containers. Another
-//! program that turns forwarding on writes 1, and then the rule no longer applies.
+//! The host's own switch (`net.ipv4.ip_forward`) stays as it is. Interfaces on which forwarding is off get the
+//! value [`OWN`], which the kernel treats like 1. A rule drops their packets, unless they are for containers.
+//! Another program that turns forwarding on writes 1, and then the rule no longer applies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::{fs, io};

@@ -2,7 +2,8 @@
 //!
 //! The host's own switch (`net.ipv6.conf.all.forwarding`) stays as it is: turning it on would remove the routes
 //! that the host has learned from router advertisements. Linux 6.17 has `force_forwarding` for single interfaces
-//! instead. That setting is 0 or 1, so the `tag` of an interface records that this program has turned it on.
+//! instead. That setting can only be 0 or 1, so it cannot show who turned it on. This program records its own
+//! changes in the interface's `tag` setting.
 
 use std::collections::BTreeSet;
 use std::{fs, io};
@@ -25,7 +26,7 @@ pub(super) fn is_possible() -> bool {
     is_on("all", "forwarding") || ipv6_setting("all", FORCE).is_some()
 }
 
-/// The changes of the host's settings, and the interfaces for the rule that has to protect them.
+/// The pending changes to the host's settings, and the interfaces that the guard rule has to cover.
 #[derive(Debug, Default)]
 pub(super) struct Settings {
     own: BTreeSet<u32>,
@@ -54,7 +55,8 @@ impl Settings {
         Ok(settings)
     }
 
-    /// The rule that drops all forwarded packets of the forced interfaces, except those for containers.
+    /// The guard rule. If this program has turned forwarding on for an interface, the rule drops the packets
+    /// forwarded from it, except those for containers.
     pub(super) fn guard(&self) -> Firewall {
         guard(&self.own, &self.links)
     }

@@ -27,7 +27,7 @@ type Port = (Protocol, u16);
 /// The link between the host and the containers' network.
 #[derive(Debug)]
 pub(super) struct HostLink<'a> {
-    /// The links of the containers' network, and the name of the end there.
+    /// The interfaces of the containers' network, and the name of this link's end in that network.
     pub(super) inside: (&'a mut Links, &'a str),
     /// The IPv4 address of that end.
     pub(super) behind: Ipv4Addr,
@@ -41,15 +41,15 @@ pub(super) struct HostIpv6 {
     connections: Connections,
     /// The name of the host's end of the link.
     device: String,
-    /// The ports that should answer, and whether other programs must not take them.
+    /// The ports that should answer. The value says whether to reserve the port against other programs.
     wanted: BTreeMap<Port, bool>,
     /// The ports that were free. Those that other programs may take have no reservation.
     reserved: BTreeMap<Port, Option<Reservation>>,
-    /// The ports that other programs have, with the names of these programs.
+    /// The ports that other programs use, with the names of these programs.
     taken: BTreeMap<Port, String>,
     /// The UDP ports for which the conntrack entries are right.
     datagrams: BTreeSet<u16>,
-    /// Whether the host may have been changed, maybe by an earlier process.
+    /// Whether this process or an earlier one may have changed the host.
     is_on: bool,
     /// `Some` while the link has its route.
     prefix: Option<Prefix>,
@@ -82,12 +82,12 @@ impl HostIpv6 {
         topology.leads_to_ipv6(port) || stays && self.wanted.contains_key(&key(port))
     }
 
-    /// Whether a port of `topology` is as it was at the last call of [`Self::choose`].
+    /// Whether [`Self::choose`] would decide about this port as it did last time.
     pub(super) fn is_unchanged(&self, topology: &Topology, port: &PublishedPort) -> bool {
         self.wants(topology, port) == self.wanted.contains_key(&key(port))
     }
 
-    /// Selects the ports among those that this host publishes over IPv4. [`Self::update`] has to follow.
+    /// Selects which of the host's published IPv4 ports also answer over IPv6. Call [`Self::update`] afterwards.
     pub(super) fn choose<'a>(
         &mut self,
         topology: &Topology,
@@ -144,8 +144,8 @@ impl HostIpv6 {
         Ok(())
     }
 
-    /// Reserves the wanted ports that are free, and releases all others. The node chooses some ports itself, and
-    /// only tests them for IPv4. These are tested here, but not kept.
+    /// Reserves the wanted ports that are free, and releases all others. A port whose number the node chose is
+    /// only tested here, not reserved. The node itself has tested it only for IPv4.
     fn reserve(&mut self) {
         self.reserved.retain(|port, held| self.wanted.get(port) == Some(&held.is_some()));
         let mut before = std::mem::take(&mut self.taken);
@@ -170,8 +170,8 @@ impl HostIpv6 {
         }
     }
 
-    /// Deletes the conntrack entries of UDP ports that were published or unpublished, so that active clients
-    /// follow.
+    /// Deletes the conntrack entries of UDP ports that were published or unpublished, so that the change also
+    /// applies to active clients.
     fn redirect(&mut self, now: BTreeSet<u16>) -> io::Result<()> {
         if now != self.datagrams {
             let is_stale = |from: SocketAddr| {
@@ -225,7 +225,7 @@ impl HostIpv6 {
         !self.taken.is_empty()
     }
 
-    /// Why ports answer only over IPv4, although they lead to tasks with IPv6.
+    /// The reasons why some ports answer only over IPv4, although their tasks have IPv6.
     pub(super) fn obstacles(&self) -> impl Iterator<Item = String> {
         let taken = self.taken.iter().map(|((protocol, number), program)| {
             format!("publish port {number}/{protocol} over IPv6: {program} uses it")

@@ -86,7 +86,8 @@ impl HostPorts {
                         continue;
                     }
                     let holder = holder(Family::Ipv4, protocol, port);
-                    // Another node on this machine publishes it, too: its data plane has the same name.
+                    // If the holder has the same name as this process, it is the data plane of another node on
+                    // this machine. The port then does not count as taken.
                     if holder.as_ref().is_none_or(|(name, _)| *name != own) {
                         let (program, process) = holder.unzip();
                         self.taken.push(TakenPort { protocol, port, program, process });
@@ -99,7 +100,8 @@ impl HostPorts {
     }
 
     /// Deletes the conntrack entries of UDP ports that were published, unpublished or bound to other addresses, so
-    /// that active clients follow. The rules for `ports` must exist already. They lead to `behind`.
+    /// that the change also applies to active clients. The rules for `ports` must exist already. They lead to
+    /// `behind`.
     pub(super) fn redirect(&mut self, ports: &[PublishedPort], behind: Ipv4Addr) -> io::Result<()> {
         let published =
             ports.iter().filter(|it| it.protocol == Protocol::Udp && !self.is_taken(it));

@@ -25,8 +25,8 @@ pub(super) const INSIDE: &str = "eth0";
 
 /// Sets the routes of a container that has `addresses`. Call it in the container's namespace.
 ///
-/// Published ports lead to the first address that is `with_ipv6`, or else to the first one of all. A UDP server
-/// has to reply from that address, so it is the source of the default route.
+/// Published ports lead to the first address in `with_ipv6`, or to the first of `addresses` if there is none. A
+/// UDP server has to reply from that address, so it is the source of the default route.
 pub(super) fn set_routes_inside(
     links: &mut Links,
     addresses: &BTreeMap<ObjectId, Ipv4Addr>,

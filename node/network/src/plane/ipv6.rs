@@ -20,7 +20,7 @@ use crate::kernel::{
 };
 use crate::topology::Topology;
 
-/// The next hop of default routes. It only stands for a MAC address: no interface has it.
+/// The next hop of default routes. No interface has this address. It exists only to be resolved to a MAC address.
 pub(super) const HOP: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 
 /// The parts of the containers' network that IPv6 needs.
@@ -99,7 +99,8 @@ impl Ipv6Network {
             })?;
             self.links.add_ipv6_address("lo", prefix.address(self.gateway))?;
             self.links.add_ipv6_address(host, prefix.address(behind))?;
-            // Only replies to clients use this route. It also lets the rules refuse all other packets.
+            // Only replies to clients use this route. All other packets need the route too, in order to reach the
+            // rule that refuses them.
             let via = Some((HOP, Ipv6Addr::UNSPECIFIED));
             self.links.add_ipv6_route(&Ipv6Route { to: Ipv6Subnet::ALL, interface: host, via })?;
         }
@@ -115,7 +116,7 @@ impl Ipv6Network {
 
     /// Routes replies to outside clients through the nodes with these numbers. Call it while IPv6 is ready.
     pub(super) fn set_policy_routes(&mut self, wanted: &BTreeSet<u32>) -> io::Result<()> {
-        // A kernel without policy routing for IPv6 has no rules either.
+        // A kernel without policy routing for IPv6 cannot have any policy routes, so an error counts as none.
         let there = self.links.policy_routes(Family::Ipv6).unwrap_or_default();
         for old in there.iter().filter(|number| !wanted.contains(number)) {
             self.links.remove_ipv6_policy_route(&entry::policy_route(*old))?;
@@ -140,7 +141,7 @@ impl Ipv6Network {
         Ok(())
     }
 
-    /// Changes the rules from one part of the topology to another.
+    /// Updates the rules for a part of the topology that has changed.
     pub(super) fn change(
         &mut self,
         parts: [&Topology; 2],

@@ -1,6 +1,6 @@
 //! MAC addresses that users choose for the interface of a container.
 //!
-//! Each container has a link of its own, so equal addresses of two containers do no harm.
+//! Each container has a link of its own, so two containers may have the same MAC address.
 
 use std::io;
 
@@ -37,7 +37,7 @@ pub fn set_mac(text: &str) -> io::Result<()> {
     if !links.ipv6_routes(index)?.is_empty() {
         return Err(io::Error::other("a container in a network with IPv6 cannot choose its MAC"));
     }
-    // The other end may have learned the first address already.
+    // The other end of the link may have cached the old MAC address.
     set(&format!("conf/{INSIDE}/arp_notify"), "1")?;
     links.set_ethernet(INSIDE, address)
 }

@@ -100,7 +100,7 @@ fn set_up_forwarding() -> io::Result<()> {
     // another one. The setting applies to interfaces that are created later.
     set("conf/all/rp_filter", "0")?;
     set("conf/default/rp_filter", "1")?;
-    // The address of the DNS server is one of the loopback network. Nothing else listens there.
+    // The DNS server has a loopback address. Nothing else listens there.
     set("conf/default/route_localnet", "1")?;
     // IPv6 is turned on for single interfaces. Writing this setting again would turn it off for them.
     if ipv6_setting("all", "disable_ipv6").as_deref() != Some("1") {
@@ -181,8 +181,8 @@ impl ContainerNetwork {
         Ok(())
     }
 
-    /// Changes the routes and rules of containers for a topology, which may be the same as before.
-    /// [`Self::set_host`] has to follow.
+    /// Changes the routes and rules of containers for a topology, which may be the same as before. Call
+    /// [`Self::set_host`] afterwards.
     pub(super) fn set_inside(&mut self, topology: &Topology, note: Note<'_>) {
         note("set the routes to other nodes", self.set_routes(topology));
         note("set the return routes to other nodes", self.set_policy_routes(topology));
@@ -212,7 +212,7 @@ impl ContainerNetwork {
         note("publish ports over IPv6", self.update_host_ipv6());
     }
 
-    /// Adapts the IPv6 ports to the present interfaces and settings of the host. [`Self::set_host`] comes first.
+    /// Adapts the IPv6 ports to the present interfaces and settings of the host. Call [`Self::set_host`] first.
     pub(super) fn update_host_ipv6(&mut self) -> io::Result<()> {
         let link = HostLink { inside: (&mut self.links, HOST), behind: self.behind };
         self.host_ipv6.update(self.ipv6.prefix(), link)
@@ -223,13 +223,13 @@ impl ContainerNetwork {
         &self.host_ipv6
     }
 
-    /// Whether the rules of the host are right for a part of the topology that has changed.
+    /// Whether the host's rules can stay as they are after this part of the topology has changed.
     pub(super) fn fits_host(&self, part: &Topology) -> bool {
         let mut ports = part.ports.iter().filter(|port| !self.host_ports.is_taken(port));
         ports.all(|port| self.host_ipv6.is_unchanged(part, port))
     }
 
-    /// Changes the rules from one part of the topology to another.
+    /// Updates the rules for a part of the topology that has changed from `before` to `after`.
     pub(super) fn change(&mut self, [before, after]: [&Topology; 2]) -> io::Result<()> {
         self.ipv6.change([before, after], self.interfaces)?;
         let [before, after] = [before, after].map(|part| rules::inside(part, self.interfaces));

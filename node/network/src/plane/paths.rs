@@ -64,7 +64,8 @@ impl Paths {
                 // The long pauses for a silent node must not delay the checks of the others.
                 let rests = next.is_none_or(|next| next > now() + CHECK_INTERVAL);
                 let has_rested = self.rests.swap(rests, Ordering::Relaxed);
-                // A packet that was sent during these checks has not been counted, and has woken nobody.
+                // Check once more before sleeping. A packet that was sent during these checks was not counted, and
+                // did not wake this thread.
                 let again = (rests && !has_rested).then(|| now() + CHECK_INTERVAL);
                 let next = [next, again, peers.retire(now())].into_iter().flatten().min();
                 known = self.news.wait(known, next);

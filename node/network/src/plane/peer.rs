@@ -34,7 +34,8 @@ pub(super) struct Peer {
     sealers: Mutex<Sealers>,
     /// The counter of the next frame to it, with any key.
     pub(super) counter: Arc<AtomicU64>,
-    /// The number of the ticket whose first frame confirms the next key; 0 without one.
+    /// The first frame that arrives with this ticket number confirms the next key; 0 if no key awaits
+    /// confirmation.
     confirms: AtomicU32,
     path: Mutex<Path>,
     /// The present result of `path`, for the threads that forward packets.

@@ -29,7 +29,7 @@ struct Issued {
     ticket: Ticket,
     at: Instant,
     peer: Arc<Peer>,
-    /// `None` until the start of the other node is known.
+    /// `None` until the other node's [`Start`] is known.
     opener: Option<Arc<Opener>>,
 }
 
@@ -266,7 +266,8 @@ impl Peers {
         Ok(())
     }
 
-    /// Drops the tickets whose node has changed to a newer one. Returns the time at which the next one is due.
+    /// Drops the tickets of nodes that now use a newer ticket. Returns the time at which the next ticket is due to
+    /// be dropped.
     pub(super) fn retire(&self, now: Instant) -> Option<Instant> {
         let routes = self.routes();
         let all = || routes.order.iter().filter_map(|number| routes.issued.get(number));

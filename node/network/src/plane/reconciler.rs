@@ -64,8 +64,8 @@ fn needs_forwarding(topology: &Topology) -> bool {
     !topology.tasks.is_empty() || !topology.ports.is_empty()
 }
 
-/// Performs `work`, and returns the names of a topology. Both take about the same time, so another thread
-/// computes the names of a large topology.
+/// Runs `work`, and returns the DNS names of a topology. The two jobs take about the same time, so for a large
+/// topology the names are computed on another thread.
 fn with_zone(topology: &Topology, work: impl FnOnce()) -> Zone {
     let zone = || Zone::new(topology);
     thread::scope(|scope| {

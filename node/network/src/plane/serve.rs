@@ -126,7 +126,7 @@ impl Plane {
             Request::Answer(node, hello) => self.peers.answer(node, &hello).map(Response::Hello),
             Request::Accept(node, hello) => {
                 self.peers.accept(node, &hello)?;
-                // The other node uses its new key when it has heard this one.
+                // The other node switches to its new key once it has received a frame from this node.
                 self.paths.check();
                 Ok(Response::Done(Vec::new()))
             }

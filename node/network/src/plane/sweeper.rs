@@ -1,6 +1,7 @@
 //! A thread that deletes the conntrack entries which keep clients from reaching a running task.
 //!
-//! Each search takes milliseconds, so changes of the topology do not wait for it, and several share one search.
+//! Each search takes milliseconds, so changes of the topology do not wait for it. One search can cover several
+//! changes.
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -19,7 +20,7 @@ use crate::topology::Topology;
 
 /// The least time between two searches.
 const PAUSE: Duration = Duration::from_millis(200);
-/// The same after a failure.
+/// The pause after a failed search.
 const RETRY: Duration = Duration::from_secs(2);
 
 /// The addresses that the rules in the kernel know, and the searches that are due.
@@ -47,7 +48,8 @@ impl State {
     }
 }
 
-/// The handle of the thread. Call its methods after the rules have changed, or packets restore the entries.
+/// The handle of the thread. Call its methods only after the rules have changed. Until then, new packets would
+/// recreate the deleted entries.
 #[derive(Debug, Default)]
 pub(super) struct Sweeper {
     state: Mutex<State>,
@@ -94,7 +96,7 @@ impl Sweeper {
         });
     }
 
-    /// Replaces one part of the topology by another.
+    /// Applies a change in one part of the topology.
     pub(super) fn change(&self, [before, after]: [&Topology; 2]) {
         let after: BTreeSet<Ipv4Addr> = after.addresses().collect();
         self.update(|state| {
@@ -107,8 +109,8 @@ impl Sweeper {
     }
 
     /// Deletes the entries of unanswered connection attempts to tasks on `nodes`. The client sends its first
-    /// packet again, which then reaches another task. Otherwise, even a later connection from the same source port
-    /// would lead to the silent node.
+    /// packet again, which then reaches another task. If the entry stayed, even a later connection from the same
+    /// source port would lead to the silent node.
     pub(super) fn avoid(&self, topology: &Topology, nodes: &BTreeSet<NodeId>) {
         let there = topology.remote.iter().filter(|(_, node)| nodes.contains(node));
         self.update(|state| state.silent.extend(there.map(|(address, _)| *address)));

@@ -71,7 +71,8 @@ fn all_resolvers_find_names_without_delay() {
             ("example.test", "192.0.2.9", 1),
             ("web.9", "", 0),
         ] {
-            // A resolver that has to ask again takes at least 2.5 s each time, and a busy machine only sometimes.
+            // A resolver that has to retry takes at least 2.5 s on every run. A busy machine is that slow only on
+            // some runs.
             let is_quick = (0..5).any(|_| {
                 let began = Instant::now();
                 let mut command = container.command(&file, &resolver.program);

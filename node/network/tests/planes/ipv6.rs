@@ -348,7 +348,7 @@ fn a_running_container_gains_and_loses_ipv6_with_a_network() {
     let routes = prints(&Place::named(&a.inside()), "ip route");
     assert!(!routes.contains("10.77.0.1 "), "{routes}");
 
-    // The default route goes with the last IPv6 address.
+    // The default route disappears together with the last IPv6 address.
     join(own_pid, &[OTHER, PLAIN]).unwrap();
     join(own_pid, &[PLAIN]).unwrap();
     assert_eq!(prints(&moving, "ip -6 route show default"), "");

@@ -18,7 +18,7 @@ use crate::sockets::{Place, ip, receives};
 
 /// The first host, as the client outside sees it.
 const DOOR: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x98, 0, 0, 0, 0, 0, 1);
-/// That client. Its address ends like that of the task on the second host.
+/// The outside client. Its address has the same last bytes as the address of the task on the second host.
 const CLIENT: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x98, 0, 0, 0, 0, 0x0a4d, 3);
 
 /// Two hosts, and a client that only reaches the first one.

@@ -111,7 +111,7 @@ fn connection_attempts_to_a_dead_host_move_to_another_task() {
     let [client, local] = [0, 1].map(|at| Place::container(&mut a, plan.tasks[at]));
     let _server = local.run(|| TcpListener::bind("0.0.0.0:80").unwrap());
     run("ip", &["-n", &b.name, "link", "set", "wire", "down"]);
-    // About half of them begin with the other host, whose task stays in the topology.
+    // About half of the connections first go to the other host, whose task stays in the topology.
     let connect =
         || TcpStream::connect_timeout(&(plan.virtual_address, 80).into(), PATIENCE).unwrap();
     thread::scope(|scope| (0..20).for_each(|_| drop(scope.spawn(|| client.run(connect)))));

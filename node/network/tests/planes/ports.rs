@@ -37,7 +37,7 @@ fn a_port_of_each_host_leads_to_all_tasks_which_see_the_client() {
             outsider.expect(how, "10.98.0.1:81", |answer| answer == expected);
         }
     }
-    // The second host has no way to the client but through the first one, and nothing else is open.
+    // The second host reaches the client only through the first host. No other port is open.
     for closed in ["10.98.0.1:80", "10.98.0.1:8080", "10.77.0.2:80", "10.77.0.3:80"] {
         assert_eq!(outsider.asks("ask", closed), "", "{closed}");
     }
@@ -122,7 +122,7 @@ fn a_change_that_overfills_a_map_replaces_the_table() {
     a.serves(plan.tasks[1], "one");
     outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("one"));
 
-    // The buckets of this port are as many as the map can hold, and the map is not empty.
+    // This port alone has as many buckets as the map can hold, and the map is not empty.
     let mut after = before.clone();
     let balance = Balance::Client;
     *after.ports.last_mut().unwrap() = PublishedPort { published: 82, balance, ..port };
@@ -175,7 +175,7 @@ fn rules_come_back_and_ports_of_other_programs_are_left_alone() {
         for what in ["flush ruleset", &format!("flush table ip {table}")] {
             nft(what).unwrap();
             outsider.expect("ask", "10.98.0.1:81", |answer| answer.starts_with("one"));
-            // Without this one, the host would be a router.
+            // Without the guard chain, the host would be a router.
             eventually("the guard", || nft(&format!("list chain ip {table}-guard guard")));
         }
     }

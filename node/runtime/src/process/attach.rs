@@ -1,4 +1,4 @@
-//! The daemon's side of attaching to the program of a task. Standalone containers have `container_dirs` for that.
+//! The daemon's side of attaching to the program of a task. For standalone containers, see `container_dirs`.
 
 use std::sync::Arc;
 

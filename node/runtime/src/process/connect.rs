@@ -50,7 +50,7 @@ pub(super) async fn connect_at(
     first(blocking(way).await?, task, at.port()).await
 }
 
-/// The first of `ways` that succeeds in time.
+/// Tries the possible connections in `ways`, and returns the first one that succeeds in time.
 async fn first(ways: Vec<Way>, task: TaskId, port: u16) -> Result<TcpStream, Failure> {
     let tried = timeout(PATIENCE, any(ways)).await;
     let opened = tried.unwrap_or_else(|_late| Err(io::ErrorKind::TimedOut.into()));

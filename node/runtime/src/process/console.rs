@@ -43,13 +43,14 @@ pub(super) struct Console {
     input: Option<File>,
     /// Whether the program's input is closed when the input of a client ends.
     is_once: bool,
-    /// Whether the input is also closed when a client disconnects. The clients of a standalone container may only
-    /// want its output.
+    /// Whether the input is also closed when a client disconnects. That would be wrong for a standalone container,
+    /// whose clients may want only its output.
     ends_with_client: bool,
     terminal: Option<OwnedFd>,
     /// Input that the program has not taken yet.
     pending: Bytes,
-    /// Set while a task waits for the client that has created it, which can only attach after the start.
+    /// The output that is buffered until the first client attaches. The client that created the task can attach
+    /// only after the task has started.
     early: Option<Early>,
 }
 

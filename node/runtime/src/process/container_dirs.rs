@@ -17,7 +17,7 @@ use tokio::net::{UnixListener, UnixStream};
 use crate::chunk::{ChunkReader, ChunkWriter};
 use crate::{Container, ExecSession, Failure, Source, container};
 
-/// The file with the task that a commit has paused, next to the directories of the containers.
+/// The file that names the task that a commit has paused. It is next to the containers' directories.
 const COMMITTING: &str = "committing";
 /// The directory of all containers in a data directory.
 const CONTAINERS: &str = "containers";
@@ -84,8 +84,8 @@ impl KeptFiles {
         entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
     }
 
-    /// Records the task that a commit is about to pause, or that there is none. A pause ends with a reboot, so the
-    /// record is not synced.
+    /// Records the task that a commit is about to pause; `None` clears the record. No pause survives a reboot, so
+    /// the record is not synced.
     ///
     /// # Errors
     /// When the disk fails.

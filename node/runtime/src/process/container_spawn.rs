@@ -191,7 +191,7 @@ fn begin(
             let terminal = if terminal { container::terminal_path(&stdin).ok() } else { None };
             settle(launch, inside, None, terminal.as_deref())?;
         }
-        // Later processes of such a container join it.
+        // Only the first process creates such a container. Later processes enter it, in the next arm.
         Some(program) if inside.is_beside && first => settle(launch, inside, Some(program), None)?,
         Some(program) => {
             enter(program, first).map_err(|error| Step::Namespaces.failed(&error.into()))?;

@@ -124,7 +124,8 @@ impl LaunchRecord {
         self.inside.iter().cloned().chain(beside).map(|inside| inside.spec)
     }
 
-    /// The sidecars and init containers by name, each with its container if it has its own.
+    /// The sidecars and init containers by name, each with its container settings if it runs in a separate
+    /// container.
     pub(super) fn companions(&self) -> impl Iterator<Item = (&str, Option<&Apart>)> {
         let sidecars = self.sidecars.iter().map(|it| (it.name.as_str(), it.apart.as_ref()));
         sidecars.chain(self.inits.iter().map(|it| (it.init_name(), it.apart.as_ref())))

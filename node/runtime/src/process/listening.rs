@@ -75,7 +75,8 @@ pub(super) fn find(
     let own = held(processes(), &there, hidden);
     if !own.is_empty() {
         let at = ways(&all, &own, real);
-        // Another program can start to listen beside an IPv6 socket, and then gets the connections for IPv4.
+        // Cache only IPv4 sockets. If the task has an IPv6 socket, another program can still bind the same port
+        // for IPv4, and would get those connections.
         let is_exclusive = all.iter().all(|it| !own.contains(&it.inode) || it.at.is_ipv4());
         if is_exclusive && hidden == Hidden::HoldsNone {
             inner.sockets.insert(task, port, Sockets { inodes: own, at: at.clone() });

@@ -44,8 +44,8 @@ pub(super) fn pump(
     // The buffer is not zeroed, so a program with little output uses little memory.
     let mut chunk = Vec::with_capacity(CHUNK);
     while !open.is_empty() {
-        // `poll` always reports a pipe that has no writers left, so the final output is read even if a client is
-        // behind.
+        // While a client is behind, the pipes are not polled for input. `poll` still reports a pipe that has no
+        // writers left, so the final output is read anyway.
         let is_behind = console.as_ref().is_some_and(Console::is_behind);
         let wanted = if is_behind { PollFlags::empty() } else { PollFlags::IN };
         let mut polled: Vec<PollFd<'_>> =

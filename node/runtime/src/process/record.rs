@@ -118,7 +118,7 @@ impl RunDir {
         write(&self.0, "start", record)
     }
 
-    /// The process with which a sidecar or init container was last started.
+    /// The main process of the latest run of a sidecar or init container.
     pub(super) fn companion(&self, name: &str) -> io::Result<ProcessRef> {
         read(&self.0.join(format!("start-{name}.pid")))
     }

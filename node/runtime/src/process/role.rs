@@ -1,4 +1,4 @@
-//! The small processes beside the daemon: this binary becomes one of them if its first argument says so.
+//! The daemon's helper processes. They use this same binary, and the first argument selects the role.
 
 use std::ffi::OsString;
 use std::process::ExitCode;

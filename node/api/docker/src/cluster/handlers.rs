@@ -134,8 +134,8 @@ async fn leave(call: &Call) -> Result<Reply, Error> {
         ));
     }
     if stored.record.phase == Phase::Left {
-        // Only its services make this swarm active. It has to stay active without them, so that a second request
-        // can complete this one.
+        // This swarm is active only because it has services. Mark it as active before they are removed, so that a
+        // second request can finish the job if this one is interrupted.
         stored.replace(node, &Record::default()).await?;
         stored = Stored::read(node, false).await?;
     }

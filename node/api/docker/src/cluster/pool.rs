@@ -13,7 +13,7 @@ const RANGE: &str = "10.0.0.0/8";
 const SIZE: u8 = 24;
 /// The shortest and the longest prefix of a network.
 const PREFIXES: std::ops::RangeInclusive<u8> = 8..=29;
-/// The prefix length of the range around a node that its site probably uses.
+/// The assumed prefix length of the local network around a node's address.
 const SITE_PREFIX: u8 = 16;
 
 /// Address ranges, and the prefix length of the subnets in them.

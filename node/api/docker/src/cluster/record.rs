@@ -152,7 +152,8 @@ pub(super) fn not_a_manager() -> Error {
 }
 
 /// Refuses a request that needs a swarm after `docker swarm leave`. If a service has made the swarm active again,
-/// a change keeps it active. Otherwise `docker stack rm` would be refused after it has removed the last service.
+/// any request other than GET records the swarm as active. Without that record, `docker stack rm` would be refused
+/// after it has removed the last service.
 ///
 /// # Errors
 /// When the swarm is inactive.

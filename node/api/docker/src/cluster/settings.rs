@@ -133,7 +133,7 @@ impl Init {
 }
 
 impl Spec {
-    /// Applies the settings to the cluster's spec, and those that it lacks to `record`.
+    /// Applies the settings to the cluster's spec. Settings that the spec has no field for go to `record`.
     ///
     /// # Errors
     /// When a setting is invalid, or too important to be ignored.
@@ -176,7 +176,7 @@ impl Spec {
     }
 }
 
-/// The version of the swarm: the newer of those of the cluster and of the record.
+/// The version of the swarm: the cluster's version or the record's, whichever is newer.
 pub(super) fn version(cluster: &Cluster, stored: &Stored) -> u64 {
     cluster.meta.version.0.max(stored.version.unwrap_or_default())
 }

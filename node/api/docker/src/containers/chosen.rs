@@ -11,7 +11,7 @@ use super::request::Chosen;
 use crate::error::Error;
 use crate::objects::Object;
 
-/// Why a container cannot have both.
+/// Why a container cannot have both a chosen MAC address and IPv6.
 pub(super) const MAC_WITH_IPV6: &str = "in networks with IPv6, the cluster chooses the MAC address";
 
 /// The IPv4 address that is `wanted` in `network`, if any.

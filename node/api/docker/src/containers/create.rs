@@ -39,7 +39,8 @@ pub(super) fn name_conflict(name: &str) -> impl Fn(Error) -> Error {
     }
 }
 
-/// Changes the status for a missing container or network. Clients take a 404 for a missing image, and pull it.
+/// Changes the status for a missing container or network. Clients would read a 404 as "image not found", and pull
+/// the image.
 fn missing_reference(error: Error) -> Error {
     if error.is_not_found() { Error::invalid(error.message) } else { error }
 }

@@ -40,8 +40,8 @@ pub(crate) async fn export(call: &Call, container: &str) -> Result<Reply, Error>
     archive.map_err(missing(container))
 }
 
-/// The defaults of an image of `entry`. Those that the client has `given` replace the container's; variables,
-/// labels, ports and volumes are merged.
+/// The configuration of an image that is committed from `entry`. The settings in `given` replace the container's;
+/// variables, labels, ports and volumes are merged.
 pub(super) fn config(entry: &ContainerEntry, given: &Value) -> Value {
     let mut config = details::to_docker(entry)["Config"].take();
     if is_set(&given["Entrypoint"]) {

@@ -25,7 +25,7 @@ fn split(text: &str) -> Result<(&str, &str), Error> {
     Ok((name.trim_start_matches('/'), alias))
 }
 
-/// Looks up the links of the container `own` in `networks`. As in Docker, the target has to exist only in the
+/// Looks up the links of the container `own` in `networks`. As in Docker, a missing target is an error only in the
 /// default network, and only links in that network have variables.
 pub(super) async fn resolve(
     node: &Node,
@@ -50,7 +50,7 @@ pub(super) async fn resolve(
                 link.name = target.service_name;
             }
             Err(error) if error.is_not_found() && !is_default => {}
-            // Clients take a 404 for a missing image.
+            // Clients would read a 404 as "image not found".
             Err(error) if error.is_not_found() => {
                 return Err(Error::invalid(format!(
                     "could not get container for {name}: {}",

@@ -44,7 +44,7 @@ pub(crate) fn missing(container: &str) -> impl Fn(Error) -> Error {
     }
 }
 
-/// The fields of the job behind a container, each with the words that replace it in messages.
+/// A container is stored as a job. These are the job's field names, each with its replacement in error messages.
 const FIELDS: [(&str, &str); 4] = [
     ("TaskTemplate.Resources.Limits.MemoryBytes: ", "the memory limit "),
     ("TaskTemplate.Resources.Limits.CPUMilli: ", "the CPU limit "),

@@ -34,7 +34,7 @@ pub(super) struct Request {
     /// In seconds; negative is no limit.
     pub(super) stop_timeout: Option<i64>,
     pub(super) network_disabled: bool,
-    /// Clients before API 1.44 send it here, later ones in the endpoint.
+    /// Clients before API 1.44 send the MAC address here. Later clients send it in the endpoint settings.
     pub(super) mac_address: String,
     pub(super) host_config: Host,
     pub(super) networking_config: Networking,

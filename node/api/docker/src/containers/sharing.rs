@@ -44,7 +44,7 @@ pub(super) fn is_mounted(mounts: &[Mount], target: &str) -> bool {
 }
 
 /// Implements `VolumesFrom`: adds the volumes and bind mounts of other containers, given as `NAME[:ro]`. Returns
-/// those of the volumes that have no names.
+/// the unnamed volumes among them.
 pub(super) async fn inherit(
     node: &Node,
     others: &[String],

@@ -117,7 +117,8 @@ pub(super) fn published(entry: &ContainerEntry) -> &[Port] {
     }
 }
 
-/// Each of `ports` with each address at which it answers. They are the container's declared or published ports.
+/// Pairs each of `ports` with each address at which it answers. `ports` are the container's declared or published
+/// ports.
 pub(super) fn with_addresses(entry: &ContainerEntry, ports: &[Port]) -> Vec<(Port, Ipv4Addr)> {
     let options = StandaloneOptions::for_ports(&entry.task_template).unwrap_or_default();
     let pairs = ports.iter().zip(&entry.task_template.ports).flat_map(|(port, declared)| {

@@ -106,7 +106,7 @@ async fn apply_limits(node: &Node, container: &str, old: Box<TaskTemplate>) -> R
     let path = route(container, "limit");
     let Err(refusal) = node.post::<bool>(&path, &[], &()).await else { return Ok(()) };
     let mut draft = Draft::of(node, container).await?;
-    // Another value of this counter would restart the container.
+    // Changing this counter would restart the container.
     let force_update = draft.spec.task_template.force_update;
     draft.spec.task_template = TaskTemplate { force_update, ..*old };
     draft.store(node).await?;
@@ -160,7 +160,7 @@ async fn link(
     Ok(())
 }
 
-/// Stores the MAC address that a container chooses. It has just joined or left a network.
+/// Stores the chosen MAC address of a container that has just joined or left a network.
 async fn choose_mac(node: &Node, draft: &mut Draft, wanted: &Endpoint) -> Result<(), Error> {
     let RuntimeSpec::Container(container) = &mut draft.spec.task_template.runtime else {
         return Ok(());

@@ -6,11 +6,12 @@ use swarm_node::api::types::ContainerEntry;
 
 use crate::error::Error;
 
-/// The label of a container's job with the task that has left its last network. That task keeps its interface.
+/// A label on a container's job. Its value is the id of the task that has left its last network. That task keeps
+/// its interface.
 const DETACHED: &str = "swarm.docker.detached";
 
-/// Checks that the running container `entry` can join the network `joins`, or leave one, and notes in `spec` what
-/// a later check needs.
+/// Checks that the running container `entry` can join the network `joins`, or leave a network if `joins` is
+/// `None`. If the container leaves its last network, this is recorded in `spec`.
 ///
 /// # Errors
 /// When the container is in that network already, or has no interface.

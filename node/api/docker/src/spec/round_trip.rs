@@ -1,9 +1,10 @@
 //! Shows a spec as its client has sent it.
 //!
 //! The translation rounds durations and CPUs, rewrites constraints and health checks, and drops the settings that
-//! it warns about. Tools that compare a service with their own declaration would update it on every run. So a
-//! label of the service keeps each value that differs, with a checksum of its translation. The value is shown for
-//! as long as the translation is the same, so changes with other clients are never hidden.
+//! it warns about. Tools that compare a service with their own declaration would update it on every run. To
+//! prevent that, a label on the service stores each sent value that the translation changes, with a checksum of
+//! its translation. The value is shown for as long as the translation is the same, so changes with other clients
+//! are never hidden.
 
 use std::collections::BTreeMap;
 
@@ -70,7 +71,7 @@ pub(crate) fn remember(spec: &mut service::ServiceSpec, sent: &Value) {
             continue;
         };
         kept.insert(pointer.clone(), (checksum(own), value.clone()));
-        // A value that does not fit is shown in its translation.
+        // A value that does not fit is shown in its translated form.
         if json!(kept).to_string().len() > LABEL_MAX - ROLLBACK_BYTES {
             kept.remove(&pointer);
         }

@@ -27,7 +27,7 @@ use crate::names::{NAMESPACE_LABEL, hash};
 use crate::native::Native;
 use crate::world::{World, pod_labels, template};
 
-/// The label of a container that changes with the annotations of its pod.
+/// A container label whose value changes whenever the pod's annotations change.
 const ANNOTATIONS_LABEL: &str = "io.kubernetes.pod.annotations";
 
 impl<'a> Pod<'a> {

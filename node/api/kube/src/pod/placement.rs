@@ -64,7 +64,7 @@ impl Pod<'_> {
         placement
     }
 
-    /// The labels of nodes over which the pods are spread. Also sets their maximum for each node.
+    /// The node labels by which the pods are spread. Also sets the maximum number of pods per node.
     fn spread(&self, placement: &mut Placement) -> Vec<(&str, Cursor<'_>)> {
         let mut labels = Vec::new();
         for at in self.spec.get("topologySpreadConstraints").items() {

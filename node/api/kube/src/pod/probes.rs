@@ -12,8 +12,9 @@ impl Pod<'_> {
     pub(super) fn probes(&self, container: &Cursor<'_>, task: &mut TaskTemplate) {
         let [live, ready, start] = ["livenessProbe", "readinessProbe", "startupProbe"]
             .map(|it| probe(container, &container.get(it)));
-        // Updates only wait for the health check, so the startup or readiness probe stands in for a missing one.
-        // The readiness probe of a StatefulSet does not: its pods may need their DNS names to become ready.
+        // Updates wait only for the health check. If there is no liveness probe, the startup or readiness probe
+        // becomes the health check. A StatefulSet's readiness probe is never used that way: its pods may need
+        // their DNS names to become ready.
         let gate =
             start.as_ref().or(ready.as_ref().filter(|_| self.root.key().kind != "StatefulSet"));
         let gate = gate.map(|it| Probe { retries: PROBE_RETRIES_MAX, ..it.clone() });

@@ -1,4 +1,4 @@
-//! The tolerations of a pod, as the label of its container that the scheduler reads.
+//! Translates a pod's tolerations into a container label, which the scheduler reads.
 
 use crate::cursor::Cursor;
 

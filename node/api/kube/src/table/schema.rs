@@ -27,7 +27,7 @@ impl Member {
         self.form.trim_start_matches(['[', ']', '{', '}'])
     }
 
-    /// Whether JSON has the fields of this message in the enclosing object.
+    /// Whether, in JSON, the fields of this message appear directly in the enclosing object.
     pub fn is_inline(&self) -> bool {
         self.name == "-"
     }

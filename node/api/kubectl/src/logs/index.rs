@@ -23,8 +23,8 @@ pub(super) struct Index {
     restarts: Vec<usize>,
 }
 
-/// Some of a container's lines: of the lines that are not older than `since`, `count` lines after the first
-/// `skip`. Unlike a position, this stays valid if the log drops its oldest lines.
+/// A range of a container's lines: start at the time `since`, skip `skip` lines, and take `count` lines. Unlike a
+/// position, this stays valid if the log drops its oldest lines.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Window {
     pub(super) since: Option<Timestamp>,
@@ -47,8 +47,8 @@ impl Marks {
         self.all.is_empty()
     }
 
-    /// A line without its mark; `None` if it belongs to another container. The reason why a sidecar could not be
-    /// started counts as its line.
+    /// A line without its mark; `None` if it belongs to another container. A line that says why a sidecar could
+    /// not be started belongs to that sidecar.
     pub(super) fn own<'a>(&self, line: &'a [u8]) -> Option<&'a [u8]> {
         let Some((mark, _)) = &self.own else {
             return (!self.all.iter().any(|it| line.starts_with(it.as_bytes()))).then_some(line);
@@ -111,7 +111,7 @@ mod tests {
         (4, "[side] e"),
     ];
 
-    /// The lines that both passes over the first `length` lines of the log select.
+    /// Runs both passes over the first `length` lines of the log, and returns the selected lines.
     fn read(name: &str, length: usize, previous: bool, since: u64, tail: Option<usize>) -> String {
         let others = [Container::Init("setup".into()), Container::Sidecar("side".into())];
         let container = others.iter().find(|it| it.name() == Some(name));

@@ -27,7 +27,8 @@ use crate::pods::{Container, Located};
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
 
-/// How often a follower of an init container checks whether the pod runs. The last lines get the same time.
+/// While a client follows an init container's log, the node checks at this interval whether the pod has started.
+/// It waits one more interval for the last lines.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The lines that a client asks for.

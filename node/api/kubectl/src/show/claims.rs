@@ -9,7 +9,7 @@ use super::owner::Owner;
 use super::pod::Pod;
 use crate::snapshot::{Record, Snapshot};
 
-/// The claims of all StatefulSets, except those whose name a declared claim has.
+/// The claims of all StatefulSets, except where a declared claim has the same name.
 pub(super) fn drafts(snapshot: &Snapshot) -> Vec<Draft<'_>> {
     let declared = snapshot.of_kind("PersistentVolumeClaim");
     let declared: BTreeSet<_> = declared.map(|it| (it.namespace(), it.name())).collect();

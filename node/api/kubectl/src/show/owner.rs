@@ -35,7 +35,7 @@ impl Owner {
         }])
     }
 
-    /// The beginning of the derived object itself.
+    /// The kind, API version and metadata of the derived object.
     pub(super) fn object(&self, workload: &Record, created: impl ToString, version: u64) -> Value {
         json!({
             "kind": self.kind, "apiVersion": self.version,

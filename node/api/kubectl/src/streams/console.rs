@@ -213,7 +213,7 @@ fn status(result: Result<u8, Error>) -> Value {
 pub(super) struct Sizes(Vec<u8>);
 
 impl Sizes {
-    /// Adds bytes. Returns the last valid size that they complete.
+    /// Adds bytes. If they complete any valid sizes, returns the last one.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Option<Size> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]

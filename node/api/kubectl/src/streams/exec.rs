@@ -21,7 +21,7 @@ use crate::pods::{Container, Located};
 use crate::reply::{Error, Reply};
 use crate::resource::Target;
 
-/// Version 5 adds the end of the input to version 4. SPDY has that anyway.
+/// Version 5 is version 4 plus a signal for the end of the input. SPDY can signal that in any version.
 const PROTOCOLS: [Protocol; 3] = [
     (Transport::WebSocket, "v5.channel.k8s.io"),
     (Transport::WebSocket, "v4.channel.k8s.io"),
@@ -112,8 +112,8 @@ async fn relay(
     }
 }
 
-/// Connects a client with the program of a container, if both have an input. Otherwise shows the new lines of the
-/// container's log, and fails as soon as the client sends input.
+/// Connects a client to a container's program, if the client sends input and the container accepts it. In all
+/// other cases, shows the new lines of the container's log, and fails as soon as the client sends input.
 ///
 /// # Errors
 /// When the container does not exist or does not run, or the client wants a terminal for an input that is closed.

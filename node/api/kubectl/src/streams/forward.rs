@@ -38,7 +38,7 @@ const PORTS_MAX: usize = 127;
 const PIECES_MAX: usize = 4;
 /// Size limit for the id of a connection.
 const ID_MAX: usize = 64;
-/// The code of a native session whose TCP connection has failed.
+/// The exit code of a native session whose TCP connection has failed.
 const RESET_BY_POD: u8 = 1;
 
 /// The task that gets the connections.
@@ -156,7 +156,7 @@ impl Pod {
         let ((input, pieces), (alive, dropped)) = (mpsc::channel(PIECES_MAX), oneshot::channel());
         let (pod, [data, errors]) = (self.clone(), outlets);
         let relay = async move {
-            // The connection counts until its last frames are queued.
+            // The connection counts against the limit until its last frames are queued.
             let mut dropped = dropped;
             let result = tokio::select! {
                 result = pod.relay(port, pieces, &data) => result,

@@ -17,13 +17,13 @@ use super::websocket::{self, Event};
 
 /// Maximum number of frames that wait for the client.
 const FRAMES_MAX: usize = 8;
-/// The interval of keep-alives while a program does not read its input. The client's pings are not read either
-/// then, and kubectl gives up after a minute without a pong.
+/// The interval of keep-alives while a program does not read its input. During that time the client's pings go
+/// unread too, and kubectl gives up after a minute without a pong.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
-/// At other times, only one of this many keep-alives is sent, so that a lost client is noticed. With more of them,
-/// a kubectl that can no longer write would never give up.
+/// While all input has been read, a keep-alive is sent only once in this many intervals. That is enough to notice
+/// a lost client. More frequent keep-alives would prevent kubectl from timing out when it can no longer write.
 const SPARSE: u32 = 18;
-/// After the end of a session, how long a silent client has to close the connection.
+/// How long to wait for a silent client to close the connection after its session has ended.
 const LINGER: Duration = Duration::from_secs(30);
 /// The status code of a WebSocket that is closed normally.
 const NORMAL_CLOSURE: u16 = 1000;

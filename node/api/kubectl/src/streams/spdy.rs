@@ -37,7 +37,7 @@ pub(super) struct Decoder {
     headers: Inflater,
     /// The stream of the current frame.
     stream: u32,
-    /// Number of payload bytes that are missing of the current data frame.
+    /// Number of payload bytes of the current data frame that have not arrived yet.
     left: usize,
     /// Whether the current frame ends its stream.
     is_last: bool,

@@ -49,7 +49,8 @@ impl Inflater {
         let state = self.0.get_or_insert_with(|| Decompress::new(false));
         if is_first && block.split_off(..2).ok_or(DAMAGED)?[1] & HAS_DICTIONARY != 0 {
             block = block.strip_prefix(&DICTIONARY_ID).ok_or(DAMAGED)?;
-            // The backend of flate2 takes no dictionary. A stored block with its content fills the window, too.
+            // The backend of flate2 cannot set a dictionary. Feeding it the dictionary as a stored block fills the
+            // window in the same way.
             let dictionary = dictionary();
             let [low, high, ..] = dictionary.len().to_le_bytes();
             inflate(state, &[&[0, low, high, !low, !high], &dictionary[..]].concat())?;

@@ -32,7 +32,7 @@ pub(super) enum Event {
 /// Reads the frames of a client.
 #[derive(Debug, Default)]
 pub(super) struct Decoder {
-    /// Number of payload bytes that are missing of the current data frame.
+    /// Number of payload bytes of the current data frame that have not arrived yet.
     left: u64,
     /// The mask, beginning with the byte for the next payload byte.
     mask: [u8; 4],

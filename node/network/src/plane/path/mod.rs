@@ -133,8 +133,8 @@ impl Path {
         self.sizes = Sizes::new(is_ipv4, now);
     }
 
-    /// Checks the path. Returns the probes to send, and the time of the next check; without one, the next check
-    /// follows the next packet to the node. `frames` is the number of frames with the present key.
+    /// Checks the path. Returns the probes to send, and the time of the next check. If that time is `None`, the
+    /// next packet to the node triggers the check. `frames` is the number of frames with the present key.
     pub(super) fn check(
         &mut self,
         now: Instant,
@@ -148,7 +148,8 @@ impl Path {
         if has_received {
             self.silence.end();
         }
-        // These packets may be the last ones for a second: their senders wait for an answer, too.
+        // Start the timer if anything was sent after the last received frame. More packets may not follow for a
+        // second, because their senders are waiting for an answer too.
         if has_sent && traffic.sent != traffic.answered {
             self.silence.wait(now, round_trip);
         }
@@ -206,7 +207,7 @@ impl Path {
     /// Records that this host cannot send a probe of this size.
     pub(super) fn refuse(&mut self, probe: Probe, now: Instant) {
         self.awaited.retain(|it| it.probe != probe);
-        // It was counted as a frame.
+        // The probe was counted as a sent frame, and must not appear as lost.
         self.counted.sent += 1;
         self.sizes.refuse(probe.size, now);
     }

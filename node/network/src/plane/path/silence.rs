@@ -87,7 +87,7 @@ mod tests {
             let took = time - start;
             assert!(took <= Duration::from_millis(1200) + 6 * round_trip, "{took:?}");
             assert!(asked > PROBES);
-            // It is asked less and less, and counts again with its first sign.
+            // Probes become less frequent, and the first frame from the node ends its silence.
             let probes = (0..6000).filter(|step| silence.asks(time + STEP * *step, round_trip));
             assert!((120..140).contains(&probes.count()));
             silence.hurry(time + STEP * 6000);

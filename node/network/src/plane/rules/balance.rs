@@ -64,7 +64,7 @@ impl Origin {
         let at = u32::try_from(rule.len()).unwrap_or_default();
         match choice {
             Choice::Random(below) => rule.push(Expression::Random { below, at }),
-            // Clients outside may differ only in the first bytes of their IPv6 addresses.
+            // Hash the whole IPv6 address, because outside clients may have the same last four bytes.
             Choice::ByClient if self == Self::Port && prefix.is_some() => {
                 let (from, below) = (at + 1, BUCKETS);
                 rule.extend([read(Field::SourcePrefix, from), read(Field::Source, from + 3)]);

@@ -1,5 +1,5 @@
-//! The IPv6 rules of the containers' network: containers reach those in the same network, and clients outside
-//! reach published ports.
+//! The IPv6 rules of the containers' network: containers reach other containers in the same network, and clients
+//! outside reach published ports.
 //!
 //! The maps have the same keys and values as those for IPv4: the last four bytes of addresses. So a rule may only
 //! look up an address that is known to have the prefix of the cluster.
@@ -40,7 +40,7 @@ pub(in crate::plane) fn ipv6(
     let inside = [Field::SourcePrefix, Field::DestinationPrefix].map(|field| has(field, prefix));
     let hairpin = [inside.concat(), hairpin()].concat();
     chains.push(chain("leaving", Hook::PostroutingNat, vec![hairpin]));
-    // Nothing in this namespace is for IPv6: neighbours are permanent, and DNS uses IPv4.
+    // This namespace itself needs no IPv6 packets: neighbours are permanent, and DNS uses IPv4.
     chains.push(chain("entering", Hook::Input, refuse(&[], Reply::Prohibited).into()));
     Firewall { maps: maps.0, chains }
 }
@@ -50,7 +50,8 @@ pub(in crate::plane) fn ipv6(
 /// cannot become part of another packet.
 fn addresses(prefix: Prefix, interfaces: Interfaces) -> Chain {
     let drop = |condition| rule(condition, [Expression::Drop]);
-    // Loopback and IPv4-mapped addresses begin with zeros. A server would take the latter for tasks.
+    // Loopback and IPv4-mapped addresses begin with zeros. A server would mistake an IPv4-mapped address for a
+    // task's.
     let is_special = [read(Field::SourcePrefix, 0), Expression::Is { at: 0, value: vec![0; 4] }];
     let mut rules = vec![drop(is_special)];
     for interface in [interfaces.host, interfaces.ingress] {
@@ -83,7 +84,7 @@ fn unreachable(prefix: Prefix, interfaces: Interfaces) -> Vec<Vec<Expression>> {
         only(Field::OutputInterface, interfaces.overlay),
         [read(Field::Destination, 0), read(Field::Destination, 1), is_local],
     );
-    // The route of the network is missing, and the packets would not be encrypted.
+    // If the network's route is missing, its packets would leave through the host unencrypted.
     let is_leaving = only(Field::OutputInterface, interfaces.host).to_vec();
     let is_inside = has(Field::DestinationPrefix, prefix);
     let refuse = |it: Vec<Expression>| refuse(&[&is_inside[..], &it].concat(), Reply::Unreachable);
@@ -108,8 +109,8 @@ fn published(prefix: Prefix, interfaces: Interfaces) -> Vec<Vec<Expression>> {
     rules
 }
 
-/// Passes the packets of published ports, and those between the tasks of one network. Packets of known
-/// connections between tasks are no exception.
+/// Passes the packets of published ports, and those between the tasks of one network. The check also applies to
+/// established connections between tasks.
 fn passing(topology: &Topology, prefix: Prefix, interfaces: Interfaces, maps: &mut Maps) -> Chain {
     let mut rules = unreachable(prefix, interfaces);
     rules.extend(untranslated(interfaces));

@@ -15,8 +15,9 @@ pub(in crate::plane) fn outside<'a>(
 ) -> Firewall {
     let mut maps = Maps::default();
     maps.add("published", 8, None);
-    // Ports that are bound to an address. Loopback addresses only apply to the host's own packets: NAT comes
-    // before the kernel drops arriving packets for them, so neighbours of the host could reach such a port.
+    // Ports that are bound to an address. A port bound to a loopback address applies only to the host's own
+    // packets. Without this restriction, neighbours of the host could reach the port, because NAT happens before
+    // the kernel drops incoming packets for loopback addresses.
     maps.add("bound", 12, None);
     maps.add("bound-loopback", 12, None);
     for it in ports {
@@ -44,8 +45,8 @@ pub(in crate::plane) fn outside<'a>(
             Expression::Masquerade,
         ],
     );
-    // `route_localnet` is on for replies to loopback clients. Those only get their loopback address after this
-    // rule, so packets that already have one are forged.
+    // `route_localnet` is on for replies to loopback clients. Such replies get their loopback address only after
+    // this rule, so packets that already have one are forged.
     let local = [Field::Source, Field::Destination].map(|address| {
         [&only(Field::InputInterface, device)[..], &loopback(address), &[Expression::Drop]].concat()
     });
@@ -85,7 +86,7 @@ fn inward(set: &str, behind: Ipv4Addr) -> Vec<Expression> {
     )
 }
 
-/// The part of a rule for packets in which this address is one of the loopback network.
+/// The part of a rule for packets in which this field is a loopback address.
 fn loopback(address: Field) -> [Expression; 3] {
     [
         read(address, 0),

@@ -31,8 +31,9 @@ pub(in crate::plane) fn outside_ipv6(
         Expression::Dnat { at: 0, has_port: false },
     ];
     let inward = [&is_published[..], &is_routable(), &redirect].concat();
-    // Otherwise, the socket that reserves a UDP port would take these packets, and their sender would wait.
-    // UDP sockets ignore "address unreachable".
+    // Refuse packets to a published port that were not redirected. Without this rule, the socket that reserves a
+    // UDP port would swallow them, and their sender would wait. The reply is "prohibited", because UDP sockets
+    // ignore "address unreachable".
     let others = refuse(&[&any(Field::State, NEW)[..], &is_published].concat(), Reply::Prohibited);
     let drop = |interface, condition: &[Expression]| {
         [&only(interface, device)[..], condition, &[Expression::Drop]].concat()
@@ -42,7 +43,7 @@ pub(in crate::plane) fn outside_ipv6(
     let unchanged = [status, is_redirected, Expression::Is { at: 0, value: vec![0; 4] }];
     let direct =
         [&unchanged, &any(Field::State, INVALID)].map(|it| drop(Field::OutputInterface, it));
-    // Containers only send replies. Their own network has a rule for that, too.
+    // Containers only send replies. A rule in the containers' network enforces this, too.
     let unasked = drop(Field::InputInterface, &any(Field::State, NEW | INVALID));
     let chains = vec![
         chain("replies", Hook::PreroutingFilter, vec![unasked]),
