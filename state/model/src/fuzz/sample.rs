@@ -163,7 +163,6 @@ pub fn template() -> TaskTemplate {
 }
 
 /// A service.
-#[expect(clippy::needless_update, reason = "new fields keep their defaults")]
 pub fn service(mode: ServiceMode) -> ServiceSpec {
     let name = "web".parse().expect("is a name");
     let priority = Priority(70);
