@@ -89,7 +89,7 @@ async fn restore(
     config: Config,
     peers: Peers,
     tables: Tables,
-    pace: &SnapshotSchedule,
+    schedule: &SnapshotSchedule,
     work: Blocking,
 ) -> Result<Restored, Error> {
     let (user, store_closed) = users();
@@ -103,7 +103,7 @@ async fn restore(
     let coherent = held.check(log.vote(), newest.as_ref().map(|newest| &newest.meta));
     coherent.map_err(|error| Error::Start(error.into()))?;
     drop(newest);
-    let machine = StateMachine::new(publisher, snapshots, pace.clone());
+    let machine = StateMachine::new(publisher, snapshots, schedule.clone());
     let raft = Raft::new(id, Arc::new(config), peers, log, machine).await;
     let raft = raft.map_err(start_error)?;
     // openraft reports an empty group until its core has run once, so wait for it here. If the core has failed,
@@ -116,12 +116,15 @@ async fn restore(
 fn follow(
     raft: &Raft,
     timing: Timing,
-    pace: SnapshotSchedule,
+    schedule: SnapshotSchedule,
     tasks: &TaskGroup,
 ) -> watch::Receiver<Status> {
     let (status, reader) = watch::channel(Status::read(&raft.metrics().borrow_watched()));
     tasks.spawn("raft steward", maintenance::run(raft.clone(), timing, status, tasks.token()));
-    tasks.spawn("raft snapshots", maintenance::take_snapshots(raft.clone(), pace, tasks.token()));
+    tasks.spawn(
+        "raft snapshots",
+        maintenance::take_snapshots(raft.clone(), schedule, tasks.token()),
+    );
     reader
 }
 
@@ -142,12 +145,12 @@ impl Consensus {
     async fn restore_and_run(options: Options) -> Result<Self, Error> {
         let config = options.config().validate().map_err(start_error)?;
         let work = if options.inline_io { Blocking::Inline } else { Blocking::Threads };
-        let pace = SnapshotSchedule::new(options.snapshot_interval.max(1));
+        let due = SnapshotSchedule::new(options.snapshot_interval.max(1));
         let peers = Peers::new(options.transport.clone());
-        let restoring = restore(Id(options.node_id), config, peers, options.tables, &pace, work);
+        let restoring = restore(Id(options.node_id), config, peers, options.tables, &due, work);
         let Restored { raft, published, archive, store_closed } = restoring.await?;
         let (timing, contact, hint) = (options.timing, Contact::new(), Arc::new(Notify::new()));
-        let status = follow(&raft, timing, pace, &options.tasks);
+        let status = follow(&raft, timing, due, &options.tasks);
         let pacemaker = Pacemaker {
             raft: raft.clone(),
             timing,

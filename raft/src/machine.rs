@@ -31,14 +31,18 @@ pub(crate) struct StateMachine {
     members: StoredMembership,
     publisher: Publisher,
     snapshots: Snapshots,
-    pace: SnapshotSchedule,
+    schedule: SnapshotSchedule,
 }
 
 impl StateMachine {
     /// An empty state; openraft restores it from the newest snapshot and the log.
-    pub(crate) fn new(publisher: Publisher, snapshots: Snapshots, pace: SnapshotSchedule) -> Self {
+    pub(crate) fn new(
+        publisher: Publisher,
+        snapshots: Snapshots,
+        schedule: SnapshotSchedule,
+    ) -> Self {
         Self {
-            pace,
+            schedule,
             machine: Machine::new(),
             last: None,
             members: StoredMembership::default(),
@@ -57,7 +61,7 @@ impl StateMachine {
                 (revision, Ok(Done::Nothing))
             }
             EntryPayload::Normal(encoded) => {
-                self.pace.applied(1, encoded.command().len() as u64);
+                self.schedule.applied(1, encoded.command().len() as u64);
                 let command = codec::decode_command(encoded.command()).map_err(io::Error::other)?;
                 let term = Term(at.leader_id.term);
                 let (outcome, new) = self.machine.apply(revision, term, &command);
@@ -126,8 +130,13 @@ impl RaftStateMachine<Types> for StateMachine {
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         let (machine, meta) = (self.machine.clone(), self.meta());
-        self.pace.begun();
-        Builder { machine, meta, snapshots: self.snapshots.clone(), pace: self.pace.clone() }
+        self.schedule.begun();
+        Builder {
+            machine,
+            meta,
+            snapshots: self.snapshots.clone(),
+            schedule: self.schedule.clone(),
+        }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, bytes: Bytes) -> io::Result<()> {
@@ -158,7 +167,7 @@ pub(crate) struct Builder {
     machine: Machine,
     meta: SnapshotMeta,
     snapshots: Snapshots,
-    pace: SnapshotSchedule,
+    schedule: SnapshotSchedule,
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
@@ -170,7 +179,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let bytes = work.try_run(move || machine.snapshot().map_err(io::Error::other)).await?;
         let bytes = Bytes::from(bytes);
         self.snapshots.save(self.meta.clone(), bytes.clone()).await?;
-        self.pace.took(bytes.len() as u64);
+        self.schedule.took(bytes.len() as u64);
         Ok(Snapshot { meta: self.meta.clone(), snapshot: bytes })
     }
 }

@@ -64,8 +64,12 @@ fn whole(server: &RaftServerMetrics<Types>, all: &RaftMetrics<Types>) -> Option<
 }
 
 /// Triggers snapshots when they are due, until cancelled or until openraft has stopped.
-pub(crate) async fn take_snapshots(raft: Raft, pace: SnapshotSchedule, cancel: CancellationToken) {
-    while cancel.run_until_cancelled(pace.due()).await.is_some() {
+pub(crate) async fn take_snapshots(
+    raft: Raft,
+    schedule: SnapshotSchedule,
+    cancel: CancellationToken,
+) {
+    while cancel.run_until_cancelled(schedule.due()).await.is_some() {
         if raft.trigger().snapshot().await.is_err() {
             return;
         }

@@ -90,21 +90,21 @@ mod tests {
 
     #[test]
     fn a_snapshot_costs_at_most_as_much_as_the_log() {
-        let pace = SnapshotSchedule::new(10);
-        let due = |pace: &SnapshotSchedule| pace.with(|count| count.is_due());
-        pace.applied(9, 900);
-        assert!(!due(&pace), "too few records");
-        pace.applied(1, 100);
-        assert!(due(&pace), "the first snapshot depends only on the number of records");
-        pace.begun();
-        pace.took(5000);
-        pace.applied(40, 4999);
-        assert!(!due(&pace), "the log has not grown by the size of a snapshot yet");
-        pace.applied(1, 1);
-        assert!(due(&pace));
-        pace.begun();
-        pace.took(u64::MAX);
-        pace.applied(10 * INTERVALS_MAX, 1);
-        assert!(due(&pace), "the number of records to replay is limited");
+        let schedule = SnapshotSchedule::new(10);
+        let due = |schedule: &SnapshotSchedule| schedule.with(|count| count.is_due());
+        schedule.applied(9, 900);
+        assert!(!due(&schedule), "too few records");
+        schedule.applied(1, 100);
+        assert!(due(&schedule), "the first snapshot depends only on the number of records");
+        schedule.begun();
+        schedule.took(5000);
+        schedule.applied(40, 4999);
+        assert!(!due(&schedule), "the log has not grown by the size of a snapshot yet");
+        schedule.applied(1, 1);
+        assert!(due(&schedule));
+        schedule.begun();
+        schedule.took(u64::MAX);
+        schedule.applied(10 * INTERVALS_MAX, 1);
+        assert!(due(&schedule), "the number of records to replay is limited");
     }
 }

@@ -19,7 +19,7 @@ pub enum Holder {
     /// Not a real owner: this entry records the address that was assigned last. The search for a free address
     /// starts after that address, so that addresses are not reused soon.
     Last,
-    /// A service, for its whole life: its virtual address.
+    /// A service, which keeps this virtual address until it is removed.
     Service(ServiceId),
     /// A task, until it has ended.
     Task(TaskId),

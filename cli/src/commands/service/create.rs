@@ -376,7 +376,6 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::needless_update, reason = "new fields keep their defaults")]
     fn rules_of_updates_are_set_one_by_one() {
         let spec = spec(
             "--runtime process --update-parallelism 3 --update-delay 2s --update-monitor 1m \

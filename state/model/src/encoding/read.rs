@@ -13,7 +13,7 @@ use super::type_names::is_declaration;
 use super::{Error, Format, defaults};
 
 /// A struct without written fields is one byte of input, but may take hundreds of bytes in memory. The reader
-/// always accepts this number of such structs.
+/// therefore limits their number, but never to fewer than this.
 const EMPTY_MIN: usize = 4096;
 /// Beyond [`EMPTY_MIN`], the reader accepts one more such struct per `EMPTY_COST` bytes of input.
 const EMPTY_COST: usize = 16;
@@ -302,7 +302,7 @@ impl<'de> MapAccess<'de> for Elements<'_, 'de> {
 
 /// Which of a struct's fields the bytes contain.
 enum Known {
-    /// The fields that the format of the bytes knows; `None` means all fields.
+    /// The fields that exist in the format being read; `None` means all fields.
     Listed(Option<&'static Names>),
     /// The first fields, up to this number.
     First(usize),

@@ -25,7 +25,7 @@ fn is_equal(attribute: &NodeAttribute, one: &str, other: &str) -> bool {
             && address(one).is_some_and(|one| address(other) == Some(one))
 }
 
-/// `value` as a network such as `10.0.0.0/8`, if `attribute` can be compared with one.
+/// Parses `value` as a subnet such as `10.0.0.0/8`. Returns `None` if `attribute` is not an IP address.
 pub(super) fn network(attribute: &NodeAttribute, value: &str) -> Option<(IpAddr, u32)> {
     let (base, bits) = value.split_once('/')?;
     let (base, bits): (IpAddr, u32) = (base.parse().ok()?, bits.parse().ok()?);
