@@ -405,6 +405,7 @@ impl World {
             change if leaves_for_a_port(&view, &plan, change) => true,
             change if leaves_at_last(&view, &plan, change) => true,
             change if has_anothers_permit(&view, &plan, change) => true,
+            change if retries_after_a_move(&view, &plan, change) => true,
             change if of(change).is_some_and(|it| forgets_a_rejection(&before, &plan, it)) => true,
             // If a template changed, the new resource needs affect the reasons of other waiting tasks.
             Change::Explain { .. } if !turned.is_empty() => true,
@@ -581,6 +582,22 @@ fn has_anothers_permit(view: &View, plan: &Plan, change: &Change) -> bool {
         }
         _other => false,
     })
+}
+
+/// Whether `change` retries a failed version in a slot whose old task has just moved: `plan` stopped the task on
+/// the drained node. A slot is not retried during such a move.
+fn retries_after_a_move(view: &View, plan: &Plan, change: &Change) -> bool {
+    let Change::CreateTask(new) = change else { return false };
+    let has_moved = |change: &Change| match change {
+        Change::SetDesired { task, desired: DesiredState::Shutdown, .. } => {
+            let task = &view.tasks[task];
+            let node = task.node.and_then(|node| view.nodes.get(&node));
+            (task.service, task.slot) == (new.service, new.slot)
+                && node.is_some_and(|node| node.spec.availability == Availability::Drain)
+        }
+        _other => false,
+    };
+    new.voluntary && new.restart.failed_update.is_some() && plan.changes.iter().any(has_moved)
 }
 
 /// Whether a global task leaves its node because `plan` completed an update that excludes the node.
