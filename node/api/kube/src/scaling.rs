@@ -110,7 +110,7 @@ pub(crate) fn budget(world: &World<'_>, root: &Cursor<'_>, service: &mut Service
     if stops_first && least.of(replicas as usize) >= replicas as usize {
         least = Share::Count(replicas.saturating_sub(1));
         spec.warn(format!(
-            "only keeps {least} pods of {}: its updates stop a pod first",
+            "only keeps {least} pods of {} during updates, which stop a pod first",
             root.key().title()
         ));
     }

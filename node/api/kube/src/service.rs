@@ -45,6 +45,11 @@ pub(crate) fn balancer(
         if let Some(given) = given.as_ref().filter(|it| it.port().is_none()) {
             given.refuse("must be a port from 1 to 65535");
         }
+        if let Some(given) =
+            given.as_ref().filter(|it| it.port().is_some_and(|it| !NODE_PORTS.contains(&it)))
+        {
+            given.warn("is outside 30000-32767: a program of the nodes may need this port");
+        }
         let published = match (spec.get("type").str(), given) {
             ("NodePort", None) => vec![node_port(world, root, (protocol, number), chosen)],
             ("NodePort", Some(given)) => vec![given.port()],

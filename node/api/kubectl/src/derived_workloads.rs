@@ -43,6 +43,9 @@ pub(crate) async fn write(call: &Call, target: &Target) -> Result<Option<Reply>,
             "is a native service: use `swarm service update {name}`, with `--force` for a restart, or \
              `swarm service rollback {name}`"
         ),
+        None if kind == "Job" && object["status"]["conditions"][0].is_object() => format!(
+            "is an ended run of the CronJob {owner}: it stays until the history limits of the CronJob remove it"
+        ),
         None if kind == "Job" => {
             format!("is a run of the CronJob {owner}: change that, or use `swarm service stop-run`")
         }

@@ -45,7 +45,9 @@ pub(crate) fn document(path: &[&str]) -> Option<Value> {
     let versions: BTreeSet<&str> = Resource::all().iter().map(|it| it.version).collect();
     let known = |version: String| versions.get(&*version).copied();
     Some(match path {
+        // Typed clients also require the fields that describe a build of Kubernetes.
         ["version"] => json!({
+            "buildDate": "", "compiler": "rustc", "gitCommit": "", "gitTreeState": "", "goVersion": "",
             "major": "1", "minor": MINOR, "platform": "linux",
             "gitVersion": format!("v1.{MINOR}.0+swarm-{}", env!("CARGO_PKG_VERSION")),
         }),

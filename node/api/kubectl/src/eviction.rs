@@ -7,10 +7,12 @@ use serde_json::json;
 use tokio::sync::Semaphore;
 
 use crate::body_fields::Sent;
+use crate::budget::Count;
 use crate::call::Call;
 use crate::pods::Located;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
+use crate::snapshot::{Record, Snapshot};
 use crate::write;
 
 /// What a client's `DeleteOptions` mean for one pod.
@@ -79,15 +81,10 @@ pub(crate) async fn evict(
         // After any other answer, a drain would wait for the pod to disappear from the history of its workload.
         return Err(target.error(StatusCode::NOT_FOUND, "has ended: there is nothing to evict"));
     }
+    check_budgets(&Snapshot::read(&call.node).await?, &pod)?;
     let query = format!("keep-available=true&dry-run={}", options.is_dry || pod.is_bare());
     replace(&call, &pod, &query).await.map_err(|error| match error.code {
-        StatusCode::CONFLICT => Error {
-            details: json!({"causes": [{"reason": "DisruptionBudget", "message": error.message}]}),
-            ..Error::new(
-                StatusCode::TOO_MANY_REQUESTS,
-                "Cannot evict pod as it would violate the pod's disruption budget.",
-            )
-        },
+        StatusCode::CONFLICT => over_budget(&error.message),
         _ => error,
     })?;
     if pod.is_bare() {
@@ -98,6 +95,35 @@ pub(crate) async fn evict(
     }
     let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
     Ok(reply::warned(reply::json(StatusCode::CREATED, &status), &options.warnings))
+}
+
+/// Checks the declared budgets. The node only checks `MinAvailable`, but does so atomically with the change.
+fn check_budgets(snapshot: &Snapshot, pod: &Located) -> Result<(), Error> {
+    let is_owner =
+        |it: &&Record| snapshot.service(it).is_some_and(|it| it.service.id == pod.task.service);
+    let Some(workload) = snapshot.workloads().find(is_owner).filter(|_| pod.task.takes_work())
+    else {
+        return Ok(());
+    };
+    for budget in snapshot.of_kind("PodDisruptionBudget") {
+        if let Some(count) = Count::of(snapshot, budget, workload).filter(|it| it.spare() == 0) {
+            let (name, Count { least, ready, .. }) = (budget.name(), count);
+            return Err(over_budget(&format!(
+                "the budget {name} needs {least} ready pods, and has {ready}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn over_budget(cause: &str) -> Error {
+    Error {
+        details: json!({"causes": [{"reason": "DisruptionBudget", "message": cause}]}),
+        ..Error::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            "Cannot evict pod as it would violate the pod's disruption budget.",
+        )
+    }
 }
 
 /// Stops the task of a pod, unless it is stopping already.

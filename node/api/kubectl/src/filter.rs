@@ -33,13 +33,10 @@ impl Filter {
     /// The filter of a request.
     ///
     /// # Errors
-    /// When a selector cannot be read.
+    /// When a selector cannot be read, or has a field that cannot select objects of the kind.
     pub(crate) fn of(call: &Call, target: &Target) -> Result<Self, Error> {
-        let label = |key: &str| format!("{LABELS}{}", key.replace('/', "~1"));
         let mut rules = parse(call.get("labelSelector"), &label)?;
-        rules.extend(parse(call.get("fieldSelector"), &|key| {
-            format!("/{}", key.replace('.', "/"))
-        })?);
+        rules.extend(field_rules(target.resource.kind, call.get("fieldSelector"))?);
         for (pointer, value) in [(NAMESPACE, &target.namespace), (NAME, &target.name)] {
             let values = Some(vec![value.clone()]);
             rules.extend((!value.is_empty()).then(|| Rule {
@@ -50,6 +47,31 @@ impl Filter {
         }
         let is_placed = !target.namespace.is_empty() || !has_namespace(target.resource.kind);
         Ok(Self { rules, is_placed })
+    }
+
+    /// The filter of a selector with `matchLabels` and `matchExpressions`; `None` if the selector is missing.
+    pub(crate) fn of_selector(selector: &Value) -> Option<Self> {
+        let text = |it: &Value| it.as_str().unwrap_or_default().to_owned();
+        let equal = |(key, value): (&String, &Value)| Rule {
+            pointer: label(key),
+            values: Some(vec![text(value)]),
+            is_negated: false,
+        };
+        let expression = |it: &Value| {
+            let (operator, values) =
+                (text(&it["operator"]), it["values"].as_array().into_iter().flatten());
+            Rule {
+                pointer: label(&text(&it["key"])),
+                values: matches!(&*operator, "In" | "NotIn").then(|| values.map(text).collect()),
+                is_negated: matches!(&*operator, "NotIn" | "DoesNotExist"),
+            }
+        };
+        let labels = selector["matchLabels"].as_object().into_iter().flatten().map(equal);
+        let expressions =
+            selector["matchExpressions"].as_array().into_iter().flatten().map(expression);
+        selector
+            .is_object()
+            .then(|| Self { rules: labels.chain(expressions).collect(), is_placed: false })
     }
 
     /// Whether it asks for one name in one namespace, or for one name of a kind without namespaces.
@@ -102,6 +124,57 @@ impl Rule {
     }
 }
 
+/// The JSON pointer of a label.
+fn label(key: &str) -> String {
+    format!("{LABELS}{}", key.replace('/', "~1"))
+}
+
+/// The fields that can select objects of a kind, besides the name and the namespace.
+fn selectable(kind: &str) -> &'static str {
+    match kind {
+        "Pod" => {
+            "spec.nodeName spec.restartPolicy spec.schedulerName spec.serviceAccountName spec.hostNetwork \
+             status.phase status.podIP status.nominatedNodeName"
+        }
+        "Event" => {
+            "involvedObject.kind involvedObject.namespace involvedObject.name involvedObject.uid \
+             involvedObject.apiVersion involvedObject.resourceVersion involvedObject.fieldPath reason \
+             reportingComponent source type"
+        }
+        "Job" => "status.successful",
+        "Namespace" => "status.phase",
+        "Node" => "spec.unschedulable",
+        "ReplicaSet" | "ReplicationController" => "status.replicas",
+        "Secret" => "type",
+        "Service" => "spec.clusterIP spec.type",
+        _ => "",
+    }
+}
+
+/// The rules of a field selector. Unknown fields are refused, because a misspelt field with `!=` would select all
+/// objects, even for a deletion.
+fn field_rules(kind: &str, selector: &str) -> Result<Vec<Rule>, Error> {
+    let known = ["metadata.name", "metadata.namespace"]
+        .into_iter()
+        .chain(selectable(kind).split_whitespace());
+    let known: Vec<&str> = known.collect();
+    let located = |rule: Rule| {
+        let pointer = match rule.pointer.as_str() {
+            field if !known.contains(&field) => {
+                return Err(Error::bad(format!(
+                    "field label not supported: {field}: use {}",
+                    known.join(", ")
+                )));
+            }
+            "source" => "/source/component".to_owned(),
+            "status.successful" => "/status/succeeded".to_owned(),
+            field => format!("/{}", field.replace('.', "/")),
+        };
+        Ok(Rule { pointer, ..rule })
+    };
+    parse(selector, &str::to_owned)?.into_iter().map(located).collect()
+}
+
 /// The rules of a selector like `a=1,b notin (2,3),!c`.
 fn parse(selector: &str, pointer: &dyn Fn(&str) -> String) -> Result<Vec<Rule>, Error> {
     let mut is_in_list = false;
@@ -149,5 +222,32 @@ mod tests {
             assert_eq!(allows(text), Some(false), "{text}");
         }
         assert_eq!(allows("a>1"), None);
+    }
+
+    #[test]
+    fn a_field_selector_only_takes_the_fields_of_its_kind() {
+        let job = serde_json::json!({"metadata": {"name": "a"}, "status": {"succeeded": 1}});
+        let rules = field_rules("Job", "metadata.name=a,status.successful=1").unwrap();
+        assert!(Filter { rules, is_placed: false }.allows(&job));
+        for (kind, text) in [("Pod", "status.phse!=Running"), ("Job", "status.phase!=Running")] {
+            let message = field_rules(kind, text).unwrap_err().message;
+            assert!(message.starts_with("field label not supported: status.ph"), "{message}");
+        }
+    }
+
+    #[test]
+    fn the_selector_of_an_object_has_labels_and_expressions() {
+        use serde_json::json;
+        let pod = json!({"metadata": {"labels": {"example.com/app": "web", "tier": "front"}}});
+        let selects = |it: Value| Filter::of_selector(&it).is_some_and(|it| it.allows(&pod));
+        assert!(selects(json!({})) && !selects(Value::Null));
+        assert!(selects(json!({"matchLabels": {"example.com/app": "web"}})));
+        assert!(!selects(json!({"matchLabels": {"tier": "back"}})));
+        for (operator, expected) in
+            [("In", true), ("NotIn", false), ("Exists", true), ("DoesNotExist", false)]
+        {
+            let expression = json!({"key": "tier", "operator": operator, "values": ["front"]});
+            assert_eq!(selects(json!({"matchExpressions": [expression]})), expected, "{operator}");
+        }
     }
 }

@@ -4,6 +4,7 @@
 //! beside the native one. kubectl needs a TCP port, which `listener` opens when an administrator asks for it.
 
 mod body_fields;
+mod budget;
 mod cache;
 mod call;
 mod collection;

@@ -56,6 +56,22 @@ impl Resource {
         !self.is_derived() && self.kind != "Namespace"
     }
 
+    /// Whether its objects can also be read at `NAME/status`.
+    pub(crate) fn has_status(self) -> bool {
+        let others = [
+            "CronJob",
+            "DaemonSet",
+            "HorizontalPodAutoscaler",
+            "Job",
+            "Node",
+            "PersistentVolumeClaim",
+            "Pod",
+            "PodDisruptionBudget",
+            "Service",
+        ];
+        self.has_replicas() || others.contains(&self.kind)
+    }
+
     pub(crate) fn has_replicas(self) -> bool {
         matches!(self.kind, "Deployment" | "StatefulSet" | "ReplicaSet" | "ReplicationController")
     }

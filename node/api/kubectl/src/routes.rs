@@ -13,6 +13,7 @@ use crate::call::Call;
 use crate::node::Node;
 use crate::reply::{self, Error, Reply};
 use crate::resource::Target;
+use crate::snapshot::{Record, Snapshot};
 use crate::{
     collection, discovery, enrichment, eviction, logs, node_change, streams, virtual_groups, write,
 };
@@ -32,6 +33,10 @@ pub(crate) fn answer(
     answer.map(|it| it.unwrap_or_else(|error| reply::json(error.code, &error.status()))).boxed()
 }
 
+fn healthy() -> Reply {
+    reply::stream("text/plain", futures::stream::iter(["ok".to_owned()]))
+}
+
 async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
     let path: Vec<&str> = call.path.iter().map(String::as_str).collect();
     if let Some(document) = discovery::document(&path).filter(|_| call.method == Method::GET) {
@@ -42,6 +47,10 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
     }
     let target = match &path[..] {
         ["openapi", "v2"] if call.method == Method::GET => return Ok(discovery::openapi_v2()),
+        ["healthz" | "livez"] if call.method == Method::GET => return Ok(healthy()),
+        ["readyz"] if call.method == Method::GET => {
+            return Snapshot::read(&call.node).await.map(|_snapshot| healthy());
+        }
         ["api", version, rest @ ..] => Target::of(version, rest),
         ["apis", group, version, rest @ ..] => Target::of(&format!("{group}/{version}"), rest),
         _ => None,
@@ -70,6 +79,7 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
             return node_change::answer(&call, &target).boxed().await;
         }
         (_, "scale") if target.resource.has_replicas() => {}
+        (_, "status") if is_read && target.resource.has_status() => {}
         (_, "") => {}
         _ => return Err(unknown()),
     }
@@ -80,5 +90,14 @@ async fn route(call: Call, write_lock: &Semaphore) -> Result<Reply, Error> {
     if let Some(reply) = crate::derived_workloads::write(&call, &target).boxed().await? {
         return Ok(reply);
     }
-    write::answer(&call, target).boxed().await
+    let warning = new_namespace(&Snapshot::read(&call.node).await?, &target.namespace);
+    Ok(reply::warned(write::answer(&call, target).boxed().await?, warning.as_slice()))
+}
+
+/// The warning for the first object in a namespace that is not declared. Its name may be misspelt.
+fn new_namespace(snapshot: &Snapshot, name: &str) -> Option<String> {
+    let is_known =
+        |it: &Record| it.namespace() == name || (it.kind(), it.name()) == ("Namespace", name);
+    let exists = matches!(name, "" | "default") || snapshot.records.iter().any(is_known);
+    (!exists).then(|| format!("the namespace {name} is new: this object is its first one"))
 }

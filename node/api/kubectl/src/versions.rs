@@ -6,6 +6,13 @@ pub(crate) const AUTOSCALER: &str = "HorizontalPodAutoscaler";
 const FIRST: &str = "autoscaling/v1";
 const SECOND: &str = "autoscaling/v2";
 const TARGET: &str = "targetCPUUtilizationPercentage";
+/// The target of an autoscaler without metrics, as in Kubernetes.
+const DEFAULT_PERCENT: u64 = 80;
+
+/// The target CPU utilization of an autoscaler in either version.
+pub(crate) fn cpu_percent(autoscaler: &Value) -> u64 {
+    convert(autoscaler.clone(), FIRST)["spec"][TARGET].as_u64().unwrap_or(DEFAULT_PERCENT)
+}
 
 /// An object in an API version of its kind.
 pub(crate) fn convert(mut object: Value, version: &str) -> Value {

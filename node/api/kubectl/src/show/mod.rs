@@ -9,6 +9,7 @@ mod jobs;
 mod owner;
 mod pod;
 mod revisions;
+mod scaling;
 mod table;
 mod workload;
 
@@ -124,6 +125,14 @@ fn shown(snapshot: &Snapshot, record: &Record) -> Option<Value> {
         | "Job"
         | "CronJob" => workload::complete(snapshot, record, &mut object)?,
         "Service" => endpoints::complete(snapshot, record, &mut object)?,
+        "HorizontalPodAutoscaler" => {
+            scaling::complete_autoscaler(snapshot, record, &mut object);
+            json!({"spec": {"minReplicas": 1}})
+        }
+        "PodDisruptionBudget" => {
+            scaling::complete_budget(snapshot, record, &mut object);
+            json!({})
+        }
         "Secret" => json!({"type": "Opaque"}),
         "Namespace" => json!({"status": {"phase": "Active"}}),
         "PersistentVolumeClaim" => json!({"status": {"phase": "Bound"}}),

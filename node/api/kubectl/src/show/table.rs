@@ -5,6 +5,8 @@ use swarm_model::clock::Clock as _;
 use swarm_model::units::Timestamp;
 use swarm_node::clock::SystemClock;
 
+use crate::versions;
+
 /// The column names of a kind; [`cell`] computes their values. Columns after `Age` are only for `-o wide`.
 /// An underscore stands for a space.
 fn columns(kind: &str) -> &'static str {
@@ -18,6 +20,8 @@ fn columns(kind: &str) -> &'static str {
         "Event" => "Last_Seen Type Reason Object Message",
         "Job" => "Name Status Completions Age Images",
         "CronJob" => "Name Schedule Suspend Age",
+        "HorizontalPodAutoscaler" => "Name Reference Target MinPods MaxPods Replicas Age",
+        "PodDisruptionBudget" => "Name Min_Available Max_Unavailable Allowed_Disruptions Age",
         "ConfigMap" => "Name Data Age",
         "Secret" => "Name Type Data Age",
         "Namespace" | "PersistentVolumeClaim" => "Name Status Age",
@@ -165,7 +169,16 @@ fn plain_cell(column: &str, object: &Value) -> String {
         "Reason" => field("/reason"),
         "Object" => reference(&object["involvedObject"]),
         "Message" => field("/message"),
-        _ => field("/status/nodeInfo/kubeletVersion"),
+        "Version" => field("/status/nodeInfo/kubeletVersion"),
+        "Reference" => reference(&object["spec"]["scaleTargetRef"]),
+        "Target" => format!("cpu: {}%", versions::cpu_percent(object)),
+        "MinPods" => field("/spec/minReplicas"),
+        "MaxPods" => field("/spec/maxReplicas"),
+        "Replicas" => field("/status/currentReplicas"),
+        "Min_Available" => field("/spec/minAvailable"),
+        "Max_Unavailable" => field("/spec/maxUnavailable"),
+        "Allowed_Disruptions" => field("/status/disruptionsAllowed"),
+        _ => String::new(),
     }
 }
 

@@ -1,0 +1,73 @@
+//! PodDisruptionBudgets as they are declared. Pure.
+//!
+//! The `MinAvailable` of a service can be lower than its budget, because an update must be able
+//! to stop a pod. Evictions have no such need.
+
+use serde_json::Value;
+use swarm_model::share::Share;
+
+use crate::filter::Filter;
+use crate::snapshot::{Record, Snapshot};
+
+/// The pods of one workload under a budget.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Count {
+    pub(crate) wanted: usize,
+    pub(crate) ready: usize,
+    /// How many pods must stay ready.
+    pub(crate) least: usize,
+}
+
+impl Count {
+    /// The pods of a workload; `None` if the budget does not apply to it.
+    pub(crate) fn of(snapshot: &Snapshot, budget: &Record, workload: &Record) -> Option<Self> {
+        let (spec, object) = (&budget.object.json["spec"], &workload.object.json);
+        let pod = object.pointer("/spec/template").unwrap_or(object);
+        let is_near = !workload.is_native() && workload.namespace() == budget.namespace();
+        if !is_near || !Filter::of_selector(&spec["selector"])?.allows(pod) {
+            return None;
+        }
+        let entry = snapshot.service(workload)?;
+        let wanted = entry.service_status.desired_tasks as usize;
+        let least = entry.service.spec.min_available?.of(wanted).max(declared(spec, wanted));
+        let ready = snapshot.tasks_of(workload).iter().filter(|it| it.task.takes_work()).count();
+        Some(Self { wanted, ready, least })
+    }
+
+    /// How many ready pods may be evicted.
+    pub(crate) fn spare(self) -> usize {
+        self.ready.saturating_sub(self.least)
+    }
+}
+
+/// How many of `wanted` pods the spec of a budget keeps.
+fn declared(spec: &Value, wanted: usize) -> usize {
+    let pods = |field: &str| {
+        let text = spec[field].as_str().map_or_else(|| spec[field].to_string(), str::to_owned);
+        text.parse::<Share>().ok().map(|it| it.of(wanted))
+    };
+    pods("minAvailable")
+        .or(pods("maxUnavailable").map(|it| wanted.saturating_sub(it)))
+        .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn shares_are_rounded_up_as_in_kubernetes() {
+        for (spec, least) in [
+            (json!({"minAvailable": 3}), 3),
+            (json!({"minAvailable": "50%"}), 2),
+            (json!({"maxUnavailable": 0}), 3),
+            (json!({"maxUnavailable": "50%"}), 1),
+            (json!({"maxUnavailable": 9}), 0),
+            (json!({}), 0),
+        ] {
+            assert_eq!(declared(&spec, 3), least, "{spec}");
+        }
+    }
+}

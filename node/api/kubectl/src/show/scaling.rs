@@ -1,0 +1,58 @@
+//! The status of HorizontalPodAutoscalers and PodDisruptionBudgets, from the workloads that they refer to.
+
+use serde_json::{Value, json};
+
+use crate::budget::Count;
+use crate::snapshot::{Record, Snapshot};
+
+/// Adds the status to an autoscaler. It has no metrics, because the measurements are not in the replicated state.
+pub(super) fn complete_autoscaler(snapshot: &Snapshot, record: &Record, object: &mut Value) {
+    let target =
+        (record.text("/spec/scaleTargetRef/kind"), record.text("/spec/scaleTargetRef/name"));
+    let workloads = snapshot.workloads().filter(|it| {
+        !it.is_native() && it.namespace() == record.namespace() && (it.kind(), it.name()) == target
+    });
+    let workloads: Vec<&Record> = workloads.collect();
+    let (mut current, mut desired, mut scaled_at) = (0, 0, None);
+    if let Some(workload) = workloads.first()
+        && let Some(entry) = snapshot.service(workload)
+    {
+        current = snapshot.tasks_of(workload).iter().filter(|it| it.task.is_active()).count();
+        desired = entry.service_status.desired_tasks;
+        scaled_at = entry.service.scaling.as_ref().and_then(|it| it.scaled_at);
+    }
+    let mut status = json!({"currentReplicas": current, "desiredReplicas": desired});
+    if let Some(at) = scaled_at {
+        status["lastScaleTime"] = at.to_string().into();
+    }
+    set_status(snapshot, record, &workloads, status, object);
+}
+
+/// Adds the status to a budget. The budget applies to each selected workload separately, so the numbers are sums.
+pub(super) fn complete_budget(snapshot: &Snapshot, record: &Record, object: &mut Value) {
+    let counted = |it| Some((it, Count::of(snapshot, record, it)?));
+    let (workloads, counts): (Vec<&Record>, Vec<Count>) =
+        snapshot.workloads().filter_map(counted).unzip();
+    let sum = |number: fn(Count) -> usize| counts.iter().copied().map(number).sum::<usize>();
+    let status = json!({
+        "expectedPods": sum(|it| it.wanted), "currentHealthy": sum(|it| it.ready),
+        "desiredHealthy": sum(|it| it.least), "disruptionsAllowed": sum(Count::spare),
+    });
+    set_status(snapshot, record, &workloads, status, object);
+}
+
+/// Sets the status, and a `resourceVersion` that covers the services and tasks that the status comes from.
+fn set_status(
+    snapshot: &Snapshot,
+    record: &Record,
+    workloads: &[&Record],
+    mut status: Value,
+    object: &mut Value,
+) {
+    let services = workloads.iter().filter_map(|it| snapshot.service(it)).map(|it| it.service.meta);
+    let tasks = workloads.iter().flat_map(|it| snapshot.tasks_of(it)).map(|it| it.task.meta);
+    let version = services.chain(tasks).map(|it| it.version).fold(record.meta.version, Ord::max);
+    object["metadata"]["resourceVersion"] = version.0.to_string().into();
+    status["observedGeneration"] = record.meta.version.0.into();
+    object["status"] = status;
+}
