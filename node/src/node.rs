@@ -92,6 +92,10 @@ impl Node {
 }
 
 impl Backend for Node {
+    fn node_id(&self) -> NodeId {
+        self.core.id
+    }
+
     fn facts(&self) -> Facts {
         let core = &self.core;
         let identity = core.identity.borrow();

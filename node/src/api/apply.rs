@@ -284,7 +284,7 @@ async fn service(
     }
     let spec = image_pins::pin(api, caller, spec).await?;
     let name = there.map(|there| there.spec.name.as_str());
-    node_ids::completed(view, api.backend.facts().node_id, spec, name)
+    node_ids::completed(view, api.backend.node_id(), spec, name)
 }
 
 /// Describes the effect of `steps` on the objects of `view`. Changed objects get `version`.

@@ -46,7 +46,10 @@ const NO_DISK: &str = "this operation needs a data disk, and this node has none"
 
 /// The node behind the API.
 pub trait Backend: Debug + Send + Sync + 'static {
-    /// Facts about this node.
+    /// The id of this node.
+    fn node_id(&self) -> NodeId;
+
+    /// Facts about this node. This reads several files of `/proc`, which costs more than most requests.
     fn facts(&self) -> Facts;
 
     /// The images of this node, and access to the images of other nodes; `None` if this node has no disk for

@@ -14,7 +14,7 @@ use super::request::{Params, Write};
 use super::state::{Api, in_time};
 use super::types::{CaNode, CaStatus, ErrorBody};
 
-fn status(view: &View) -> Result<CaStatus, ApiError> {
+pub(super) fn status(view: &View) -> Result<CaStatus, ApiError> {
     let cluster = view.cluster.as_deref().ok_or_else(|| {
         ApiError::unavailable("this node has not caught up with its cluster yet: retry soon")
     })?;

@@ -65,7 +65,7 @@ pub(super) async fn leave(
     Json(request): Json<LeaveRequest>,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    let (view, node) = (api.backend.view(), api.backend.facts().node_id);
+    let (view, node) = (api.backend.view(), api.backend.node_id());
     let lost: Vec<_> =
         view.volumes_on(node).map(|volume| format!("volume {}", volume.spec.name())).collect();
     if !request.force && !lost.is_empty() {

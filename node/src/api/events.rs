@@ -360,7 +360,7 @@ impl EventFilter {
         for key in ["action", "event"] {
             filters.only(key, &actions)?;
         }
-        let this = api.backend.facts().node_id;
+        let this = api.backend.node_id();
         let node_ids = filters.values("node").iter().filter_map(|reference| {
             // An unknown node may join later with this id.
             let nodes = resolve::nodes(view, reference, this).ok()?;

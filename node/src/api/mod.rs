@@ -83,7 +83,7 @@ pub use kube_secrets::KUBE_OWNER_LABEL;
 pub use last_line::{LINES_READ, LastLine};
 pub use local_logs::local_logs;
 pub use paths::{PathEntry, PathState};
-pub use replica::{Reading, Replica};
+pub use replica::{Reading, Refusal, Replica};
 pub use server::Server;
 pub use session::PROTOCOL;
 pub use socket::{BindError, SOCKET_NAME, spare_socket};

@@ -33,7 +33,7 @@ pub(super) async fn complete(
     }
     // The newest view is only needed for references that are not complete ids.
     let by = |view: &View| {
-        let spec = completed(view, api.backend.facts().node_id, spec.clone(), of)?;
+        let spec = completed(view, api.backend.node_id(), spec.clone(), of)?;
         with_objects(view, spec)
     };
     api.settle("", by).await

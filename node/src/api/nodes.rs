@@ -30,20 +30,24 @@ const FILTERS: &[&str] =
 /// How many times a change without a version is retried after a conflict.
 const ATTEMPTS: u128 = 8;
 
-pub(super) fn entry(api: &Api, read: &Read, node: &Node) -> NodeEntry {
+/// Makes the entries of nodes. Consensus and gossip are asked once for all of them.
+pub(super) fn entries(api: &Api, read: &Read) -> impl Fn(&Node) -> NodeEntry + use<> {
     let consensus = api.backend.consensus();
     let leader = read.leader(&consensus);
-    let this = api.backend.facts().node_id;
-    let voter = consensus.voters.contains(&node.id);
-    let is_heard = || node.id == this || api.backend.heard().contains(&node.id);
-    let is_manager = node.spec.role == Role::Manager;
-    NodeEntry {
-        node: node.clone(),
-        manager_status: is_manager
-            .then(|| manager_status(leader == Some(node.id), is_heard(), voter)),
-        voter,
-        quarantine: api.backend.quarantined().remove(&node.id),
-        is_self: node.id == this,
+    let this = api.backend.node_id();
+    let (heard, quarantined) = (api.backend.heard(), api.backend.quarantined());
+    move |node| {
+        let voter = consensus.voters.contains(&node.id);
+        let is_heard = node.id == this || heard.contains(&node.id);
+        let is_manager = node.spec.role == Role::Manager;
+        NodeEntry {
+            node: node.clone(),
+            manager_status: is_manager
+                .then(|| manager_status(leader == Some(node.id), is_heard, voter)),
+            voter,
+            quarantine: quarantined.get(&node.id).cloned(),
+            is_self: node.id == this,
+        }
     }
 }
 
@@ -69,6 +73,15 @@ pub(super) async fn list(
     read: Read,
 ) -> Result<Response, ApiError> {
     let filters = params.allow(&["filters", "stale"])?.text("filters");
+    Ok(read.answer(&matching(&api, &read, filters)?))
+}
+
+/// The nodes that match `filters`, in the order of the list.
+pub(super) fn matching(
+    api: &Api,
+    read: &Read,
+    filters: Option<&str>,
+) -> Result<Vec<NodeEntry>, ApiError> {
     let filters = Filters::parse(filters, FILTERS)?;
     let (roles, availabilities) =
         (filters.words::<Role>("role")?, filters.words::<Availability>("availability")?);
@@ -84,8 +97,7 @@ pub(super) async fn list(
     };
     let mut found: Vec<_> = read.view.nodes.values().map(AsRef::as_ref).filter(wanted).collect();
     found.sort_by_key(|node| (&node.description.hostname, node.id));
-    let found: Vec<_> = found.into_iter().map(|node| entry(&api, &read, node)).collect();
-    Ok(read.answer(&found))
+    Ok(found.into_iter().map(entries(api, read)).collect())
 }
 
 /// Shows one node.
@@ -102,9 +114,13 @@ pub(super) async fn inspect(
     read: Read,
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
-    let this = api.backend.facts().node_id;
-    let node = read.found(resolve::node(&read.view, &reference, this))?;
-    Ok(read.answer(&entry(&api, &read, node)))
+    Ok(read.answer(&find(&api, &read, &reference)?))
+}
+
+/// The node that `reference` refers to.
+pub(super) fn find(api: &Api, read: &Read, reference: &str) -> Result<NodeEntry, ApiError> {
+    let node = read.found(resolve::node(&read.view, reference, api.backend.node_id()))?;
+    Ok(entries(api, read)(node))
 }
 
 /// Changes the role, availability and labels of a node. If no version is given, the change is retried after a
@@ -123,7 +139,7 @@ pub(super) async fn update(
     Json(update): Json<NodeUpdate>,
 ) -> Result<Response, ApiError> {
     let version = params.allow(&["version", GUARD])?.version()?;
-    let this = api.backend.facts().node_id;
+    let this = api.backend.node_id();
     let now = api.backend.now();
     let find = |view: &_| resolve::node(view, &reference, this).cloned();
     let mut node = api.settle(&reference, find).await?;
@@ -211,7 +227,7 @@ pub(super) async fn remove(
     write: Write,
 ) -> Result<Response, ApiError> {
     let force = params.allow(&["force", GUARD])?.switch("force")?.unwrap_or(false);
-    let this = api.backend.facts().node_id;
+    let this = api.backend.node_id();
     let find = |view: &View| -> Result<NodeId, ApiError> {
         let node = resolve::node(view, &reference, this)?;
         resolve::certain(Kind::Node, &reference, &node.description.hostname)?;

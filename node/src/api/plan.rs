@@ -103,7 +103,7 @@ pub(super) async fn forecast_of(
 /// The command for the change.
 fn op(api: &Api, view: &View, change: Planned) -> Result<Op, ApiError> {
     let service = |reference: &str| resolve::service(view, reference).map(|service| service.id);
-    let this = api.backend.facts().node_id;
+    let this = api.backend.node_id();
     Ok(match change {
         Planned::CreateService { spec } => {
             let spec = node_ids::completed(view, this, declared_new(*spec)?, None)?;

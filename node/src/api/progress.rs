@@ -98,7 +98,7 @@ pub(super) async fn of_node(
     read: Read,
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
-    let this = api.backend.facts().node_id;
+    let this = api.backend.node_id();
     let node = read.found(resolve::node(&read.view, &reference, this))?.id;
     let watch = Watch::new(&api, Subject::Node(node), read.view.revision);
     Ok(read.mark(answer::lines(watch.lines(), &api.ending)))

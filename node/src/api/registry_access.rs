@@ -60,7 +60,7 @@ impl Access {
 /// When the user may not change services. `what` names the refused action.
 pub(super) fn check(api: &Api, caller: &Actor, what: &str) -> Result<(), ApiError> {
     let view = api.backend.view();
-    let own = view.nodes.get(&api.backend.facts().node_id);
+    let own = view.nodes.get(&api.backend.node_id());
     let workers = view.cluster.as_ref().map(|cluster| cluster.spec.worker_changes);
     if may_change_services(own.map(|node| node.spec.role), workers) {
         return Ok(());

@@ -3,16 +3,17 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use http::Extensions;
+use http::{Extensions, StatusCode};
 
 use swarm_control::Summaries;
 use swarm_model::meta::Revision;
 use swarm_model::view::View;
 
 use super::consistency::Read;
+use super::errors::ApiError;
 use super::state::Api;
-use super::types::{NodeEntry, ServiceEntry, TaskEntry};
-use super::{nodes, services, tasks};
+use super::types::{CaStatus, ErrorBody, NodeEntry, ServiceEntry, TaskEntry};
+use super::{ca, nodes, services, tasks};
 
 /// This node's copy of the state. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -26,6 +27,19 @@ pub struct Replica {
 pub struct Reading {
     api: Api,
     read: Read,
+}
+
+/// The error with which the native API answers the same read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refusal {
+    /// The status code.
+    pub status: StatusCode,
+    /// The message and its code.
+    pub body: ErrorBody,
+}
+
+fn refusal(error: ApiError) -> Refusal {
+    Refusal { status: error.status, body: error.body() }
 }
 
 impl Replica {
@@ -75,7 +89,7 @@ impl Reading {
     pub fn services(&self) -> Vec<ServiceEntry> {
         let view = self.view();
         let all = view.service_names.values().filter_map(|id| view.services.get(id));
-        all.map(|service| services::entry(&self.api, view, service)).collect()
+        all.map(AsRef::as_ref).map(services::entries(&self.api, view)).collect()
     }
 
     /// The tasks, sorted by the id of their service and by slot.
@@ -91,6 +105,62 @@ impl Reading {
     /// The nodes, by id.
     pub fn nodes(&self) -> Vec<NodeEntry> {
         let all = self.view().nodes.values();
-        all.map(|node| nodes::entry(&self.api, &self.read, node)).collect()
+        all.map(AsRef::as_ref).map(nodes::entries(&self.api, &self.read)).collect()
+    }
+
+    /// The answer of `/v1/services?filters=`.
+    ///
+    /// # Errors
+    /// When a filter is invalid.
+    pub fn services_matching(&self, filters: &str) -> Result<Vec<ServiceEntry>, Refusal> {
+        services::matching(&self.api, &self.read, Some(filters)).map_err(refusal)
+    }
+
+    /// The answer of `/v1/services/{ref}`.
+    ///
+    /// # Errors
+    /// When no service matches, or several do.
+    pub fn service(&self, reference: &str) -> Result<ServiceEntry, Refusal> {
+        services::find(&self.api, &self.read, reference).map_err(refusal)
+    }
+
+    /// The answer of `/v1/tasks?filters=`.
+    ///
+    /// # Errors
+    /// When a filter is invalid, or refers to a service or a node that does not exist.
+    pub fn tasks_matching(&self, filters: &str) -> Result<Vec<TaskEntry>, Refusal> {
+        tasks::matching(&self.api, &self.read, Some(filters)).map_err(refusal)
+    }
+
+    /// The answer of `/v1/tasks/{ref}`.
+    ///
+    /// # Errors
+    /// When no task matches, or several do.
+    pub fn task(&self, reference: &str) -> Result<TaskEntry, Refusal> {
+        tasks::find(&self.api, &self.read, reference).map_err(refusal)
+    }
+
+    /// The answer of `/v1/nodes?filters=`.
+    ///
+    /// # Errors
+    /// When a filter is invalid.
+    pub fn nodes_matching(&self, filters: &str) -> Result<Vec<NodeEntry>, Refusal> {
+        nodes::matching(&self.api, &self.read, Some(filters)).map_err(refusal)
+    }
+
+    /// The answer of `/v1/nodes/{ref}`.
+    ///
+    /// # Errors
+    /// When no node matches, or several do.
+    pub fn node(&self, reference: &str) -> Result<NodeEntry, Refusal> {
+        nodes::find(&self.api, &self.read, reference).map_err(refusal)
+    }
+
+    /// The answer of `/v1/ca`.
+    ///
+    /// # Errors
+    /// When this node has not caught up with its cluster yet.
+    pub fn ca(&self) -> Result<CaStatus, Refusal> {
+        ca::status(self.view()).map_err(refusal)
     }
 }

@@ -56,9 +56,13 @@ pub(super) fn counts(view: &View, service: &Service) -> ServiceCounts {
     }
 }
 
-pub(super) fn entry(api: &Api, view: &View, service: &Service) -> ServiceEntry {
-    let now = api.backend.now();
-    ServiceEntry {
+/// Makes the entries of services. Gossip is asked once for all of them.
+pub(super) fn entries<'v>(
+    api: &Api,
+    view: &'v View,
+) -> impl Fn(&Service) -> ServiceEntry + use<'v> {
+    let (now, taken_ports) = (api.backend.now(), api.backend.taken_ports());
+    move |service| ServiceEntry {
         service: service.clone(),
         service_status: counts(view, service),
         update_status: service.update.as_ref().map(updates::status),
@@ -67,7 +71,7 @@ pub(super) fn entry(api: &Api, view: &View, service: &Service) -> ServiceEntry {
             .map(|run| runs::Tally::of(view, service).entry(run)),
         next_run_at: next_run(service, now),
         chosen_ports: published::chosen(view, service),
-        port_conflicts: published::conflicts(view, service, &api.backend.taken_ports()),
+        port_conflicts: published::conflicts(view, service, &taken_ports),
     }
 }
 
@@ -83,6 +87,15 @@ pub(super) async fn list(
     read: Read,
 ) -> Result<Response, ApiError> {
     let filters = params.allow(&["filters", "stale"])?.text("filters");
+    Ok(read.answer(&matching(&api, &read, filters)?))
+}
+
+/// The services that match `filters`, in the order of the list.
+pub(super) fn matching(
+    api: &Api,
+    read: &Read,
+    filters: Option<&str>,
+) -> Result<Vec<ServiceEntry>, ApiError> {
     let filters = Filters::parse(filters, FILTERS)?;
     let modes = ["replicated", "global", "replicated-job", "global-job"];
     if let Some(mode) = filters.values("mode").iter().find(|mode| !modes.contains(&mode.as_str())) {
@@ -98,7 +111,7 @@ pub(super) async fn list(
     let view = &read.view;
     let by_name = view.service_names.values().filter_map(|id| view.services.get(id));
     let found = by_name.map(AsRef::as_ref).filter(wanted);
-    Ok(read.answer(&found.map(|service| entry(&api, view, service)).collect::<Vec<_>>()))
+    Ok(found.map(entries(api, view)).collect())
 }
 
 /// Shows one service.
@@ -114,8 +127,13 @@ pub(super) async fn inspect(
     read: Read,
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
-    let service = read.found(resolve::service(&read.view, &reference))?;
-    Ok(read.answer(&entry(&api, &read.view, service)))
+    Ok(read.answer(&find(&api, &read, &reference)?))
+}
+
+/// The service that `reference` refers to.
+pub(super) fn find(api: &Api, read: &Read, reference: &str) -> Result<ServiceEntry, ApiError> {
+    let service = read.found(resolve::service(&read.view, reference))?;
+    Ok(entries(api, &read.view)(service))
 }
 
 /// The stored form of a spec.

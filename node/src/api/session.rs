@@ -249,7 +249,7 @@ async fn ask(mut from: ChunkReader<OwnedReadHalf>, mut to: MessageSender) {
 
 /// Waits until `node` is considered lost.
 async fn given_up(backend: &dyn Backend, node: NodeId) {
-    let me = backend.facts().node_id;
+    let me = backend.node_id();
     let mut views = backend.views();
     // Gossip may change its opinion of the node even if the view stays the same.
     while views.wait_for(|view| is_lost(view, &BTreeSet::new(), me, node)).await.is_ok() {

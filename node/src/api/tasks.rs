@@ -100,9 +100,18 @@ pub(super) async fn list(
     read: Read,
 ) -> Result<Response, ApiError> {
     let filters = params.allow(&["filters", "stale"])?.text("filters");
+    Ok(read.answer(&matching(&api, &read, filters)?))
+}
+
+/// The tasks that match `filters`, in the order of the list.
+pub(super) fn matching(
+    api: &Api,
+    read: &Read,
+    filters: Option<&str>,
+) -> Result<Vec<TaskEntry>, ApiError> {
     let filters = Filters::parse(filters, FILTERS)?;
     let view = &read.view;
-    let this = api.backend.facts().node_id;
+    let this = api.backend.node_id();
     let states: Words<DesiredState> = filters
         .values("desired-state")
         .iter()
@@ -121,7 +130,7 @@ pub(super) async fn list(
     };
     let wanted = |task: &&&Arc<Task>| {
         nodes.admit(&task.node)
-            && filters.prefix("id", &task.id.to_string())
+            && filters.any("id", |prefix| task.id.to_string().starts_with(prefix))
             && (filters.values("name").is_empty() || filters.prefix("name", &task_name(view, task)))
             && (filters.values("label").is_empty() || labelled(view, &filters, task))
     };
@@ -135,7 +144,7 @@ pub(super) async fn list(
         let by_name = a.service_name.cmp(&b.service_name);
         by_name.then(place(a).cmp(&place(b))).then(age(b).cmp(&age(a)))
     });
-    Ok(read.answer(&found))
+    Ok(found)
 }
 
 fn labelled(view: &View, filters: &Filters, task: &Task) -> bool {
@@ -157,6 +166,11 @@ pub(super) async fn inspect(
     read: Read,
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
-    let task = read.found(resolve::task(&read.view, &reference))?;
-    Ok(read.answer(&entry(&read.view, Summaries::new(&read.view, api.backend.now()).of(task))))
+    Ok(read.answer(&find(&api, &read, &reference)?))
+}
+
+/// The task that `reference` refers to.
+pub(super) fn find(api: &Api, read: &Read, reference: &str) -> Result<TaskEntry, ApiError> {
+    let task = read.found(resolve::task(&read.view, reference))?;
+    Ok(entry(&read.view, Summaries::new(&read.view, api.backend.now()).of(task)))
 }

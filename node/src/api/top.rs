@@ -104,7 +104,7 @@ pub(super) async fn of_all(
 ) -> Result<Response, ApiError> {
     let filters = params.allow(&["filters", "stale"])?.text("filters");
     let filters = Filters::parse(filters, &["node", "service"])?;
-    let (view, this) = (&read.view, api.backend.facts().node_id);
+    let (view, this) = (&read.view, api.backend.node_id());
     let services = read.found(tasks::services(view, &filters))?;
     let mut nodes = BTreeSet::new();
     for reference in filters.values("node") {

@@ -35,7 +35,7 @@ pub(super) async fn upgrade(
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
     privileged(&write.caller, "replace the programs of nodes")?;
-    let this = api.backend.facts().node_id;
+    let this = api.backend.node_id();
     let own = read.view.nodes.get(&this);
     if own.is_none_or(|node| node.spec.role != Role::Manager) {
         return Err(ApiError::forbidden(

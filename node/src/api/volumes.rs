@@ -105,7 +105,7 @@ fn node_of(
     volume: &Object,
     asked: &VolumeCopy,
 ) -> Result<NodeId, ApiError> {
-    let (this, name) = (api.backend.facts().node_id, volume.spec.name());
+    let (this, name) = (api.backend.node_id(), volume.spec.name());
     let given = asked.node.as_deref().map(|node| resolve::node(view, node, this));
     let given = given.transpose()?.map(|node| node.id);
     if asked.transfer == VolumeTransfer::Import {

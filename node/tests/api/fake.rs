@@ -76,6 +76,8 @@ pub(crate) struct Fake {
     /// Time since the leader was last heard while there is a quorum, in milliseconds.
     leader_silent_ms: AtomicU64,
     drawn: AtomicU64,
+    /// Number of calls of `facts`.
+    pub(crate) facts_read: AtomicU64,
     /// Milliseconds since the epoch.
     clock: AtomicU64,
     /// Empty until a test sets them.
@@ -95,6 +97,7 @@ impl Fake {
             silent_ms: AtomicU64::new(4321),
             leader_silent_ms: AtomicU64::new(5),
             drawn: AtomicU64::new(0),
+            facts_read: AtomicU64::new(0),
             clock: AtomicU64::new(1_000_000),
             images: OnceLock::new(),
         };
@@ -315,7 +318,12 @@ impl Fake {
 }
 
 impl Backend for Fake {
+    fn node_id(&self) -> NodeId {
+        node_id(1)
+    }
+
     fn facts(&self) -> Facts {
+        self.facts_read.fetch_add(1, SeqCst);
         Facts {
             node_id: node_id(1),
             cluster_id: ClusterId::from_raw(5),

@@ -1,5 +1,7 @@
 //! Nodes: references, roles, availability, removal.
 
+use std::sync::atomic::Ordering;
+
 use serde_json::json;
 use swarm_model::command::Op;
 use swarm_model::node::Reachability;
@@ -22,6 +24,18 @@ async fn nodes_are_found_by_id_name_prefix_and_self() {
     let ambiguous = it.client.get("/v1/nodes/0").await;
     assert_eq!((ambiguous.status, ambiguous.code()), (409, "ambiguous"));
     assert!(ambiguous.message().contains("(n3)"), "{ambiguous:?}");
+}
+
+#[tokio::test]
+async fn lists_do_not_collect_the_facts_of_the_machine() {
+    let it = Fixture::new(3);
+    // The server collects them when it starts.
+    it.client.get("/v1/ping").await;
+    let before = it.backend.facts_read.load(Ordering::Relaxed);
+    for target in ["/v1/nodes", "/v1/nodes/self", "/v1/services", "/v1/tasks"] {
+        assert_eq!(it.client.get(target).await.status, 200, "{target}");
+    }
+    assert_eq!(it.backend.facts_read.load(Ordering::Relaxed), before);
 }
 
 #[tokio::test]

@@ -43,7 +43,7 @@ pub(super) async fn list(
     read: Read,
 ) -> Result<Response, ApiError> {
     params.allow(&["stale"])?;
-    let node = api.backend.facts().node_id;
+    let node = api.backend.node_id();
     let mut all: Vec<_> =
         find::all(&read.view, node).map(|it| it.entry(&read.view, node)).collect();
     all.sort_by_key(|entry| std::cmp::Reverse(entry.created_at));
@@ -108,7 +108,7 @@ pub(super) async fn create(
 ) -> Result<Response, ApiError> {
     params.allow(&[])?;
     let id = ServiceId::from_raw(api.backend.draw_id());
-    let spec = services::declared_new(job(id, api.backend.facts().node_id, request)?)?;
+    let spec = services::declared_new(job(id, api.backend.node_id(), request)?)?;
     let spec = Box::new(image_pins::pin(&api, &write.caller, spec).await?);
     let applied = api.propose(&write, Op::CreateService { id, spec }).await?;
     Ok(answer::json(StatusCode::CREATED, &written::of(&applied, id)))

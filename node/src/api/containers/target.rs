@@ -33,7 +33,7 @@ impl FromRequestParts<Api> for Target {
         let path = Path::<String>::from_request_parts(parts, api).await;
         let Path(reference) = path.map_err(|error| ApiError::invalid(error.to_string()))?;
         let read = Read::from_request_parts(parts, api).await?;
-        let node = api.backend.facts().node_id;
+        let node = api.backend.node_id();
         let found = read.found(find::one(&read.view, node, &reference))?;
         Ok(Self { api: api.clone(), node, view: read.view, found, is_gone: false })
     }
