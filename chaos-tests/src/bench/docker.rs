@@ -32,6 +32,16 @@ const CPU_TARGET: f64 = 10.0;
 const SERVICES: usize = 100;
 /// Maximum time to parse and plan that many services.
 const PLAN: Duration = Duration::from_millis(100);
+/// The pause after each task of an update. The update lasts as long as the clients read.
+const UPDATE_DELAY: Duration = Duration::from_secs(1);
+
+/// What the service does while the clients wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Load {
+    Steady,
+    /// An update replaces its tasks, one at a time. The figure includes the daemon's work for that.
+    Updating,
+}
 
 /// Adds the rows.
 pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
@@ -54,7 +64,9 @@ pub(super) async fn run(runs: usize, report: &mut Report) -> Result<()> {
         }
     }
     let pid = cluster.nodes()[0].pid().context("the node does not run")?;
-    report.add(waiting(pid, &connect).await?);
+    for load in [Load::Steady, Load::Updating] {
+        report.add(waiting(pid, &connect, load).await?);
+    }
     report.add(plan(&cluster, runs).await?);
     Ok(())
 }
@@ -127,9 +139,24 @@ async fn remove(client: &mut Client, service: &str) -> Result<()> {
     .await
 }
 
+/// Begins to replace all tasks of a service.
+async fn force_update(client: &mut Client, service: &str) -> Result<()> {
+    let mut shown: Value = client.get(&format!("/services/{service}")).await?;
+    shown["Spec"]["TaskTemplate"]["ForceUpdate"] = json!(1);
+    let delay = u64::try_from(UPDATE_DELAY.as_nanos())?;
+    shown["Spec"]["UpdateConfig"] =
+        json!({ "Parallelism": 1, "Delay": delay, "Monitor": 1_000_000 });
+    let target = format!("/services/{service}/update?version={}", shown["Version"]["Index"]);
+    client.post::<Value>(&target, &shown["Spec"]).await?;
+    Ok(())
+}
+
 /// Clients read the service, its tasks and the nodes in turn, as `docker service create` does while it waits.
-async fn waiting(daemon: i32, connect: &impl Fn() -> Client) -> Result<Row> {
+async fn waiting(daemon: i32, connect: &impl Fn() -> Client, load: Load) -> Result<Row> {
     let id = create(&mut connect(), "awaited", IMAGE).await?;
+    if load == Load::Updating {
+        force_update(&mut connect(), &id).await?;
+    }
     let targets = &[format!("/services/{id}"), tasks_of(&id), "/nodes".to_owned()];
     let reader = |number: usize| async move {
         // Real clients are not in step with each other.
@@ -149,9 +176,18 @@ async fn waiting(daemon: i32, connect: &impl Fn() -> Client) -> Result<Row> {
     let seconds = READ_INTERVAL.as_secs_f64() * f64::from(u32::try_from(READS)?);
     let per_second = f64::from(u32::try_from(rustix::param::clock_ticks_per_second())?);
     let percent = used / per_second / seconds * 100.0;
+    let what = match load {
+        Load::Steady => format!("{CLIENTS} waiting Docker clients with 5 reads a second each"),
+        Load::Updating => {
+            let tasks: Vec<Value> = connect().get(&tasks_of(&id)).await?;
+            let new = tasks.iter().filter(|task| task["Spec"]["ForceUpdate"] == 1).count();
+            ensure!(new > 1, "the update has not advanced: {tasks:?}");
+            format!("… while an update replaces {new} tasks")
+        }
+    };
     remove(&mut connect(), &id).await?;
     Ok(Row {
-        what: format!("{CLIENTS} waiting Docker clients with 5 reads a second each"),
+        what,
         figure: format!("{percent:.1} % of a core"),
         target: format!("≤ {CPU_TARGET} %"),
         met: Some(percent <= CPU_TARGET),
